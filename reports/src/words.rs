@@ -2,6 +2,7 @@
 
 pub(crate) mod answer;
 pub(crate) mod change;
+mod children;
 pub(crate) mod columns;
 mod findings;
 pub(crate) mod hold;

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::{
-    facts::{Counted, Stage},
+    facts::{Counted, Holding, Stage},
     record::{GateResult, Run, Subject},
 };
 
@@ -29,6 +29,8 @@ pub enum FindingKind {
     /// The same for the witness queue, which the run fills beside the load to see what a server keeps. These messages are
     /// in no other count.
     AllowedWitnessLoss,
+    /// The children of a composite do not hold the same messages. The count is that of the messages that only one holds.
+    ChildrenDiffer,
     /// Acknowledged messages had not arrived when the trial ended, and the subject does not promise that they will.
     Undelivered,
     /// A server reached a limit of its own.
@@ -49,6 +51,8 @@ pub enum FindingKind {
     CutShort,
     /// A value of the record could not be read, so a figure or an explanation is missing.
     UnreadableValue,
+    /// Each child of a composite holds every message. The count is that of the messages.
+    ChildrenAgree,
     /// In one metric, the subject beats some of its rivals and none beats it.
     Lead,
 }
@@ -114,6 +118,11 @@ pub(crate) enum Detail {
     /// A worker that promises at-most-once was ended during a job.
     EndedWorker,
     Gate(GateResult),
+    /// What each child of a composite holds, and whether together they have every acknowledged message.
+    Children {
+        holdings: Vec<Holding>,
+        lost_none: bool,
+    },
 }
 
 impl Finding {
@@ -216,6 +225,7 @@ impl Gathered {
         let is_new_point = other.point.is_some_and(|point| !self.points.contains(&point));
         // A metric has no sum, and a limit may be the very setting that is swept.
         let is_alike = other.metric.is_none()
+            && other.kind != FindingKind::ChildrenDiffer
             && (other.kind != FindingKind::ServerLimit || other.cause == self.finding.cause);
         is_new_point && is_alike && other.kind == self.finding.kind && other.subject == self.finding.subject
     }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Counts, StageCounts, SubjectConclusion,
+    Counts, DeliveryState, StageCounts, SubjectConclusion,
     finding::{Detail, Finding, FindingKind, LogQuote, StageCount},
     ranking::leaders::{Lead, leads},
 };
 use crate::{
-    facts::{Incident, Stage, Verdict, WarningCode},
+    facts::{Holding, Incident, Stage, Verdict, WarningCode},
     record::{DeliveryVerdict, Fault, Run, Subject, Trial},
     statistics::leading::ranking_metrics,
     text::distinct,
@@ -25,6 +25,7 @@ pub(super) fn of_run(run: &Run, subjects: &[SubjectConclusion]) -> Vec<Finding> 
         all.extend(finder.queue_gone());
         all.extend(finder.allowed_loss());
         all.extend(finder.allowed_witness_loss());
+        all.extend(finder.children());
         all.extend(finder.undelivered());
         all.extend(finder.server_limits());
         all.extend(finder.rejections());
@@ -171,6 +172,24 @@ impl Finder<'_> {
         {
             finding.detail = Detail::KeptNothing;
         }
+        Some(finding)
+    }
+
+    fn children(&self) -> Option<Finding> {
+        let holdings = self.subject.holdings();
+        let of_first = holdings.first()?.holds;
+        let agrees = |child: &Holding| {
+            child.holds == of_first && child.alone + child.missing + child.lost_of_witness == 0
+        };
+        let (kind, count) = if holdings.iter().all(agrees) {
+            (FindingKind::ChildrenAgree, of_first)
+        } else {
+            (FindingKind::ChildrenDiffer, holdings.iter().map(|child| child.alone).sum())
+        };
+        let mut finding = self.finding(kind, None);
+        finding.add_count(StageCount { stage: Stage::Rounds, count });
+        finding.detail =
+            Detail::Children { holdings, lost_none: self.concluded.state == DeliveryState::NoneLost };
         Some(finding)
     }
 

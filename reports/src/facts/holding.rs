@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::Trial;
+use crate::record::{Subject, Trial};
 
-const HOLDINGS: &str = "holdings";
+pub(super) const HOLDINGS: &str = "holdings";
 
 /// The messages of one child. A child holds a message if it has delivered it.
 #[doc(hidden)]
@@ -34,5 +34,24 @@ impl Trial {
         if !holdings.is_empty() {
             self.set_note(HOLDINGS, holdings);
         }
+    }
+}
+
+impl Subject {
+    /// What each child holds, summed over the trials.
+    pub(crate) fn holdings(&self) -> Vec<Holding> {
+        let mut sums: Vec<Holding> = Vec::new();
+        for holding in self.trials.iter().flat_map(Trial::holdings) {
+            let Some(sum) = sums.iter_mut().find(|sum| sum.child == holding.child) else {
+                sums.push(holding);
+                continue;
+            };
+            sum.holds += holding.holds;
+            sum.alone += holding.alone;
+            sum.missing += holding.missing;
+            sum.lost_of_witness += holding.lost_of_witness;
+            sum.is_read_to_end &= holding.is_read_to_end;
+        }
+        sums
     }
 }

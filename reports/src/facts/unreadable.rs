@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use super::{
     Bottleneck, ConsumerFigures, ConsumerPeriod, DeliveryLimit, Disturbance, Doubt, EndedServer, Evidence,
-    Hold, HoldResult, Incident, ProgramFigures, ServerLimit, Upgrade, Witness, bottleneck, causes, consumers,
-    disturbance, evidence, hold, outcome, program, setup, stages, upgrade,
+    Hold, HoldResult, Holding, Incident, ProgramFigures, ServerLimit, Upgrade, Witness, bottleneck, causes,
+    consumers, disturbance, evidence, hold, holding, outcome, program, setup, stages, upgrade,
 };
 use crate::record::{Settings, Subject};
 
@@ -43,6 +43,7 @@ const OTHER_EXTRAS: &[Key] = &[
     (consumers::PERIODS, decodes::<Vec<ConsumerPeriod>>),
     (disturbance::DISTURBANCE, decodes::<Disturbance>),
     (evidence::EVIDENCE, decodes::<Evidence>),
+    (holding::HOLDINGS, decodes::<Vec<Holding>>),
     (outcome::CLIENT_ERRORS, decodes::<u64>),
     (outcome::DELIVERY_LIMIT, decodes::<DeliveryLimit>),
     (outcome::DOUBT, decodes::<Doubt>),

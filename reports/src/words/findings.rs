@@ -37,13 +37,16 @@ fn place(kind: FindingKind) -> Place {
         | FindingKind::QueueGone
         | FindingKind::AllowedLoss
         | FindingKind::AllowedWitnessLoss
+        | FindingKind::ChildrenDiffer
         | FindingKind::Undelivered
         | FindingKind::ServerLimit
         | FindingKind::Rejections
         | FindingKind::ConsumerRestarts => Place::First,
         FindingKind::GateFailed | FindingKind::GateUndecided => Place::Gates,
         // The cause of "not verified" names an ended server already.
-        FindingKind::ServerEnded | FindingKind::UnreadableValue => Place::Details,
+        FindingKind::ServerEnded | FindingKind::UnreadableValue | FindingKind::ChildrenAgree => {
+            Place::Details
+        }
         FindingKind::ObjectiveMissed
         | FindingKind::ObjectiveNotJudged
         | FindingKind::CutShort
@@ -232,6 +235,13 @@ impl Located<'_> {
                 };
                 format!("{who} lost {share} acknowledged messages in the witness queue{at}")
             }
+            FindingKind::ChildrenDiffer => match &finding.detail {
+                Detail::Children { holdings, lost_none } => {
+                    format!("{name}{at}: {}", super::children::differences(holdings, *lost_none))
+                }
+                _ => format!("{name} has {number} {things} in only one child{at}"),
+            },
+            FindingKind::ChildrenAgree => format!("Each child of {name} holds all {number} {things}{at}"),
             FindingKind::Undelivered => {
                 format!("{name} had not yet delivered {share} acknowledged {things}{place}")
             }

@@ -19,6 +19,8 @@ pub(crate) fn key_settings(run: &Run, subject: &Subject) -> String {
         |most| if most == 1 { "no batches".to_owned() } else { format!("batches up to {}", count(most)) };
     let tuning = subject.tuning();
     let queue = tuning.queue;
+    // Only PostgreSQL's stock client has pools. A commit that notifies cannot share its flush with another.
+    let notifies_in_each_commit = tuning.pool_size.is_some() && queue.poll_interval_ms.is_none();
     let facts = [
         Some(format!("{}{stated}", AckPromise::of(subject).facts())),
         queue.is_leader_only.then(|| "leader only (acks = 1), not idempotent".to_owned()),
@@ -36,6 +38,7 @@ pub(crate) fn key_settings(run: &Run, subject: &Subject) -> String {
         subject.setup().has_ids.map(|has_ids| if has_ids { "with ids" } else { "no ids" }.to_owned()),
         tuning.client.map(|client| format!("{client} client")),
         tuning.pool_size.map(|size| format!("connection pools of {size}")),
+        notifies_in_each_commit.then(|| "a NOTIFY in each commit, so commits take turns".to_owned()),
         queue.poll_interval_ms.map(|ms| format!("polls every {ms} ms")),
     ];
     facts.into_iter().flatten().collect::<Vec<_>>().join(", ")

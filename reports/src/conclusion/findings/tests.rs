@@ -210,3 +210,36 @@ fn restarts_of_a_consumer_are_told_and_can_be_gated() {
     judge("nats.delivery.consumer_restarts == 0", &mut run, None);
     assert_eq!(kinds(&run), [FindingKind::ConsumerRestarts, FindingKind::GateFailed]);
 }
+
+#[test]
+fn the_answer_tells_what_each_child_of_a_composite_holds() {
+    let child = |name: &str, holds| Holding {
+        child: name.to_owned(),
+        holds,
+        is_read_to_end: true,
+        ..Holding::default()
+    };
+    let with = |kafka: Holding, alone| {
+        let redis = Holding { alone, ..child("redis", 2_000) };
+        nats(1, |run| trial(run).set_holdings(&[redis, kafka]))
+    };
+    let agreeing = kinds(&with(child("kafka", 2_000), 0));
+    assert!(
+        agreeing.contains(&FindingKind::ChildrenAgree) && !agreeing.contains(&FindingKind::ChildrenDiffer)
+    );
+
+    for (kafka, wanted) in [
+        (child("kafka", 1_588), "412 messages are only in redis (redis holds 2,000 and kafka holds 1,588)."),
+        (
+            Holding { missing: 12, ..child("kafka", 1_588) },
+            "412 messages are only in redis; kafka lost 12 messages that it had acknowledged",
+        ),
+        (
+            Holding { missing: 12, is_read_to_end: false, ..child("kafka", 1_588) },
+            "412 messages came only from redis; kafka was not read to its end",
+        ),
+    ] {
+        let headline = answer(&with(kafka, 412)).headline;
+        assert!(headline.starts_with(&format!("nats: none lost; {wanted}")), "{headline}");
+    }
+}

@@ -27,7 +27,6 @@ pub(super) const BASIC_QOS_OK: Method = (60, 11);
 pub(super) const BASIC_CONSUME: Method = (60, 20);
 pub(super) const BASIC_CANCEL: Method = (60, 30);
 pub(super) const BASIC_PUBLISH: Method = (60, 40);
-pub(super) const BASIC_RETURN: Method = (60, 50);
 pub(super) const BASIC_DELIVER: Method = (60, 60);
 pub(super) const BASIC_ACK: Method = (60, 80);
 pub(super) const BASIC_NACK: Method = (60, 120);
