@@ -34,7 +34,7 @@ pub(crate) enum Command {
 pub(crate) enum Compare {
     /// Message queues: memory, nats, kafka, composite, postgres, pgmq, rabbitmq, redis
     Queues {
-        /// Subjects, separated by commas
+        /// Subjects, separated by commas; `redis+kafka` is a dual write
         #[arg(
             long,
             value_delimiter = ',',
