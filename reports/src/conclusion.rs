@@ -24,6 +24,7 @@ pub(crate) mod ranking;
 mod subject;
 mod summarize;
 pub(crate) mod sweep;
+pub(crate) mod upgrade;
 pub(crate) mod warnings;
 
 pub use crate::facts::{HoldResult, Stage, Verdict};

@@ -43,7 +43,7 @@ pub(crate) use failed_requests::failed_shares;
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
 pub(crate) use queuebench_numerics::bootstrap::{self, median};
-pub(crate) use recovery::{FaultRecovery, phase_of, recovery_after};
+pub(crate) use recovery::{FaultRecovery, outages_of_steps, phase_of, recovery_after};
 pub(crate) use stalls::pooled;
 #[doc(hidden)]
 pub use stalls::stall_warnings;

@@ -12,4 +12,5 @@ mod scaling;
 pub(crate) mod summary;
 pub(crate) mod summary_table;
 mod sweep;
+mod upgrade;
 pub(crate) mod variants;

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::upgrade::UpgradeResult;
 use crate::{
     facts::{Counted, Holding, Stage},
     record::{GateResult, Run, Subject},
@@ -16,6 +17,8 @@ use crate::{
 pub enum FindingKind {
     /// The subject broke its promise. The count is that of its lost messages, unless it was allowed to lose them.
     PromiseBroken,
+    /// A member did not serve on the release of an upgrade or a rollback. The count is that of the trials.
+    UpgradeRefused,
     /// The run proves neither that the subject kept its promise nor that it broke it.
     NotVerified,
     /// The run was asked for a fault, and could inject it into no subject.
@@ -53,6 +56,8 @@ pub enum FindingKind {
     UnreadableValue,
     /// Each child of a composite holds every message. The count is that of the messages.
     ChildrenAgree,
+    /// An upgrade or a rollback reached all members. The metric is the time without acknowledgements in all its steps.
+    Upgrade,
     /// In one metric, the subject beats some of its rivals and none beats it.
     Lead,
 }
@@ -78,6 +83,8 @@ pub struct Finding {
     pub(crate) cause: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log: Option<LogQuote>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) upgrade: Option<Box<UpgradeResult>>,
     #[serde(skip)]
     pub(crate) counted: Counted,
     /// How the count divides among the stages.
@@ -138,6 +145,7 @@ impl Finding {
             value: None,
             cause: None,
             log: None,
+            upgrade: None,
             counted: Counted::of(run),
             by_stage: Vec::new(),
             detail: Detail::None,

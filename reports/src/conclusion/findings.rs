@@ -6,11 +6,12 @@ use super::{
     Counts, DeliveryState, StageCounts, SubjectConclusion,
     finding::{Detail, Finding, FindingKind, LogQuote, StageCount},
     ranking::leaders::{Lead, leads},
+    upgrade::{self, UpgradeResult},
 };
 use crate::{
     facts::{Holding, Incident, Stage, Verdict, WarningCode},
     record::{DeliveryVerdict, Fault, Run, Subject, Trial},
-    statistics::leading::ranking_metrics,
+    statistics::{Metric, leading::ranking_metrics},
     text::distinct,
 };
 
@@ -20,6 +21,7 @@ pub(super) fn of_run(run: &Run, subjects: &[SubjectConclusion]) -> Vec<Finding> 
     for (subject, concluded) in run.subjects.iter().zip(subjects) {
         let finder = Finder { run, subject, concluded };
         all.extend(finder.broken_promise());
+        all.extend(finder.refused_upgrade());
         all.extend(finder.not_verified());
         all.extend(finder.ended_server());
         all.extend(finder.queue_gone());
@@ -33,6 +35,7 @@ pub(super) fn of_run(run: &Run, subjects: &[SubjectConclusion]) -> Vec<Finding> 
         all.extend(finder.objective());
         all.extend(finder.cut_short());
         all.extend(finder.unreadable_values());
+        all.extend(finder.upgrades());
     }
     all.extend(no_fault_injected(run));
     all.extend(gates(run));
@@ -103,8 +106,32 @@ impl Finder<'_> {
         Some(finding)
     }
 
+    fn refused_upgrade(&self) -> Option<Finding> {
+        let refused = upgrade::refused(self.subject);
+        let first = refused.first()?;
+        let refusal = first.refusal.as_ref()?;
+        let mut finding = self.counting_trials(FindingKind::UpgradeRefused, first.failure()?, refused.len());
+        finding.out_of = Some(self.subject.trials.len() as u64);
+        finding.log = quote(format!("logs/{}.log then said", refusal.name), &refusal.last_lines);
+        Some(finding)
+    }
+
+    fn upgrades(&self) -> Vec<Finding> {
+        let finding = |result: UpgradeResult| Finding {
+            stage: Some(Stage::Rounds),
+            metric: Some(Metric::Unavailable.key().to_owned()),
+            value: result.outages_s.iter().copied().reduce(|a, b| a + b).map(|seconds| seconds * 1e6),
+            upgrade: Some(Box::new(result)),
+            ..self.finding(FindingKind::Upgrade, None)
+        };
+        upgrade::results(self.subject).into_iter().map(finding).collect()
+    }
+
     fn not_verified(&self) -> Option<Finding> {
         let cause = self.concluded.not_verified()?;
+        if upgrade::refused(self.subject).iter().any(|refused| refused.failure().as_deref() == Some(cause)) {
+            return None;
+        }
         Some(self.finding(FindingKind::NotVerified, Some(cause.to_owned())))
     }
 

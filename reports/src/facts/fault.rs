@@ -15,6 +15,16 @@ impl Fault {
         self.kind.ends_with("power-cut")
     }
 
+    /// Whether it changed the release of the servers.
+    pub(crate) fn is_upgrade(&self) -> bool {
+        matches!(self.kind.as_str(), "upgrade" | "rollback")
+    }
+
+    /// Whether it hit one member after the other, so that it may have caused several outages.
+    pub(crate) fn is_rolling(&self) -> bool {
+        self.is_upgrade() || self.kind == "rolling-restart"
+    }
+
     fn ends_a_process(&self) -> bool {
         self.cut_power()
             || matches!(

@@ -6,7 +6,7 @@
 //! window, except the outage, whose ends are computed from the number of missing acknowledgements.
 
 use super::bootstrap::median;
-use crate::record::{Fault, Phase, Trial, Window};
+use crate::record::{Fault, Phase, Trial, Upgrade, Window};
 
 /// The rate has recovered at this share of the rate before the fault.
 const RATE_BACK: f64 = 0.95;
@@ -52,6 +52,31 @@ pub(crate) fn phase_of<'t>(trial: &'t Trial, fault: &Fault) -> Option<&'t Phase>
 
 /// `None` if there is too little data before the fault to establish what is normal.
 pub(crate) fn recovery_after(trial: &Trial, fault: &Fault) -> Option<FaultRecovery> {
+    let later =
+        trial.faults.iter().map(|other| other.start_s).filter(|at_s| *at_s > fault.start_s + EFFECT_WITHIN_S);
+    recovery_until(trial, fault, later.fold(f64::INFINITY, f64::min))
+}
+
+/// The time without acknowledgements in each step of an upgrade; `None` as for [`recovery_after`].
+pub(crate) fn outages_of_steps(trial: &Trial, upgrade: &Upgrade) -> Option<Vec<f64>> {
+    let later_faults = trial.faults.iter().map(|fault| fault.start_s).filter(|at_s| *at_s > upgrade.end_s());
+    let next_fault_s = later_faults.fold(f64::INFINITY, f64::min);
+    let mut outages_s = Vec::new();
+    for (index, step) in upgrade.steps.iter().enumerate() {
+        let next_s = upgrade.steps.get(index + 1).map_or(next_fault_s, |next| next.start_s);
+        let fault = Fault {
+            kind: "upgrade".to_owned(),
+            target: step.member.clone(),
+            start_s: step.start_s,
+            end_s: Some(step.end_s),
+        };
+        outages_s.push(recovery_until(trial, &fault, next_s)?.unavailable_s);
+    }
+    Some(outages_s)
+}
+
+/// An outage that lasts into the next fault, at `next_s`, counts for that one from then on.
+fn recovery_until(trial: &Trial, fault: &Fault, next_s: f64) -> Option<FaultRecovery> {
     let phase = phase_of(trial, fault)?;
     let length_s = trial.series.window_s;
     let starts = || trial.faults.iter().map(|other| other.start_s).filter(|at_s| *at_s >= phase.start_s);
@@ -80,11 +105,15 @@ pub(crate) fn recovery_after(trial: &Trial, fault: &Fault) -> Option<FaultRecove
     }
     // A slowdown that begins long after the fault has another cause.
     let felt_until_s = fault.end_s.unwrap_or(fault.start_s) + EFFECT_WITHIN_S;
+    // A subject that has recovered from one member's restart has not yet recovered from the next one's.
+    let is_late_outage =
+        |window: &&Window| fault.is_rolling() && window.start_s <= felt_until_s && window.acknowledged == 0;
+    let last_outage = after.iter().rposition(is_late_outage).unwrap_or(0);
     let back_s = |not_before: usize, is_good: &dyn Fn(&Window) -> bool| {
         let felt = after.iter().take_while(|window| window.start_s <= felt_until_s);
         let Some(bad) = felt.clone().position(|window| !is_good(window)) else { return Some(0.0) };
         let lasts = |at: &usize| after[*at..].iter().take(RECOVERED_WINDOWS).all(|window| is_good(window));
-        let back = (bad.max(not_before)..after.len()).find(lasts)?;
+        let back = (bad.max(not_before).max(last_outage)..after.len()).find(lasts)?;
         Some((after[back].start_s - fault.start_s).max(0.0))
     };
     let rate_back_s = back_s(0, &|window| answered(window) >= RATE_BACK * usual);
@@ -99,10 +128,10 @@ pub(crate) fn recovery_after(trial: &Trial, fault: &Fault) -> Option<FaultRecove
     });
     let delivery_back_s =
         back_s(relapse.unwrap_or(0), &|window| delivered(window) >= RATE_BACK * usually_delivered);
-    // An outage that lasts into the next fault counts for that one from then on.
-    let next_s =
-        starts().filter(|at_s| *at_s > fault.start_s + EFFECT_WITHIN_S).fold(f64::INFINITY, f64::min);
-    let until_s = fault.start_s + rate_back_s.unwrap_or(f64::INFINITY);
+    let mut until_s = fault.start_s + rate_back_s.unwrap_or(f64::INFINITY);
+    if fault.is_rolling() {
+        until_s = until_s.max(felt_until_s);
+    }
     let missing =
         after.iter().take_while(|window| window.start_s < until_s && window.start_s + length_s <= next_s);
     let shortfalls: Vec<f64> = missing.map(|window| (1.0 - answered(window) / usual).max(0.0)).collect();
@@ -195,6 +224,24 @@ mod tests {
         let is_measured =
             |at_s| recovery_after(trial, &sample::fault("kill", "nats", at_s, at_s + 1.0)).is_some();
         assert_eq!([3.7, 11.7].map(is_measured), [true, false]);
+    }
+
+    #[test]
+    fn every_outage_of_a_rolling_fault_counts_and_belongs_to_its_step() {
+        let (mut run, _) = sample::raw(1);
+        let trial = &mut run.subjects[1].trials[0];
+        for window in &mut trial.series.windows {
+            let is_down = window.start_s == 4.5 || (8.0..9.5).contains(&window.start_s);
+            window.acknowledged = if is_down { 0 } else { 1_000 };
+            window.response_p95_us = (!is_down).then_some(900.0);
+        }
+        trial.faults = vec![sample::fault("upgrade", "nats", 4.5, 9.6)];
+        let whole = recovery_after(trial, &trial.faults[0]).unwrap();
+        assert_eq!((whole.unavailable_s, whole.rate_back_s), (2.0, Some(5.0)));
+        let step = |(start_s, end_s)| crate::record::UpgradeStep { member: String::new(), start_s, end_s };
+        let upgrade =
+            Upgrade { steps: [(4.5, 6.0), (6.0, 8.0), (8.0, 9.6)].map(step).into(), ..Upgrade::default() };
+        assert_eq!(outages_of_steps(trial, &upgrade), Some(vec![0.5, 0.0, 1.5]));
     }
 
     #[test]

@@ -151,9 +151,14 @@ fn of_trials(run: &Concluded<'_>) -> Sentences {
     let effect =
         faults::nothing_lost_in_power_cut(run).or_else(|| faults::outage(run).filter(|_| events.is_empty()));
     let mut all = Sentences { headline: Vec::from_iter(effect), ..Sentences::default() };
+    // With one subject, what an upgrade did is the whole answer.
+    let is_rehearsal =
+        [FindingKind::Upgrade, FindingKind::UpgradeRefused].map(|kind| run.conclusion().has(kind));
+    let is_rehearsal = is_rehearsal.contains(&true) && run.subjects.len() == 1;
     let is_broken = run.conclusion().has(FindingKind::PromiseBroken)
         || events.is_empty() && faults::unrecovered(run).is_some();
     all.findings.extend(run.subjects.iter().filter_map(|subject| faults::sentence(run, subject)));
+    all.findings.extend(run.subjects.iter().flat_map(|subject| super::upgrade::details(run, subject)));
     for metrics in [events, usual] {
         let rankings: Vec<_> =
             metrics.iter().map(|(metric, phase)| ranking::by_metric(run, phase, *metric)).collect();
@@ -163,7 +168,7 @@ fn of_trials(run: &Concluded<'_>) -> Sentences {
         let covers_all = families(run).len() == 1
             && changes.len() == metrics.len() * (run.subjects.len() - 1)
             && changes.len() <= COMPARISONS_MAX;
-        let is_answered = is_broken || !all.lines().is_empty() || run.objective().is_some();
+        let is_answered = is_broken || is_rehearsal || !all.lines().is_empty() || run.objective().is_some();
         if !is_answered && !covers_all {
             all.comparisons.append(&mut ranks);
         }

@@ -24,6 +24,8 @@ enum Place {
     First,
     /// Between that sentence and the comparisons of speed.
     Gates,
+    /// After the gates, a line for each.
+    Results,
     Details,
     /// A sentence that covers all subjects at once says it.
     Elsewhere,
@@ -32,6 +34,7 @@ enum Place {
 fn place(kind: FindingKind) -> Place {
     match kind {
         FindingKind::PromiseBroken
+        | FindingKind::UpgradeRefused
         | FindingKind::NotVerified
         | FindingKind::NoFaultInjected
         | FindingKind::QueueGone
@@ -43,6 +46,7 @@ fn place(kind: FindingKind) -> Place {
         | FindingKind::Rejections
         | FindingKind::ConsumerRestarts => Place::First,
         FindingKind::GateFailed | FindingKind::GateUndecided => Place::Gates,
+        FindingKind::Upgrade => Place::Results,
         // The cause of "not verified" names an ended server already.
         FindingKind::ServerEnded | FindingKind::UnreadableValue | FindingKind::ChildrenAgree => {
             Place::Details
@@ -58,6 +62,7 @@ fn place(kind: FindingKind) -> Place {
 #[derive(Debug, Default)]
 pub(crate) struct Worded {
     pub(crate) first: Vec<Line>,
+    /// And after them the results of upgrades.
     pub(crate) gates: Vec<Line>,
     pub(crate) details: Vec<String>,
 }
@@ -92,6 +97,7 @@ impl Worded {
                 }
                 Place::First => worded.add_first(kind, &all),
                 Place::Gates => worded.gates.extend(gate_lines(kind, &all)),
+                Place::Results => worded.gates.extend(all.iter().map(|one| Line::of(kind, one.sentence()))),
                 Place::Details => worded.details.extend(all.iter().map(Located::sentence)),
                 Place::Elsewhere => {}
             }
@@ -213,6 +219,17 @@ impl Located<'_> {
             FindingKind::PromiseBroken if finding.count.is_none() => format!("{name} {broke}{at}"),
             FindingKind::PromiseBroken if finding.detail == Detail::BrokenByLoss => loss,
             FindingKind::PromiseBroken => format!("{loss}, and {broke}"),
+            FindingKind::UpgradeRefused if finding.out_of == Some(1) => {
+                format!("{name} failed to change its release{at}")
+            }
+            FindingKind::UpgradeRefused => {
+                format!("{name} failed to change its release in {share} trials{at}")
+            }
+            FindingKind::Upgrade => finding
+                .upgrade
+                .as_ref()
+                .map(|result| super::upgrade::clause(name, result, at))
+                .unwrap_or_default(),
             FindingKind::NotVerified => format!("{name} is not verified{at}"),
             FindingKind::NoFaultInjected => {
                 format!("the fault could hit no subject{at}, so the run shows nothing about it")

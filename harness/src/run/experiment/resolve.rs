@@ -51,6 +51,10 @@ impl Draft {
             profile.set_timeline(scenario::in_profile(&options.faults, &profile));
         }
         if let Some(release) = &options.upgrade_to {
+            if !profile.faults.is_empty() {
+                // It speaks of the faults that the upgrade replaces.
+                profile.description = None;
+            }
             profile.set_timeline(vec![scenario::upgrade(release, &profile)]);
         }
         for (key, value) in of_faults {

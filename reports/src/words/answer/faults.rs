@@ -147,6 +147,13 @@ pub(super) fn sentence(run: &Concluded<'_>, subject: &Subject) -> Option<String>
     if only_clients && hit.iter().all(|trial| trial.program().is_some()) {
         return None;
     }
+    // The first lines have the outages of upgrades.
+    if hit.iter().flat_map(|trial| &trial.faults).all(Fault::is_upgrade) {
+        let trials =
+            if hit.len() > 1 { format!(" in {}", plural(hit.len(), "trial")) } else { String::new() };
+        let faults = and(&distinct(&descriptions));
+        return Some(format!("{} ({faults}): {}{trials}.", subject.name, delivery_counts(run, subject)));
+    }
     let effect = if only_clients { longest_delay(&hit)? } else { recovery(&after) };
     let kills = hit.iter().flat_map(|trial| &trial.faults).filter(|fault| fault.kind == "kill");
     let dead_s = median(&kills.filter_map(|fault| Some(fault.end_s? - fault.start_s)).collect::<Vec<_>>());

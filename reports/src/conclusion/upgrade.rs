@@ -1,0 +1,90 @@
+//! What the upgrades of a subject showed, over all its trials.
+
+use indexmap::IndexMap;
+use serde::Serialize;
+
+use crate::{
+    record::{Subject, Trial, Upgrade, UpgradeLatency},
+    statistics::{median, outages_of_steps},
+};
+
+/// One upgrade or rollback of a profile that reached all members. Its figures are medians over the trials.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct UpgradeResult {
+    /// The child whose servers it changed, if the subject is a composite.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) child: Option<String>,
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) is_rollback: bool,
+    pub(crate) members: usize,
+    /// One for each step. Empty if too little load came before it to tell what is normal.
+    pub(crate) outages_s: Vec<f64>,
+    /// A shorter outage may not show.
+    pub(crate) resolution_s: f64,
+    pub(crate) response_p95_us: UpgradeLatency,
+    pub(crate) end_to_end_p95_us: UpgradeLatency,
+}
+
+/// In the order of the profile.
+pub(super) fn results(subject: &Subject) -> Vec<UpgradeResult> {
+    // By the servers' name and the number of the upgrade among theirs.
+    let mut alike = IndexMap::<(String, usize), Vec<(&Trial, Upgrade)>>::new();
+    for trial in &subject.trials {
+        let upgrades = trial.upgrades();
+        for (index, upgrade) in upgrades.iter().enumerate().filter(|(_, upgrade)| upgrade.refusal.is_none()) {
+            let number = upgrades[..index].iter().filter(|earlier| earlier.server == upgrade.server).count();
+            alike.entry((upgrade.server.clone(), number)).or_default().push((trial, upgrade.clone()));
+        }
+    }
+    alike.values().filter_map(|trials| result(subject, trials)).collect()
+}
+
+fn result(subject: &Subject, trials: &[(&Trial, Upgrade)]) -> Option<UpgradeResult> {
+    let (trial, first) = trials.first()?;
+    let outages: Vec<_> =
+        trials.iter().filter_map(|(trial, upgrade)| outages_of_steps(trial, upgrade)).collect();
+    let of_step =
+        |step: usize| median(&Vec::from_iter(outages.iter().filter_map(|steps| steps.get(step).copied())));
+    let upgrades = || trials.iter().map(|(_, upgrade)| upgrade);
+    Some(UpgradeResult {
+        child: subject.backend.ends_with("composite").then(|| first.server.clone()),
+        from: first.from.clone(),
+        to: first.to.clone(),
+        is_rollback: first.is_rollback,
+        members: first.members,
+        outages_s: (0..first.steps.len()).map_while(of_step).collect(),
+        resolution_s: trial.series.window_s,
+        response_p95_us: medians(&Vec::from_iter(upgrades().map(|upgrade| upgrade.response_p95_us))),
+        end_to_end_p95_us: medians(&Vec::from_iter(upgrades().map(|upgrade| upgrade.end_to_end_p95_us))),
+    })
+}
+
+fn medians(trials: &[UpgradeLatency]) -> UpgradeLatency {
+    let of = |period: fn(&UpgradeLatency) -> Option<f64>| {
+        median(&Vec::from_iter(trials.iter().filter_map(period)))
+    };
+    UpgradeLatency {
+        before: of(|trial| trial.before),
+        during: of(|trial| trial.during),
+        after: of(|trial| trial.after),
+    }
+}
+
+/// The upgrades that a member refused, at most one for each trial.
+pub(super) fn refused(subject: &Subject) -> Vec<Upgrade> {
+    let of_trial = |trial: &Trial| trial.upgrades().into_iter().find(|upgrade| upgrade.refusal.is_some());
+    subject.trials.iter().filter_map(of_trial).collect()
+}
+
+/// How many messages the first release wrote and the last one read, in the trials whose upgrades were all done.
+pub(crate) fn messages_carried_over(subject: &Subject) -> u64 {
+    let of_trial = |trial: &Trial| {
+        let upgrades = trial.upgrades();
+        let witness = trial.witness()?;
+        let is_done = !upgrades.is_empty() && upgrades.iter().all(|upgrade| upgrade.refusal.is_none());
+        let is_whole = witness.delivery.lost == 0 && witness.not_verified.is_none();
+        (is_done && is_whole).then_some(witness.before_fault)
+    };
+    subject.trials.iter().filter_map(of_trial).sum()
+}

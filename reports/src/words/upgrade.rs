@@ -1,0 +1,154 @@
+//! Words what an upgrade or a rollback did to the load.
+
+use crate::{
+    conclusion::{
+        Concluded,
+        upgrade::{UpgradeResult, messages_carried_over},
+    },
+    record::{Subject, Trial, UpgradeLatency},
+    statistics::{Unit, median, scale::Scale},
+    text::{
+        and,
+        figures::{count, span},
+    },
+};
+
+/// A shorter outage would print as 0.0 s.
+const MIN_OUTAGE_S: f64 = 0.05;
+
+/// Like `nats was upgraded from 2.11.3 to 2.12.1: unavailable for …; response p95 …`. `at` names a sweep's points.
+pub(super) fn clause(name: &str, result: &UpgradeResult, at: &str) -> String {
+    let UpgradeResult { child, from, to, .. } = result;
+    let verb = if result.is_rollback { "was rolled back" } else { "was upgraded" };
+    let who = child.as_ref().map_or_else(|| name.to_owned(), |child| format!("The child {child} of {name}"));
+    let figures: Vec<_> =
+        outages(result).into_iter().chain(latency("response", result, result.response_p95_us)).collect();
+    let colon = if figures.is_empty() { "" } else { ": " };
+    format!("{who} {verb} from {from} to {to}{at}{colon}{}", figures.join("; "))
+}
+
+fn outages(result: &UpgradeResult) -> Option<String> {
+    let length = |&seconds: &f64| match seconds < MIN_OUTAGE_S {
+        true => format!("under {}", span(result.resolution_s)),
+        false => span(seconds),
+    };
+    match &Vec::from_iter(result.outages_s.iter().map(length))[..] {
+        [] => None,
+        [only] => Some(format!("unavailable for {only}")),
+        all if all.iter().all(|step| *step == all[0]) => {
+            Some(format!("unavailable for {} at each of {} steps", all[0], all.len()))
+        }
+        all => Some(format!("unavailable for {} at its {} steps", and(all), all.len())),
+    }
+}
+
+fn latency(kind: &str, result: &UpgradeResult, p95_us: UpgradeLatency) -> Option<String> {
+    let during = if result.members > 1 { "while mixed" } else { "around the restart" };
+    let mut parts = Vec::new();
+    for (us, period) in [(p95_us.before, "before"), (p95_us.during, during), (p95_us.after, "after")] {
+        if let Some(us) = us {
+            parts.push(format!("{} {period}", Scale::alone(Unit::Microseconds, us)));
+        }
+    }
+    (!parts.is_empty()).then(|| format!("{kind} p95 {}", parts.join(", ")))
+}
+
+/// What the first lines leave out about a subject's upgrades and rolling restarts.
+pub(super) fn details(run: &Concluded<'_>, subject: &Subject) -> Vec<String> {
+    let name = &subject.name;
+    let own = run.conclusion().findings.iter().filter(|finding| finding.subject() == Some(name));
+    let results: Vec<_> = own.filter_map(|finding| finding.upgrade.as_deref()).collect();
+    let mut sentences = Vec::new();
+    for result in &results {
+        if let Some(figures) = latency("end-to-end", result, result.end_to_end_p95_us) {
+            sentences.push(format!("{name} from {} to {}: {figures}.", result.from, result.to));
+        }
+    }
+    let carried_over = messages_carried_over(subject);
+    if carried_over > 0 {
+        let messages = count(carried_over);
+        sentences.push(match results[..] {
+            [only] => format!(
+                "{name} read as {} all {messages} messages that it had stored as {}.",
+                only.to, only.from
+            ),
+            _ => format!(
+                "{name} read at the end all {messages} messages that it had stored before the first upgrade."
+            ),
+        });
+    }
+    if let Some(seconds) = median(&Vec::from_iter(subject.trials.iter().filter_map(Trial::overtime_s))) {
+        sentences.push(format!(
+            "The load of {name} went on {} longer than planned, until after its last member was back.",
+            span(seconds)
+        ));
+    }
+    sentences
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        conclusion::{Conclusion, Ending, FindingKind, summarize},
+        record::{EndedServer, Run, Upgrade, UpgradeLatency, UpgradeStep},
+        sample,
+        words::answer::answer,
+    };
+
+    /// nats is silent for 1.5 s in the second of two steps.
+    fn upgraded(refusal: Option<EndedServer>) -> Run {
+        let (mut run, _) = sample::raw(1);
+        run.subjects.retain(|subject| subject.name == "nats");
+        run.skipped.clear();
+        let trial = &mut run.subjects[0].trials[0];
+        for window in &mut trial.series.windows {
+            window.acknowledged = if (7.0..8.5).contains(&window.start_s) { 0 } else { 1_000 };
+            window.response_p95_us = Some(900.0);
+        }
+        let step = |member: &str, start_s, end_s| UpgradeStep { member: member.to_owned(), start_s, end_s };
+        let upgrade = Upgrade {
+            from: "2.11.3".to_owned(),
+            to: "2.12.1".to_owned(),
+            members: 2,
+            steps: vec![step("node-1", 5.0, 7.0), step("node-2", 7.0, 9.0)],
+            refusal,
+            response_p95_us: UpgradeLatency { before: Some(900.0), during: Some(1.4e6), after: None },
+            ..Upgrade::default()
+        };
+        trial.faults = vec![sample::fault("upgrade", "nats", 5.0, 9.0)];
+        if let Some(cause) = upgrade.failure() {
+            trial.set_not_verified(cause);
+        }
+        trial.set_upgrades(&[upgrade]);
+        summarize(&mut run);
+        run
+    }
+
+    #[test]
+    fn the_answer_leads_with_the_outage_of_each_step_and_the_p95_of_each_period() {
+        let headline = answer(&upgraded(None)).headline.replace(['\u{a0}', '\u{202f}'], " ");
+        let wanted = "nats was upgraded from 2.11.3 to 2.12.1: unavailable for under 0.5 s and 1.5 s at its 2 steps; \
+                      response p95 900 µs before, 1.40 s while mixed.";
+        assert!(headline.contains(wanted), "{headline}");
+    }
+
+    #[test]
+    fn a_member_that_refuses_the_data_is_the_one_finding_with_its_log() {
+        let how = "it ended with exit status: 1".to_owned();
+        let run = upgraded(Some(EndedServer {
+            name: "nats-1".to_owned(),
+            how,
+            last_lines: vec!["bad format".to_owned()],
+        }));
+        let conclusion = Conclusion::of(&run, &[]);
+        assert_eq!(conclusion.ending, Ending::NotVerified);
+        let [finding] = &conclusion.findings[..] else { panic!("{:?}", conclusion.findings) };
+        assert_eq!(finding.kind(), FindingKind::UpgradeRefused);
+        assert_eq!(finding.log.as_ref().unwrap().lines, ["bad format"]);
+        let headline = answer(&run).headline;
+        assert!(
+            headline.starts_with("nats failed to change its release: node-2 did not serve as 2.12.1"),
+            "{headline}"
+        );
+    }
+}
