@@ -2,12 +2,10 @@
 
 use std::path::PathBuf;
 
-mod flags;
+pub use queuebench::cli::BenchFlags as Flags;
 
-pub use flags::Flags;
-
-/// The name of each load test of `all_subjects` begins with this.
-pub const LOAD_PREFIX: &str = "bench-";
+/// `Harness::bench` puts this before the name of each load test.
+const LOAD_PREFIX: &str = "bench-";
 
 /// With criterion's default of 100,000, drawing a bench's plots takes longer than measuring it.
 pub const RESAMPLES: usize = 10_000;

@@ -13,6 +13,7 @@ use crate::units::Span;
 
 mod agent;
 mod backends;
+mod bench_flags;
 mod completions;
 pub(crate) mod flags;
 mod help;
@@ -23,10 +24,13 @@ mod report;
 mod runs;
 mod shard;
 mod signals;
+pub(crate) mod test_flags;
 mod up;
 #[cfg(feature = "servers")]
 mod verify;
 
+#[doc(hidden)]
+pub use bench_flags::BenchFlags;
 #[cfg(not(feature = "servers"))]
 use own_servers::absent::Unread as Verify;
 #[cfg(feature = "servers")]
@@ -92,6 +96,12 @@ enum Command {
 }
 
 impl Cli {
+    /// Reads the process's arguments. A usage error is printed, and ends the process with 2.
+    pub(crate) fn of_process() -> Self {
+        // `cargo bench` adds this flag.
+        Self::parse_from(std::env::args_os().filter(|word| word != "--bench"))
+    }
+
     /// Whether the command sets up its own logging, as a pipeline service does.
     #[must_use]
     pub fn logs_itself(&self) -> bool {
@@ -174,7 +184,7 @@ fn stop_on_signal() -> CancellationToken {
     stop
 }
 
-fn print(text: &str) {
+pub(crate) fn print(text: &str) {
     use std::io::Write as _;
     // Ignore write errors: the reader may have closed the pipe (`| head`).
     let _ = writeln!(std::io::stdout(), "{}", crate::ui::printable(text.trim_end()));

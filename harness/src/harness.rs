@@ -2,10 +2,10 @@
 
 use std::process::{ExitCode, Termination};
 
-use clap::Parser as _;
-
-use crate::cli::Cli;
+use crate::cli::test_flags::{self, Wanted};
+use crate::cli::{Cli, print};
 use crate::exit::Exit;
+use crate::load_test::{self, LoadTest};
 use crate::program::{self, prepare_process};
 use crate::queue::Client;
 use crate::subject::custom::Custom;
@@ -39,10 +39,12 @@ impl Harness {
         self
     }
 
-    /// Runs your `main`, and lets a [`LoadTest`](crate::LoadTest) in it start this program again.
+    /// Runs your `main`, and lets a [`LoadTest`] in it start this program again.
     ///
     /// Our pipeline, store and cluster need that, and so do shards and the faults that kill a client. Call it first in a
     /// program, or in a test or bench with `harness = false`. In the processes that a run starts, it skips your `main`.
+    ///
+    /// As a test, it has the name of its file, and answers `--list` and the filters of `cargo test` and nextest.
     ///
     /// ```no_run
     /// fn main() -> std::process::ExitCode {
@@ -59,6 +61,35 @@ impl Harness {
         if program::is_started_by_run() {
             return self.main();
         }
+        let program = std::env::current_exe().unwrap_or_default();
+        match test_flags::wanted(&program, std::env::args_os().skip(1)) {
+            Wanted::Run => return self.run_as_host(main),
+            Wanted::List(name) => print(&format!("{name}: test")),
+            Wanted::Nothing => {}
+        }
+        ExitCode::SUCCESS
+    }
+
+    /// Runs load tests as the `main` of a bench with `harness = false`, and prints the p95 and throughput of each subject.
+    ///
+    /// A bench is called `load/TEST/SUBJECT`. The flags are criterion's: filters, `--list`, `--quick`, `--save-baseline`
+    /// and `--baseline`. Without them, each run is compared with the one before. A subject that cannot start is skipped,
+    /// and a test that does not [pass](crate::Report::passed) fails the bench.
+    ///
+    /// ```no_run
+    /// fn main() -> std::process::ExitCode {
+    ///     let orders = queuebench::LoadTest::new("orders").backends(["nats", "redis"]).rate("2k/s");
+    ///     queuebench::Harness::new().bench([orders.gate("*.delivery.lost == 0")])
+    /// }
+    /// ```
+    pub fn bench(self, tests: impl IntoIterator<Item = LoadTest>) -> ExitCode {
+        if program::is_started_by_run() {
+            return self.main();
+        }
+        self.run_as_host(|| load_test::run_benches(tests.into_iter().collect()))
+    }
+
+    fn run_as_host<T: Termination>(self, main: impl FnOnce() -> T) -> ExitCode {
         program::become_host();
         self.register().map_or_else(ExitCode::from, |()| main().report())
     }
@@ -75,8 +106,7 @@ impl Harness {
         if let Err(exit) = self.register() {
             return exit.into();
         }
-        // `cargo bench` adds this flag. Clap prints usage errors itself and ends with 2.
-        let cli = match Cli::parse_from(std::env::args_os().filter(|word| word != "--bench")).node() {
+        let cli = match Cli::of_process().node() {
             Ok(node) => return node.run(),
             Err(cli) => cli,
         };

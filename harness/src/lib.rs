@@ -6,7 +6,18 @@
 //!
 //! # A first test
 //!
-//! Add `queuebench` and `tokio` to your `[dev-dependencies]`, and put this into a `#[tokio::test]`:
+//! Add `tokio` and these lines to `Cargo.toml`, with the path of your clone. They build all queues, without our own
+//! pipeline and stores, and only on Linux:
+//!
+//! ```toml
+//! [target.'cfg(target_os = "linux")'.dev-dependencies]
+//! queuebench = { path = "../queuebench/harness", default-features = false }
+//!
+//! [profile.dev.package."*"]
+//! debug = false
+//! ```
+//!
+//! Begin a test file with `#![cfg(target_os = "linux")]`, and put this into a `#[tokio::test]`:
 //!
 //! ```no_run
 //! # async fn test() -> Result<(), queuebench::Error> {
@@ -16,7 +27,8 @@
 //!     .duration("8s")
 //!     .trials(1)
 //!     .fault("kill-leader")
-//!     .slo("p50 < 5s")
+//!     .gate("*.delivery.lost == 0")
+//!     .gate("*.steady.end_to_end_p50_us < 5s")
 //!     .run()
 //!     .await?;
 //! report.assert_passed();
@@ -24,25 +36,23 @@
 //! ```
 //!
 //! Each backend is a *subject*, and one pass of the load over it is a *trial*. The test fails if a subject breaks its
-//! promise of delivery, or if none meets the *objective* in [`slo`](LoadTest::slo). The report is
+//! promise of delivery, or a [`gate`](LoadTest::gate). The report is
 //! `target/queuebench/orders/latest/index.html`.
 //!
-//! The servers come from Docker. Without it, the first run installs them with Go, Maven or micromamba. queuebench runs
-//! only on Linux.
+//! The servers come from Docker. Without it, the first run installs them with Go, Maven or micromamba.
 //!
 //! # Your own code as the worker
 //!
-//! A [`handler`](LoadTest::handler) gets each message as a [`Job`], and may share state with the test. After an `Err`,
-//! the queue delivers the job again. This test uses `memory`, which needs no server:
+//! A [`handler`](LoadTest::handler) gets each of your [`messages`](LoadTest::messages) as a [`Job`], and may share
+//! state with the test. After an `Err`, the queue delivers the job again. This test uses `memory`, which needs no server:
 //!
 //! ```no_run
-//! use std::sync::Arc;
-//! use std::sync::atomic::{AtomicU64, Ordering};
+//! use std::sync::{Arc, Mutex};
 //!
 //! use queuebench::{Job, LoadTest};
 //!
 //! # async fn test() -> Result<(), queuebench::Error> {
-//! let saved = Arc::new(AtomicU64::new(0));
+//! let saved = Arc::new(Mutex::new(Vec::new()));
 //! let database = Arc::clone(&saved);
 //! let save = move |job: Job| {
 //!     let database = Arc::clone(&database);
@@ -50,12 +60,14 @@
 //!         if job.attempt() == 1 {
 //!             return Err("the database is busy");
 //!         }
-//!         database.fetch_add(1, Ordering::Relaxed);
+//!         database.lock().unwrap().push(job.id());
 //!         Ok(())
 //!     }
 //! };
-//! let report = LoadTest::new("retries").backends(["memory"]).trials(1).handler(save).run().await?;
-//! assert_eq!(saved.load(Ordering::Relaxed), report.subjects()[0].acknowledged);
+//! let test = LoadTest::new("retries").backends(["memory"]).trials(1).max_attempts(3).backoff("10ms");
+//! let report = test.messages(|n| format!("order {n}")).handler(save).run().await?;
+//! report.assert_passed();
+//! report.assert_exactly_once(saved.lock().unwrap().clone());
 //! # Ok(()) }
 //! ```
 //!
@@ -72,8 +84,9 @@
 //!     .gate("*.*.end_to_end_p95_us <= 1.2x baseline")
 //!     .run()
 //!     .await?;
+//! report.assert_passed();
 //! for subject in report.subjects() {
-//!     println!("{}: p95 {:?}, {} lost", subject.name, subject.p95, subject.lost);
+//!     assert_eq!(subject.duplicated, 0, "{report}");
 //! }
 //! # Ok(()) }
 //! ```
@@ -86,6 +99,8 @@
 //! | find the highest rate | [`LoadTest::capacity`] |
 //! | see where the winner changes | [`LoadTest::sweep`] |
 //! | see whether a rate lasts | [`LoadTest::hold`] |
+//! | give your own service a broker, and break that | [`Broker`] |
+//! | measure under `cargo bench` | [`Harness::bench`] |
 //! | test your own client, or another broker | a [`Driver`](queue::driver::Driver) in [`LoadTest::with`] |
 //! | load our pipeline or store, or kill a client | [`Harness::host`] |
 //!
@@ -124,7 +139,7 @@ pub mod ui;
 mod victim;
 
 pub use harness::Harness;
-pub use load_test::{Error, ErrorKind, LoadTest, Report, SubjectReport};
+pub use load_test::{Broker, BrokerBuilder, Error, ErrorKind, LoadTest, PhaseReport, Report, SubjectReport};
 #[doc(inline)]
 pub use queuebench_harness::handler::Job;
 #[doc(inline)]
@@ -135,6 +150,8 @@ pub use queuebench_harness::{
 pub use queuebench_harness::{cluster, consistency, store};
 #[doc(no_inline)]
 pub use queuebench_queue as queue;
+#[doc(inline)]
+pub use queuebench_reports::finding;
 #[cfg(feature = "servers")]
 #[doc(inline)]
 pub use queuebench_stores::{cluster, consistency, store};

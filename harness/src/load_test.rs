@@ -3,26 +3,35 @@
 use std::ffi::{OsStr, OsString};
 use std::fmt::{self, Display};
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
 use queuebench_harness::handler::{Function, Job};
+use queuebench_harness::messages::MakeBody;
 
 use crate::cli::flags;
 use crate::queue::Client;
+use crate::run::experiment::caller::Caller;
 use crate::run::experiment::options::parse_trials;
-use crate::run::experiment::servers::{DATA_DIR_VARIABLE, data_dir};
+use crate::run::experiment::servers::data_dir_of_environment;
 use crate::run::experiment::{Kind, Request};
 use crate::subject::Backend;
 use crate::subject::custom::Custom;
 
+mod bench;
+mod broker;
+mod clock;
 mod error;
 mod report;
 mod runner;
+mod subject_report;
 
+pub(crate) use bench::run as run_benches;
+pub use broker::{Broker, BrokerBuilder};
 pub use error::{Error, ErrorKind};
-pub use report::{Report, SubjectReport};
+pub use report::Report;
+pub use subject_report::{PhaseReport, SubjectReport};
 
 /// Well below the 30 s after which most brokers give an unacknowledged job to another worker.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,10 +50,12 @@ pub struct LoadTest {
     clients: Vec<Custom>,
     handler: Option<Function>,
     handler_timeout: Duration,
+    allows_dead_letters: bool,
+    make_body: Option<MakeBody>,
 }
 
 /// Writes a method's value into a request, or says what is wrong with the value.
-type Change = Box<dyn FnOnce(&mut Request) -> Result<(), String> + Send + Sync>;
+type Change = Box<dyn Fn(&mut Request) -> Result<(), String> + Send + Sync>;
 
 enum Call {
     Method(&'static str, Change),
@@ -60,6 +71,8 @@ impl LoadTest {
             clients: Vec::new(),
             handler: None,
             handler_timeout: HANDLER_TIMEOUT,
+            allows_dead_letters: false,
+            make_body: None,
         }
     }
 
@@ -76,7 +89,7 @@ impl LoadTest {
     /// A built-in profile like `"spike"`, or a file. The other methods override its keys, and its gates apply.
     pub fn profile(self, name_or_file: impl AsRef<Path>) -> Self {
         let name = name_or_file.as_ref().display().to_string();
-        self.set("profile", |request| request.profile = Some(name))
+        self.set("profile", move |request| request.profile = Some(name.clone()))
     }
 
     /// How fast messages are due, like `"500/s"`.
@@ -94,6 +107,20 @@ impl LoadTest {
     /// The size of a message, like `"2KiB"`. A profile can take payloads from a file or a trace instead.
     pub fn payload(self, size: impl AsRef<str>) -> Self {
         self.parse("payload", size.as_ref(), |request, size| request.options.load.shape.payload = Some(size))
+    }
+
+    /// Makes the body of each message from its number, which the handler gets as [`Job::id`].
+    ///
+    /// The function runs when the message is due, so its time counts as latency, and it must not block. If it panics, the
+    /// run ends and the test fails. The servers are sized for the [`payload`](Self::payload), so give that too for bodies
+    /// of 100 KiB and more.
+    pub fn messages<F, Body>(mut self, make_body: F) -> Self
+    where
+        F: Fn(u64) -> Body + Send + Sync + 'static,
+        Body: Into<Vec<u8>>,
+    {
+        self.make_body = Some(Box::new(move |id| make_body(id).into()));
+        self
     }
 
     /// How many consumers share the messages. By default each works on one job at a time.
@@ -142,7 +169,7 @@ impl LoadTest {
     /// The [folder](Report::folder) of an earlier run, for gates like `"*.*.end_to_end_p95_us <= 1.2x baseline"`.
     pub fn baseline(self, run: impl AsRef<Path>) -> Self {
         let run = run.as_ref().to_owned();
-        self.set("baseline", |request| request.options.gates.baseline = Some(run))
+        self.set("baseline", move |request| request.options.gates.baseline = Some(run.clone()))
     }
 
     /// Repeats the load for each value of a key, like `"consumers=1,2,4"`. A test can sweep two keys.
@@ -188,11 +215,12 @@ impl LoadTest {
 
     /// Gives each message to `handler`, and acknowledges it when that returns `Ok`.
     ///
-    /// `Err` is a failed attempt, and the queue delivers the job again. The profile's `[consumer]` sets how often and how
-    /// soon: by default a job gets ten attempts without a pause. If the last attempt fails too, or the handler panics or
-    /// hangs, the run ends and the test fails with that message.
+    /// `Err` is a failed attempt, and the queue delivers the job again. If the last of
+    /// [`max_attempts`](Self::max_attempts) fails too, or the handler panics or hangs, the run ends and the test fails with
+    /// that message.
     ///
-    /// The handler also gets the messages of warm-ups. The tasks and sockets that it opens belong to your runtime.
+    /// The handler also gets the messages of warm-ups. The tasks and sockets that it opens belong to your runtime. If that
+    /// runtime's clock is paused, [`run`](Self::run) refuses every condition on latency.
     pub fn handler<F, Done, E>(mut self, handler: F) -> Self
     where
         F: Fn(Job) -> Done + Send + Sync + 'static,
@@ -203,6 +231,27 @@ impl LoadTest {
             let done = handler(job);
             Box::pin(async move { done.await.map_err(|error| format!("{error:#}")) })
         }));
+        self
+    }
+
+    /// How often the handler may fail a job. The default is 10.
+    pub fn max_attempts(self, count: u32) -> Self {
+        self.call("max_attempts", move |request| {
+            caller(request).max_attempts = Some(within(count, &(1..=100))?);
+            Ok(())
+        })
+    }
+
+    /// The pause between a failed attempt and the next, like `"100ms"`. By default there is none.
+    pub fn backoff(self, span: impl AsRef<str>) -> Self {
+        self.parse("backoff", span.as_ref(), |request, span| caller(request).backoff = Some(span))
+    }
+
+    /// Whether a job that fails its last attempt goes to a dead-letter queue. By default it fails the test.
+    ///
+    /// The run reads that queue too, and [`SubjectReport::dead_letters`] has the count.
+    pub fn dead_letters(mut self, are_allowed: bool) -> Self {
+        self.allows_dead_letters = are_allowed;
         self
     }
 
@@ -227,14 +276,14 @@ impl LoadTest {
     fn call(
         mut self,
         method: &'static str,
-        change: impl FnOnce(&mut Request) -> Result<(), String> + Send + Sync + 'static,
+        change: impl Fn(&mut Request) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
         self.calls.push(Call::Method(method, Box::new(change)));
         self
     }
 
-    fn set(self, method: &'static str, set: impl FnOnce(&mut Request) + Send + Sync + 'static) -> Self {
-        self.call(method, |request| {
+    fn set(self, method: &'static str, set: impl Fn(&mut Request) + Send + Sync + 'static) -> Self {
+        self.call(method, move |request| {
             set(request);
             Ok(())
         })
@@ -258,17 +307,18 @@ impl LoadTest {
         if name.is_empty() { "load-test".to_owned() } else { name }
     }
 
-    /// Takes the calls, and fills a request with them. Its runs go below `root`.
-    fn take_request(&mut self, root: &Path) -> Result<Request, Error> {
+    /// Fills a request with the calls. Its runs go below `root`.
+    fn request(&self, root: &Path) -> Result<Request, Error> {
         let mut request = Request::default();
         request.options.out = root.join(self.plain_name());
+        caller(&mut request).name = self.plain_name();
         let names_profile = self.calls.iter().any(|call| matches!(call, Call::Method("profile", _)));
-        for call in std::mem::take(&mut self.calls) {
+        for call in &self.calls {
             match call {
                 Call::Method(method, change) => {
                     change(&mut request).map_err(|reason| Error::of_method(method, &reason))?;
                 }
-                Call::Flags(words) => flags::read_into(&mut request, &words)
+                Call::Flags(words) => flags::read_into(&mut request, words)
                     .map_err(|reason| Error::of_method("flags", &reason.0))?,
             }
         }
@@ -276,13 +326,18 @@ impl LoadTest {
             request.options.require.push("all".to_owned());
         }
         if request.options.place.data_dir.is_none() {
-            request.options.place.data_dir = data_dir_of_environment()?;
+            request.options.place.data_dir =
+                data_dir_of_environment().map_err(|error| Error::of(error.into()))?;
         }
         if request.kind != Kind::Capacity {
             request.kind = kind_of(&request, names_profile);
         }
         Ok(request)
     }
+}
+
+fn caller(request: &mut Request) -> &mut Caller {
+    request.options.caller.get_or_insert_default()
 }
 
 /// What a request compares, as its backends tell.
@@ -297,11 +352,6 @@ fn kind_of(request: &Request, names_profile: bool) -> Kind {
     } else {
         Kind::Queues
     }
-}
-
-fn data_dir_of_environment() -> Result<Option<PathBuf>, Error> {
-    let folder = std::env::var(DATA_DIR_VARIABLE).ok().map(|text| data_dir(&text)).transpose();
-    folder.map_err(|reason| Error::new(ErrorKind::WrongValue, format!("{DATA_DIR_VARIABLE}: {reason}")))
 }
 
 fn within<T: PartialOrd + Display>(count: T, range: &RangeInclusive<T>) -> Result<T, String> {

@@ -27,7 +27,7 @@ pub(crate) mod experiment;
 #[cfg(test)]
 mod model;
 pub(crate) mod site;
-mod trial;
+pub(crate) mod trial;
 
 pub use engine::RunReport;
 use engine::journal::Journal;
@@ -150,7 +150,7 @@ async fn run_on(
     ui.stop_logging();
     // A journal does not hear of a warm-up that failed.
     for Part { point, journal } in parts.iter_mut().filter(|part| part.journal.failures.is_empty()) {
-        journal.failures.extend(point.profile.handler().and_then(|it| it.failure()).map(str::to_owned));
+        journal.failures.extend(point.profile.failure_of_caller().map(str::to_owned));
     }
     finish(&engine, sweep, &axes, parts)
 }

@@ -105,6 +105,12 @@ impl Server {
         self.recipe().url(address).unwrap_or_else(|| format!("{self}://{address}"))
     }
 
+    /// As [`url`](Self::url), or the address alone if the server's clients take no scheme.
+    #[doc(hidden)]
+    pub fn client_url(self, address: &str) -> String {
+        if self.recipe().has_url_scheme() { self.url(address) } else { address.to_owned() }
+    }
+
     /// Whether several of them form a cluster, which [`start_cluster`](crate::start_cluster) starts.
     pub fn has_members(self) -> bool {
         self.recipe().members().is_some()

@@ -1,16 +1,18 @@
 //! Presents a run's conclusion to a test.
 
 use std::fmt;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use queuebench_harness::handler::Handler;
-use queuebench_reports::conclusion::{Conclusion, SubjectConclusion, Verdict};
+use queuebench_harness::handler::{Handled, Handler};
+use queuebench_reports::conclusion::Conclusion;
+use queuebench_reports::finding::{Finding, FindingKind};
 use queuebench_reports::folder::{REPORT_FILE, RunFolder};
-use queuebench_reports::main_figures::MainFigures;
 use queuebench_reports::record::Run;
+use queuebench_reports::statistics::WarningCode;
 use queuebench_reports::sweep::Sweep;
 
+use super::SubjectReport;
 use crate::exit::Exit;
 use crate::run::RunReport;
 use crate::ui::printable;
@@ -25,58 +27,28 @@ pub struct Report {
     folder: PathBuf,
     page: PathBuf,
     subjects: Vec<SubjectReport>,
-}
-
-/// The figures and counts of one subject.
-///
-/// A figure is the median over the trials, in the phase that the report's table shows; `None` if it was not measured.
-/// A latency lasts from the moment when a message was due until a consumer was done with it, or until a store answered.
-/// A count covers all trials, also those of a hold or a search.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct SubjectReport {
-    /// As in [`LoadTest::backends`](crate::LoadTest::backends) or in the profile.
-    pub name: String,
-    /// In a sweep: the value of each swept key.
-    pub point: Vec<String>,
-    /// The median latency.
-    pub p50: Option<Duration>,
-    /// The 95th percentile of the latency.
-    pub p95: Option<Duration>,
-    /// The 99th percentile of the latency.
-    pub p99: Option<Duration>,
-    /// Messages that consumers got, or operations that a store answered.
-    pub throughput_per_s: Option<f64>,
-    /// Whether it met the objective; `None` without one, or if the run could not tell.
-    pub meets_objective: Option<bool>,
-    /// The highest rate that met the objective, if the run searched for headroom or capacity.
-    pub highest_per_s: Option<f64>,
-    /// Messages that the subject accepted.
-    pub acknowledged: u64,
-    /// Messages that it refused.
-    pub rejected: u64,
-    /// Messages whose producer got no answer. They may have arrived.
-    pub unknown: u64,
-    /// Distinct messages that consumers were done with.
-    pub received: u64,
-    /// Acknowledged messages that are proven gone.
-    pub lost: u64,
-    /// Deliveries of messages that were done already.
-    pub duplicated: u64,
-    /// Messages that came after a later one of the same producer and key.
-    pub reordered: u64,
-    /// Messages that arrived altered.
-    pub corrupted: u64,
+    findings: Vec<Finding>,
+    /// What a test that passes has not shown.
+    doubts: Vec<String>,
+    handled: Handled,
 }
 
 impl Report {
-    pub(super) fn of(name: &str, report: &RunReport, handler: Option<&Handler>) -> anyhow::Result<Self> {
+    /// `failure` says why one of the test's functions ended the run.
+    pub(super) fn of(
+        name: &str,
+        report: &RunReport,
+        handler: Option<&Handler>,
+        failure: Option<&str>,
+    ) -> anyhow::Result<Self> {
         let sweep = Sweep::open(&RunFolder::open(&report.folder)?)?;
         let subjects = match &sweep {
-            Some(sweep) => {
-                sweep.swept_values().zip(sweep.runs()).flat_map(|(point, run)| subjects(run, point)).collect()
-            }
-            None => subjects(&report.run, &[]),
+            Some(sweep) => sweep
+                .swept_values()
+                .zip(sweep.runs())
+                .flat_map(|(point, run)| SubjectReport::all_of(run, point))
+                .collect(),
+            None => SubjectReport::all_of(&report.run, &[]),
         };
         let page = report.folder.join(REPORT_FILE);
         let mut lines = vec![report.summary(sweep.as_ref()).trim_end().to_owned()];
@@ -84,11 +56,13 @@ impl Report {
         lines.extend(
             handler.and_then(Handler::first_error).map(|it| format!("the handler's first error: {it}")),
         );
-        let text = match handler.and_then(Handler::failure) {
+        let text = match failure {
             // The figures of the trials before it would only hide the cause.
             Some(failure) => format!("{failure}\nreport: {}", page.display()),
             None => lines.join("\n"),
         };
+        let points: Vec<_> = sweep.iter().flat_map(Sweep::runs).collect();
+        let findings = Conclusion::of(&report.run, &points).findings;
         Ok(Self {
             name: name.to_owned(),
             passed: report.exit(sweep.as_ref()) == Exit::Done,
@@ -96,7 +70,18 @@ impl Report {
             folder: report.folder.clone(),
             page,
             subjects,
+            doubts: doubts(&findings, points.first().copied().unwrap_or(&report.run)),
+            findings,
+            handled: handler.map(Handler::handled).unwrap_or_default(),
         })
+    }
+
+    /// Writes to the stream itself. Cargo would capture `eprintln!`, and hide it when the test passes.
+    pub(super) fn show_doubts(&self) {
+        for doubt in &self.doubts {
+            let line = format!("warning: load test `{}`: {doubt}", self.name);
+            let _ = writeln!(std::io::stderr(), "{}", printable(&line));
+        }
     }
 
     /// Whether the command would exit with 0.
@@ -114,6 +99,30 @@ impl Report {
     #[track_caller]
     pub fn assert_passed(&self) {
         assert!(self.passed, "the load test `{}` failed\n\n{self}", self.name);
+    }
+
+    /// Fails the test unless `ids` has the [id](crate::Job::id) of each job that the handler finished exactly once.
+    ///
+    /// Give it what your code has saved, in any order. It ignores the ids of warm-ups. That the handler got every
+    /// acknowledged message is part of [`assert_passed`](Self::assert_passed), so call that too.
+    ///
+    /// # Panics
+    /// With the ids that are missing, that are there more than once, or whose job the handler never finished.
+    #[track_caller]
+    pub fn assert_exactly_once(&self, ids: impl IntoIterator<Item = u64>) {
+        let mistakes = self.handled.mistakes_in(ids);
+        assert!(
+            mistakes.is_empty(),
+            "in the load test `{}`, not every job took effect exactly once\n  {}\nreport: {}",
+            self.name,
+            mistakes.join("\n  "),
+            self.page.display()
+        );
+    }
+
+    /// What the run concluded, the gravest first. The answer is made of these.
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
     }
 
     /// The HTML report: one file that you can forward.
@@ -143,32 +152,10 @@ impl fmt::Display for Report {
     }
 }
 
-fn subjects(run: &Run, point: &[String]) -> Vec<SubjectReport> {
-    let present = |(subject, SubjectConclusion { name, counts, verdict, highest_per_s, .. })| {
-        let MainFigures { latencies_us, throughput_per_s } = MainFigures::of(run, subject);
-        let [p50, p95, p99] = latencies_us.map(|us| Duration::try_from_secs_f64(us? / 1e6).ok());
-        SubjectReport {
-            name,
-            point: point.to_vec(),
-            p50,
-            p95,
-            p99,
-            throughput_per_s,
-            meets_objective: match verdict {
-                Some(Verdict::Met) => Some(true),
-                Some(Verdict::Missed) => Some(false),
-                _ => None,
-            },
-            highest_per_s,
-            acknowledged: counts.acknowledged,
-            rejected: counts.rejected,
-            unknown: counts.unknown,
-            received: counts.received,
-            lost: counts.lost,
-            duplicated: counts.duplicated,
-            reordered: counts.reordered,
-            corrupted: counts.corrupted,
-        }
-    };
-    run.subjects.iter().zip(Conclusion::of(run, &[]).subjects).map(present).collect()
+fn doubts(findings: &[Finding], run: &Run) -> Vec<String> {
+    let undecided = findings.iter().filter(|finding| finding.kind() == FindingKind::GateUndecided);
+    let mut doubts: Vec<_> = undecided.map(Finding::to_string).collect();
+    let paused = run.warnings.iter().filter(|warning| warning.code == WarningCode::PausedClock.as_str());
+    doubts.extend(paused.map(|warning| warning.text.clone()));
+    doubts
 }

@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use queuebench_harness::handler::{Calls, Handler};
+use queuebench_harness::messages::Messages;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Error, ErrorKind, LoadTest, Report};
+use super::{Error, ErrorKind, LoadTest, Report, clock};
 use crate::program;
-use crate::run::experiment::options::Caller;
 use crate::run::experiment::{Remarks, Resolved, Usage, Venue};
 use crate::run::run_resolved;
+use crate::subject::Backend;
 use crate::subject::custom::Custom;
 use crate::ui::{Ui, say};
 
@@ -25,24 +26,39 @@ const TURN_INTERVAL: Duration = Duration::from_millis(100);
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(test: LoadTest) -> Result<Report, Error> {
-    let (stop, caller, (end, ended)) =
-        (CancellationToken::new(), Handle::try_current().ok(), oneshot::channel());
-    let mut running = Running { stop: stop.clone(), thread: None };
-    let result = async {
-        let work = move || drop(end.send(run_blocking(test, caller, &stop)));
-        running.thread = Some(program::spawn_main_thread("queuebench", work)?);
-        ended.await.ok().context("the run's thread panicked")?
-    };
-    result.await.map_err(Error::of)
+    let stop = CancellationToken::new();
+    let caller = Handle::try_current().ok();
+    let (end, ended) = oneshot::channel();
+    let _thread = OwnThread::start("queuebench", &stop, {
+        let stop = stop.clone();
+        move || drop(end.send(run_blocking(test, caller, &stop)))
+    })?;
+    let result = ended.await.ok().context("the run's thread panicked").flatten();
+    let report = result.map_err(Error::of)?;
+    report.show_doubts();
+    Ok(report)
 }
 
-/// The thread of a run. Dropping it waits for the servers to stop, since the process may exit right afterwards.
-struct Running {
+/// A thread that owns servers. Dropping it waits for them to stop, since the process may exit right afterwards.
+#[derive(Debug)]
+pub(super) struct OwnThread {
     stop: CancellationToken,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Drop for Running {
+impl OwnThread {
+    /// `work` must end after `stop`.
+    pub(super) fn start(
+        name: &str,
+        stop: &CancellationToken,
+        work: impl FnOnce() + Send + 'static,
+    ) -> Result<Self, Error> {
+        let thread = program::spawn_main_thread(name, work).context("cannot start a thread");
+        Ok(Self { stop: stop.clone(), thread: Some(thread.map_err(Error::of)?) })
+    }
+}
+
+impl Drop for OwnThread {
     fn drop(&mut self) {
         self.stop.cancel();
         // Every step after a stop signal has a deadline.
@@ -58,16 +74,36 @@ fn run_blocking(
     let root = target_folder().join("queuebench");
     let _turn = wait_for_turn(&root, stop).with_context(|| format!("cannot use {}", root.display()))?;
     let _clients = test.clients.iter().copied().map(Registered::new).collect::<Result<Vec<_>, _>>()?;
-    let mut request = test.take_request(&root)?;
+    let mut request = test.request(&root)?;
+    ensure!(
+        test.handler.is_some() || !test.allows_dead_letters,
+        Error::of_method("dead_letters", "only a handler's jobs need it: give .handler()")
+    );
     let threads = test.handler.is_some().then(HandlerThreads::start).transpose()?;
     let handler = test.handler.take().zip(threads.as_ref()).map(|(function, threads)| {
-        let (timeout, threads, stop) = (test.handler_timeout, threads.handle.clone(), stop.clone());
-        Handler::new(Calls { function, timeout, threads, caller, stop })
+        Handler::new(Calls {
+            function,
+            timeout: test.handler_timeout,
+            allows_dead_letters: test.allows_dead_letters,
+            threads: threads.handle.clone(),
+            caller: caller.clone(),
+            stop: stop.clone(),
+        })
     });
-    request.options.caller = Some(Caller { name: test.plain_name(), handler: handler.clone() });
+    let has_functions = handler.is_some() || test.make_body.is_some();
+    let messages =
+        has_functions.then(|| Messages::new(test.make_body.take(), handler.is_some(), stop.clone()));
+    super::caller(&mut request).handler.clone_from(&handler);
+    super::caller(&mut request).messages.clone_from(&messages);
     let mut resolved = request.resolve(Remarks(&say))?;
-    let venue = venue(&resolved, handler.is_some(), !test.clients.is_empty())?;
+    let venue = venue(&resolved, messages.as_ref(), !test.clients.is_empty())?;
     resolved.experiment.run_for_caller(venue);
+    let is_paused = || handler.is_some() && caller.as_ref().is_some_and(clock::is_paused);
+    let latency_condition = clock::latency_condition(&resolved.experiment);
+    if is_paused() {
+        clock::refuse(latency_condition.as_deref())?;
+        resolved.experiment.notes.push(clock::note());
+    }
     let required = resolved.experiment.spec.require.clone();
 
     // The test harness captures lines, but it would not capture progress bars.
@@ -77,24 +113,36 @@ fn run_blocking(
     let missing =
         report.run.skipped.iter().filter(|it| required.contains(&it.subject) || report.missing.contains(it));
     let missing: Vec<_> = missing.map(|it| format!("{}: {}", it.subject, it.reason)).collect();
-    let failure = handler.as_ref().and_then(Handler::failure);
+    let failure = messages.as_ref().and_then(Messages::failure).or_else(|| handler.as_ref()?.failure());
     // A handler that fails in an early warm-up also interrupts the start of the other servers.
     if !missing.is_empty() && failure.is_none() {
         // Only a server that did not start is missing. One that refuses its settings has a wrong value.
         let kind = if report.missing.is_empty() { ErrorKind::WrongValue } else { ErrorKind::MissingServer };
         bail!(Error::new(kind, format!("cannot start {}", missing.join("\n"))));
     }
-    Report::of(&test.name, &report, handler.as_ref())
+    // The handler itself may have paused the clock.
+    if is_paused() {
+        clock::refuse(latency_condition.as_deref())?;
+    }
+    Report::of(&test.name, &report, handler.as_ref(), failure)
 }
 
-/// Trials get processes of their own where that is possible. Only this process has the handler and the test's clients.
-fn venue(resolved: &Resolved, has_handler: bool, has_clients: bool) -> anyhow::Result<Venue> {
+/// Trials get processes of their own where that is possible. Only this process has the test's functions and clients.
+fn venue(resolved: &Resolved, messages: Option<&Messages>, has_clients: bool) -> anyhow::Result<Venue> {
     let Resolved { experiment, placement, .. } = resolved;
     let elsewhere = placement.as_ref().map(|_| "--on".to_owned()).or(experiment.needs_trial_processes());
-    if let Some(what) = elsewhere.as_ref().filter(|_| has_handler) {
+    let makes_bodies = messages.is_some_and(Messages::makes_bodies);
+    if let Some(what) = elsewhere.filter(|_| messages.is_some()) {
+        let function = if makes_bodies { ".messages()" } else { "a handler" };
         bail!(Usage(format!(
-            "a handler runs in this process, and {what} needs another; leave out one of them"
+            "{function} runs in this process, and {what} needs another; leave out one of them"
         )));
+    }
+    let mut backends = experiment.spec.subjects.iter().map(|subject| subject.backend);
+    if makes_bodies
+        && let Some(other) = backends.find(|&backend| backend.is_store() || backend == Backend::Cluster)
+    {
+        bail!(Error::of_method("messages", &format!("{other} takes operations, not messages")));
     }
     if !program::is_host() {
         experiment.check_without_processes()?;
@@ -107,11 +155,11 @@ fn venue(resolved: &Resolved, has_handler: bool, has_clients: bool) -> anyhow::R
                 .to_owned()
         )
     );
-    Ok(if has_handler { Venue::Threads } else { Venue::Processes })
+    Ok(if messages.is_some() { Venue::Threads } else { Venue::Processes })
 }
 
 /// Cargo's `target` folder. A doctest or an installed program is not inside it.
-fn target_folder() -> PathBuf {
+pub(super) fn target_folder() -> PathBuf {
     let program = std::env::current_exe().unwrap_or_default();
     let is_target =
         |folder: &&Path| ["CACHEDIR.TAG", ".rustc_info.json"].iter().any(|it| folder.join(it).exists());

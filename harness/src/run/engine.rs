@@ -232,6 +232,7 @@ impl<'s, S: AnySite> Engine<'s, S> {
                         label,
                         index,
                         position: turn.position.try_into()?,
+                        is_warm_up: false,
                         profile: &turn.profile,
                     };
                     let Some(result) = self.trial(cell, turn.needs_fresh_servers, &params, &bar).await else {

@@ -12,6 +12,7 @@ use crate::profile::Profile;
 use crate::subject::SubjectRequest;
 
 mod baseline;
+pub(crate) mod caller;
 pub(crate) mod capacity;
 pub(crate) mod checks;
 pub(crate) mod compare;

@@ -19,7 +19,7 @@ use crate::ui::{TrialBar, Ui};
 pub(crate) mod agent;
 pub(crate) mod cell;
 pub(crate) mod conditions;
-mod deployment;
+pub(crate) mod deployment;
 mod guest;
 pub(crate) mod pod;
 pub(crate) mod preparation;

@@ -12,8 +12,11 @@ use queuebench::ui::Ui;
 use queuebench_testcontainers::Via;
 use tempfile::TempDir;
 
+mod broker;
+mod calls;
 mod guest;
 mod handler;
+mod messages;
 mod own_client;
 
 /// 50 messages.

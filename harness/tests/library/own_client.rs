@@ -1,5 +1,6 @@
 //! A team's own client on a server that the run starts and kills.
 
+use queuebench::finding::FindingKind;
 use queuebench::queue::client::QueueSpec;
 use queuebench::queue::driver::{Driven, Driver, DriverResult, Received};
 use queuebench::queue::message::Message;
@@ -119,10 +120,16 @@ impl Driver for List {
 async fn it_meets_our_faults() {
     let (test, _folder) = short("own client", PAYLOAD);
     let test = test.with::<Driven<List>>().backends(["list"]).duration("3s").fault("kill-leader");
+    let test = test.gate("list.delivery.consumer_restarts == 0");
     let report = test.run().await.unwrap();
     let list = RunFolder::open(report.folder()).unwrap().record().unwrap().subjects.remove(0);
     assert_eq!((list.provisioner, list.trials[0].faults.len()), (Provisioner::Native, 1), "{report}");
     let counts = &report.subjects()[0];
     assert!(counts.received > 100 && counts.unknown + counts.rejected > 0, "{report}");
+    assert!(counts.consumer_restarts > 0 && !report.passed(), "{report}");
+    assert!(
+        report.findings().iter().any(|finding| finding.kind() == FindingKind::ConsumerRestarts),
+        "{report}"
+    );
     assert!("list".parse::<Backend>().is_err(), "the backend ends with its test");
 }

@@ -254,6 +254,15 @@ impl Gate {
         matches!(self.limit, Limit::Baseline(_))
     }
 
+    /// The metric that it limits; `None` for a count of the ledger.
+    #[doc(hidden)]
+    pub fn metric(&self) -> Option<Metric> {
+        match self.target {
+            Target::Phase(_, metric) => Some(metric),
+            Target::Delivery(..) => None,
+        }
+    }
+
     /// Whether it limits a percentile that rare stalls of the subject decide.
     #[doc(hidden)]
     pub fn is_about_tail(&self) -> bool {

@@ -20,16 +20,22 @@ pub struct MainFigures {
 
 impl MainFigures {
     pub fn of(run: &Run, subject: &Subject) -> Self {
+        let of_latency = Objective::of(run).map(|objective| objective.phase).or_else(|| latency_phase(run));
+        let of_throughput = throughput_phase(run).or(of_latency.clone());
+        let in_phase = |phase: Option<String>| Self::of_phase(run, subject, &phase.unwrap_or_default());
+        Self {
+            latencies_us: in_phase(of_latency).latencies_us,
+            throughput_per_s: in_phase(of_throughput).throughput_per_s,
+        }
+    }
+
+    pub fn of_phase(run: &Run, subject: &Subject, phase: &str) -> Self {
         let (latencies, throughput) = if Counted::of(run) == Counted::Operations {
             ([Metric::ResponseP50, Metric::ResponseP95, Metric::ResponseP99], Metric::Throughput)
         } else {
             ([Metric::EndToEndP50, Metric::EndToEndP95, Metric::EndToEndP99], Metric::Received)
         };
-        let median = |phase: &Option<String>, metric| Some(subject.figure(phase.as_ref()?, metric)?.median);
-        let phase = Objective::of(run).map(|it| it.phase).or_else(|| latency_phase(run));
-        Self {
-            latencies_us: latencies.map(|metric| median(&phase, metric)),
-            throughput_per_s: median(&throughput_phase(run).or(phase), throughput),
-        }
+        let median = |metric| Some(subject.figure(phase, metric)?.median);
+        Self { latencies_us: latencies.map(median), throughput_per_s: median(throughput) }
     }
 }

@@ -138,6 +138,8 @@ warning_codes! {
     PausedClock: "paused-clock", "Paused clock";
     /// A handler worked on each message.
     Handler: "handler", "Handler";
+    /// The caller made the bodies of the messages.
+    OwnBodies: "own-bodies", "Own bodies";
     /// A subject can be loaded from one process only.
     OneShardOnly: "one-shard-only", "One shard only";
     /// The merged shards did not start together.

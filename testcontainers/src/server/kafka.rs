@@ -96,6 +96,10 @@ impl Recipe for Kafka {
         Some("KAFKA_BROKERS")
     }
 
+    fn has_url_scheme(&self) -> bool {
+        false
+    }
+
     fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
         let [user, password, security_protocol, sasl_mechanism, ca, certificate, key] =
             LOGIN_VARIABLES.map(lookup);

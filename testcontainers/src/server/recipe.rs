@@ -45,6 +45,11 @@ pub(crate) trait Recipe: Sync {
         None
     }
 
+    /// Whether its usual clients take a scheme before the address.
+    fn has_url_scheme(&self) -> bool {
+        true
+    }
+
     /// See [`Server::processor_environment`](super::Server::processor_environment).
     fn processor_environment(&self, _queue: &ProcessorQueue<'_>) -> Option<Vec<(&'static str, String)>> {
         None

@@ -1,28 +1,55 @@
 //! A user's function that does the work of each job.
 
+use std::any::Any;
 use std::fmt;
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use roaring::RoaringTreemap;
 use tokio::runtime::Handle;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::messages::Origin;
+
+/// How many ids of one mistake are named.
+const IDS_SHOWN: usize = 5;
+
 /// One delivery of a message to your handler.
 #[derive(Clone, Debug)]
 pub struct Job {
+    pub(crate) origin: Origin,
     pub(crate) body: Bytes,
     pub(crate) key: Bytes,
     pub(crate) attempt: u32,
 }
 
 impl Job {
+    /// The number of the message, which `LoadTest::messages` got too. Each delivery of a message has the same.
+    ///
+    /// Ids count from 0 through the whole run, so no two messages share one, whatever their subject or trial.
+    pub fn id(&self) -> u64 {
+        self.origin.id
+    }
+
+    /// The name of the subject that delivered it, like `nats@2.11.3`.
+    pub fn subject(&self) -> &str {
+        &self.origin.subject
+    }
+
+    /// Whether it only warms up a server before the trials. The report's counts leave these jobs out.
+    ///
+    /// The jobs of a trial's unmeasured phase are counted, so they are no warm-up in this sense.
+    pub fn is_warm_up(&self) -> bool {
+        self.origin.is_warm_up
+    }
+
     /// The payload, without the 48 bytes that queuebench puts in front of it.
     pub fn body(&self) -> &[u8] {
         &self.body
@@ -47,6 +74,8 @@ pub struct Calls {
     pub function: Function,
     /// A call that takes longer counts as a hang.
     pub timeout: Duration,
+    /// Whether a job that fails its last attempt becomes a dead letter. Otherwise it ends the run.
+    pub allows_dead_letters: bool,
     /// The runtime whose threads poll the calls. A call that blocks then stops neither a consumer nor the user's test.
     pub threads: Handle,
     /// The user's runtime. The sockets and tasks that a call opens belong to it, so a pool still works after the run.
@@ -62,6 +91,43 @@ pub struct Handler {
     calls: Arc<AssertUnwindSafe<Calls>>,
     failure: Arc<OnceLock<String>>,
     first_error: Arc<OnceLock<String>>,
+    handled: Arc<Mutex<Handled>>,
+}
+
+/// The ids of the jobs that a handler got.
+#[derive(Clone, Debug, Default)]
+pub struct Handled {
+    /// The jobs outside warm-ups for which it returned `Ok`.
+    done: RoaringTreemap,
+    of_warm_ups: RoaringTreemap,
+}
+
+impl Handled {
+    /// What keeps `ids` from having each done job exactly once, a sentence for each kind of mistake.
+    pub fn mistakes_in(&self, ids: impl IntoIterator<Item = u64>) -> Vec<String> {
+        let mut given = RoaringTreemap::new();
+        let mut repeated = RoaringTreemap::new();
+        for id in ids {
+            if !self.of_warm_ups.contains(id) && !given.insert(id) {
+                repeated.insert(id);
+            }
+        }
+        let mut mistakes = Vec::new();
+        if self.done.is_empty() {
+            mistakes.push("no handler has finished a job".to_owned());
+        }
+        let kinds = [
+            ("missing", &self.done - &given),
+            ("more than once", repeated),
+            ("given, although the handler never returned Ok", &given - &self.done),
+        ];
+        for (kind, ids) in kinds.iter().filter(|(_, ids)| !ids.is_empty()) {
+            let first: Vec<_> = ids.iter().take(IDS_SHOWN).map(|id| id.to_string()).collect();
+            let more = if ids.len() > first.len() as u64 { ", …" } else { "" };
+            mistakes.push(format!("{kind}: {} (ids {}{more})", ids.len(), first.join(", ")));
+        }
+        mistakes
+    }
 }
 
 impl Handler {
@@ -70,6 +136,27 @@ impl Handler {
             calls: Arc::new(AssertUnwindSafe(calls)),
             failure: Arc::default(),
             first_error: Arc::default(),
+            handled: Arc::default(),
+        }
+    }
+
+    pub fn handled(&self) -> Handled {
+        self.handled.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn allows_dead_letters(&self) -> bool {
+        self.calls.allows_dead_letters
+    }
+
+    fn note(&self, origin: &Origin, result: &Result<(), String>) {
+        let mut handled = self.handled.lock().unwrap_or_else(PoisonError::into_inner);
+        if origin.is_warm_up {
+            handled.of_warm_ups.insert(origin.id);
+        } else if result.is_ok() {
+            handled.done.insert(origin.id);
+        }
+        if let Err(error) = result {
+            self.first_error.get_or_init(|| error.clone());
         }
     }
 
@@ -100,6 +187,7 @@ impl Handler {
     pub(crate) async fn call(&self, job: Job) -> Result<(), String> {
         let Calls { timeout, threads, stop, .. } = &self.calls.0;
         let calls = Arc::clone(&self.calls);
+        let origin = job.origin.clone();
         let call = async move {
             let mut call = pin!(async { (calls.function)(job).await });
             poll_fn(|context| {
@@ -112,7 +200,8 @@ impl Handler {
             async { tokio::time::timeout(*timeout, AbortOnDropHandle::new(threads.spawn(call))).await };
         match stop.run_until_cancelled(in_time).await {
             Some(Ok(Ok(result))) => {
-                return result.inspect_err(|error| _ = self.first_error.set(error.clone()));
+                self.note(&origin, &result);
+                return result;
             }
             Some(Ok(Err(panic))) => self.fail(&format!("panicked: {}", message_of(panic))),
             Some(Err(_)) => self.fail(&format!(
@@ -126,6 +215,10 @@ impl Handler {
 
 fn message_of(error: JoinError) -> String {
     let Ok(panic) = error.try_into_panic() else { return "its runtime has ended".to_owned() };
+    text_of_panic(&*panic)
+}
+
+pub(crate) fn text_of_panic(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
     text.unwrap_or("the value is not text").to_owned()
 }

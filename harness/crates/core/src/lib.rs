@@ -13,6 +13,8 @@ pub mod handler;
 pub mod ledger;
 #[doc(hidden)]
 pub mod line;
+#[doc(hidden)]
+pub mod messages;
 pub mod operation;
 pub mod plan;
 pub mod profile;

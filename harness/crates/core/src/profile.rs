@@ -100,6 +100,8 @@ pub struct Profile {
     pub subjects: IndexMap<String, toml::Table>,
     /// The text that the profile was parsed from.
     pub(crate) source: error::Source,
+    /// Set by a load test. It stays in this process.
+    messages: Option<crate::messages::Messages>,
     pub(crate) load_end: LoadEnd,
 }
 

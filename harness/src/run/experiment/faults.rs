@@ -7,7 +7,7 @@ use crate::profile::{FaultTarget, Profile, ScheduledFault};
 use crate::subject::{Backend, Deployment, Part, SubjectRequest};
 use crate::victim::Victim;
 
-pub(super) fn check(profile: &Profile, subjects: &[SubjectRequest], via: Via) -> Result<(), Usage> {
+pub(crate) fn check(profile: &Profile, subjects: &[SubjectRequest], via: Via) -> Result<(), Usage> {
     let has_members =
         subjects.iter().any(|subject| subject.backend.is_store() || subject.backend == Backend::Cluster);
     if via == Via::Docker && (profile.breaks_disks() || has_members && profile.degrades_links()) {

@@ -6,6 +6,7 @@ use queuebench_harness::handler::Handler;
 use queuebench_reports::statistics::AUTO;
 use queuebench_testcontainers::Via;
 
+use super::caller::Caller;
 use super::gate_options::GateOptions;
 use super::load::LoadOptions;
 use super::placement::PlacementOptions;
@@ -60,14 +61,6 @@ impl Default for RunOptions {
             caller: None,
         }
     }
-}
-
-/// What a load test adds to the flags.
-#[derive(Debug)]
-pub(crate) struct Caller {
-    /// Replaces the name that a load gets from its flags.
-    pub(crate) name: String,
-    pub(crate) handler: Option<Handler>,
 }
 
 impl RunOptions {

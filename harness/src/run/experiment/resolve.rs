@@ -63,8 +63,8 @@ impl Draft {
         for subject in &mut subjects {
             subject.omit_needless_ids(&self.profile, &profile, self.gates.baseline.as_ref());
         }
-        if let Some(handler) = options.handler() {
-            profile.set_handler(handler.clone());
+        if let Some(caller) = &options.caller {
+            caller.apply(&mut profile)?;
         }
         if let Some(caller) = options.caller.as_ref().filter(|_| !flags.is_empty()) {
             profile.name.clone_from(&caller.name);
@@ -82,6 +82,9 @@ impl Draft {
 
     /// Fits subjects and profile to the flags that are no keys of a load.
     fn fit(&mut self, options: &mut RunOptions, remarks: Remarks<'_>) -> anyhow::Result<()> {
+        if let Some(caller) = &options.caller {
+            caller.choose(self);
+        }
         question::check_flags(options, &self.gates, &self.task)?;
         options.place.apply(&mut self.subjects, remarks)?;
         systems::warn_of_bare_queues(&self.profile, &self.subjects, remarks);

@@ -102,7 +102,7 @@ impl FromStr for Scenario {
 
 /// Places the faults in the longest measured phase. Each gets an equal part of it, and happens in that part's second
 /// quarter. The first quarter shows normal behaviour, and the second half shows the recovery.
-pub(super) fn in_profile(scenarios: &[Scenario], profile: &Profile) -> Vec<ScheduledFault> {
+pub(crate) fn in_profile(scenarios: &[Scenario], profile: &Profile) -> Vec<ScheduledFault> {
     let (mut start, length) = longest_phase(profile);
     let part = length / u32::try_from(scenarios.len().max(1)).unwrap_or(u32::MAX);
     let mut faults = Vec::new();

@@ -80,6 +80,12 @@ impl ServerOptions {
     }
 }
 
+/// The folder that the environment names, for a front end without the flag.
+pub(crate) fn data_dir_of_environment() -> Result<Option<PathBuf>, Usage> {
+    let folder = std::env::var(DATA_DIR_VARIABLE).ok().map(|text| data_dir(&text)).transpose();
+    folder.map_err(|reason| Usage(format!("{DATA_DIR_VARIABLE}: {reason}")))
+}
+
 /// Checks that servers can use the folder. The run creates it if it is missing.
 pub(crate) fn data_dir(text: &str) -> Result<PathBuf, String> {
     let folder = std::path::absolute(text).map_err(|error| error.to_string())?;

@@ -1,5 +1,6 @@
 //! Where trials run. It is all that differs between the command line and the library.
 
+use queuebench_harness::messages::Messages;
 use queuebench_reports::record::Warning;
 use queuebench_reports::statistics::WarningCode;
 use queuebench_testcontainers::{External, Server, Via};
@@ -63,6 +64,8 @@ impl Experiment {
     pub(crate) fn run_for_caller(&mut self, venue: Venue) {
         self.venue = venue;
         let has_handler = self.points.iter().any(|point| point.profile.handler().is_some());
+        let makes_bodies =
+            self.points.iter().any(|point| point.profile.messages().is_some_and(Messages::makes_bodies));
         let notes = [
             (
                 option_env!("QUEUEBENCH_UNOPTIMISED").is_some(),
@@ -81,6 +84,12 @@ impl Experiment {
                 WarningCode::Handler,
                 "A handler worked on each message. The time from end to end includes it, \
                  and the command in this report repeats the load without it.",
+            ),
+            (
+                makes_bodies,
+                WarningCode::OwnBodies,
+                "The test made the messages' bodies. So the payload that this report names is not theirs, \
+                 and its command repeats the load with other bodies.",
             ),
         ];
         let applies = |(applies, code, text): (bool, _, &str)| -> Option<Warning> {

@@ -8,7 +8,7 @@ use crate::subject::{Deployment, SubjectRequest};
 use crate::ui::Ui;
 
 /// Fails for a setting that is not in effect.
-pub(super) async fn read_back(
+pub(crate) async fn read_back(
     servers: &Servers,
     request: &SubjectRequest,
     ui: &Ui,

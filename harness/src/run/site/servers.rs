@@ -30,6 +30,8 @@ pub(crate) struct Servers {
     via: containers::Via,
     /// The servers that were given by address.
     given: Vec<(containers::Server, containers::External)>,
+    /// Whether a variable such as `NATS_URL` may name a server.
+    takes_external: bool,
     /// How all compared stores are started; decided before the first one starts.
     store_via: Option<containers::Via>,
     /// Whether faults break links between members.
@@ -119,6 +121,7 @@ impl Servers {
             stop: stop.clone(),
             via: spec.via,
             given: spec.servers.clone(),
+            takes_external: true,
             store_via: spec.profile.degrades_links().then_some(containers::Via::Native),
             breakable_disks: spec.profile.breaks_disks(),
             cuttable: spec.profile.cuts(),
@@ -138,6 +141,11 @@ impl Servers {
     /// Makes the servers that start from now on large enough for this load, too.
     pub(crate) fn size_for(&mut self, profile: &Profile, subjects: &[SubjectRequest]) {
         subjects.iter().for_each(|subject| subject.raise_needs(profile, &mut self.needs));
+    }
+
+    /// Starts every server itself, whatever the environment names.
+    pub(crate) fn ignore_external(&mut self) {
+        self.takes_external = false;
     }
 
     /// Chooses the folder of the servers' data; `None` is the default.
@@ -210,7 +218,8 @@ impl Servers {
     fn options(&self, backend: containers::Server) -> containers::StartOptions {
         let options = containers::StartOptions::from_env(backend);
         let given = self.given.iter().rev().find(|(server, _)| *server == backend);
-        containers::StartOptions { external: given.map(|(_, at)| at.clone()).or(options.external), ..options }
+        let external = given.map(|(_, at)| at.clone()).or(options.external).filter(|_| self.takes_external);
+        containers::StartOptions { external, ..options }
     }
 
     /// How the nodes of a cluster subject are started: as children, unless containers are asked for.

@@ -36,6 +36,8 @@ pub(crate) struct TrialParams<'a> {
     pub(crate) index: u32,
     /// Place in the order of the round, from 0.
     pub(crate) position: u32,
+    /// Whether the record leaves it out.
+    pub(crate) is_warm_up: bool,
     /// The load.
     pub(crate) profile: &'a Profile,
 }
@@ -74,6 +76,7 @@ async fn run(
         position: pass.position,
         ..ShardSpec::new(request, config, pass.profile.clone(), site.seed, trial_id)
     };
+    spec.profile.begin_trial(&request.name, pass.is_warm_up);
     let folder = format!("{}-{}", request.plain_name(), pass.label);
     let of_program = ProgramConfig::prepare(&mut spec.config, &home.folder.join("logs").join(&folder));
     let queue = of_program.as_ref().unwrap_or(&name);

@@ -112,7 +112,13 @@ pub(crate) async fn passes(
     let (begun, mut settling) = (Instant::now(), SteadyStateDetector::new(stable_passes));
     let (mut passes, mut broken) = (0, None);
     while (passes == 0 || !settling.is_settled() && begun.elapsed() < *limit) && !enough.is_cancelled() {
-        let pass = TrialParams { label: format!("{label}-{passes}"), index: 0, position: 0, profile };
+        let pass = TrialParams {
+            label: format!("{label}-{passes}"),
+            index: 0,
+            position: 0,
+            is_warm_up: true,
+            profile,
+        };
         let finished = Box::pin(trial_process::pass(site, cell, &pass, &bar)).await;
         // The trials will hit the same failure and report it.
         let finished = finished.inspect_err(|failure| bar.fail(&with_causes(&**failure))).ok()?;

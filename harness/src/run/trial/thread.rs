@@ -36,11 +36,16 @@ impl ShardThread {
         let (spec, out, stop) = (spec.clone(), this.out.clone(), this.stop.clone());
         spawn_main_thread("trial", move || {
             let handler = spec.profile.handler().cloned();
+            let messages = spec.profile.messages().cloned();
             let coordination = Coordination { has_runner: true, ..Coordination::default() };
             let emit = |event: &Event| drop(sender.send(event.clone()));
             let result = shard::run_with(spec, Shard::WHOLE, &out, coordination, &stop, &emit);
             let handled = handler.map_or(Ok(()), |it| it.check().map_err(anyhow::Error::msg));
-            let _ = end.send(handled.and(result));
+            let made = match messages.as_ref().and_then(|messages| messages.failure()) {
+                Some(failure) => Err(anyhow!("{failure}")),
+                None => Ok(()),
+            };
+            let _ = end.send(made.and(handled).and(result));
         })?;
         // It ends with the thread, which holds the sender.
         tokio::spawn(async move {

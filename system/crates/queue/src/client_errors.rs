@@ -14,6 +14,8 @@ const CHARS_MAX: usize = 300;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientErrors {
     count: u64,
+    /// Those of the errors that ended a consumer, which was then started again.
+    consumer_restarts: u64,
     kinds: Vec<(u64, String)>,
     /// What the server said when it rejected messages. The caller does see those, so they are not in `count`.
     rejections: Vec<(u64, (RejectReason, String))>,
@@ -24,6 +26,17 @@ impl ClientErrors {
     pub fn note(&mut self, error: &dyn Display) {
         self.count += 1;
         add(&mut self.kinds, 1, printable(error));
+    }
+
+    /// Counts a consumer that an error has ended, and that is started again.
+    #[doc(hidden)]
+    pub fn note_consumer_restart(&mut self) {
+        self.consumer_restarts += 1;
+    }
+
+    #[doc(hidden)]
+    pub fn consumer_restarts(&self) -> u64 {
+        self.consumer_restarts
     }
 
     /// Keeps the words with which the server rejected a message.
@@ -66,6 +79,7 @@ impl std::iter::Sum for ClientErrors {
     fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
         parts.fold(Self::default(), |mut all, part| {
             all.count += part.count;
+            all.consumer_restarts += part.consumer_restarts;
             part.kinds.into_iter().for_each(|(count, text)| add(&mut all.kinds, count, text));
             part.rejections.into_iter().for_each(|(count, kind)| add(&mut all.rejections, count, kind));
             all
@@ -82,6 +96,10 @@ impl ErrorLog {
     pub(crate) fn note(&self, doing: &str, error: &dyn Display) {
         tracing::debug!(%error, "{doing} failed");
         self.0.lock().unwrap_or_else(PoisonError::into_inner).note(&format_args!("{doing}: {error}"));
+    }
+
+    pub(crate) fn note_consumer_restart(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).note_consumer_restart();
     }
 
     /// Returns `outcome`, and keeps the server's `words` if it is a rejection.

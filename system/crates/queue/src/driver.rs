@@ -48,7 +48,8 @@ pub struct Received<R> {
 /// One queue of a system, through that system's client library.
 ///
 /// After an error of [`send`](Self::send) or [`receive`](Self::receive) the producer or consumer is dropped and
-/// opened again.
+/// opened again. The answer counts these restarts of consumers, and the gate `*.delivery.consumer_restarts == 0` forbids
+/// them.
 pub trait Driver: Sized + Send + Sync + 'static {
     /// The backend's name in flags, profiles and records.
     const NAME: &'static str;

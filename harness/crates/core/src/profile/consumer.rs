@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Profile;
 use crate::handler::Handler;
+use crate::messages::Messages;
 use crate::units::Span;
 
 mod event;
@@ -78,7 +79,9 @@ impl Consumer {
     }
 
     pub(crate) fn fails(&self) -> bool {
-        self.fail.get() > 0.0 || self.always_fail.get() > 0.0
+        self.fail.get() > 0.0
+            || self.always_fail.get() > 0.0
+            || self.handler.as_ref().is_some_and(Handler::allows_dead_letters)
     }
 
     pub(crate) fn has_event(&self, kind: EventKind) -> bool {
@@ -107,6 +110,29 @@ impl Profile {
     pub fn set_handler(&mut self, handler: Handler) {
         let consumer = self.consumer.get_or_insert_default();
         (consumer.work, consumer.handler) = (Consumer::default().work, Some(handler));
+    }
+
+    #[doc(hidden)]
+    pub fn messages(&self) -> Option<&Messages> {
+        self.messages.as_ref()
+    }
+
+    /// Lets a load test number the messages, and make their bodies.
+    #[doc(hidden)]
+    pub fn set_messages(&mut self, messages: Messages) {
+        self.messages = Some(messages);
+    }
+
+    /// Tells the jobs of a load test which trial they belong to.
+    #[doc(hidden)]
+    pub fn begin_trial(&mut self, subject: &str, is_warm_up: bool) {
+        self.messages = self.messages.as_ref().map(|messages| messages.of_trial(subject, is_warm_up));
+    }
+
+    /// Why one of a load test's functions ended the run.
+    #[doc(hidden)]
+    pub fn failure_of_caller(&self) -> Option<&str> {
+        self.messages().and_then(Messages::failure).or_else(|| self.handler()?.failure())
     }
 
     /// The most messages a second that the workers at the start can finish; `None` if work takes no time.

@@ -49,6 +49,7 @@ pub(super) fn profile(name: &str, description: String, workload: Workload) -> Pr
         full_faults: Vec::new(),
         subjects: IndexMap::new(),
         source: super::error::Source::default(),
+        messages: None,
         load_end: super::LoadEnd::default(),
     }
 }

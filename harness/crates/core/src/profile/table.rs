@@ -68,6 +68,7 @@ impl From<ProfileTable> for Profile {
             full_faults: Vec::new(),
             subjects: table.subjects,
             source: error::Source::default(),
+            messages: None,
             load_end: LoadEnd::default(),
         };
         profile.set_timeline(table.fault);

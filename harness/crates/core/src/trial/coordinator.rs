@@ -244,6 +244,7 @@ impl Coordinator<'_> {
             outcome.trial.set_queue_gone(answer);
         }
         outcome.trial.set_rejections(&outcome.ledger.rejections(&errors));
+        outcome.trial.set_consumer_restarts(errors.consumer_restarts());
         if let Some(error) = errors.most_frequent() {
             outcome.trial.set_client_errors(errors.count(), error);
         }

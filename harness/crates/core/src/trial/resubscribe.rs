@@ -37,8 +37,14 @@ impl Resubscriber {
 
     /// Whether the consumer may subscribe again after `error` has ended its subscription.
     pub(super) fn forgives(&mut self, error: &dyn std::fmt::Display) -> bool {
-        self.errors.lock().note(error);
-        self.left.checked_sub(1).map(|left| self.left = left).is_some()
+        let mut errors = self.errors.lock();
+        errors.note(error);
+        if self.left == 0 {
+            return false;
+        }
+        self.left -= 1;
+        errors.note_consumer_restart();
+        true
     }
 
     /// Retries while the servers may still recover. The caller ends it when the trial stops its consumers.

@@ -14,6 +14,7 @@ use super::in_flight::{InFlight, Sent};
 use crate::clock::{self, Nanos};
 use crate::envelope::{self, Envelope, message_id};
 use crate::ledger::{ProducerLedger, Sends};
+use crate::messages::Messages;
 use crate::plan::Plan;
 use crate::profile::MessageIds;
 use crate::recorder::{AckRecorder, Progress, SendRecorder};
@@ -146,6 +147,7 @@ pub(super) struct Sender<P> {
     plan: Arc<Plan>,
     trial_id: u64,
     message_ids: MessageIds,
+    messages: Option<Messages>,
     sequence: u64,
     ids: Blocks,
     keys: Blocks,
@@ -204,6 +206,7 @@ impl<P: Publisher> Sender<P> {
             plan,
             trial_id: spec.trial_id,
             message_ids: spec.message_ids,
+            messages: spec.profile.messages().cloned(),
             sequence: 0,
             ids: Blocks::default(),
             keys: Blocks::default(),
@@ -294,8 +297,11 @@ impl<P: Publisher> Sender<P> {
     #[inline]
     fn build(&mut self, due: &ScheduledSend, at: Nanos, sequence: u64, body: Option<&Bytes>) -> Message {
         let phase = &self.plan.phases[usize::from(due.phase)];
+        let made = self.messages.as_ref().and_then(|messages| messages.next(self.id));
         let planned;
         let body: &[u8] = if let Some(body) = body {
+            body
+        } else if let Some(body) = &made {
             body
         } else {
             planned = phase.bodies.body(due.slot);

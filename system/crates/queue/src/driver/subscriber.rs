@@ -100,6 +100,7 @@ async fn receive<D: Driver>(
             }
             Err(error) => {
                 counters.errors.note("receiving", &error);
+                counters.errors.note_consumer_restart();
                 *consumer = None;
                 *consumer = loop {
                     sleep(PAUSE).await;

@@ -281,7 +281,9 @@ impl<'a> Workers<'a> {
     }
 
     fn begin_handling(&mut self, handler: &'a Handler, attempt: Attempt, job: Box<dyn Job>) {
+        let origin = self.trial.profile.messages().and_then(|messages| messages.origin(&attempt.message));
         let call = handler.call(handler::Job {
+            origin: origin.unwrap_or_default(),
             body: job.message().payload.slice(envelope::LEN..),
             key: self.jobs.keys.get(attempt.message.key as usize).cloned().unwrap_or_default(),
             attempt: self.jobs.tally.lock().number_of(&attempt),
@@ -299,6 +301,11 @@ impl<'a> Workers<'a> {
             )
         };
         let why_last = match ending {
+            Ending::DeadLetter
+                if jobs.settings.handler.as_ref().is_some_and(Handler::allows_dead_letters) =>
+            {
+                None
+            }
             Ending::DeadLetter => Some(format!("in attempt {number}, its last")),
             Ending::Retry if jobs.abilities.retry.is_none() => {
                 Some("that this client cannot retry".to_owned())

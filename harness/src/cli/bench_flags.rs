@@ -1,4 +1,4 @@
-//! criterion's flags, for the benches that do not use criterion. `cargo bench` passes the same words to all.
+//! criterion's flags, for benches that do not use criterion. `cargo bench` passes the same words to all.
 
 use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _, Parser};
 use regex::Regex;
@@ -22,7 +22,7 @@ const OTHER_VALUES: [&str; 11] = [
 
 /// Runs benches.
 #[derive(Debug, Parser)]
-pub struct Flags {
+pub struct BenchFlags {
     /// Run only the benches whose names match this regular expression
     filter: Option<Regex>,
     /// The filter is a whole name
@@ -60,7 +60,7 @@ pub struct Flags {
     ignored: bool,
 }
 
-impl Flags {
+impl BenchFlags {
     /// Reads the process's arguments, and exits if one is wrong.
     pub fn read() -> Self {
         Self::of(std::env::args())
@@ -120,8 +120,8 @@ impl Flags {
 mod tests {
     use super::*;
 
-    fn flags(words: &str) -> Flags {
-        Flags::of(format!("bench {words} --bench").split_whitespace().map(str::to_owned))
+    fn flags(words: &str) -> BenchFlags {
+        BenchFlags::of(format!("bench {words} --bench").split_whitespace().map(str::to_owned))
     }
 
     #[test]

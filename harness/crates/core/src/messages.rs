@@ -1,0 +1,119 @@
+//! The messages of a load test: their ids, and the bodies that a user's function makes for them.
+//!
+//! An id counts the messages of the whole run. It does not travel with the message, so the load on the server stays the
+//! same. Producers and the handler share one process, and a table in it takes the place.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::envelope::Envelope;
+use crate::handler::text_of_panic;
+
+/// The user's function from an id to a body.
+pub type MakeBody = Box<dyn Fn(u64) -> Vec<u8> + Send + Sync>;
+
+#[derive(Clone)]
+pub struct Messages {
+    run: Arc<OfRun>,
+    trial: Arc<OfTrial>,
+}
+
+struct OfRun {
+    // A profile holds this, and was released as unwind-safe. No call follows a panic.
+    make_body: Option<AssertUnwindSafe<MakeBody>>,
+    /// Only a handler asks for the id of a message that has arrived.
+    keeps_ids: bool,
+    next_id: AtomicU64,
+    failure: OnceLock<String>,
+    stop: CancellationToken,
+}
+
+#[derive(Default)]
+struct OfTrial {
+    subject: Arc<str>,
+    is_warm_up: bool,
+    /// By producer, and then by sequence.
+    ids: Mutex<HashMap<u16, Vec<u64>>>,
+}
+
+/// Which message of a run a job is.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Origin {
+    pub(crate) id: u64,
+    pub(crate) subject: Arc<str>,
+    pub(crate) is_warm_up: bool,
+}
+
+impl Messages {
+    /// A panic of `make_body` cancels `stop`.
+    pub fn new(make_body: Option<MakeBody>, has_handler: bool, stop: CancellationToken) -> Self {
+        let run = OfRun {
+            make_body: make_body.map(AssertUnwindSafe),
+            keeps_ids: has_handler,
+            next_id: AtomicU64::new(0),
+            failure: OnceLock::new(),
+            stop,
+        };
+        Self { run: Arc::new(run), trial: Arc::default() }
+    }
+
+    /// The messages of one trial. Their ids follow those of the earlier trials.
+    pub(crate) fn of_trial(&self, subject: &str, is_warm_up: bool) -> Self {
+        let trial = OfTrial { subject: subject.into(), is_warm_up, ids: Mutex::default() };
+        Self { run: Arc::clone(&self.run), trial: Arc::new(trial) }
+    }
+
+    pub fn makes_bodies(&self) -> bool {
+        self.run.make_body.is_some()
+    }
+
+    /// Why the user's function ended the run.
+    pub fn failure(&self) -> Option<&str> {
+        self.run.failure.get().map(String::as_str)
+    }
+
+    /// Gives an id to the producer's next sequence. Returns the body if the user's function makes it.
+    #[inline(never)]
+    pub(crate) fn next(&self, producer: u16) -> Option<Vec<u8>> {
+        let id = self.run.next_id.fetch_add(1, Ordering::Relaxed);
+        if self.run.keeps_ids {
+            let mut ids = self.trial.ids.lock().unwrap_or_else(PoisonError::into_inner);
+            ids.entry(producer).or_default().push(id);
+        }
+        let make_body = self.run.make_body.as_ref().filter(|_| self.failure().is_none())?;
+        match catch_unwind(AssertUnwindSafe(|| make_body.0(id))) {
+            Ok(body) => Some(body),
+            Err(panic) => {
+                let text = text_of_panic(&*panic);
+                self.run.failure.get_or_init(|| format!("`messages` panicked at message {id}: {text}"));
+                // After the stop signal no handler is called, so none gets the profile's body instead.
+                self.run.stop.cancel();
+                None
+            }
+        }
+    }
+
+    /// `None` for a message that this trial did not send.
+    pub(crate) fn origin(&self, message: &Envelope) -> Option<Origin> {
+        let ids = self.trial.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        let id = *ids.get(&message.producer)?.get(usize::try_from(message.sequence).ok()?)?;
+        Some(Origin { id, subject: Arc::clone(&self.trial.subject), is_warm_up: self.trial.is_warm_up })
+    }
+}
+
+impl PartialEq for Messages {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.run, &other.run)
+    }
+}
+
+impl fmt::Debug for Messages {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Messages").field("subject", &self.trial.subject).finish_non_exhaustive()
+    }
+}

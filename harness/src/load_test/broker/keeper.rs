@@ -1,0 +1,201 @@
+//! The thread of a broker: it starts the servers, injects faults on order, and stops the servers.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use queuebench_testcontainers::{Running, Via};
+use tempfile::TempDir;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::BrokerBuilder;
+use crate::load_test::runner::target_folder;
+use crate::load_test::{Error, ErrorKind};
+use crate::profile::{Fault, FaultTarget, Profile};
+use crate::program;
+use crate::run::experiment::checks::check_settings;
+use crate::run::experiment::record::{short_id, uuid_seed};
+use crate::run::experiment::scenario::{self, Scenario};
+use crate::run::experiment::{Remarks, faults, servers};
+use crate::run::site::deployment::read_back;
+use crate::run::site::servers::Servers;
+use crate::run::trial::nemesis::ServerSet;
+use crate::run::{Gates, RunSpec, Task};
+use crate::subject::{BackendName, Deployment, SubjectRequest};
+use crate::ui::{Ui, say};
+use crate::units::Size;
+
+/// How long a server stays dead, frozen or cut off.
+const FAULT_LENGTH: Duration = Duration::from_secs(1);
+
+pub(super) struct Started {
+    pub(super) urls: Vec<String>,
+    pub(super) logs: Vec<PathBuf>,
+}
+
+pub(super) struct FaultOrder {
+    pub(super) scenario: Scenario,
+    pub(super) done: oneshot::Sender<Result<(), Error>>,
+}
+
+struct Keeper<'a> {
+    servers: Servers,
+    subject: SubjectRequest,
+    /// Has the faults that the servers were set up for. Its load is never sent.
+    profile: Profile,
+    queue: Option<&'a str>,
+    /// Holds the logs.
+    folder: TempDir,
+    stop: &'a CancellationToken,
+}
+
+pub(super) fn run(
+    builder: &BrokerBuilder,
+    ready: oneshot::Sender<Result<Started, Error>>,
+    mut orders: mpsc::Receiver<FaultOrder>,
+    stop: &CancellationToken,
+) {
+    let prepared = program::runtime().and_then(|runtime| Ok((runtime, Keeper::new(builder, stop)?)));
+    let (runtime, mut keeper) = match prepared {
+        Ok(prepared) => prepared,
+        Err(error) => return drop(ready.send(Err(Error::of(error)))),
+    };
+    runtime.block_on(Box::pin(async {
+        let started = Box::pin(keeper.start()).await;
+        // The error may name a log.
+        keeper.folder.disable_cleanup(started.is_err() && !stop.is_cancelled());
+        drop(ready.send(started));
+        while let Some(Some(FaultOrder { scenario, done })) = stop.run_until_cancelled(orders.recv()).await {
+            drop(done.send(keeper.inject(scenario).await.map_err(Error::of)));
+        }
+        keeper.servers.stop().await;
+    }));
+}
+
+impl<'a> Keeper<'a> {
+    fn new(builder: &'a BrokerBuilder, stop: &'a CancellationToken) -> anyhow::Result<Self> {
+        let (profile, subject) = describe(builder)?;
+        let subjects = vec![subject.clone()];
+        faults::check(&profile, &subjects, Via::Auto)?;
+        check_settings(&profile, &subjects, Size(0), &|_| false, Remarks(&say))?;
+        let root = target_folder().join("queuebench/brokers");
+        let folder = std::fs::create_dir_all(&root)
+            .and_then(|()| TempDir::with_prefix_in(subject.plain_name() + "-", &root))
+            .with_context(|| format!("cannot use {}", root.display()))?;
+        let spec = RunSpec {
+            task: Task::Rounds,
+            gates: Gates::default(),
+            compared: String::new(),
+            subjects,
+            profile,
+            seed: 0,
+            via: Via::Auto,
+            servers: Vec::new(),
+            require: Vec::new(),
+            out: root,
+            command: String::new(),
+        };
+        let mut servers = Servers::new(&spec, &short_id(0), folder.path(), &Ui::plain(), stop);
+        servers.ignore_external();
+        servers.keep_data_in(servers::data_dir_of_environment()?);
+        Ok(Self { servers, subject, profile: spec.profile, queue: builder.queue.as_deref(), folder, stop })
+    }
+
+    async fn start(&mut self) -> Result<Started, Error> {
+        let name = &self.subject.name;
+        let cannot_start = |kind, reason: String| Error::new(kind, format!("cannot start {name}: {reason}"));
+        self.servers.sweep().await;
+        if let Err(reason) = self.servers.start_for(&self.subject).await {
+            let is_wrong = self.servers.refused_settings(&self.subject);
+            return Err(cannot_start(
+                if is_wrong { ErrorKind::WrongValue } else { ErrorKind::MissingServer },
+                reason,
+            ));
+        }
+        let settings = read_back(&self.servers, &self.subject, &Ui::plain()).await;
+        settings.map_err(|reason| cannot_start(ErrorKind::WrongValue, reason))?;
+        let members = self.servers.endpoints(&self.subject).running;
+        Ok(Started {
+            urls: members.iter().map(|member| member.backend().client_url(member.address())).collect(),
+            logs: members.iter().copied().filter_map(Running::log_path).map(PathBuf::from).collect(),
+        })
+    }
+
+    async fn inject(&self, scenario: Scenario) -> anyhow::Result<()> {
+        let set = *self.servers.breakable(&self.subject).first().context("the broker has no server")?;
+        let fault = scenario.fault(Duration::ZERO, FAULT_LENGTH);
+        if let Some(reason) = self.obstacle(scenario, &fault, set).await {
+            bail!(Error::of_method("fault", &format!("{} {reason}", scenario.name())));
+        }
+        let seed = uuid_seed();
+        let failed = || format!("the fault {} failed", scenario.name());
+        let chosen =
+            self.stop.run_until_cancelled(set.choose(&fault, self.queue.unwrap_or_default(), seed)).await;
+        let victims = chosen.context("the broker was dropped")?.with_context(failed)?;
+        // In a block, so that the time counts from when the servers are broken.
+        let wait = async { timeout(FAULT_LENGTH, self.stop.cancelled()).await };
+        set.apply_fault(fault.kind, &victims, wait, seed).await.with_context(failed)?;
+        self.stop.run_until_cancelled(set.until_in_sync()).await.transpose().with_context(failed)?;
+        Ok(())
+    }
+
+    /// Why this broker cannot have the fault.
+    async fn obstacle(&self, scenario: Scenario, fault: &Fault, set: ServerSet<'_>) -> Option<String> {
+        if fault.kind.hits_client() {
+            return Some("is for the clients of a load test; your service is yours to stop".to_owned());
+        }
+        if set.victims(fault) == 0 {
+            return Some("needs replicas: give .replicas() to `Broker::builder`".to_owned());
+        }
+        let mut needed = self.profile.clone();
+        needed.set_timeline(vec![(*fault).into()]);
+        if needed.cuts() && !self.profile.cuts() || needed.breaks_disks() && !self.profile.breaks_disks() {
+            let name = scenario.name();
+            return Some(format!(
+                "needs servers that were set up for it: give .prepare_for(\"{name}\") to `Broker::builder`"
+            ));
+        }
+        if let ServerSet::Cluster(cluster) = set
+            && matches!(fault.target, Some(FaultTarget::Leader | FaultTarget::Follower))
+            && self.queue.is_none()
+            && cluster.leader_of("").await.is_none()
+        {
+            return Some(
+                "needs to know whose leader is meant: give .queue() to `Broker::builder`".to_owned(),
+            );
+        }
+        None
+    }
+}
+
+/// The broker in a run's terms: a subject with its table, in a profile with the prepared faults.
+fn describe(builder: &BrokerBuilder) -> anyhow::Result<(Profile, SubjectRequest)> {
+    let wrong = |message: String| Error::new(ErrorKind::WrongValue, message);
+    let BackendName { name, backend } = builder.name.parse().map_err(wrong)?;
+    let mut profile = Profile::load("steady", |_| ())?;
+    let mut subject = SubjectRequest::new(name, &profile, None).map_err(wrong)?;
+    let is_broker = subject.parts().len() == 1 && !backend.is_store() && !backend.has_own_processes();
+    ensure!(
+        is_broker,
+        wrong(format!("{name} is no broker; want a queue with a server, like nats or postgres"))
+    );
+    let replicas = crate::load_test::within(builder.replicas, &(1..=5));
+    let replicas = replicas.map_err(|reason| Error::of_method("replicas", &reason))?;
+    if replicas > 1 {
+        subject.overrides.insert("replicas".to_owned(), replicas.into());
+    }
+    if !builder.settings.is_empty() {
+        // A value is read as on the command line: as TOML, or else as a string.
+        let typed = |text: &str| text.parse().unwrap_or_else(|_| toml::Value::from(text));
+        let settings = builder.settings.iter().map(|(key, value)| (key.clone(), typed(value)));
+        subject
+            .overrides
+            .insert(Deployment::SERVER_SETTINGS.to_owned(), settings.collect::<toml::Table>().into());
+    }
+    let prepared: Result<Vec<Scenario>, String> = builder.prepared.iter().map(|name| name.parse()).collect();
+    let prepared = prepared.map_err(|reason| Error::of_method("prepare_for", &reason))?;
+    profile.set_timeline(scenario::in_profile(&prepared, &profile));
+    Ok((profile, subject))
+}

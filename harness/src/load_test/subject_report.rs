@@ -1,0 +1,135 @@
+//! Presents one subject's figures and counts to a test.
+
+use std::time::Duration;
+
+use queuebench_reports::conclusion::{Conclusion, SubjectConclusion, Verdict};
+use queuebench_reports::main_figures::MainFigures;
+use queuebench_reports::record::{Run, Subject, Trial};
+
+/// The figures and counts of one subject.
+///
+/// A figure is the median over the trials, in the phase that the report's table shows; `None` if it was not measured.
+/// A latency lasts from the moment when a message was due until a consumer was done with it, or until a store answered.
+/// A count covers all trials, also those of a hold or a search.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct SubjectReport {
+    /// As in [`LoadTest::backends`](crate::LoadTest::backends) or in the profile.
+    pub name: String,
+    /// In a sweep: the value of each swept key.
+    pub point: Vec<String>,
+    /// The median latency.
+    pub p50: Option<Duration>,
+    /// The 95th percentile of the latency.
+    pub p95: Option<Duration>,
+    /// The 99th percentile of the latency.
+    pub p99: Option<Duration>,
+    /// Messages that consumers got, or operations that a store answered.
+    pub throughput_per_s: Option<f64>,
+    /// Whether it met the objective; `None` without one, or if the run could not tell.
+    pub meets_objective: Option<bool>,
+    /// The highest rate that met the objective, if the run searched for headroom or capacity.
+    pub highest_per_s: Option<f64>,
+    /// Messages that the subject accepted.
+    pub acknowledged: u64,
+    /// Messages that it refused.
+    pub rejected: u64,
+    /// Messages whose producer got no answer. They may have arrived.
+    pub unknown: u64,
+    /// Distinct messages that consumers were done with.
+    pub received: u64,
+    /// Acknowledged messages that are proven gone.
+    pub lost: u64,
+    /// Deliveries of messages that were done already.
+    pub duplicated: u64,
+    /// Messages that came after a later one of the same producer and key.
+    pub reordered: u64,
+    /// Messages that arrived altered.
+    pub corrupted: u64,
+    /// Failed attempts that another one followed, without those of a hold or a search.
+    pub retries: u64,
+    /// Jobs that arrived in the dead-letter queue, without those of a hold or a search.
+    pub dead_letters: u64,
+    /// How often a consumer ended with an error and was started again, without a hold or a search.
+    pub consumer_restarts: u64,
+    /// The measured phases, in their order.
+    pub phases: Vec<PhaseReport>,
+}
+
+/// The figures of one subject in one phase. They have the same meaning as those of [`SubjectReport`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct PhaseReport {
+    /// As in the profile. Without one, the phase of a [`rate`](crate::LoadTest::rate) is `steady`.
+    pub name: String,
+    /// The median latency.
+    pub p50: Option<Duration>,
+    /// The 95th percentile of the latency.
+    pub p95: Option<Duration>,
+    /// The 99th percentile of the latency.
+    pub p99: Option<Duration>,
+    /// Messages that consumers got, or operations that a store answered.
+    pub throughput_per_s: Option<f64>,
+}
+
+impl SubjectReport {
+    /// The figures of the phase of this name.
+    pub fn phase(&self, name: &str) -> Option<&PhaseReport> {
+        self.phases.iter().find(|phase| phase.name == name)
+    }
+
+    pub(super) fn all_of(run: &Run, point: &[String]) -> Vec<Self> {
+        let concluded = Conclusion::of(run, &[]).subjects;
+        run.subjects
+            .iter()
+            .zip(concluded)
+            .map(|(subject, concluded)| Self::of(run, subject, concluded, point))
+            .collect()
+    }
+
+    fn of(run: &Run, subject: &Subject, concluded: SubjectConclusion, point: &[String]) -> Self {
+        let SubjectConclusion { name, counts, verdict, highest_per_s, .. } = concluded;
+        let figures = MainFigures::of(run, subject);
+        let [p50, p95, p99] = latencies(&figures);
+        let phases = subject.trials.iter().flat_map(|trial| &trial.phases);
+        let consumers: Vec<_> = phases.filter_map(|phase| phase.consumers()).collect();
+        Self {
+            name,
+            point: point.to_vec(),
+            p50,
+            p95,
+            p99,
+            throughput_per_s: figures.throughput_per_s,
+            meets_objective: match verdict {
+                Some(Verdict::Met) => Some(true),
+                Some(Verdict::Missed) => Some(false),
+                _ => None,
+            },
+            highest_per_s,
+            acknowledged: counts.acknowledged,
+            rejected: counts.rejected,
+            unknown: counts.unknown,
+            received: counts.received,
+            lost: counts.lost,
+            duplicated: counts.duplicated,
+            reordered: counts.reordered,
+            corrupted: counts.corrupted,
+            retries: consumers.iter().map(|figures| figures.retries).sum(),
+            dead_letters: consumers.iter().map(|figures| figures.dead_lettered).sum(),
+            consumer_restarts: subject.trials.iter().map(Trial::consumer_restarts).sum(),
+            phases: subject.summary.keys().map(|phase| PhaseReport::of(run, subject, phase)).collect(),
+        }
+    }
+}
+
+impl PhaseReport {
+    fn of(run: &Run, subject: &Subject, phase: &str) -> Self {
+        let figures = MainFigures::of_phase(run, subject, phase);
+        let [p50, p95, p99] = latencies(&figures);
+        Self { name: phase.to_owned(), p50, p95, p99, throughput_per_s: figures.throughput_per_s }
+    }
+}
+
+fn latencies(figures: &MainFigures) -> [Option<Duration>; 3] {
+    figures.latencies_us.map(|us| Duration::try_from_secs_f64(us? / 1e6).ok())
+}

@@ -1,0 +1,56 @@
+//! What only a load test can ask for, since no flag could carry it.
+
+use queuebench_harness::handler::Handler;
+use queuebench_harness::messages::Messages;
+
+use super::Usage;
+use super::resolve::Draft;
+use crate::profile::Profile;
+use crate::units::Span;
+
+#[derive(Debug, Default)]
+pub(crate) struct Caller {
+    /// Replaces the name that a load gets from its options.
+    pub(crate) name: String,
+    pub(crate) handler: Option<Handler>,
+    pub(crate) messages: Option<Messages>,
+    pub(crate) max_attempts: Option<u32>,
+    pub(crate) backoff: Option<Span>,
+    /// The subjects that a bench's filter has chosen; `None` for all.
+    pub(crate) chosen: Option<Vec<String>>,
+}
+
+impl Caller {
+    /// Leaves out the subjects that were not chosen, and the gates that are only about them.
+    pub(super) fn choose(&self, draft: &mut Draft) {
+        let Some(chosen) = &self.chosen else { return };
+        draft.subjects.retain(|subject| chosen.contains(&subject.name));
+        let names: Vec<&str> = chosen.iter().map(String::as_str).collect();
+        let mut phases: Vec<&str> = draft.profile.phases.iter().map(|phase| phase.name.as_str()).collect();
+        // The one phase of a capacity search.
+        phases.push("probe");
+        draft.gates.gates.retain(|gate| gate.check_names(&names, &phases).is_ok());
+    }
+
+    /// Call it after the last key is set: setting a key drops what TOML cannot hold.
+    pub(super) fn apply(&self, profile: &mut Profile) -> Result<(), Usage> {
+        if let Some(handler) = &self.handler {
+            profile.set_handler(handler.clone());
+        }
+        if let Some(messages) = &self.messages {
+            profile.set_messages(messages.clone());
+        }
+        if self.max_attempts.is_none() && self.backoff.is_none() {
+            return Ok(());
+        }
+        let Some(mut consumer) = profile.consumer().cloned() else {
+            return Err(Usage(
+                ".max_attempts() and .backoff() need jobs that can fail: give .handler()".to_owned(),
+            ));
+        };
+        consumer.max_attempts = self.max_attempts.unwrap_or(consumer.max_attempts);
+        consumer.backoff = self.backoff.unwrap_or(consumer.backoff);
+        profile.set_consumer(Some(consumer));
+        Ok(())
+    }
+}

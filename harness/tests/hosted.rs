@@ -1,0 +1,51 @@
+//! A user's test with `harness = false`, and a user's bench file. This program starts itself as each of them.
+
+#![expect(clippy::unwrap_used, reason = "a test's helpers fail as the test does")]
+
+use std::process::{Command, ExitCode};
+
+use queuebench::{Harness, LoadTest};
+
+const ROLE: &str = "HOSTED_ROLE";
+/// What the hosted `main` exits with.
+const HAS_RUN: u8 = 42;
+
+fn main() -> ExitCode {
+    match std::env::var(ROLE).as_deref() {
+        Ok("test") => Harness::new().host(|| ExitCode::from(HAS_RUN)),
+        Ok(_) => {
+            let test = LoadTest::new("hosted").backends(["memory", "null"]).rate("100/s").duration("200ms");
+            Harness::new().bench([test.trials(1).gate("null.delivery.lost == 0")])
+        }
+        Err(_) => Harness::new().host(|| {
+            a_test_is_listed_without_running();
+            a_bench_has_filters_and_baselines();
+        }),
+    }
+}
+
+/// The exit code and the output.
+fn start(role: &str, arguments: &str) -> (u8, String) {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    let output = command.env(ROLE, role).args(arguments.split_whitespace()).output().unwrap();
+    let text = String::from_utf8_lossy(if output.status.success() { &output.stdout } else { &output.stderr });
+    (output.status.code().unwrap().try_into().unwrap(), text.into_owned())
+}
+
+fn a_test_is_listed_without_running() {
+    assert_eq!(start("test", "--list --format terse"), (0, "hosted: test\n".to_owned()));
+    assert_eq!(start("test", "another_test"), (0, String::new()));
+    assert_eq!(start("test", "--exact hosted --nocapture").0, HAS_RUN);
+}
+
+fn a_bench_has_filters_and_baselines() {
+    let listed = "load/hosted/memory: benchmark\nload/hosted/null: benchmark\n";
+    assert_eq!(start("bench", "--bench --list"), (0, listed.to_owned()));
+    let (code, error) = start("bench", "--bench --baseline never-saved");
+    assert!(code == 1 && error.contains("--save-baseline never-saved"), "{error}");
+    let (code, text) = start("bench", "--bench --save-baseline hosted memory");
+    assert!(code == 0 && text.contains("load/hosted/memory      p95:"), "{text}");
+    assert!(!text.contains("load/hosted/null"), "{text}");
+    let (code, text) = start("bench", "--bench --baseline hosted --load-baseline hosted memory");
+    assert!(code == 0 && text.contains("change from hosted"), "{text}");
+}
