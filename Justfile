@@ -17,7 +17,7 @@ test-all:
     cargo test --workspace
     .ci/test-servers --long
     .ci/test-servers --timed
-    cargo test --workspace --test orders
+    cargo test --workspace --test orders --test shop
     .ci/kubernetes --long
 
 # Run COUNT generated scenarios from SEED on, with real servers; see docs/scenarios.md.

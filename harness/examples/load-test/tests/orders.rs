@@ -1,5 +1,7 @@
 //! The load test of the README.
 
+#![cfg(target_os = "linux")]
+
 #[tokio::test]
 async fn orders_survive_a_broker_crash() -> Result<(), queuebench::Error> {
     let report = queuebench::LoadTest::new("orders")
@@ -8,8 +10,10 @@ async fn orders_survive_a_broker_crash() -> Result<(), queuebench::Error> {
         .duration("8s")
         .trials(1)
         .fault("kill-leader")
+        .messages(|n| format!("order {n}"))
         .handler(|job: queuebench::Job| async move { save(job.body()).await })
-        .slo("p50 < 5s")
+        .gate("*.delivery.lost == 0")
+        .gate("*.steady.end_to_end_p50_us < 5s")
         .run()
         .await?;
     report.assert_passed(); // panics with the answer and the page's path
@@ -18,5 +22,5 @@ async fn orders_survive_a_broker_crash() -> Result<(), queuebench::Error> {
 
 /// Your service's code goes here.
 async fn save(order: &[u8]) -> Result<(), &'static str> {
-    if order.is_empty() { Err("the order is empty") } else { Ok(()) }
+    if order.starts_with(b"order ") { Ok(()) } else { Err("that is no order") }
 }
