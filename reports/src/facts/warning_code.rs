@@ -130,6 +130,8 @@ warning_codes! {
     MemoryShared: "memory-shared", "Memory shared";
     /// The load ran on the cores of a server that has `cores`.
     TooFewCores: "too-few-cores", "Too few cores";
+    /// The load passed through a port that the container engine published.
+    PublishedPorts: "published-ports", "Published ports";
     /// The harness was built without optimisation.
     UnoptimisedBuild: "unoptimised-build", "Unoptimised build";
     /// The trials ran in the caller's process.

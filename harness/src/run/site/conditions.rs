@@ -69,7 +69,7 @@ fn published(servers: &Servers, Cell { request, .. }: &Cell) -> Option<Warning> 
             "{name} was reached through a port that the container engine published. The engine's proxy adds latency and \
              takes CPU, so the figures are worse than those of the server alone."
         );
-        warning("published-ports", Some(name), text)
+        warning(WarningCode::PublishedPorts, Some(name), text)
     })
 }
 
