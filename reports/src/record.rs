@@ -35,10 +35,10 @@ pub use subject::{
 pub use crate::facts::Outcome;
 #[doc(hidden)]
 pub use crate::facts::{
-    Bottleneck, ConsumerFigures, ConsumerPeriod, Cost, DeliveryEvidence, DeliveryLimit, Deployment,
+    Bottleneck, ConsumerFigures, ConsumerPeriod, CoreUse, Cost, DeliveryEvidence, DeliveryLimit, Deployment,
     Disturbance, Doubt, DurabilityFacts, EndedServer, Evidence, Fate, HoldResult, Holding, Incident,
-    MessageEvidence, Pauses, ProgramFigures, ServerLimit, Setup, Stage, Stretch, Upgrade, UpgradeLatency,
-    UpgradeStep, Verdict, Witness,
+    MessageEvidence, PacingFacts, Pauses, ProgramFigures, ServerLimit, Setup, Stage, Stretch, Upgrade,
+    UpgradeLatency, UpgradeStep, Verdict, Witness,
 };
 
 /// The `format` of records that this version writes.

@@ -160,6 +160,9 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<bool> {
     for result in &results {
         say(&result.to_string());
     }
+    if let Some(difference) = gates.baseline.as_ref().and_then(|baseline| run.pacing_difference(baseline)) {
+        say(&difference);
+    }
     folder.write_record(&run)?;
     Ok(results.iter().all(|result| result.holds))
 }

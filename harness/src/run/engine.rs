@@ -96,7 +96,8 @@ impl<'s, S: AnySite> Engine<'s, S> {
             ticks = ticks.or_else(CpuTicks::now).filter(|_| self.site.is_this_machine());
             self.warm_up(&ready, parts).await;
             // A first run begins right after its build, which keeps the machine busy for some seconds more.
-            let is_due = !calibrates_first || self.calibration.is_some_and(calibrate::is_disturbed);
+            let is_due = !calibrates_first
+                || self.calibration.is_some_and(|found| calibrate::is_disturbed(found, profile));
             if is_first && !is_one_at_a_time && is_due {
                 self.calibrate(&mut parts[0].journal).await;
             }
@@ -194,7 +195,7 @@ impl<'s, S: AnySite> Engine<'s, S> {
         if !self.spec.compares_speed() {
             return;
         }
-        match Box::pin(self.site.calibrate(journal.folder.path())).await {
+        match Box::pin(self.site.calibrate(&self.spec.profile, journal.folder.path())).await {
             Ok(latest) => self.calibration = calibrate::least_disturbed(self.calibration, latest),
             Err(failure) => journal.failures.push(format!("calibration: {}", with_causes(&*failure))),
         }

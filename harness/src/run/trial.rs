@@ -2,6 +2,7 @@
 
 pub(crate) mod calibrate;
 mod failover;
+pub(crate) mod full_machine;
 pub(crate) mod limits;
 pub(crate) mod meter;
 pub(crate) mod nemesis;

@@ -180,6 +180,9 @@ impl<'r> Question<'r> {
             }
             WarningCode::OfferedRateNotReached if subject?.fell_behind(&self.steady_phase()?) => LOWER_RATE,
             WarningCode::ConsumersFellBehind if is_about(&self.steady_phase()?) => LOWER_RATE,
+            WarningCode::PacedOtherwise => {
+                "Measure the baseline again, with this version and the same `pacing_slack`."
+            }
             WarningCode::ProvisionerDiffers => "Start all in one way, with `--via`.",
             WarningCode::DrainDeadlinePassed => "Raise `drain_deadline` in the profile.",
             WarningCode::TrialFailed => "Look for the cause in the run's log.txt and logs/.",

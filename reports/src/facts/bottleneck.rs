@@ -30,6 +30,10 @@ pub enum Bottleneck {
     },
     /// Too few messages were in flight to make any of them wait at the server.
     Window,
+    /// The machine was full, and the harness used `harness_share` of it.
+    Machine {
+        harness_share: f64,
+    },
 }
 
 impl Bottleneck {
@@ -40,6 +44,7 @@ impl Bottleneck {
             Self::ClientThread { .. } => "raise `producers` and `consumers`",
             Self::Linger { .. } => "raise `in_flight` or lower `linger_ms`",
             Self::Window => "raise `in_flight`",
+            Self::Machine { .. } => "give the load more cores, or other machines with `--on`",
         }
     }
 }
@@ -55,6 +60,10 @@ impl fmt::Display for Bottleneck {
                     f,
                     "the window of messages in flight and a linger of {linger_ms} ms capped the rate"
                 );
+            }
+            Self::Machine { harness_share } => {
+                let percent = harness_share * 100.0;
+                return write!(f, "the machine was full, and the harness took {percent:.0} % of it");
             }
             Self::Window => {
                 return f.write_str("the window of messages in flight was too small to load the server");

@@ -4,9 +4,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{
-    Bottleneck, ConsumerFigures, ConsumerPeriod, DeliveryLimit, Disturbance, Doubt, EndedServer, Evidence,
-    Hold, HoldResult, Holding, Incident, ProgramFigures, ServerLimit, Upgrade, Witness, bottleneck, causes,
-    consumers, disturbance, evidence, hold, holding, outcome, program, setup, stages, upgrade,
+    Bottleneck, ConsumerFigures, ConsumerPeriod, CoreUse, DeliveryLimit, Disturbance, Doubt, EndedServer,
+    Evidence, Hold, HoldResult, Holding, Incident, PacingFacts, ProgramFigures, ServerLimit, Upgrade,
+    Witness, bottleneck, causes, consumers, cpu_use, disturbance, evidence, hold, holding, outcome, pacing,
+    program, setup, stages, upgrade,
 };
 use crate::record::{Settings, Subject};
 
@@ -41,12 +42,14 @@ const OTHER_EXTRAS: &[Key] = &[
     (causes::SERVER_LIMITS, decodes::<Vec<ServerLimit>>),
     (consumers::FIGURES, decodes::<ConsumerFigures>),
     (consumers::PERIODS, decodes::<Vec<ConsumerPeriod>>),
+    (cpu_use::CORES, decodes::<CoreUse>),
     (disturbance::DISTURBANCE, decodes::<Disturbance>),
     (evidence::EVIDENCE, decodes::<Evidence>),
     (holding::HOLDINGS, decodes::<Vec<Holding>>),
     (outcome::CLIENT_ERRORS, decodes::<u64>),
     (outcome::DELIVERY_LIMIT, decodes::<DeliveryLimit>),
     (outcome::DOUBT, decodes::<Doubt>),
+    (pacing::PACING, decodes::<PacingFacts>),
     (program::PROGRAM, decodes::<ProgramFigures>),
     (upgrade::UPGRADES, decodes::<Vec<Upgrade>>),
     (setup::DISK_WRITES, decodes::<Vec<f64>>),

@@ -132,6 +132,8 @@ warning_codes! {
     TooFewCores: "too-few-cores", "Too few cores";
     /// The load passed through a port that the container engine published.
     PublishedPorts: "published-ports", "Published ports";
+    /// The baseline was paced otherwise, which changes latency and CPU per message.
+    PacedOtherwise: "paced-otherwise", "Baseline paced otherwise";
     /// The harness was built without optimisation.
     UnoptimisedBuild: "unoptimised-build", "Unoptimised build";
     /// The trials ran in the caller's process.

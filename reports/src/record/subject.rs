@@ -221,7 +221,8 @@ pub struct Calibration {
     pub schedule_lag_p50_us: f64,
     /// Due to actual send.
     pub schedule_lag_p99_us: f64,
-    /// CPU per message of pacer, producer, ledger, recorder and consumer.
+    /// CPU per message of pacer, producer, ledger, recorder and consumer at that rate. Up to 0.1.3 it was mostly
+    /// that of a closed phase.
     pub cpu_us_per_message: f64,
     /// Closed model, messages per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]

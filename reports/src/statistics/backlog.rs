@@ -3,7 +3,7 @@
 use super::NOISE_THRESHOLD;
 use crate::{
     facts::Counted,
-    record::{Phase, Run, Subject, Trial},
+    record::{Bottleneck, Phase, Run, Subject, Trial},
 };
 
 /// A backlog grows if it gains more than this share of the acknowledged messages.
@@ -45,7 +45,10 @@ pub fn backlog_growth(trial: &Trial, phase: &Phase, groups: u64) -> Option<f64> 
 /// Whether running consumers got clearly less than was acknowledged, in most trials.
 pub(crate) fn consumers_fell_behind(run: &Run, subject: &Subject, phase: &str) -> bool {
     let is_behind = |(trial, phase): &(&Trial, &Phase)| {
-        backlog_growth(trial, phase, run.consumer_groups()) > Some(NOISE_THRESHOLD * phase.achieved_per_s)
+        // A backlog says nothing about a server from which the harness took the CPU.
+        let was_starved = matches!(phase.bottleneck(), Some(Bottleneck::Machine { .. }));
+        let growth = backlog_growth(trial, phase, run.consumer_groups());
+        !was_starved && growth > Some(NOISE_THRESHOLD * phase.achieved_per_s)
     };
     Counted::of(run) == Counted::Messages
         && run.consumes_in(phase)

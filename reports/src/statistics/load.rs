@@ -7,8 +7,9 @@ use crate::{
     text::figures::rate,
 };
 
-/// Selects the measured open phase for comparing latency: the one with the highest rate that all subjects sustained, or
-/// else the first. Phases without faults take precedence, and so does a longer phase with the same load.
+/// Selects the measured open phase for comparing latency: the one with the highest rate that all subjects sustained
+/// while the machine had room, or else the first. Phases without faults take precedence, and so does a longer phase with
+/// the same load.
 pub(crate) fn headline_phase(run: &Run) -> Option<String> {
     let open = |name: &String| phases_of(run, name).all(|phase| phase.model == Model::Open);
     let mut candidates: Vec<String> = measured_phases(run).into_iter().filter(open).collect();
@@ -24,6 +25,7 @@ pub(crate) fn headline_phase(run: &Run) -> Option<String> {
                 .iter()
                 .all(|subject| !is_limited(subject, name) && !is_overloaded(run, subject, name))
         })
+        .filter(|name| run.subjects.iter().all(|subject| had_room(subject, name)))
         .max_by(|a, b| offered(run, a).total_cmp(&offered(run, b)))
         .or(candidates.first())?;
     let load = |name: &str| run.planned(name).map(|it| ["rate", "payload", "consumers"].map(|key| &it[key]));
@@ -87,6 +89,12 @@ fn is_overloaded(run: &Run, subject: &Subject, phase: &str) -> bool {
     subject.fell_behind(phase) || consumers_fell_behind(run, subject, phase)
 }
 
+/// Whether most trials left the machine room. Without it, a latency shows the wait for a core.
+fn had_room(subject: &Subject, phase: &str) -> bool {
+    let full = subject.counted(phase).filter(|(_, phase)| phase.filled_machine()).count();
+    full * 2 <= subject.counted(phase).count()
+}
+
 fn offered(run: &Run, phase: &str) -> f64 {
     phases_of(run, phase).filter_map(|phase| phase.offered_per_s).fold(0.0, f64::max)
 }
@@ -113,5 +121,20 @@ mod tests {
         assert_eq!(shown(Model::Closed, ["1s", "1m 10s"]), "steady-10k");
         assert_eq!(shown(Model::Closed, ["1s", "1s"]), "steady-2k");
         assert_eq!(shown(Model::Open, ["70s", "1500ms"]), "steady-2k");
+    }
+
+    #[test]
+    fn the_headline_has_the_highest_rate_at_which_the_machine_had_room() {
+        let headline = |busy_share| {
+            let (mut run, _) = crate::sample::run();
+            for phase in run.subjects.iter_mut().flat_map(|it| &mut it.trials).flat_map(|it| &mut it.phases) {
+                phase.load_verdict = crate::record::LoadVerdict::Ok;
+            }
+            for trial in &mut run.subjects[1].trials {
+                trial.phases[2].set_core_use(crate::record::CoreUse { busy_share, harness_share: 0.2 });
+            }
+            headline_phase(&run).unwrap()
+        };
+        assert_eq!([headline(0.7), headline(0.9)], ["steady-10k", "steady-2k"]);
     }
 }

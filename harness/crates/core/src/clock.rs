@@ -9,8 +9,10 @@ use std::time::Duration;
 use rustix::thread::ClockId;
 use rustix::time::Timespec;
 
+mod precise_timer;
 mod priority;
 
+pub(crate) use precise_timer::PreciseTimer;
 pub use priority::RealtimePriority;
 
 /// The former name of [`RealtimePriority`].
@@ -41,11 +43,12 @@ pub fn nanos(duration: Duration) -> Nanos {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Pacing {
-    /// Sleep until the due time: 20 to 30 µs late at p50, with almost no CPU.
+    /// Sleep until the due time: 20 to 30 µs late at p50. At a high rate, one wake-up sends the messages of a whole
+    /// [`pacing_slack`](crate::profile::Profile::pacing_slack).
     #[default]
     Sleep,
-    /// Sleep until shortly before, then spin: under 1 µs late while a core is free. With few cores, this takes CPU from
-    /// the subject.
+    /// Sleep until shortly before, then spin: a few microseconds late while a core is free. With few cores, this takes
+    /// CPU from the subject.
     Spin,
 }
 

@@ -25,7 +25,6 @@ use crate::trial::{TrialError, TrialOutcome, TrialSpec};
 
 mod coordinator;
 mod lanes;
-pub(crate) mod precise_timer;
 mod worker;
 
 #[cfg(test)]

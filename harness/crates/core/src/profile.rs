@@ -23,6 +23,7 @@ mod keys;
 mod message_ids;
 mod omb;
 mod overtime;
+mod pacing;
 mod payload;
 mod phase;
 mod rate;
@@ -72,6 +73,7 @@ pub struct Profile {
     pub shards: u16,
     /// How producers wait for a due time.
     pub pacing: Pacing,
+    pacing_slack: Option<Span>,
     /// Length of a window of the time series; longer where a trial would have more than 20,000 of them.
     pub window: Span,
     /// How long consumers may take, after the last phase, to receive what was acknowledged.

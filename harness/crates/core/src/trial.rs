@@ -1,10 +1,9 @@
 //! One trial: one pass of a profile over one queue, in this process.
 //!
-//! The coordinator ([`run`]) opens the phases one after another. A producer is an I/O thread with its own runtime,
-//! which runs its client and drives closed phases. In an open phase, a separate pacing thread sends after precise
-//! sleeps. A consumer is a thread with its own runtime. The thread that receives a response timestamps it. While the
-//! load runs, threads share only single-writer counters, the next open slot, and each producer's table of messages in
-//! flight. Consumers that work on their messages also share a tally.
+//! The coordinator ([`run`]) opens the phases one after another. A producer is a thread with its own runtime, which
+//! paces the load and runs its client. A consumer is such a thread too. The thread that receives a response timestamps
+//! it. While the load runs, threads share only single-writer counters, the next open slot, and each producer's table of
+//! messages in flight. Consumers that work on their messages also share a tally.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +20,6 @@ mod arrival;
 mod assemble;
 mod assignment;
 mod barrier;
-mod block_on;
 mod blocks;
 mod bottleneck;
 mod clocks;
@@ -35,6 +33,7 @@ mod in_flight;
 mod jobs;
 mod level_latency;
 mod outcome;
+mod pacer;
 mod phase;
 mod producer;
 mod resubscribe;
@@ -61,6 +60,7 @@ pub(crate) use topic::{Topic, erase, erase_with};
 pub(crate) mod parts {
     pub(crate) use super::assemble::{Collected, PhaseMark, assemble};
     pub(crate) use super::bottleneck::ThreadTimes;
+    pub(crate) use super::pacer::Pacer;
     pub(crate) use super::phase::{
         Halt, Inbox, LEAD_NS, Orders, PhaseOrder, ReplySender, all_answered, client_runtime, with_progress,
     };

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use queuebench_reports::record::{Calibration, Run, Subject, Warning};
 
+use crate::profile::Profile;
 use crate::run::site::cell::{Cell, TrialResult};
 use crate::run::site::trial_process::TrialParams;
 use crate::run::site::warm_up::WarmUp;
@@ -26,7 +27,7 @@ pub(crate) trait AnySite {
     /// Removes what killed runs have left.
     async fn sweep(&mut self);
 
-    async fn calibrate(&mut self, folder: &Path) -> anyhow::Result<Option<Calibration>>;
+    async fn calibrate(&mut self, load: &Profile, folder: &Path) -> anyhow::Result<Option<Calibration>>;
 
     /// Builds or pulls the servers.
     async fn prepare(&mut self, cells: &[Cell], starts_early: bool);
@@ -73,9 +74,17 @@ impl AnySite for Site {
         self.servers.sweep().await;
     }
 
-    async fn calibrate(&mut self, folder: &Path) -> anyhow::Result<Option<Calibration>> {
-        Box::pin(calibrate(folder, self.seed, self.machines.as_deref(), self.venue, &self.ui, &self.stop))
-            .await
+    async fn calibrate(&mut self, load: &Profile, folder: &Path) -> anyhow::Result<Option<Calibration>> {
+        Box::pin(calibrate(
+            load,
+            folder,
+            self.seed,
+            self.machines.as_deref(),
+            self.venue,
+            &self.ui,
+            &self.stop,
+        ))
+        .await
     }
 
     async fn prepare(&mut self, cells: &[Cell], starts_early: bool) {

@@ -73,6 +73,9 @@ impl Gates {
         if self.is_empty() {
             return Ok(Vec::new());
         }
+        if let Some(baseline) = &self.baseline {
+            run.compare_pacing(baseline);
+        }
         let judged = self
             .check_same(run)
             .and_then(|()| gate::evaluate_all(&self.gates, run, self.baseline.as_ref()))

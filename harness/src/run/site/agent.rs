@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use queuebench_queue::with_causes;
-use rustix::process::{Resource, Rlimit, setrlimit};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::mpsc;
@@ -40,8 +39,6 @@ const IDLE_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) async fn serve(is_in_pod: bool, stop: CancellationToken) -> anyhow::Result<()> {
     let mut _deletion = None;
     if is_in_pod {
-        // A real-time thread escapes the pod's CPU share, at the cost of its neighbours.
-        setrlimit(Resource::Rtprio, Rlimit { current: Some(0), maximum: Some(0) })?;
         let (mut pod, stop) = (pod::join().await?, stop.clone());
         _deletion = Some(AbortOnDropHandle::new(tokio::spawn(async move {
             let _ = pod.read_u8().await;

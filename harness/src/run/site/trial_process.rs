@@ -13,6 +13,7 @@ use crate::admission::queue_of;
 use crate::cluster::ClusterConfig;
 use crate::plan::mix;
 use crate::profile::Profile;
+use crate::run::trial::full_machine;
 use crate::run::trial::meter::Meter;
 use crate::run::trial::nodes::Nodes;
 use crate::run::trial::overtime::Overtime;
@@ -77,6 +78,9 @@ async fn run(
         ..ShardSpec::new(request, config, pass.profile.clone(), site.seed, trial_id)
     };
     spec.profile.begin_trial(&request.name, pass.is_warm_up);
+    if site.machines.is_none() {
+        spec.profile.fix_pacing_slack();
+    }
     let folder = format!("{}-{}", request.plain_name(), pass.label);
     let of_program = ProgramConfig::prepare(&mut spec.config, &home.folder.join("logs").join(&folder));
     let queue = of_program.as_ref().unwrap_or(&name);
@@ -134,6 +138,9 @@ async fn run(
     if let Ok(Finished { result, usage, .. }) = &mut finished {
         if let Some(meter) = meter {
             meter.finish(&mut result.record.trial, result.record.started_ns);
+            if trial_context.cores.is_none() {
+                full_machine::judge(&mut result.record.trial.phases, &spec);
+            }
         }
         name_children(&mut result.record.trial, request);
         usage.fill(&mut result.record.trial, result.record.started_ns);

@@ -36,7 +36,7 @@ in_flight = 256
 duration = "500ms"
 "#;
 
-/// On an idle machine the p99 of the lag is some tens of microseconds.
+/// On an idle machine the p99 of the lag is some tens of microseconds more than the pacing slack.
 const DISTURBED_LAG_US: f64 = 1_000.0;
 
 /// A machine that stands still for this share of the time sets the p99: one stall of 10 ms in a second.
@@ -47,8 +47,8 @@ const BUSY_SHARE: f64 = 0.05;
 const ATTEMPTS: usize = 3;
 
 /// Whether the lag shows other work on the machine, and not the harness.
-pub(crate) fn is_disturbed(calibration: Calibration) -> bool {
-    calibration.schedule_lag_p99_us > DISTURBED_LAG_US
+pub(crate) fn is_disturbed(calibration: Calibration, load: &Profile) -> bool {
+    calibration.schedule_lag_p99_us > DISTURBED_LAG_US + load.pacing_slack().as_secs_f64() * 1e6
 }
 
 /// The calibration with the lower lag. Other work can only add to it.
@@ -56,8 +56,9 @@ pub(crate) fn least_disturbed(one: Option<Calibration>, other: Option<Calibratio
     one.into_iter().chain(other).min_by(|a, b| a.schedule_lag_p99_us.total_cmp(&b.schedule_lag_p99_us))
 }
 
-/// Measures the harness; `None` if the run is stopped meanwhile.
+/// Measures the harness with the pacing of `load`; `None` if the run is stopped meanwhile.
 pub(crate) async fn calibrate(
+    load: &Profile,
     folder: &Path,
     seed: u64,
     machines: Option<&Machines>,
@@ -65,19 +66,22 @@ pub(crate) async fn calibrate(
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<Calibration>> {
+    let mut profile = Profile::parse(PROFILE, "calibration")?;
+    profile.pace_like(load);
     let mut best = None;
     for _ in 0..ATTEMPTS {
         let step = ui.step("measuring the harness itself");
-        let Some((calibration, machine)) = measure(folder, seed, machines, venue, ui, stop).await? else {
+        let Some((calibration, machine)) = measure(&profile, folder, seed, machines, venue, ui, stop).await?
+        else {
             step.fail("interrupted");
             break;
         };
         best = least_disturbed(best, Some(calibration));
         let figures = format!(
-            "own lag p99 {:.0} µs at 10k/s, {:.2} µs CPU per message",
+            "own lag p99 {:.0} µs at 10k/s, {:.1} µs CPU per paced message without a client",
             calibration.schedule_lag_p99_us, calibration.cpu_us_per_message
         );
-        if !is_disturbed(calibration) {
+        if !is_disturbed(calibration, load) {
             step.done(&figures);
             break;
         }
@@ -104,12 +108,13 @@ fn cause(machine: Disturbance) -> String {
         _ if stalled >= STALLED_SHARE => {
             format!("the machine stood still for {:.0} % of the time", stalled * 100.0)
         }
-        _ => "an idle machine gives some tens of microseconds".to_owned(),
+        _ => "an idle machine gives less than a millisecond".to_owned(),
     }
 }
 
 /// One trial of the null subject, with what disturbed its open phase.
 async fn measure(
+    profile: &Profile,
     folder: &Path,
     seed: u64,
     machines: Option<&Machines>,
@@ -120,7 +125,7 @@ async fn measure(
     let spec = ShardSpec {
         subject: "null".to_owned(),
         config: serde_json::json!("null"),
-        profile: Profile::parse(PROFILE, "calibration")?,
+        profile: profile.clone(),
         seed,
         index: 0,
         position: 0,
@@ -154,11 +159,12 @@ async fn measure(
     let [_, open, closed] = &trial.phases[..] else {
         return Ok(None);
     };
+    let paced_cpu_us = open.harness_cpu().unwrap_or_default().as_secs_f64() * 1e6;
     let calibration = Calibration {
         offered_per_s: open.offered_per_s.unwrap_or(0.0),
         schedule_lag_p50_us: open.schedule_lag_us.p50,
         schedule_lag_p99_us: open.schedule_lag_us.p99,
-        cpu_us_per_message: trial.resources.harness.cpu_us_per_message,
+        cpu_us_per_message: paced_cpu_us / open.response_us.count.max(1) as f64,
         closed_per_s: Some(closed.achieved_per_s),
     };
     Ok(Some((calibration, open.disturbance().unwrap_or_default())))

@@ -3,7 +3,7 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use queuebench_reports::record::{Disturbance, Model, Pauses, Trial};
+use queuebench_reports::record::{CoreUse, Disturbance, Model, Pauses, Phase, Trial};
 use rustix::time::{ClockId, clock_gettime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -45,6 +45,7 @@ pub(crate) struct Meter {
 #[derive(Clone, Copy, Default)]
 struct Sample {
     at: Nanos,
+    idle_s: Option<f64>,
     stolen_s: Option<f64>,
     foreign_s: Option<f64>,
     hiccup_s: Option<f64>,
@@ -88,6 +89,7 @@ impl Readings {
             let foreign = foreign.as_mut().zip(ticks).and_then(|(it, ticks)| it.ticks(cores, ticks.user));
             samples.push(Sample {
                 at,
+                idle_s: ticks.map(|ticks| cores.seconds_each(ticks.idle)),
                 stolen_s: ticks.map(|ticks| cores.seconds_each(ticks.stolen)),
                 foreign_s: foreign.map(|ticks| cores.seconds_each(ticks)),
                 hiccup_s: hiccups.total_s(),
@@ -121,7 +123,17 @@ impl Readings {
                 && (self.exceeds_limits(whole, phase.model) || pauses.suspended_share > 0.0);
             phase.set_disturbance(whole, is_disturbed, &windows);
             phase.set_pauses(pauses);
+            if let Some(cores) = self.core_use(phase, at(phase.start_s), at(phase.end_s)) {
+                phase.set_core_use(cores);
+            }
         }
+    }
+
+    fn core_use(&self, phase: &Phase, from: Nanos, to: Nanos) -> Option<CoreUse> {
+        let idle_share = self.share(from, to, |sample| sample.idle_s)?;
+        let available_s = clock::seconds(to.saturating_sub(from).max(1)) * self.cores as f64;
+        let harness_share = phase.harness_cpu()?.as_secs_f64() / available_s;
+        Some(CoreUse { busy_share: rounded(1.0 - idle_share), harness_share: rounded(harness_share) })
     }
 
     fn exceeds_limits(&self, found: Disturbance, model: Model) -> bool {
@@ -157,7 +169,7 @@ impl Readings {
     fn share(&self, from: Nanos, to: Nanos, of: fn(&Sample) -> Option<f64>) -> Option<f64> {
         let share =
             (self.total(to, of)? - self.total(from, of)?) / clock::seconds(to.saturating_sub(from).max(1));
-        Some((share.clamp(0.0, 1.0) * 1e3).round() / 1e3)
+        Some(rounded(share))
     }
 
     /// A running total at the time `at`, interpolated between the samples around it.
@@ -170,6 +182,10 @@ impl Readings {
             (a, b) => of(a.or(b)?),
         }
     }
+}
+
+fn rounded(share: f64) -> f64 {
+    (share.clamp(0.0, 1.0) * 1e3).round() / 1e3
 }
 
 #[cfg(test)]

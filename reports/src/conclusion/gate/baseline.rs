@@ -15,7 +15,7 @@ const FEW_TRIALS_FACTOR: f64 = 4.0;
 /// Memory sizes within this share count as equal, because kernels reserve some memory for themselves.
 const SAME_MEMORY: f64 = 0.05;
 /// Profile keys that do not affect the load.
-const NON_LOAD_KEYS: [&str; 10] = [
+const NON_LOAD_KEYS: [&str; 11] = [
     "subjects",
     "name",
     "description",
@@ -26,6 +26,8 @@ const NON_LOAD_KEYS: [&str; 10] = [
     "window",
     "drain_deadline",
     "judge_growth",
+    // A warning names a baseline that was paced otherwise, also where neither profile has this key.
+    "pacing_slack",
 ];
 
 /// The phases of the default load, with their durations in the profiles `standard` and `long`. Up to 0.1.1, `standard`

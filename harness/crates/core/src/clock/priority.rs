@@ -1,4 +1,5 @@
-//! Lets a pacing thread run as soon as its sleep is over.
+//! Real-time priority for a load generator of your own. Trials do not use it: it takes the CPU from a server on the same
+//! machine, and gives root other figures than an ordinary user.
 //!
 //! Most server kernels do not preempt ordinary threads. With all cores busy, a thread that wakes waits for the end of
 //! another thread's time slice, up to 4 ms. A real-time thread does not wait. Measured with both cores compiling,

@@ -149,7 +149,7 @@ async fn phase(
     let usage = OwnUsage::now();
     let order = PhaseOrder::new(index, start, spec.profile.workload.producers, plan, spec, &pool.halt);
     let answers = order.broadcast(pool.workers.iter().map(|w| &w.orders)).await;
-    let threads = ThreadTimes::of_trial(spec);
+    let threads = ThreadTimes::of_phase(spec, index);
     let working = order.until_done(answers, "worker");
     with_progress(working, || pool.totals(origin), &pool.halt, stop, events).await?;
     Ok(PhaseMark {

@@ -86,6 +86,23 @@ fn every_slot_of_an_open_phase_is_operated_once_and_counted_by_its_outcome() {
 }
 
 #[test]
+fn operations_go_out_in_groups_as_messages_do() {
+    let spec = spec(
+        r#"
+        name = "groups"
+        pacing_slack = "5ms"
+        workload = { payload = "64B", producers = 2 }
+        phase = [{ name = "steady", model = "open", rate = "10k/s", duration = "200ms", in_flight = 4000 }]
+    "#,
+    );
+    let subject = Arc::new(Arc::new(Slow::default()));
+    let outcome = run(&subject, &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
+    assert_eq!(subject.slots.lock().unwrap().len(), 2_000);
+    let lag_us = outcome.trial.trial.phases[0].schedule_lag_us;
+    assert!(lag_us.p95 > 4_500.0, "the first of 50 waits 4.9 ms for the last: {lag_us:?}");
+}
+
+#[test]
 fn a_phase_lasts_its_full_duration_after_its_last_operation() {
     let text = r#"
         [[phase]]

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::thread::JoinHandle;
 
 use tokio::sync::mpsc;
@@ -11,7 +11,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::lanes::Lanes;
-use super::precise_timer::PreciseTimer;
 use super::{Leaves, Operate, Operation, OperationStatus, SETTLE_DEADLINE, Worker};
 use crate::clock::{self, Nanos};
 use crate::ledger::ProducerLedger;
@@ -19,7 +18,7 @@ use crate::plan::Plan;
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
 use crate::runtime::{block_on_local, spawn_thread};
 use crate::trial::TrialError;
-use crate::trial::parts::{Inbox, Orders, PhaseOrder, ProducerResult, ReplySender, client_runtime};
+use crate::trial::parts::{Inbox, Orders, Pacer, PhaseOrder, ProducerResult, ReplySender, client_runtime};
 
 /// What the coordinator reads while the load runs.
 #[derive(Debug, Default)]
@@ -68,7 +67,6 @@ pub(super) fn start<O: Operate>(
         let live = Arc::clone(&live);
         let name = format!("worker-{}", spec.id);
         let body = move || {
-            clock::minimize_timer_slack();
             let (driver, ready) = client_runtime(ready)?;
             block_on_local(&driver, work(subject, plan, spec, live, ack, inbox, ready))
         };
@@ -219,20 +217,9 @@ async fn open_phase<W: Worker>(
 ) -> std::io::Result<()> {
     let phase = &plan.phases[usize::from(order.index)];
     let Some(schedule) = &phase.schedule else { return Ok(()) };
-    let timer = PreciseTimer::new(order.pacing)?;
+    let mut pacer = Pacer::new(schedule, order)?;
     let lanes = Rc::new(Lanes::new(order.in_flight));
-    let stopped = || order.halt.is_triggered();
-    loop {
-        let slot = order.next_slot.fetch_add(1, Ordering::Relaxed);
-        if slot >= schedule.slots() {
-            return Ok(());
-        }
-        let due = order.start + schedule.due_ns(slot);
-        let now = timer.until(due, stopped).await?;
-        if stopped() || now >= order.end {
-            // This slot and all later ones stay unsent, which the phase reports.
-            return Ok(());
-        }
+    while let Some(slot) = pacer.next().await? {
         let lane = match lanes.try_take() {
             Some(lane) => lane,
             None => {
@@ -242,12 +229,11 @@ async fn open_phase<W: Worker>(
         };
         let (shared, lanes, index) = (Rc::clone(shared), Rc::clone(&lanes), order.index);
         tasks.spawn_local(async move {
-            shared.one(index, slot, lane, Some(due)).await;
+            shared.one(index, slot.number, lane, Some(slot.due)).await;
             lanes.give_back(lane);
         });
         // Remove finished tasks, so that the set holds only the operations in flight.
         while tasks.try_join_next().is_some() {}
-        // Yield, so that a run of overdue slots does not delay the responses.
-        tokio::task::coop::consume_budget().await;
     }
+    Ok(())
 }

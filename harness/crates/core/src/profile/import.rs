@@ -37,6 +37,7 @@ pub(super) fn profile(name: &str, description: String, workload: Workload) -> Pr
         warm_up: None,
         shards: 1,
         pacing: Pacing::default(),
+        pacing_slack: None,
         window: super::default_window(),
         drain_deadline: super::default_drain_deadline(),
         workload,

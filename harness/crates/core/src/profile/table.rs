@@ -26,6 +26,8 @@ pub(super) struct ProfileTable {
     shards: u16,
     #[serde(default, deserialize_with = "any_case::word")]
     pacing: Pacing,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pacing_slack: Option<Span>,
     #[serde(default = "default_window")]
     window: Span,
     #[serde(default = "default_drain_deadline")]
@@ -56,6 +58,7 @@ impl From<ProfileTable> for Profile {
             warm_up: table.warm_up,
             shards: table.shards,
             pacing: table.pacing,
+            pacing_slack: table.pacing_slack,
             window: table.window,
             drain_deadline: table.drain_deadline,
             workload: table.workload,
@@ -87,6 +90,7 @@ impl From<Profile> for ProfileTable {
             warm_up: profile.warm_up,
             shards: profile.shards,
             pacing: profile.pacing,
+            pacing_slack: profile.pacing_slack,
             window: profile.window,
             drain_deadline: profile.drain_deadline,
             workload: profile.workload,

@@ -6,7 +6,7 @@ use super::consumer::ConsumerResult;
 use super::producer::ProducerResult;
 use super::usage::OwnUsage;
 use super::{TrialError, TrialOutcome, TrialSpec};
-use crate::clock::{Nanos, seconds};
+use crate::clock::{self, Nanos, Pacing, seconds};
 use crate::event::Event;
 use crate::ledger::Ledger;
 use crate::plan::Plan;
@@ -15,11 +15,12 @@ use crate::recorder::WindowSeries;
 use hdrhistogram::Histogram;
 use queuebench_reports::histograms::{Histograms, Key, Kind, Span, new_histogram};
 use queuebench_reports::record::{
-    Backlog, Bottleneck, Delivery, Latency, LoadVerdict, Model, Phase, Resources, Series, Settings, Trial,
-    Window,
+    Backlog, Bottleneck, Delivery, Latency, LoadVerdict, Model, PacingFacts, Phase, Resources, Series,
+    Settings, Trial, Window,
 };
 
-/// The p99 schedule lag above which the harness, not the subject, may have limited a phase.
+/// The p99 schedule lag above which the harness, not the subject, may have limited a phase. The pacing
+/// slack comes on top.
 const LAG_LIMIT_NS: u64 = 1_000_000;
 /// A stop overtakes the slots that fell due just before it. The subject did not hold those up.
 const STOP_MARGIN: Duration = Duration::from_millis(100);
@@ -73,6 +74,12 @@ pub(crate) fn assemble(
         let merged = Merged::of(&collected, index, &acknowledged);
         let mut phase = merged.phase(mark, index, collected.origin, plan, spec);
         super::bottleneck::judge_thread(&mut phase, mark.saturated_thread, groups);
+        phase.set_harness_cpu(Duration::try_from_secs_f64(mark.own_cpu_s).unwrap_or_default());
+        // Simulated users keep their own time.
+        if phase.model == Model::Open && spec.profile.users.is_empty() {
+            let spins = spec.profile.pacing == Pacing::Spin;
+            phase.set_pacing(PacingFacts::new(spins, spec.profile.pacing_slack()));
+        }
         let span = Span { start_s: phase.start_s, length_s: phase.end_s - phase.start_s };
         for (kind, histogram) in [
             (Kind::Response, &merged.response),
@@ -245,7 +252,7 @@ impl Merged {
         let p99 = |h: &Histogram<u64>| h.value_at_quantile(0.99);
         let late = offered.is_some()
             && self.blocked == 0
-            && p99(&self.lag) > LAG_LIMIT_NS
+            && p99(&self.lag) > LAG_LIMIT_NS + clock::nanos(spec.profile.pacing_slack())
             && p99(&self.service) < p99(&self.lag);
         let cores = std::thread::available_parallelism()
             .map_or(1.0, |n| f64::from(u32::try_from(n.get()).unwrap_or(1)));

@@ -7,7 +7,7 @@ use procfs::process::{Process, Task};
 use queuebench_reports::record::{Bottleneck, Model, Phase};
 
 use super::TrialSpec;
-use crate::clock::{self, Nanos};
+use crate::clock::{self, Nanos, Pacing};
 use crate::profile::Profile;
 
 /// A thread that runs for this share of a phase has no time left.
@@ -21,8 +21,7 @@ const UNLOADED_FACTOR: f64 = 1.25;
 
 type Cause = fn(f64) -> Bottleneck;
 
-/// How the names of a trial's threads begin. In a user's test, the process has other threads too. Pacers are missing
-/// because they may spin, and a slow one shows in the schedule lag.
+/// How the names of a trial's threads begin. In a user's test, the process has other threads too.
 const THREADS: [(&str, Cause); 6] = [
     ("producer-", |busy_share| Bottleneck::ProducerThread { busy_share }),
     ("producer poll", |busy_share| Bottleneck::ProducerThread { busy_share }),
@@ -39,10 +38,16 @@ pub(crate) struct ThreadTimes {
 }
 
 impl ThreadTimes {
-    /// Leaves out the threads whose work is what the trial measures: an embedded queue, and consumers with jobs.
-    pub(crate) fn of_trial(spec: &TrialSpec) -> Self {
+    /// Leaves out the threads whose work is what the trial measures: an embedded queue, and consumers with jobs. Also
+    /// leaves out threads that spin between the slots of the phase, since they are always busy.
+    pub(crate) fn of_phase(spec: &TrialSpec, index: usize) -> Self {
         let has_jobs = spec.profile.consumer().is_some();
-        Self::of(|name| !(spec.embedded || has_jobs && name.starts_with("consumer-")))
+        let spins = spec.profile.pacing == Pacing::Spin && spec.profile.phases[index].rate.is_some();
+        Self::of(|name| {
+            let is_measured = spec.embedded || has_jobs && name.starts_with("consumer-");
+            let is_pacing = name.starts_with("producer-") || name.starts_with("worker-");
+            !(is_measured || spins && is_pacing)
+        })
     }
 
     fn of(counts: impl Fn(&str) -> bool) -> Self {

@@ -278,7 +278,7 @@ impl Coordinator<'_> {
             jobs.begin_phase(origin);
         }
         let answers = pool.open(&order).await;
-        let (threads, mut saturated_thread) = (ThreadTimes::of_trial(self.spec), None);
+        let (threads, mut saturated_thread) = (ThreadTimes::of_phase(self.spec, index), None);
 
         let watch_parity = (was_paused && phase.consumers == Consumers::Running).then_some(received_before);
         let live_per_s = phase.rate.as_ref().map_or(0.0, |_| plan.mean_rate_per_s());

@@ -43,7 +43,7 @@ pub(super) struct InFlight {
     free: Box<[AtomicU32]>,
     head: CachePadded<AtomicUsize>,
     tail: CachePadded<AtomicUsize>,
-    /// Held while `tail` moves. Taking a slot needs no lock, so a pacing thread never waits for acknowledgements to be
+    /// Held while `tail` moves. Taking a slot needs no lock, so a producer never waits for acknowledgements to be
     /// recorded.
     freeing: CachePadded<Mutex<()>>,
     /// The bound of the current phase.
@@ -232,8 +232,8 @@ mod tests {
             let table = std::sync::Arc::new(InFlight::new(bound));
             let slots: Vec<u32> = (0..bound).map(|_| table.try_take().unwrap()).collect();
             let other = std::sync::Arc::clone(&table);
-            let waiter =
-                std::thread::spawn(move || super::super::block_on::Parker::new().wait_for(other.take()).0);
+            let runtime = crate::runtime::on_this_thread().unwrap();
+            let waiter = std::thread::spawn(move || runtime.block_on(other.take()));
             slots[..freed].iter().for_each(|slot| table.free(*slot));
             assert!(slots[..freed].contains(&waiter.join().unwrap()));
         }

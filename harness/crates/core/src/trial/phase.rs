@@ -15,6 +15,8 @@ use crate::profile::LoadEnd;
 
 /// How often progress is reported to the runner.
 const TICK: Duration = Duration::from_millis(200);
+/// How soon a producer that waits for a stalled queue notices a halt.
+const HALT_CHECK: Duration = Duration::from_millis(100);
 /// How far ahead a phase's first slot is due, so that every thread gets the order in time.
 pub(crate) const LEAD_NS: u64 = 5_000_000;
 
@@ -41,6 +43,8 @@ pub(crate) struct PhaseOrder {
     /// Each sending thread's bound on messages in flight.
     pub(crate) in_flight: u32,
     pub(crate) pacing: Pacing,
+    /// How long a slot may wait for others, to share their wake-up.
+    pub(crate) slack_ns: Nanos,
     /// Triggered when the trial must end early.
     pub(crate) halt: Halt,
     /// Present in the last phase, whose overtime it ends.
@@ -67,8 +71,18 @@ impl PhaseOrder {
             next_slot: Arc::default(),
             in_flight: part.in_flight_each(of),
             pacing: spec.profile.pacing,
+            slack_ns: clock::nanos(spec.profile.pacing_slack()),
             halt: halt.clone(),
             load_end: (index + 1 == plan.phases.len()).then(|| spec.profile.load_end.clone()),
+        }
+    }
+
+    /// Waits until the phase ends or gives up, or until a halt.
+    pub(crate) async fn until_over(&self) {
+        while !self.halt.is_triggered()
+            && let Some(left) = self.end.checked_sub(clock::now())
+        {
+            tokio::time::sleep(Duration::from_nanos(left).min(HALT_CHECK)).await;
         }
     }
 

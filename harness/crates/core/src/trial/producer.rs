@@ -1,26 +1,22 @@
-//! A producer: an I/O thread that runs its client, plus a pacing thread in open phases.
+//! A producer: a thread that paces its part of the load and runs its client.
 
-use std::pin::pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use queuebench_queue::{Publisher, Queue};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use super::block_on::Parker;
+use super::pacer::Pacer;
 use super::phase::{Inbox, Orders, PhaseOrder, ReplySender};
 use super::sender::{BATCH_MAX, ScheduledSend, Sender, Settlement};
 use super::{SETTLE_DEADLINE, Topic, TrialError, TrialSpec, users};
-use crate::clock::{self, RealtimePriority};
+use crate::clock;
 use crate::ledger::ProducerLedger;
-use crate::plan::Plan;
+use crate::plan::{Plan, Schedule};
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
 use crate::runtime;
-
-/// How soon a producer that waits for a stalled queue notices the end of its phase or a halt.
-const STALL_CHECK: Duration = Duration::from_millis(100);
 
 /// A producer's results.
 #[derive(Debug)]
@@ -125,10 +121,8 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ProducerTask) -> Result<Prod
             let (back, result) = users::phase(sender, queue, &trial.profile, order).await?;
             sender = back;
             result
-        } else if plan.phases[usize::from(order.index)].schedule.is_some() {
-            let (back, result) = open_phase(sender, Arc::clone(&plan), order).await?;
-            sender = back;
-            result
+        } else if let Some(schedule) = &plan.phases[usize::from(order.index)].schedule {
+            open_phase(&mut sender, schedule, &order).await
         } else {
             closed_phase(&mut sender, &order, &spec).await
         };
@@ -154,11 +148,7 @@ async fn closed_phase<P: Publisher>(
 ) -> Result<(), TrialError> {
     let settlement = Arc::clone(&sender.settlement);
     // Use one timer for the whole phase: a timer for each wait would cost too much.
-    let mut over = pin!(async {
-        while let Some(left) = order.end.checked_sub(clock::now()).filter(|_| !order.halt.is_triggered()) {
-            tokio::time::sleep(Duration::from_nanos(left).min(STALL_CHECK)).await;
-        }
-    });
+    let mut over = pin!(order.until_over());
     let mut slot = u64::from(spec.index);
     let mut since_pause = 0_u32;
     // In-flight slots are taken in batches. If a message's outcome is known at once, the next message reuses its slot.
@@ -197,72 +187,50 @@ async fn closed_phase<P: Publisher>(
     Ok(())
 }
 
-/// Runs an open phase on a pacing thread, while this thread does the I/O.
+/// Runs an open phase: sends each slot when the pacer releases it.
 async fn open_phase<P: Publisher>(
-    sender: Sender<P>,
-    plan: Arc<Plan>,
-    order: PhaseOrder,
-) -> Result<(Sender<P>, Result<(), TrialError>), TrialError> {
-    let name = format!("pacer-{}", sender.id);
-    let (done, finished) = oneshot::channel();
-    let work = move || {
-        let mut sender = sender;
-        let result = pace(&mut sender, &plan, &order);
-        let _ = done.send((sender, result));
-    };
-    let thread = runtime::spawn_thread(name.clone(), Box::new(work))?;
-    match finished.await {
-        Ok(back) => {
-            // The thread has sent its result, so this does not block.
-            let _ = thread.join();
-            Ok(back)
+    sender: &mut Sender<P>,
+    schedule: &Schedule,
+    order: &PhaseOrder,
+) -> Result<(), TrialError> {
+    let settlement = Arc::clone(&sender.settlement);
+    let mut pacer = Pacer::new(schedule, order)?;
+    let mut over = pin!(order.until_over());
+    while let Some(slot) = pacer.next().await? {
+        let free_place = settlement.in_flight.try_take();
+        let place = match free_place {
+            Some(place) => place,
+            None => tokio::select! {
+                biased;
+                place = settlement.in_flight.take() => place,
+                () = &mut over => break,
+            },
+        };
+        sender.sends.take_slot(slot.number);
+        let due = ScheduledSend { phase: order.index, slot: slot.number, at: Some(slot.due), place };
+        // A client applies back-pressure while its connections or its server's queue are full.
+        let (sent, was_held) = note_waiting(pin!(sender.send(due))).await;
+        if free_place.is_none() || was_held {
+            sender.recorder.blocked[usize::from(order.index)] += 1;
         }
-        Err(_) => Err(TrialError::Panicked(name)),
+        if let Some(unused) = sent.map_err(|error| publish_error(sender.id, &error))? {
+            settlement.in_flight.free(unused);
+        }
     }
+    Ok(())
 }
 
-fn pace<P: Publisher>(sender: &mut Sender<P>, plan: &Plan, order: &PhaseOrder) -> Result<(), TrialError> {
-    clock::minimize_timer_slack();
-    let mut priority = RealtimePriority::new(order.pacing);
-    let parker = Parker::new();
-    let settlement = Arc::clone(&sender.settlement);
-    let schedule = plan.phases[usize::from(order.index)]
-        .schedule
-        .as_ref()
-        .expect("the caller checked that the phase is open");
-    let stopped = || order.halt.is_triggered();
-    loop {
-        let slot = order.next_slot.fetch_add(1, Ordering::Relaxed);
-        if slot >= schedule.slots() {
-            return Ok(());
-        }
-        let due = order.start + schedule.due_ns(slot);
-        let now = clock::sleep_until(due, order.pacing, stopped);
-        priority.update(due, now);
-        if stopped() || now >= order.end {
-            // This slot and all later ones stay unsent, which the phase reports.
-            return Ok(());
-        }
-        let (place, was_full) = match settlement.in_flight.try_take() {
-            Some(place) => (place, false),
-            None => {
-                let is_over = || stopped() || clock::now() >= order.end;
-                let Some(place) = parker.block_on(settlement.in_flight.take(), STALL_CHECK, is_over) else {
-                    return Ok(());
-                };
-                (place, true)
-            }
-        };
-        let due = ScheduledSend { phase: order.index, slot, at: Some(due), place };
-        sender.sends.take_slot(slot);
-        // A client applies back-pressure while its connections or its server's queue are full.
-        let (sent, was_held) = parker.wait_for(sender.send(due));
-        sender.recorder.blocked[usize::from(order.index)] += u64::from(was_full || was_held);
-        let spare = sent.map_err(|e| publish_error(sender.id, &e))?;
-        if let Some(place) = spare {
-            settlement.in_flight.free(place);
-        }
-    }
+/// Returns the output of `future`, and whether it had to wait.
+async fn note_waiting<F: Future>(mut future: Pin<&mut F>) -> (F::Output, bool) {
+    let mut has_waited = false;
+    let polling = poll_fn(|context| {
+        let poll = future.as_mut().poll(context);
+        has_waited |= poll.is_pending();
+        poll
+    });
+    // tokio makes a busy task yield now and then, which would look like back-pressure.
+    let output = tokio::task::coop::unconstrained(polling).await;
+    (output, has_waited)
 }
 
 fn publish_error(producer: u16, error: &queuebench_queue::PublishError) -> TrialError {

@@ -27,7 +27,7 @@ pub(super) struct Settlement {
     /// The 95th percentile of the response time in the last finished window; 0 before there is one.
     pub(super) recent_p95_ns: Arc<AtomicU64>,
     /// Locked by the thread that learns of an outcome. Only one does at a time, so there is no contention. To read
-    /// progress, use the counters above: a pacing thread may be waiting for this lock.
+    /// progress, use the counters above: the producer may be waiting for this lock.
     pub(super) records: Mutex<Records>,
 }
 

@@ -131,6 +131,24 @@ duration = "300ms"
     assert_eq!(outcome.trial.delivery.lost, 0);
 }
 
+/// With 100 µs between slots, a group has 50 of them, and its first waits 4.9 ms for its last.
+#[test]
+fn a_group_skips_no_slot_and_its_wait_counts_in_the_latency() {
+    let outcome = run_null(
+        r#"
+name = "groups"
+pacing_slack = "5ms"
+workload = { payload = "128B", producers = 2 }
+phase = [{ name = "steady", model = "open", rate = "10k/s", duration = "200ms" }]
+"#,
+    );
+    let phase = &outcome.trial.phases[0];
+    assert_eq!((phase.end_to_end_us.count, outcome.trial.delivery.duplicated), (2_000, 0));
+    assert!(phase.schedule_lag_us.p95 > 4_500.0, "{:?}", phase.schedule_lag_us);
+    assert!(phase.end_to_end_us.p95 > 4_500.0, "{:?}", phase.end_to_end_us);
+    assert_eq!(phase.extra["pacing"], serde_json::json!({ "spins": false, "slack_us": 5_000 }));
+}
+
 #[test]
 fn back_pressure_is_not_counted_as_harness_lag() {
     let phases = r#"

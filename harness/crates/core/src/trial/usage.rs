@@ -1,7 +1,10 @@
 //! The resource use of this process.
 
+use std::time::Duration;
+
 use procfs::process::Process;
 use queuebench_reports::record::Usage;
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::traffic::Traffic;
 
@@ -19,9 +22,9 @@ impl OwnUsage {
     /// Reads `/proc/self`; values that the kernel does not report are zero.
     pub(crate) fn now() -> Self {
         let Ok(process) = Process::myself() else { return Self::default() };
-        let ticks = procfs::ticks_per_second();
-        #[expect(clippy::cast_precision_loss, reason = "CPU ticks of one process stay far below 2^53")]
-        let cpu_s = process.stat().map_or(0.0, |s| (s.utime + s.stime) as f64 / ticks as f64);
+        // `/proc` counts in steps of 10 ms, which is much of what a short phase takes.
+        let cpu_s =
+            Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default().as_secs_f64();
         let rss_peak_bytes = process.status().ok().and_then(|s| s.vmhwm).unwrap_or(0) * 1024;
         let disk_written_bytes = process.io().map_or(0, |io| io.write_bytes);
         Self { cpu_s, rss_peak_bytes, disk_written_bytes, network_bytes: None }

@@ -10,6 +10,7 @@ pub(super) struct Cores(Vec<usize>);
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Ticks {
     pub(super) user: f64,
+    pub(super) idle: f64,
     pub(super) stolen: f64,
 }
 
@@ -45,8 +46,9 @@ impl Cores {
         for (core, times) in stat.lines().filter_map(|line| line.strip_prefix("cpu")?.split_once(' ')) {
             if core.parse().is_ok_and(|core| self.0.contains(&core)) {
                 let times: Vec<f64> = times.split_whitespace().map_while(|it| it.parse().ok()).collect();
-                let [user, nice, _, _, _, _, _, stolen, ..] = times[..] else { return None };
+                let [user, nice, _, idle, io_wait, _, _, stolen, ..] = times[..] else { return None };
                 sum.user += user + nice;
+                sum.idle += idle + io_wait;
                 sum.stolen += stolen;
             }
         }
@@ -62,6 +64,6 @@ mod tests {
     fn only_allowed_cores_count() {
         let stat =
             "cpu  11 22 33 44 55 66 77 88 0 0\ncpu0 10 20 30 40 50 60 70 80 0 0\ncpu2 1 2 3 4 5 6 7 8 0 0\n";
-        assert_eq!(Cores(vec![2]).ticks_in(stat), Some(Ticks { user: 3.0, stolen: 8.0 }));
+        assert_eq!(Cores(vec![2]).ticks_in(stat), Some(Ticks { user: 3.0, idle: 9.0, stolen: 8.0 }));
     }
 }

@@ -63,6 +63,7 @@ pub(in crate::outputs::render) fn environment(run: &Run) -> Vec<(String, String)
                 .find_map(Subject::flush_time_us)
                 .map(|us| Scale::alone(Unit::Microseconds, us)),
         ),
+        ("Paced by", run.pacing().map(|pacing| pacing.to_string())),
         ("CPU governor", environment.cpu_governor.clone()),
         ("Load at start", environment.load_average_1m.map(|load| format!("{load:.2}"))),
         ("CPU time stolen", environment.cpu_stolen_share.map(|share| format!("{:.1} %", share * 100.0))),
@@ -81,6 +82,8 @@ pub(in crate::outputs::render) fn environment(run: &Run) -> Vec<(String, String)
 pub(in crate::outputs::render) fn harness_overhead(run: &Run) -> Vec<(String, String)> {
     let Some(own) = run.calibration else { return Vec::new() };
     let us = |value| Scale::alone(Unit::Microseconds, value);
+    // Up to 0.1.3, nearly all of the messages in this figure were those of a closed phase.
+    let paced = if run.pacing().is_some() { "paced " } else { "" };
     let mut facts = vec![
         (
             "Offered".to_owned(),
@@ -90,7 +93,7 @@ pub(in crate::outputs::render) fn harness_overhead(run: &Run) -> Vec<(String, St
         ("Schedule lag p99".to_owned(), us(own.schedule_lag_p99_us)),
         (
             "CPU".to_owned(),
-            format!("{} per {}", us(own.cpu_us_per_message), crate::facts::Counted::of(run).one()),
+            format!("{} per {paced}{}", us(own.cpu_us_per_message), crate::facts::Counted::of(run).one()),
         ),
     ];
     if let Some(closed) = own.closed_per_s {

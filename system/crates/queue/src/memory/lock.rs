@@ -14,7 +14,7 @@ use spin::mutex::{SpinMutex, SpinMutexGuard};
 const LAST_PAUSE: u32 = 32;
 /// How often a waiter yields before it sleeps.
 const YIELDS: u32 = 16;
-/// How long a waiter sleeps when yielding does not help. A real-time thread, such as a pacer, yields only to threads of
+/// How long a waiter sleeps when yielding does not help. A real-time thread yields only to threads of
 /// its priority, and can starve an ordinary holder on the same processor for two seconds. After a shorter sleep the
 /// waiter would be back before the holder has run.
 const SLEEP: Duration = Duration::from_micros(50);

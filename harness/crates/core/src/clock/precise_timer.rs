@@ -10,7 +10,7 @@ use tokio::io::unix::AsyncFd;
 
 use crate::clock::{self, Nanos, Pacing, SLICE_NS, timespec};
 
-/// One worker's timer.
+/// One thread's timer.
 #[derive(Debug)]
 pub(crate) struct PreciseTimer {
     timer: AsyncFd<OwnedFd>,
@@ -44,12 +44,12 @@ impl PreciseTimer {
     async fn sleep(&self, until: Nanos) -> io::Result<()> {
         let once = Itimerspec { it_interval: timespec(0), it_value: timespec(until) };
         timerfd_settime(self.timer.get_ref(), TimerfdTimerFlags::ABSTIME, &once)?;
+        // Setting the timer resets its count, so nobody needs to read it. The clock tells whether the readiness is left
+        // over from an earlier sleep.
         loop {
-            let mut ready = self.timer.readable().await?;
-            let mut fired = [0; 8];
-            // The read would block if the readiness is left over from an earlier sleep.
-            if let Ok(read) = ready.try_io(|timer| Ok(rustix::io::read(timer.get_ref(), &mut fired)?)) {
-                return read.map(|_| ());
+            self.timer.readable().await?.clear_ready();
+            if clock::now() >= until {
+                return Ok(());
             }
         }
     }

@@ -1,0 +1,162 @@
+//! Releases the slots of an open phase when they are due, for queues and stores alike.
+//!
+//! A pacer runs on the thread that does its client's I/O, so a message passes through no other thread on its way out.
+//! A wake-up costs far more than a message. So at a high rate, slots that are due within the profile's `pacing_slack`
+//! form a *group*, which goes out when the last of them is due. No slot goes out early, and each keeps its own due time.
+
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+use super::phase::PhaseOrder;
+use crate::clock::{self, Nanos, PreciseTimer};
+use crate::plan::Schedule;
+
+/// The most slots in a group, so that all producers get a part of a burst.
+const GROUP_MAX: u64 = 64;
+/// The rate is judged over so many slots. Two random arrivals that are close by chance do not make it high.
+const LOOK_AHEAD: u64 = 32;
+/// A pacer that is behind sends for this long. Then it lets its client write, and read the responses.
+const SENDING_MAX_NS: Nanos = 200_000;
+
+/// A slot that is due.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DueSlot {
+    /// Its place in the phase's plan.
+    pub(crate) number: u64,
+    pub(crate) due: Nanos,
+}
+
+/// One thread's pacer. The pacers of a phase share its slots: each takes the next group that no other has taken.
+pub(crate) struct Pacer<'a> {
+    schedule: &'a Schedule,
+    order: &'a PhaseOrder,
+    timer: PreciseTimer,
+    /// What is left of the current group.
+    group: Range<u64>,
+    /// When the other tasks of this thread last had their turn.
+    sending_since: Nanos,
+}
+
+impl<'a> Pacer<'a> {
+    pub(crate) fn new(schedule: &'a Schedule, order: &'a PhaseOrder) -> io::Result<Self> {
+        let timer = PreciseTimer::new(order.pacing)?;
+        Ok(Self { schedule, order, timer, group: 0..0, sending_since: clock::now() })
+    }
+
+    /// Waits for the next slot. Returns `None` after the last one, after a halt, and when the phase gives up. The
+    /// remaining slots then stay unsent, which the phase reports.
+    pub(crate) async fn next(&mut self) -> io::Result<Option<DueSlot>> {
+        let order = self.order;
+        let mut now = clock::now();
+        if self.group.is_empty() {
+            let Some(group) = self.take_group() else { return Ok(None) };
+            let release = self.due(group.end - 1);
+            self.group = group;
+            if now < release {
+                now = self.timer.until(release, || order.halt.is_triggered()).await?;
+                self.sending_since = now;
+            }
+        }
+        if now - self.sending_since > SENDING_MAX_NS {
+            tokio::task::yield_now().await;
+            now = clock::now();
+            self.sending_since = now;
+        }
+        if order.halt.is_triggered() || now >= order.end {
+            return Ok(None);
+        }
+        Ok(self.group.next().map(|number| DueSlot { number, due: self.due(number) }))
+    }
+
+    fn take_group(&self) -> Option<Range<u64>> {
+        let mut first = self.order.next_slot.load(Ordering::Relaxed);
+        while first < self.schedule.slots() {
+            let end = group_end(self.schedule, first, self.order.slack_ns);
+            match self.order.next_slot.compare_exchange(first, end, Ordering::Relaxed, Ordering::Relaxed) {
+                Ok(_) => return Some(first..end),
+                Err(next) => first = next,
+            }
+        }
+        None
+    }
+
+    fn due(&self, slot: u64) -> Nanos {
+        self.order.start + self.schedule.due_ns(slot)
+    }
+}
+
+/// The slot after the group that begins with `first`.
+fn group_end(schedule: &Schedule, first: u64, slack_ns: Nanos) -> u64 {
+    let first_due = schedule.due_ns(first);
+    let after_first = |slot: u64| schedule.due_ns(slot).saturating_sub(first_due);
+
+    let ahead = LOOK_AHEAD.min(schedule.slots() - 1 - first);
+    let is_rate_high = after_first(first + ahead) < ahead * slack_ns;
+    if !is_rate_high {
+        return first + 1;
+    }
+    let limit = schedule.slots().min(first + GROUP_MAX);
+    (first + 1..limit).find(|slot| after_first(*slot) >= slack_ns).unwrap_or(limit)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::plan::Shard;
+    use crate::profile::RateShape;
+    use crate::units::Rate;
+
+    const SLACK_NS: Nanos = 250_000;
+
+    fn schedule(rate: &RateShape, poisson: Option<u64>) -> Schedule {
+        Schedule::new(rate, Duration::from_secs(1), poisson, None, Shard::WHOLE)
+    }
+
+    fn constant(per_s: f64) -> RateShape {
+        RateShape::Constant(Rate::per_second(per_s))
+    }
+
+    fn groups(schedule: &Schedule, slack_ns: Nanos) -> Vec<Range<u64>> {
+        let mut groups = Vec::new();
+        let mut first = 0;
+        while first < schedule.slots() {
+            let end = group_end(schedule, first, slack_ns);
+            groups.push(first..end);
+            first = end;
+        }
+        groups
+    }
+
+    #[test]
+    fn the_slack_bounds_the_wake_ups_and_the_wait() {
+        for poisson in [None, Some(1), Some(2)] {
+            for per_s in [10e3, 40e3, 200e3] {
+                let schedule = schedule(&constant(per_s), poisson);
+                let groups = groups(&schedule, SLACK_NS);
+                assert!(groups.len() <= 4_010, "{} wake-ups at {per_s}/s", groups.len());
+                assert_eq!(groups.last().unwrap().end, schedule.slots());
+                for group in groups {
+                    assert!(schedule.due_ns(group.end - 1) - schedule.due_ns(group.start) < SLACK_NS);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn at_a_low_rate_or_without_slack_each_slot_has_its_own_wake_up() {
+        for (per_s, poisson, slack_ns) in [(4e3, None, SLACK_NS), (1e3, Some(1), SLACK_NS), (1e5, None, 0)] {
+            let schedule = schedule(&constant(per_s), poisson);
+            assert_eq!(groups(&schedule, slack_ns).len() as u64, schedule.slots(), "{per_s}/s");
+        }
+    }
+
+    #[test]
+    fn only_the_fast_part_of_a_phase_goes_out_in_groups() {
+        let steps = RateShape::Steps(vec![Rate::per_second(1e3), Rate::per_second(1e4)]);
+        let groups = groups(&schedule(&steps, None), SLACK_NS);
+        assert_eq!(groups[499..502], [499..500, 500..503, 503..506]);
+    }
+}

@@ -1,0 +1,55 @@
+//! How much CPU a phase left: the keys `harness_cpu_us` and `cores` of `Phase::extra`.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::Phase;
+
+/// A whole number, so that a merge adds up the shards.
+const HARNESS_CPU_US: &str = "harness_cpu_us";
+pub(super) const CORES: &str = "cores";
+
+/// From this share of the cores on, threads wait for each other so often that it sets the latency.
+const FULL_SHARE: f64 = 0.85;
+
+/// Shares of the cores that the run could use.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct CoreUse {
+    /// The share that was not idle.
+    pub busy_share: f64,
+    /// The share of the load generator and the consumers.
+    pub harness_share: f64,
+}
+
+impl Phase {
+    #[doc(hidden)]
+    pub fn set_harness_cpu(&mut self, cpu: Duration) {
+        let cpu_us = u64::try_from(cpu.as_micros()).unwrap_or(u64::MAX);
+        self.extra.insert(HARNESS_CPU_US.to_owned(), cpu_us.into());
+    }
+
+    /// The CPU time of all shards during the phase.
+    #[doc(hidden)]
+    pub fn harness_cpu(&self) -> Option<Duration> {
+        self.extra.get(HARNESS_CPU_US)?.as_u64().map(Duration::from_micros)
+    }
+
+    #[doc(hidden)]
+    pub fn set_core_use(&mut self, cores: CoreUse) {
+        self.extra.insert(CORES.to_owned(), serde_json::json!(cores));
+    }
+
+    #[doc(hidden)]
+    pub fn core_use(&self) -> Option<CoreUse> {
+        CoreUse::deserialize(self.extra.get(CORES)?).ok()
+    }
+
+    /// Whether the run left the machine no room. What other processes used is a disturbance, and does not count here.
+    #[doc(hidden)]
+    pub fn filled_machine(&self) -> bool {
+        let foreign_share = self.disturbance().and_then(|found| found.foreign_share).unwrap_or(0.0);
+        self.core_use().is_some_and(|cores| cores.busy_share - foreign_share >= FULL_SHARE)
+    }
+}
