@@ -19,6 +19,7 @@ pub mod gate;
 pub(crate) mod groups;
 pub(crate) mod jobs;
 pub(crate) mod main_figures;
+pub(crate) mod merge;
 pub(crate) mod objective;
 pub(crate) mod ranking;
 mod subject;

@@ -63,7 +63,7 @@ pub mod folder {
 
 /// Joins the records of the shards of one run.
 pub mod merge {
-    pub use crate::statistics::merge::{MergeError, WINDOW_BOUND, merge};
+    pub use crate::conclusion::merge::{MergeError, WINDOW_BOUND, merge};
 }
 
 #[doc(hidden)]

@@ -11,6 +11,7 @@ use crate::{
     text::distinct,
 };
 
+pub(crate) mod around_fault;
 mod backlog;
 pub(crate) mod calm;
 mod changes;
@@ -23,7 +24,7 @@ mod fault_set;
 pub(crate) mod hold;
 pub(crate) mod leading;
 pub(crate) mod load;
-pub(crate) mod merge;
+
 mod metric;
 mod recovery;
 mod run_comparison;

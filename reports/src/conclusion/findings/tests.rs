@@ -100,11 +100,12 @@ fn a_server_that_kept_nothing_has_not_lost_none() {
 
 #[test]
 fn rejections_are_not_called_falling_behind() {
-    for (one_in, falls_behind) in [(2, false), (10, true)] {
+    for (rejected, falls_behind) in [(8_000, false), (1_000, true)] {
         let run = nats(1, |run| {
+            // It offers 16,000 messages, of which half are acknowledged.
             let phase = &mut trial(run).phases[1];
-            phase.achieved_per_s /= 2.0;
-            phase.errors = phase.response_us.count / one_in;
+            phase.achieved_per_s = 1_000.0;
+            phase.errors = rejected;
             phase.load_verdict = LoadVerdict::OfferedRateNotReached;
         });
         let is_said = run.warnings.iter().any(|warning| warning.text.contains("response times grow"));

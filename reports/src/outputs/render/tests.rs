@@ -350,7 +350,8 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
         said.headline,
         "With response p99 < 5ms, nats carries 42,100 messages/s (limit between 41,680 and 42,940), not flushed; \
          memory carries at least 1,000,000 messages/s, in process. \
-         kafka holds it at no rate that was tried."
+         kafka holds it at no rate that was tried. \
+         Gate failed: nats.probe.response_p99_us < 4ms, with 4.10 ms for nats in probe."
     );
     let html = html(&run, &histograms).unwrap();
     assert_sound(&html);

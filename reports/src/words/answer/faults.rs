@@ -152,7 +152,8 @@ pub(super) fn sentence(run: &Concluded<'_>, subject: &Subject) -> Option<String>
         let trials =
             if hit.len() > 1 { format!(" in {}", plural(hit.len(), "trial")) } else { String::new() };
         let faults = and(&distinct(&descriptions));
-        return Some(format!("{} ({faults}): {}{trials}.", subject.name, delivery_counts(run, subject)));
+        let counts = delivery_counts(run, subject).join(", ");
+        return (!counts.is_empty()).then(|| format!("{} ({faults}): {counts}{trials}.", subject.name));
     }
     let effect = if only_clients { longest_delay(&hit)? } else { recovery(&after) };
     let kills = hit.iter().flat_map(|trial| &trial.faults).filter(|fault| fault.kind == "kill");
@@ -161,7 +162,10 @@ pub(super) fn sentence(run: &Concluded<'_>, subject: &Subject) -> Option<String>
     text.extend(
         dead_s.map(|dead_s| format!("; the harness had the server running again after {dead_s:.1} s")),
     );
-    text.push_str(&format!("; {}", delivery_counts(run, subject)));
+    let counts = delivery_counts(run, subject);
+    if !counts.is_empty() {
+        text.push_str(&format!("; {}", counts.join(", ")));
+    }
     if hit.len() > 1 {
         text.push_str(&format!(" in {}", plural(hit.len(), "trial")));
     }
@@ -249,26 +253,22 @@ fn recovery(trials: &[Vec<FaultRecovery>]) -> String {
     )
 }
 
-/// Formats the delivery counts, like `none lost, 12 duplicated, 3 reordered`.
-fn delivery_counts(run: &Concluded<'_>, subject: &Subject) -> String {
+/// The delivery counts, like `none lost, 12 duplicated, 3 reordered`. The first lines have those of a loss.
+fn delivery_counts(run: &Concluded<'_>, subject: &Subject) -> Vec<String> {
     let concluded = run.about(subject);
-    let counts = concluded.in_trials;
-    let part = |messages: u64, label: &str| match messages {
-        0 => format!("none {label}"),
-        messages => format!("{} {label}", count(messages)),
-    };
-    let lost = match (counts.lost, concluded.state) {
-        (0, DeliveryState::NotVerified) => "loss not verified".to_owned(),
-        // The first lines have a loss in a hold or a witness queue.
-        (0, DeliveryState::Missing | DeliveryState::Broken) => {
-            "no loss in the load of these trials".to_owned()
-        }
-        (lost, _) => part(lost, "lost"),
-    };
-    match Counted::of(run) {
-        Counted::Messages => {
-            [lost, part(counts.duplicated, "duplicated"), part(counts.reordered, "reordered")].join(", ")
-        }
-        Counted::Operations => lost,
+    let mut parts = Vec::new();
+    match concluded.state {
+        DeliveryState::NotVerified => parts.push("loss not verified".to_owned()),
+        DeliveryState::NoneLost => parts.push("none lost".to_owned()),
+        _ => {}
     }
+    if Counted::of(run) == Counted::Messages {
+        for (messages, label) in
+            [(concluded.in_trials.duplicated, "duplicated"), (concluded.in_trials.reordered, "reordered")]
+        {
+            let number = if messages == 0 { "none".to_owned() } else { count(messages) };
+            parts.push(format!("{number} {label}"));
+        }
+    }
+    parts
 }

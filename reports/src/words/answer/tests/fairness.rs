@@ -116,7 +116,8 @@ fn the_ending_fits_a_screen_and_names_every_subject_and_warning() {
             "{text}"
         );
         assert!(run.subjects.iter().all(|subject| text.contains(&subject.name)), "{text}");
-        assert!(run.warnings.iter().all(|warning| text.contains(&warning.code)), "{text}");
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(run.warnings.iter().all(|warning| words.contains(&warning.title().to_lowercase())), "{text}");
         let page = page(&mut run);
         let colours = (0..16).filter(|place| page.contains(&format!("key s{place}\"")));
         assert_eq!(colours.count(), count);
