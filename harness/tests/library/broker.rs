@@ -35,6 +35,7 @@ async fn what_is_no_broker_is_refused_before_anything_starts() {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn it_has_settings_faults_and_a_log_and_stops_when_dropped() {
+    let _alone = super::ONLY_REDIS.lock().await;
     let redis = Broker::builder("redis").setting("maxmemory-samples", "7").start().await.unwrap();
     let url = redis.url().to_owned();
     assert!(ask(&url, "CONFIG GET maxmemory-samples").await.unwrap().contains("\r\n7\r\n"));

@@ -11,6 +11,7 @@ use super::{PAYLOAD, short};
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_dropped_future_leaves_no_server_and_no_signal_handler() {
+    let _alone = super::ONLY_REDIS.lock().await;
     let ((test, _folder), is_loaded) = (short("dropped", PAYLOAD), CancellationToken::new());
     let first_job = is_loaded.clone();
     let test = test.backends(["redis"]).duration("10m").handler(move |_| {

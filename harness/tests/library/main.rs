@@ -24,6 +24,9 @@ const LOAD: &str = "name = 'short'\ntrials = 1\n\
     phase = [{ name = 'steady', model = 'open', rate = '100/s', duration = '500ms' }]\n";
 const PAYLOAD: &str = "workload.payload = '128B'\n";
 
+/// A broker does not wait for load tests, so it would confuse the test that looks for the one Redis of this process.
+static ONLY_REDIS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// A test of `memory` with [`LOAD`] and further `keys`, and the folder of its profile.
 fn short(name: &str, keys: &str) -> (LoadTest, TempDir) {
     let folder = tempfile::tempdir().unwrap();

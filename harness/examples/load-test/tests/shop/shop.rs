@@ -1,6 +1,7 @@
 //! The service under test, which stands for your own crate. It knows nothing of queuebench.
 //!
-//! Orders wait in a JetStream stream, and a worker saves them.
+//! Orders wait in a JetStream stream, and a worker saves them. `SHOP_BUG=saves-twice` and `SHOP_BUG=gives-up` each plant a
+//! bug, so that you can see the tests fail.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,6 +14,10 @@ use tokio::task::JoinHandle;
 
 pub(crate) type Error = Box<dyn std::error::Error + Send + Sync>;
 
+fn has_bug(name: &str) -> bool {
+    std::env::var("SHOP_BUG").is_ok_and(|bug| bug == name)
+}
+
 /// The numbers of the saved orders.
 #[derive(Clone, Default)]
 pub(crate) struct Database(Arc<Mutex<Vec<u64>>>);
@@ -22,7 +27,7 @@ impl Database {
     pub(crate) fn save(&self, order: &[u8]) -> Result<(), Error> {
         let number = str::from_utf8(order)?.strip_prefix("order ").ok_or("that is no order")?.parse()?;
         let mut rows = self.rows();
-        if !rows.contains(&number) {
+        if !rows.contains(&number) || has_bug("saves-twice") {
             rows.push(number);
         }
         Ok(())
@@ -42,7 +47,8 @@ pub(crate) struct Orders {
 
 impl Orders {
     pub(crate) async fn connect(url: &str, name: &str) -> Result<Self, Error> {
-        let client = async_nats::ConnectOptions::new().max_reconnects(None).connect(url).await?;
+        let attempts = if has_bug("gives-up") { Some(2) } else { None };
+        let client = async_nats::ConnectOptions::new().max_reconnects(attempts).connect(url).await?;
         let jetstream = jetstream::new(client);
         let config =
             stream::Config { name: name.to_owned(), subjects: vec![name.to_owned()], ..Default::default() };
