@@ -5,18 +5,22 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bollard::Docker;
+use bollard::errors::Error;
 use futures_util::future::BoxFuture;
 use queuebench_queue::address::elsewhere;
 use queuebench_queue::with_causes;
 use testcontainers::core::client::docker_client_instance;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use super::network::OwnNetwork;
 use crate::error::StartError;
 use crate::options::ContainerNetwork;
 
-/// Timeout for the first requests to the engine.
+/// Timeout for the first request to the engine.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// Podman runs the package manager to describe itself, which takes many seconds on a busy machine.
+const DESCRIPTION_LIMIT: Duration = Duration::from_secs(60);
 
 /// Attempts at the network probe, whose subnet may be taken.
 const PROBES: usize = 2;
@@ -59,12 +63,24 @@ impl Engine {
             )));
         }
         let docker = docker_client_instance().await.map_err(|error| engine(error.to_string()))?;
-        let info = timeout(ANSWER_LIMIT, docker.info())
-            .await
-            .map_err(|_| engine(format!("no answer within {ANSWER_LIMIT:?}")))?
-            .map_err(|error| engine(with_causes(&error)))?;
-        let components = timeout(ANSWER_LIMIT, docker.version()).await.ok().and_then(Result::ok);
-        let components = components.and_then(|version| version.components).unwrap_or_default();
+        match timeout(ANSWER_LIMIT, docker.ping()).await {
+            // A proxy in front of the engine may refuse a ping, and that is an answer too.
+            Ok(Ok(_) | Err(Error::DockerResponseServerError { .. })) => {}
+            Ok(Err(error)) => return Err(engine(with_causes(&error))),
+            Err(_) => return Err(engine(format!("no answer within {ANSWER_LIMIT:?}"))),
+        }
+        static DESCRIBED: OnceCell<Engine> = OnceCell::const_new();
+        let described = DESCRIBED.get_or_try_init(|| Box::pin(Self::describe(docker)));
+        match timeout(DESCRIPTION_LIMIT, described).await {
+            Ok(described) => described.cloned().map_err(|error| engine(with_causes(&error))),
+            Err(_) => Err(engine(format!("no description of itself within {DESCRIPTION_LIMIT:?}"))),
+        }
+    }
+
+    async fn describe(docker: Docker) -> Result<Self, Error> {
+        let info = docker.info().await?;
+        let components =
+            docker.version().await.ok().and_then(|version| version.components).unwrap_or_default();
         let security = info.security_options.unwrap_or_default();
         let has = |word: &str| security.iter().any(|option| option.contains(word));
         let rootless = has("name=rootless");

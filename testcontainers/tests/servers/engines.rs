@@ -101,6 +101,23 @@ fn podman_is_not_asked_to_create_the_hosts_network() {
 }
 
 #[test]
+fn an_engine_may_take_long_to_describe_itself() {
+    let slow: Quirk = |line, body| {
+        if line.contains("/info") {
+            std::thread::sleep(Duration::from_secs(6));
+        }
+        podman(line, body)
+    };
+    let client = async {
+        nats_fails().await;
+        nats_fails().await;
+    };
+    let Some(requests) = requests("an_engine_may_take_long_to_describe_itself", slow, client) else { return };
+    let count = |path: &str| requests.iter().filter(|request| request.contains(path)).count();
+    assert_eq!([count("/info"), count("/containers/create")], [1, 2]);
+}
+
+#[test]
 fn an_image_that_we_make_goes_by_its_id() {
     let client = async {
         let options = StartOptions { program: Some("/bin/sh".into()), ..common::options(Via::Docker) };
