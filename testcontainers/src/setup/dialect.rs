@@ -130,6 +130,11 @@ pub(super) trait Dialect: Sync {
         false
     }
 
+    /// Whether our client sets this key for its sessions, by its class. The server then reports the session's value.
+    fn is_set_by_client(&self, _key: &str) -> bool {
+        false
+    }
+
     /// Whether later releases have dropped this key, and ignore it.
     fn is_dropped_later(&self, _key: &str) -> bool {
         false

@@ -66,7 +66,12 @@ fn text_of(path: &Path) -> std::io::Result<String> {
     if !metadata.is_file() || metadata.len() > BYTES_MAX {
         return Err(std::io::Error::other("want a regular file of at most 1 MiB"));
     }
-    Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned())
+    let bytes = fs::read(path)?;
+    if bytes.contains(&0) {
+        return Err(std::io::Error::other("want text in UTF-8; this may be UTF-16"));
+    }
+    // With carriage returns alone, the first comment would swallow the whole file.
+    Ok(String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// The files that a `*` in the last part of the path stands for, by name. Else the path itself.

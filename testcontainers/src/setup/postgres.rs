@@ -113,6 +113,10 @@ impl Dialect for Postgres {
         Some(Box::pin(async move { read_settings(&config, keys).await.map_err(|error| error.to_string()) }))
     }
 
+    fn is_set_by_client(&self, key: &str) -> bool {
+        key == "synchronous_commit"
+    }
+
     fn reports_every_key(&self) -> bool {
         true
     }

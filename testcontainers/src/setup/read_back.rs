@@ -47,6 +47,9 @@ impl Settings {
         let mut differences = Vec::new();
         for (key, setting) in &self.taken {
             match reported.get(key) {
+                _ if self.dialect.is_set_by_client(key) => {
+                    _ = applied.values.insert(key.clone(), setting.value.clone())
+                }
                 Some(value) if self.dialect.differs(setting, value) => {
                     differences.push(format!("`{key}` is {value}, and not {}", setting.value));
                 }

@@ -243,6 +243,12 @@ impl Settings {
         self.dialect.write(&Vec::from_iter(self.taken.values().cloned()))
     }
 
+    /// A key of `server_settings` that a client of the class `volatile` would switch off again.
+    pub fn undone_by_volatile_client(&self) -> Option<&str> {
+        let is_undone = |key: &&str| self.dialect.is_set_by_client(key) && self.is_on(key) == Some(true);
+        self.named.iter().map(String::as_str).find(is_undone)
+    }
+
     /// A file beside the user's that was read too, because the server would read it.
     pub fn companion(&self) -> Option<&Path> {
         self.companion.as_deref()

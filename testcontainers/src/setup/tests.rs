@@ -215,6 +215,7 @@ fn a_reported_value_may_differ_only_in_its_spelling() {
         ("postgres", "wal_buffers", "-1", "4MB"),
         ("postgres", "checkpoint_timeout", "300", "5min"),
         ("postgres", "wal_compression", "on", "pglz"),
+        ("postgres", "synchronous_commit", "on", "off"),
         ("nats", "max_connections", "0", "65536"),
         ("nats", "ping_interval", "20", "20000000000"),
     ] {
@@ -312,4 +313,15 @@ fn a_variable_of_nats_can_be_a_block_or_a_setting() {
     assert_eq!(taken(&read("nats", setting, &[])), "max_payload=2MB max_pending=2MB");
     let doubling: String = (0..64).map(|n| format!("V{} = {{ a: $V{n}, b: $V{n} }}\n", n + 1)).collect();
     assert_eq!(taken(&read("nats", &format!("V0 = 1\n{doubling}"), &[])), "");
+}
+
+#[test]
+fn any_line_ending_is_read_and_utf_16_is_named() {
+    for ending in ["\n", "\r\n", "\r"] {
+        assert_eq!(
+            taken(&read("redis", &["# ours", "hz 5", "timeout 7"].join(ending), &[])),
+            "hz=5 timeout=7"
+        );
+    }
+    assert!(written("redis", &setup(Some("h\0z\0 \x005\0"), &[]).0).unwrap_err().contains("UTF-16"));
 }

@@ -94,7 +94,15 @@ pub(in crate::subject) fn check(source: Source<'_>, is_given: bool) -> Result<()
     }
     release::check(source, is_given)?;
     match source.request.server_settings() {
-        Ok(_) => check_durability(source, source.request.configured_durability()),
+        Ok(None) => Ok(()),
+        Ok(Some(settings)) => {
+            let ours = Deployment::of(source.request).durability;
+            if let Some(key) = settings.undone_by_volatile_client().filter(|_| ours == Durability::Volatile) {
+                let reason = "has no effect with the class volatile; leave `durability` out".to_owned();
+                return Err(source.refuse_key(&[SETTINGS, key], reason));
+            }
+            check_durability(source, settings.durability(ours))
+        }
         Err(SetupError::File(reason)) => Err(source.refuse_key(&[FILE], reason)),
         Err(SetupError::Setting { key, reason }) => {
             Err(source.refuse_key(&[SETTINGS, &key.escape_debug().to_string()], reason))
@@ -228,6 +236,11 @@ mod tests {
             ("redis", "server_settings.port = 1", "server_settings.port`: cannot be set"),
             ("redis", "server_file = '.'", "want a regular file"),
             ("postgres", "durability = 'power-loss'\nserver_settings.fsync = false", "class process-crash"),
+            (
+                "postgres",
+                "durability = 'volatile'\nserver_settings.synchronous_commit = 'on'",
+                "has no effect",
+            ),
             ("composite", "version = '1.0.0'", "one broker"),
         ] {
             let error = configured(backend, keys).unwrap_err();
