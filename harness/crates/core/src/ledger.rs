@@ -201,15 +201,20 @@ impl Ledger {
 
 const LOST: &str = "acknowledged messages were never received";
 const SKIPPED: &str = "of them were skipped: another group received them";
+const REORDERED: &str = "messages arrived after a later one of their key";
 const DIVERGED: &str = "positions of the log held different messages for different reads";
 
 /// Drops the violations about loss, for a fault beyond the subject's durability class. The lost messages stay counted.
 /// Divergence is allowed too: a log that lost its tail gives those positions to new messages.
+/// So are late repeats: a server that lost its notes on deliveries cannot mark a message as redelivered.
 #[doc(hidden)]
 pub fn allow_loss(delivery: &mut Delivery) {
     delivery
         .violations
         .retain(|violation| ![LOST, SKIPPED, DIVERGED].iter().any(|kind| violation.ends_with(kind)));
+    if delivery.reordered.saturating_sub(delivery.reordered_redelivered) <= delivery.duplicated {
+        delivery.violations.retain(|violation| !violation.ends_with(REORDERED));
+    }
     if delivery.violations.is_empty() {
         delivery.verdict = DeliveryVerdict::Kept;
     }
@@ -232,7 +237,7 @@ fn violations(delivery: &Delivery, promise: queue::Promise, saw_end: bool) -> Ve
     );
     // No queue promises order for redelivered messages.
     let reordered = delivery.reordered.saturating_sub(delivery.reordered_redelivered);
-    check(reordered, promise.ordered_per_key, "messages arrived after a later one of their key");
+    check(reordered, promise.ordered_per_key, REORDERED);
     check(delivery.corrupted, true, "messages arrived altered");
     check(delivery.resurrected, true, "messages arrived although they had been refused");
     broken
@@ -268,6 +273,18 @@ mod tests {
             })
             .collect();
         Ledger { producers: BTreeMap::from([(0, producer)]), consumers, ..Ledger::default() }
+    }
+
+    #[test]
+    fn a_server_that_may_lose_data_may_repeat_a_message_late_but_not_reorder_one() {
+        let verdict = |received: &[&[u64]]| {
+            let mut delivery = ledger(&[0, 1], received).judge(PROMISE, 1);
+            assert_eq!(delivery.verdict, DeliveryVerdict::Violated);
+            allow_loss(&mut delivery);
+            delivery.verdict
+        };
+        assert_eq!(verdict(&[&[0], &[1, 0]]), DeliveryVerdict::Kept);
+        assert_eq!(verdict(&[&[1, 0]]), DeliveryVerdict::Violated);
     }
 
     #[test]
