@@ -1,6 +1,7 @@
 //! Connects to the container engine and checks whether it is local.
 
 use std::env;
+use std::os::unix::fs::MetadataExt as _;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -83,12 +84,14 @@ impl Engine {
             docker.version().await.ok().and_then(|version| version.components).unwrap_or_default();
         let security = info.security_options.unwrap_or_default();
         let has = |word: &str| security.iter().any(|option| option.contains(word));
-        let rootless = has("name=rootless");
         let is_podman = components.iter().any(|component| component.name.contains("Podman"));
         let own = rustix::system::uname();
         // Podman creates a bridge only for a running container, so its host's name has to do for the probe.
         let is_here = info.kernel_version.as_deref() == own.release().to_str().ok()
             && (!is_podman || info.name.as_deref() == own.nodename().to_str().ok());
+        // Podman 4.3 says that it is rootless only in a field that Docker's API lacks. Its storage then belongs to a user.
+        let storage = info.docker_root_dir.and_then(|folder| std::fs::metadata(folder).ok());
+        let rootless = has("name=rootless") || is_podman && storage.is_some_and(|storage| storage.uid() != 0);
         Ok(Self {
             docker,
             version: info.server_version.unwrap_or_default(),
