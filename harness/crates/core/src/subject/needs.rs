@@ -10,6 +10,8 @@ use crate::profile::Profile;
 const USUAL_POOL: usize = 4;
 /// For administration, notifications and depth, in each shard.
 const CONNECTIONS_PER_QUEUE: usize = 4;
+/// Half of the 10,000 that a stream of NATS 2.11 queues, because after a reconnect a message can be there twice.
+const NATS_2_11_IN_FLIGHT: u32 = 5_000;
 
 impl SubjectRequest {
     /// Raises `needs` to what this subject takes under `profile`.
@@ -66,6 +68,20 @@ pub(super) fn fit_connections(profile: &Profile, config: &mut Value) {
     }
 }
 
+/// Keeps our default for messages in flight within the inbound queue of NATS 2.11. Beyond it the server drops single
+/// messages, and those that the client sends again would count as its broken order. A load that asks for more gets it.
+pub(super) fn fit_inbound_queue(profile: &Profile, version: &str, config: &mut Value) {
+    let asks_for_more = profile.phases.iter().any(|phase| phase.in_flight > Some(NATS_2_11_IN_FLIGHT));
+    if version.starts_with("2.11.")
+        && !asks_for_more
+        && profile.max_in_flight() > NATS_2_11_IN_FLIGHT
+        && let Some(nats) = config.get_mut(Backend::Nats.name())
+    {
+        let connections = u32::from(profile.workload.producers) * u32::from(profile.shards);
+        nats["max_in_flight"] = NATS_2_11_IN_FLIGHT.div_ceil(connections.max(1)).into();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,6 +95,20 @@ mod tests {
                 .unwrap();
         let client = kafka.with_client_settings(Needs::default()).kafka_client.unwrap();
         assert_eq!(client.observer().get("sasl.username"), Some("me"));
+    }
+
+    #[test]
+    fn only_nats_2_11_gets_fewer_in_flight_and_only_by_default() {
+        let mut profile = Profile::load("failover", |_| ()).unwrap();
+        profile.workload.producers = 2;
+        let in_flight = |profile: &Profile, version| {
+            let mut config = serde_json::json!({ "nats": { "max_in_flight": 20_000 } });
+            fit_inbound_queue(profile, version, &mut config);
+            config["nats"]["max_in_flight"].clone()
+        };
+        assert_eq!([in_flight(&profile, "2.11.3"), in_flight(&profile, "2.12.1")], [2_500, 20_000]);
+        profile.phases[1].in_flight = Some(20_000);
+        assert_eq!(in_flight(&profile, "2.11.3"), 20_000);
     }
 
     #[test]

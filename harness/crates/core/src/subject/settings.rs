@@ -141,6 +141,9 @@ pub(super) fn configure_from(
     let mut value = serde_json::to_value(&base).map_err(|e| source.refuse(e))?;
     super::needs::fit_payload_limit(request, profile, &mut value);
     super::needs::fit_connections(profile, &mut value);
+    if let Some(nats) = endpoints.of(Server::Nats).next() {
+        super::needs::fit_inbound_queue(profile, nats.version(), &mut value);
+    }
     source.overlay(&mut value)?;
     if request.overrides.contains_key("groups") {
         return Err(source.refuse_key(&["groups"], "follows the load: set `workload.groups`"));
