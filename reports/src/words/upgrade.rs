@@ -13,22 +13,23 @@ use crate::{
     },
 };
 
-/// A shorter outage would print as 0.0 s.
-const MIN_OUTAGE_S: f64 = 0.05;
-
 /// Like `nats was upgraded from 2.11.3 to 2.12.1: unavailable for …; response p95 …`. `at` names a sweep's points.
 pub(super) fn clause(name: &str, result: &UpgradeResult, at: &str) -> String {
     let UpgradeResult { child, from, to, .. } = result;
     let verb = if result.is_rollback { "was rolled back" } else { "was upgraded" };
     let who = child.as_ref().map_or_else(|| name.to_owned(), |child| format!("The child {child} of {name}"));
-    let figures: Vec<_> =
-        outages(result).into_iter().chain(latency("response", result, result.response_p95_us)).collect();
+    let figures = [
+        outages(result),
+        latency("response", result, result.response_p95_us),
+        latency("end-to-end", result, result.end_to_end_p95_us),
+    ];
+    let figures: Vec<_> = figures.into_iter().flatten().collect();
     let colon = if figures.is_empty() { "" } else { ": " };
     format!("{who} {verb} from {from} to {to}{at}{colon}{}", figures.join("; "))
 }
 
 fn outages(result: &UpgradeResult) -> Option<String> {
-    let length = |&seconds: &f64| match seconds < MIN_OUTAGE_S {
+    let length = |&seconds: &f64| match seconds < result.resolution_s {
         true => format!("under {}", span(result.resolution_s)),
         false => span(seconds),
     };
@@ -59,11 +60,6 @@ pub(super) fn details(run: &Concluded<'_>, subject: &Subject) -> Vec<String> {
     let own = run.conclusion().findings.iter().filter(|finding| finding.subject() == Some(name));
     let results: Vec<_> = own.filter_map(|finding| finding.upgrade.as_deref()).collect();
     let mut sentences = Vec::new();
-    for result in &results {
-        if let Some(figures) = latency("end-to-end", result, result.end_to_end_p95_us) {
-            sentences.push(format!("{name} from {} to {}: {figures}.", result.from, result.to));
-        }
-    }
     let carried_over = messages_carried_over(subject);
     if carried_over > 0 {
         let messages = count(carried_over);
