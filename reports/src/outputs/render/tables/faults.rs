@@ -7,7 +7,7 @@ use crate::{
     record::{Fault, Trial},
     statistics::{
         around_fault::{drained_s, p95s, recovered_s, windows},
-        median, phase_of, recovery_after,
+        median, recovery_after,
     },
     text::{
         figures::{count, millis},
