@@ -13,6 +13,7 @@ mod container;
 mod engine;
 mod folder;
 mod image;
+mod inspect;
 mod logs;
 mod network;
 mod own;

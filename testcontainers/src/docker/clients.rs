@@ -9,8 +9,8 @@
 
 use std::net::Ipv4Addr;
 
-use bollard::errors::Error;
-use bollard::models::{EndpointIpamConfig, EndpointSettings};
+use testcontainers::bollard::errors::Error;
+use testcontainers::bollard::models::{EndpointIpamConfig, EndpointSettings};
 
 use super::engine::Engine;
 use super::network::OwnNetwork;

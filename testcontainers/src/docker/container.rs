@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use bollard::models::{HostConfig, PortBinding, ResourcesUlimits};
 use rustix::process::{Resource, getrlimit};
+use testcontainers::bollard::models::{HostConfig, PortBinding, ResourcesUlimits};
 use testcontainers::core::{ContainerPort, IntoContainerPort};
 use testcontainers::{ContainerRequest, GenericImage, ImageExt};
 

@@ -5,11 +5,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use bollard::Docker;
-use bollard::errors::Error;
 use futures_util::future::BoxFuture;
 use queuebench_queue::address::elsewhere;
 use queuebench_queue::with_causes;
+use testcontainers::bollard::Docker;
+use testcontainers::bollard::errors::Error;
 use testcontainers::core::client::docker_client_instance;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
@@ -63,7 +63,11 @@ impl Engine {
                 "DOCKER_HOST names {host}, which is not this machine; only a local engine is supported"
             )));
         }
-        let docker = docker_client_instance().await.map_err(|error| engine(error.to_string()))?;
+        // Since testcontainers 0.29 this asks the engine for its version.
+        let docker = timeout(ANSWER_LIMIT, docker_client_instance())
+            .await
+            .map_err(|_| engine(format!("no answer within {ANSWER_LIMIT:?}")))?
+            .map_err(|error| engine(with_causes(&error)))?;
         match timeout(ANSWER_LIMIT, docker.ping()).await {
             // A proxy in front of the engine may refuse a ping, and that is an answer too.
             Ok(Ok(_) | Err(Error::DockerResponseServerError { .. })) => {}

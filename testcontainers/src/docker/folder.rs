@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use bollard::models::{ContainerCreateBody, HostConfig, Mount};
 use queuebench_queue::with_causes;
+use testcontainers::bollard::models::{ContainerCreateBody, HostConfig, Mount};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 

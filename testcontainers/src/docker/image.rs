@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use bollard::errors::Error;
 use queuebench_queue::with_causes;
 use testcontainers::GenericImage;
+use testcontainers::bollard::errors::Error;
 use tokio::time::timeout;
 
 use super::engine::Engine;
-use super::{own, pull};
+use super::{inspect, own, pull};
 use crate::error::StartError;
 use crate::native::Program;
 use crate::options::{Request, StartOptions};
@@ -49,7 +49,7 @@ impl Image {
     async fn present(engine: &Engine, name: String, program: Option<Program>) -> Result<Self, StartError> {
         let mut reference = name.clone();
         if name.trim_start_matches("localhost/").starts_with("queuebench/") {
-            let found = engine.docker.inspect_image(&name).await;
+            let found = inspect::image(&engine.docker, &name).await;
             let found = found.map_err(|error| StartError::Engine { reason: with_causes(&error) })?;
             reference = found.id.unwrap_or(reference);
         }
@@ -72,7 +72,7 @@ pub(crate) async fn choose(
     let wanted = options.image.as_deref();
     let official = usual.first().copied().unwrap_or_default();
     for image in wanted.map_or(usual, |image| vec![image]) {
-        match engine.docker.inspect_image(image).await {
+        match inspect::image(&engine.docker, image).await {
             Ok(_) => return Ok(Choice::Present(image.to_owned())),
             Err(Error::DockerResponseServerError { status_code: 404, .. }) => {}
             Err(error) => return Err(StartError::Engine { reason: with_causes(&error) }),

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bollard::Docker;
-use bollard::query_parameters::LogsOptions;
 use futures_util::StreamExt;
+use testcontainers::bollard::Docker;
+use testcontainers::bollard::query_parameters::LogsOptions;
 use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinHandle;

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
-use bollard::Docker;
-use bollard::errors::Error;
-use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use queuebench_queue::with_causes;
+use testcontainers::bollard::Docker;
+use testcontainers::bollard::errors::Error;
+use testcontainers::bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use tokio::time::timeout;
 
 use super::engine::Engine;

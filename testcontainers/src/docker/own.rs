@@ -3,14 +3,15 @@
 
 use std::path::{Path, PathBuf};
 
-use bollard::query_parameters::CreateImageOptionsBuilder;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use queuebench_queue::with_causes;
+use testcontainers::bollard::query_parameters::CreateImageOptionsBuilder;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
 use super::engine::Engine;
+use super::inspect;
 use crate::error::StartError;
 
 /// An image without a file. Its name belongs to no registry, so nobody else's image can have been pulled under it.
@@ -25,12 +26,12 @@ pub(crate) async fn image(engine: &Engine) -> Result<&'static str, StartError> {
     // The members of a cluster start together. Each further import would leave an image without a name.
     static IMPORTING: Mutex<()> = Mutex::const_new(());
     let _alone = IMPORTING.lock().await;
-    if engine.docker.inspect_image(EMPTY).await.is_ok() {
+    if inspect::image(&engine.docker, EMPTY).await.is_ok() {
         return Ok(EMPTY);
     }
     // Podman 4 ignores a tag that is given apart from the name.
     let options = CreateImageOptionsBuilder::new().from_src("-").repo(EMPTY).build();
-    let archive = bollard::body_full(Bytes::from_static(&EMPTY_ARCHIVE));
+    let archive = testcontainers::bollard::body_full(Bytes::from_static(&EMPTY_ARCHIVE));
     let made = engine.docker.create_image(Some(options), Some(archive), None).try_collect::<Vec<_>>().await;
     match made {
         Ok(_) => Ok(EMPTY),

@@ -5,10 +5,10 @@
 
 use std::collections::HashMap;
 
-use bollard::Docker;
-use bollard::errors::Error;
-use bollard::models::{ContainerCreateBody, HostConfig};
 use futures_util::StreamExt as _;
+use testcontainers::bollard::Docker;
+use testcontainers::bollard::errors::Error;
+use testcontainers::bollard::models::{ContainerCreateBody, HostConfig};
 use tokio::time::timeout;
 
 use super::server::ENGINE_LIMIT;

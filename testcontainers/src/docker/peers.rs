@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use bollard::errors::Error;
-use bollard::models::{EndpointSettings, NetworkConnectRequest, NetworkDisconnectRequest};
+use testcontainers::bollard::errors::Error;
+use testcontainers::bollard::models::{EndpointSettings, NetworkConnectRequest, NetworkDisconnectRequest};
 
 use super::clients::ClientNetwork;
 use super::engine::Engine;

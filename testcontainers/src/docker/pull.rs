@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::env;
 use std::time::Duration;
 
-use bollard::auth::DockerCredentials;
-use bollard::errors::Error;
-use bollard::models::CreateImageInfo;
-use bollard::query_parameters::CreateImageOptionsBuilder;
 use docker_credential::DockerCredential;
 use futures_util::TryStreamExt as _;
 use queuebench_queue::with_causes;
+use testcontainers::bollard::auth::DockerCredentials;
+use testcontainers::bollard::errors::Error;
+use testcontainers::bollard::models::CreateImageInfo;
+use testcontainers::bollard::query_parameters::CreateImageOptionsBuilder;
 use testcontainers::runners::AsyncRunner as _;
 use tokio::time::{Instant, interval_at, timeout};
 

@@ -6,10 +6,10 @@ use std::process::ExitStatus;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use bollard::query_parameters::{KillContainerOptions, WaitContainerOptions};
 use futures_util::StreamExt;
 use queuebench_faults::{MemberLinks, descendants};
 use queuebench_queue::with_causes;
+use testcontainers::bollard::query_parameters::{KillContainerOptions, WaitContainerOptions};
 use testcontainers::core::error::WaitContainerError;
 use testcontainers::runners::AsyncRunner;
 use testcontainers::{ContainerAsync, GenericImage, TestcontainersError};

@@ -7,9 +7,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use bollard::Docker;
-use bollard::query_parameters::{ListContainersOptions, ListNetworksOptionsBuilder, RemoveContainerOptions};
 use serde::{Deserialize, Serialize};
+use testcontainers::bollard::Docker;
+use testcontainers::bollard::query_parameters::{
+    ListContainersOptions, ListNetworksOptionsBuilder, RemoveContainerOptions,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::engine::Engine;

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use bollard::Docker;
-use bollard::query_parameters::{ListContainersOptions, ListNetworksOptionsBuilder};
 use queuebench_testcontainers::{Server, StartOptions, Via, sweep};
+use testcontainers::bollard::Docker;
+use testcontainers::bollard::query_parameters::{ListContainersOptions, ListNetworksOptionsBuilder};
 
 use crate::common;
 

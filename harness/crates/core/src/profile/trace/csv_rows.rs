@@ -3,6 +3,7 @@
 use std::io::{BufRead, Read};
 
 use csv::ByteRecord;
+use indexmap::IndexMap;
 
 use super::row::{DetectedFormat, Fields, Row};
 use crate::profile::error::did_you_mean;
@@ -151,8 +152,10 @@ impl Layout {
             None => {
                 let named =
                     (0..record.len().min(self.names.len())).filter(|&place| !self.names[place].is_empty());
-                let object = named.map(|place| Ok((self.names[place].clone(), text(place)?.into())));
-                serde_json::Value::Object(object.collect::<Result<_, String>>()?).to_string().into()
+                let fields = named.map(|place| Ok((&self.names[place], text(place)?)));
+                // Unlike serde_json's own map, it keeps the order of the columns in every build.
+                let object = fields.collect::<Result<IndexMap<_, _>, String>>()?;
+                serde_json::to_string(&object).expect("all keys are strings").into()
             }
         };
         Ok(Row {

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::fmt;
 use std::io::BufRead;
 
+use indexmap::IndexMap;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -96,9 +98,24 @@ impl Records<'_> {
             key: key.and_then(text_of).unwrap_or_default(),
             body: match payload {
                 Some(payload) => text_of(payload).unwrap_or_default(),
-                None => serde_json::from_str::<Value>(text).map_err(|e| e.to_string())?.to_string().into(),
+                None => serde_json::from_str::<InOrder>(text).map_err(|e| e.to_string())?.to_json().into(),
             },
         })
+    }
+}
+
+/// JSON whose keys keep their order. A `Value` sorts them in a build without serde_json's `preserve_order`.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum InOrder {
+    Object(IndexMap<String, Self>),
+    Array(Vec<Self>),
+    Plain(Value),
+}
+
+impl InOrder {
+    fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("all keys are strings")
     }
 }
 
@@ -110,8 +127,8 @@ fn text_of(value: &RawValue) -> Option<Cow<'_, str>> {
         [b'"', inner @ .., b'"'] if !inner.contains(&b'\\') => Some(raw[1..raw.len() - 1].into()),
         [b'0'..=b'9', rest @ ..] if rest.iter().all(u8::is_ascii_digit) => Some(raw.into()),
         _ => match serde_json::from_str(raw) {
-            Ok(Value::String(text)) => Some(text.into()),
-            Ok(value) => Some(value.to_string().into()),
+            Ok(InOrder::Plain(Value::String(text))) => Some(text.into()),
+            Ok(value) => Some(value.to_json().into()),
             Err(_) => Some(raw.into()),
         },
     }
