@@ -66,6 +66,10 @@ fn arguments(line: &str) -> Option<Vec<String>> {
     let line = line.trim().replace("cargo compare-queues", "queuebench compare queues");
     let programs = ["queuebench ", "cargo queuebench ", "cargo journeys ", "cargo incremental "];
     let rest = programs.iter().find_map(|program| line.strip_prefix(program))?;
+    // A line of `Cargo.toml`.
+    if rest.starts_with('=') {
+        return None;
+    }
     let words = shlex::split(rest).unwrap_or_else(|| panic!("a quote is not closed: {line}"));
     Some(words.into_iter().take_while(|word| !["|", ">", "&", "&&", "…"].contains(&word.as_str())).collect())
 }
