@@ -11,7 +11,7 @@ const HARNESS_CPU_US: &str = "harness_cpu_us";
 pub(super) const CORES: &str = "cores";
 
 /// From this share of the cores on, threads wait for each other so often that it sets the latency.
-const FULL_SHARE: f64 = 0.85;
+const FULL_SHARE: f64 = 0.8;
 
 /// Shares of the cores that the run could use.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]

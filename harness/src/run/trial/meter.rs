@@ -12,15 +12,19 @@ use crate::clock::{self, Nanos};
 mod cores;
 mod foreign;
 mod hiccups;
+mod idle;
 mod pauses;
 
 use cores::Cores;
 use foreign::ForeignCpu;
 use hiccups::Hiccups;
+use idle::IdleTimes;
 use pauses::PauseClocks;
 
 /// The kernel counts CPU time in steps of 10 ms, so more frequent samples would say little.
 const INTERVAL_MIN_NS: Nanos = 250_000_000;
+/// Idle time is cheap to read, and a phase of a second needs several readings of its own.
+const IDLE_SAMPLES_PER_INTERVAL: u64 = 5;
 /// The pause after a sample is at least this many times its cost, which grows with the machine's processes.
 const PAUSE_PER_COST: u32 = 100;
 
@@ -45,7 +49,6 @@ pub(crate) struct Meter {
 #[derive(Clone, Copy, Default)]
 struct Sample {
     at: Nanos,
-    idle_s: Option<f64>,
     stolen_s: Option<f64>,
     foreign_s: Option<f64>,
     hiccup_s: Option<f64>,
@@ -55,6 +58,7 @@ struct Sample {
 
 struct Readings {
     samples: Vec<Sample>,
+    idle: IdleTimes,
     cores: usize,
 }
 
@@ -83,13 +87,13 @@ impl Readings {
         let own_cpu = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
         let (mut foreign, mut hiccups) = (servers.map(ForeignCpu::new), Hiccups::of_this_thread());
         let (mut samples, mut pauses) = (Vec::new(), PauseClocks::new());
+        let mut idle = IdleTimes::default();
         loop {
             let (is_last, before, at) = (stop.is_cancelled(), own_cpu(), clock::now());
             let ticks = cores.ticks();
             let foreign = foreign.as_mut().zip(ticks).and_then(|(it, ticks)| it.ticks(cores, ticks.user));
             samples.push(Sample {
                 at,
-                idle_s: ticks.map(|ticks| cores.seconds_each(ticks.idle)),
                 stolen_s: ticks.map(|ticks| cores.seconds_each(ticks.stolen)),
                 foreign_s: foreign.map(|ticks| cores.seconds_each(ticks)),
                 hiccup_s: hiccups.total_s(),
@@ -97,10 +101,12 @@ impl Readings {
                 suspended_s: pauses.suspended_s(),
             });
             if is_last {
-                return Self { samples, cores: cores.count() };
+                idle.sample(cores, 0);
+                return Self { samples, idle, cores: cores.count() };
             }
             let next = at + interval_ns.max(clock::nanos(own_cpu().saturating_sub(before) * PAUSE_PER_COST));
             while clock::now() < next && !stop.is_cancelled() {
+                idle.sample(cores, interval_ns / IDLE_SAMPLES_PER_INTERVAL);
                 hiccups.sleep();
             }
         }
@@ -130,7 +136,7 @@ impl Readings {
     }
 
     fn core_use(&self, phase: &Phase, from: Nanos, to: Nanos) -> Option<CoreUse> {
-        let idle_share = self.share(from, to, |sample| sample.idle_s)?;
+        let idle_share = self.idle.share(from, to)?;
         let available_s = clock::seconds(to.saturating_sub(from).max(1)) * self.cores as f64;
         let harness_share = phase.harness_cpu()?.as_secs_f64() / available_s;
         Some(CoreUse { busy_share: rounded(1.0 - idle_share), harness_share: rounded(harness_share) })
@@ -204,7 +210,11 @@ mod tests {
             ..Sample::default()
         };
         let totals = [(7.0, 9.0), (7.0, 9.0), (7.25, 9.0), (7.25, 600.0)];
-        let readings = Readings { samples: (0..).zip(totals).map(sample).collect(), cores: 16 };
+        let readings = Readings {
+            samples: (0..).zip(totals).map(sample).collect(),
+            idle: IdleTimes::default(),
+            cores: 16,
+        };
         let found = [0, SECOND, 2 * SECOND].map(|from| readings.between(from, from + SECOND));
         assert_eq!(found.map(|it| readings.exceeds_limits(it, Model::Closed)), [false, true, true]);
         assert_eq!(
@@ -221,8 +231,11 @@ mod tests {
             foreign_s: Some(foreign_s),
             ..Sample::default()
         };
-        let readings =
-            Readings { samples: (0..).zip([1.0, 1.0, 1.16, 1.16]).map(sample).collect(), cores: 2 };
+        let readings = Readings {
+            samples: (0..).zip([1.0, 1.0, 1.16, 1.16]).map(sample).collect(),
+            idle: IdleTimes::default(),
+            cores: 2,
+        };
         let found = [0, SECOND / 2, SECOND, 3 * SECOND].map(|from| readings.between(from, from + SECOND));
         assert_eq!(found.map(|it| it.foreign_share), [0.0, 0.08, 0.16, 0.0].map(Some));
         assert_eq!((found[1].stolen_share, found[1].hiccup_share), (Some(0.0), None));

@@ -35,8 +35,7 @@ impl Profile {
     }
 }
 
-/// A wake-up costs the load some 50 µs of CPU on a virtual machine. So each of these leaves about 85 % of the cores to
-/// the messages themselves and to the server.
+/// A longer slack saves more CPU, and adds as much to every p95. Decision 6 has the measurements.
 fn default_slack(cores: usize) -> Duration {
     match cores {
         ..4 => Duration::from_micros(250),

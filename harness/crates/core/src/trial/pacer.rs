@@ -92,7 +92,8 @@ fn group_end(schedule: &Schedule, first: u64, slack_ns: Nanos) -> u64 {
     let after_first = |slot: u64| schedule.due_ns(slot).saturating_sub(first_due);
 
     let ahead = LOOK_AHEAD.min(schedule.slots() - 1 - first);
-    let is_rate_high = after_first(first + ahead) < ahead * slack_ns;
+    // Groups of two would save too little for the wait that they add.
+    let is_rate_high = after_first(first + ahead) < ahead * slack_ns / 2;
     if !is_rate_high {
         return first + 1;
     }
@@ -133,7 +134,7 @@ mod tests {
     #[test]
     fn the_slack_bounds_the_wake_ups_and_the_wait() {
         for poisson in [None, Some(1), Some(2)] {
-            for per_s in [10e3, 40e3, 200e3] {
+            for per_s in [20e3, 40e3, 200e3] {
                 let schedule = schedule(&constant(per_s), poisson);
                 let groups = groups(&schedule, SLACK_NS);
                 assert!(groups.len() <= 4_010, "{} wake-ups at {per_s}/s", groups.len());
@@ -147,7 +148,7 @@ mod tests {
 
     #[test]
     fn at_a_low_rate_or_without_slack_each_slot_has_its_own_wake_up() {
-        for (per_s, poisson, slack_ns) in [(4e3, None, SLACK_NS), (1e3, Some(1), SLACK_NS), (1e5, None, 0)] {
+        for (per_s, poisson, slack_ns) in [(8e3, None, SLACK_NS), (1e3, Some(1), SLACK_NS), (1e5, None, 0)] {
             let schedule = schedule(&constant(per_s), poisson);
             assert_eq!(groups(&schedule, slack_ns).len() as u64, schedule.slots(), "{per_s}/s");
         }

@@ -1,0 +1,45 @@
+//! How much of the time the cores were idle.
+//!
+//! It has samples of its own. The meter's others may lie a second apart, which would mix a phase with its neighbours.
+
+use super::cores::Cores;
+use crate::clock::{self, Nanos};
+
+/// The times of the samples, each with the idle seconds of one core until then.
+#[derive(Default)]
+pub(super) struct IdleTimes(Vec<(Nanos, f64)>);
+
+impl IdleTimes {
+    /// Takes a sample, unless the last one is younger than `interval_ns`.
+    pub(super) fn sample(&mut self, cores: &Cores, interval_ns: Nanos) {
+        let now = clock::now();
+        if self.0.last().is_none_or(|(at, _)| now >= at + interval_ns)
+            && let Some(ticks) = cores.ticks()
+        {
+            self.0.push((now, cores.seconds_each(ticks.idle)));
+        }
+    }
+
+    /// The idle share between the first and the last sample of that time; `None` if it has fewer than two.
+    pub(super) fn share(&self, from: Nanos, to: Nanos) -> Option<f64> {
+        let mut within = self.0.iter().filter(|(at, _)| (from..=to).contains(at));
+        let (first_at, first_s) = within.next()?;
+        let (last_at, last_s) = within.next_back()?;
+        Some((last_s - first_s) / clock::seconds((last_at - first_at).max(1)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Nanos = 1_000_000_000;
+
+    #[test]
+    fn the_busy_time_after_a_phase_does_not_count_in_it() {
+        let idle = IdleTimes(vec![(0, 5.0), (SECOND, 5.5), (2 * SECOND, 5.5)]);
+        assert_eq!(idle.share(0, SECOND * 3 / 2), Some(0.5));
+        assert_eq!(idle.share(SECOND, 2 * SECOND), Some(0.0));
+        assert_eq!(idle.share(1, SECOND), None);
+    }
+}
