@@ -55,7 +55,8 @@ async fn fails(backend: Server, label: &str, options: StartOptions) -> StartErro
 #[tokio::test]
 #[ignore = "needs a container engine"]
 async fn an_image_that_was_asked_for_and_is_not_there_is_an_error_also_with_auto() {
-    let image = "queuebench/absent:0".to_owned();
+    // Nothing listens there, so the engine asks no public registry.
+    let image = "127.0.0.1:1/queuebench/absent:0".to_owned();
     let options = StartOptions { image: Some(image.clone()), ..common::options(Via::Docker) };
     let error = fails(Server::Nats, "absent-image", options.clone()).await;
     assert!(matches!(&error, StartError::Image { image: named, .. } if *named == image), "{error}");
