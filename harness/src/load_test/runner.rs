@@ -31,7 +31,7 @@ pub(super) async fn run(test: LoadTest) -> Result<Report, Error> {
     let (end, ended) = oneshot::channel();
     let _thread = OwnThread::start("queuebench", &stop, {
         let stop = stop.clone();
-        move || drop(end.send(run_blocking(test, caller, &stop)))
+        move || drop(end.send(run_blocking(test, caller.as_ref(), &stop)))
     })?;
     let result = ended.await.ok().context("the run's thread panicked").flatten();
     let report = result.map_err(Error::of)?;
@@ -68,7 +68,7 @@ impl Drop for OwnThread {
 
 fn run_blocking(
     mut test: LoadTest,
-    caller: Option<Handle>,
+    caller: Option<&Handle>,
     stop: &CancellationToken,
 ) -> anyhow::Result<Report> {
     let root = target_folder().join("queuebench");
@@ -86,7 +86,7 @@ fn run_blocking(
             timeout: test.handler_timeout,
             allows_dead_letters: test.allows_dead_letters,
             threads: threads.handle.clone(),
-            caller: caller.clone(),
+            caller: caller.cloned(),
             stop: stop.clone(),
         })
     });
@@ -98,7 +98,7 @@ fn run_blocking(
     let mut resolved = request.resolve(Remarks(&say))?;
     let venue = venue(&resolved, messages.as_ref(), !test.clients.is_empty())?;
     resolved.experiment.run_for_caller(venue);
-    let is_paused = || handler.is_some() && caller.as_ref().is_some_and(clock::is_paused);
+    let is_paused = || handler.is_some() && caller.is_some_and(clock::is_paused);
     let latency_condition = clock::latency_condition(&resolved.experiment);
     if is_paused() {
         clock::refuse(latency_condition.as_deref())?;

@@ -85,11 +85,7 @@ impl AnySite for SimulatedSite<'_> {
 
     async fn sweep(&mut self) {}
 
-    async fn calibrate(
-        &mut self,
-        _: &crate::profile::Profile,
-        _: &Path,
-    ) -> anyhow::Result<Option<Calibration>> {
+    async fn calibrate(&mut self, _: &Profile, _: &Path) -> anyhow::Result<Option<Calibration>> {
         Ok(None)
     }
 
