@@ -15,8 +15,9 @@ fn profile(workload: &str, rate: &str, duration: &str, consumer: &str) -> String
 /// Runs the profile on the memory queue and `servers`. Returns the record and the page.
 fn run(profile: &str, servers: &str) -> (Run, String) {
     let dir = with_profile(profile);
-    let line =
-        format!("compare queues --via native --profile quick.toml --backends memory,{servers} --require all");
+    let line = format!(
+        "compare queues --via native --profile quick.toml --backends memory,{servers} --require {servers}"
+    );
     assert_exit(&queuebench(dir.path(), &words(&line)), 0);
     (serde_json::from_value(record(dir.path())).expect("a record"), page(dir.path()))
 }

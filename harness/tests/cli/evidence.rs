@@ -74,7 +74,8 @@ fn a_limit_of_the_server_is_not_a_full_disk() {
 #[test]
 #[ignore = "needs Redis"]
 fn each_server_of_a_sweep_has_its_log_and_names_its_limit() {
-    let dir = load("", 800, 1, "consumers = 'absent'\n[subjects.redis]");
+    // A consumer that joins later could not create its group on the full server.
+    let dir = load("", 800, 1, "consumers = 'paused'\n[subjects.redis]");
     queuebench(dir.path(), &words(&format!("{RUN} --sweep redis.server_settings.maxmemory=4mb,400mb")));
     let latest = dir.path().join(LATEST);
     for log in ["redis.maxmemory-4mb.log", "redis.maxmemory-400mb.log"] {

@@ -385,7 +385,7 @@ fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name
     let compare = |require: &[&str]| compare_among("memory,nats", require);
     assert_fails(&compare(&["--require", "nats"]), 5, "nats is required");
     assert_fails(&compare(&["--require", "natz"]), 2, "`natz` is not a backend");
-    assert_exit(&compare_among("memory,composite", &["--require", "nats"]), 5);
+    assert_exit(&compare_among("memory,memory+nats", &["--require", "nats"]), 5);
     let left_out = compare_among("memory", &["--require", "nats"]);
     assert_fails(&left_out, 2, "--require names nats");
     assert_fails(&left_out, 2, "--backends");
