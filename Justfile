@@ -16,6 +16,7 @@ test *ARGS:
 test-all:
     cargo test --workspace
     .ci/test-servers --long
+    .ci/test-servers --kafka
     .ci/test-servers --timed
     cargo test --workspace --test orders --test shop
     .ci/kubernetes --long
