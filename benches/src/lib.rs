@@ -5,7 +5,7 @@ use std::path::PathBuf;
 pub use queuebench::cli::BenchFlags as Flags;
 
 /// `Harness::bench` puts this before the name of each load test.
-const LOAD_PREFIX: &str = "bench-";
+pub const LOAD_PREFIX: &str = "bench-";
 
 /// With criterion's default of 100,000, drawing a bench's plots takes longer than measuring it.
 pub const RESAMPLES: usize = 10_000;
