@@ -3,8 +3,11 @@
 //! The source has a folder for each step, and a folder imports only from those before it:
 //!
 //! ```text
-//! text → record → facts → statistics → conclusion → words → views → outputs → entry
+//! text → record → facts → statistics → conclusion → words → views → entry
 //! ```
+//!
+//! `entry` hands the words and views to the crate `queuebench-outputs`, which lays them out. That crate sees nothing of
+//! this one, so an output can neither count nor judge.
 //!
 //! A user of the crate needs these modules:
 //!
@@ -28,7 +31,6 @@ extern crate self as queuebench_reports;
 pub mod conclusion;
 mod entry;
 mod facts;
-mod outputs;
 pub mod record;
 pub mod statistics;
 mod text;
@@ -69,7 +71,7 @@ pub mod folder {
 /// A metric over all stored runs: one row per load, machine, subject, durability class and phase, with its change points.
 pub mod history {
     pub use crate::{
-        outputs::listings::history as to_text,
+        entry::history_to_text as to_text,
         views::history::{Change, HistoryQuery, Point, Row, history},
     };
 }

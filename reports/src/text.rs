@@ -4,10 +4,9 @@ use std::borrow::Borrow;
 
 use indexmap::IndexSet;
 
-mod figures;
 pub(crate) mod ratio;
 
-pub(crate) use figures::{
+pub(crate) use queuebench_outputs::numbers::{
     bounds, count, in_millis, magnitude, millis, rate, rounded, significant, span, whole, with_unit,
 };
 

@@ -2,8 +2,7 @@
 //!
 //! A view is made of a concluded run, and keeps nothing of it but ready values. The outputs are given only views.
 
-pub(crate) mod axis;
-pub(crate) mod chart;
+mod chart;
 pub(crate) mod export;
 pub(crate) mod history;
 pub(crate) mod json;

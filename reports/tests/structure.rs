@@ -9,10 +9,7 @@ use std::{
 use queuebench_reports::statistics::WarningCode;
 
 /// Each may import only from those before it.
-const FOLDERS: [&str; 9] =
-    ["text", "record", "facts", "statistics", "conclusion", "words", "views", "outputs", "entry"];
-/// An output gets ready values. It has no use for the folders that have runs, or that count and judge.
-const OF_OUTPUTS: [&str; 4] = ["text", "words", "views", "outputs"];
+const FOLDERS: [&str; 8] = ["text", "record", "facts", "statistics", "conclusion", "words", "views", "entry"];
 /// What `lib.rs` takes from the crate below this one.
 const NUMERICS: [&str; 2] = ["histograms", "sort"];
 
@@ -74,8 +71,7 @@ fn imports_point_one_way() {
         let files = sources(&root().join("src").join(folder));
         assert!(files.len() > 1, "{folder} has no files");
         for (file, code) in files {
-            let allowed = if *folder == "outputs" { &OF_OUTPUTS } else { &FOLDERS[..=index] };
-            let is_allowed = |name: &&str| allowed.contains(name) || NUMERICS.contains(name);
+            let is_allowed = |name: &&str| FOLDERS[..=index].contains(name) || NUMERICS.contains(name);
             let names = imported(&code).into_iter().filter(|name| !is_allowed(name));
             against.extend(names.map(|name| format!("{} imports from {name}", file.display())));
         }
@@ -101,7 +97,7 @@ fn all_source_is_in_one_of_the_folders() {
 #[test]
 fn the_steps_after_the_conclusion_take_no_record() {
     let mut takers = Vec::new();
-    for folder in ["words", "views", "outputs"] {
+    for folder in ["words", "views"] {
         for (file, code) in sources(&root().join("src").join(folder)) {
             let signs = ["record::Run", "::decode(", "Facts", ".runs()", ".record()"];
             let found = signs.into_iter().filter(|sign| code.contains(sign));
@@ -109,6 +105,14 @@ fn the_steps_after_the_conclusion_take_no_record() {
         }
     }
     assert!(takers.is_empty(), "{takers:#?}");
+}
+
+/// So the compiler keeps the record, the statistics and the conclusion from every output.
+#[test]
+fn the_outputs_depend_on_no_crate_of_ours() {
+    let manifest = fs::read_to_string(root().join("crates/outputs/Cargo.toml")).unwrap();
+    let (_, dependencies) = manifest.split_once("[dependencies]").unwrap();
+    assert!(!dependencies.contains("queuebench"), "{dependencies}");
 }
 
 #[test]

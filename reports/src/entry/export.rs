@@ -2,21 +2,22 @@
 //!
 //! Each exporter is a pure function of the record and the histograms.
 
+use hdrhistogram::Histogram;
+use queuebench_outputs::export::{bencher, csv, dashboard, hgrm, markdown, omb, openmetrics};
 use serde_json::{Map, Value};
 
-pub use crate::outputs::export::{
-    ExportError, Format, ParseFormatError,
-    hgrm::{files as hgrm_files, percentile_distribution},
-};
+pub use super::format::{ExportError, Format, ParseFormatError};
 use crate::{
     conclusion::Concluded,
     facts::Run,
     histograms::Histograms,
-    outputs::export::{bencher, csv, dashboard, hgrm, markdown, omb, openmetrics},
     record,
     statistics::Direction,
-    views::{self, export::Exported},
-    words::summary::Summary,
+    views::{
+        self,
+        export::{bencher_measurements, csv_rows, dashboard_entries, distributions, openmetrics_run},
+    },
+    words::summary,
 };
 
 /// Exports a run in one format. Its statistics must be filled in ([`crate::statistics::summarize`]).
@@ -25,21 +26,35 @@ use crate::{
 /// When encoding fails, which does not happen for a record that was read successfully.
 pub fn to_string(run: &record::Run, histograms: &Histograms, format: Format) -> Result<String, ExportError> {
     let concluded = || Concluded::of(run);
-    let exported = || Exported::of(&concluded());
-    match format {
+    let decoded = || Run::decode(run);
+    Ok(match format {
         Format::Html => {
-            super::render::html(run, histograms).map_err(|error| ExportError::Render(error.to_string()))
+            super::render::html(run, histograms).map_err(|error| ExportError::Render(error.to_string()))?
         }
-        Format::Markdown => Ok(markdown::of(&Summary::of_run(&concluded()))),
-        Format::Csv => csv::summary(&exported()),
-        Format::Json => Ok(format!("{:#}\n", json(run, &concluded())?)),
-        Format::Hgrm => Ok(hgrm::all(histograms)),
-        Format::OpenMetrics => Ok(openmetrics::exposition(&exported(), histograms)),
-        Format::DashboardSmaller => dashboard::entries(&exported(), Direction::Lower),
-        Format::DashboardBigger => dashboard::entries(&exported(), Direction::Higher),
-        Format::Bencher => bencher::metrics(&exported()),
-        Format::Omb => omb::results(&views::omb::loads(&Run::decode(run)), histograms),
-    }
+        Format::Markdown => markdown::of(&summary::of_run(&concluded())),
+        Format::Csv => csv::table(&[], csv_rows(&decoded(), &[]))?,
+        Format::Json => format!("{:#}\n", json(run, &concluded())?),
+        Format::Hgrm => hgrm::joined(&hgrm_files(histograms)),
+        Format::OpenMetrics => openmetrics::exposition(&openmetrics_run(&concluded(), histograms)),
+        Format::DashboardSmaller => dashboard::entries(dashboard_entries(&decoded(), Direction::Lower))?,
+        Format::DashboardBigger => dashboard::entries(dashboard_entries(&decoded(), Direction::Higher))?,
+        Format::Bencher => bencher::metrics(bencher_measurements(&decoded()))?,
+        Format::Omb => omb::results(views::omb::loads(&decoded(), histograms))?,
+    })
+}
+
+/// One distribution per subject, phase and kind, all trials merged: `kafka/steady/response` and its text.
+pub fn hgrm_files(histograms: &Histograms) -> Vec<(String, String)> {
+    distributions(histograms).map(|(name, merged)| (name, hgrm::in_milliseconds(&merged))).collect()
+}
+
+/// Formats the percentile table of one histogram, with values divided by `scaling`.
+pub fn percentile_distribution(
+    histogram: &Histogram<u64>,
+    ticks_per_half_distance: u32,
+    scaling: f64,
+) -> String {
+    hgrm::percentile_distribution(histogram, ticks_per_half_distance, scaling)
 }
 
 /// The summary that `--json` prints.
@@ -50,4 +65,14 @@ pub(super) fn json(record: &record::Run, run: &Concluded) -> Result<Value, Expor
     // every record type for one more serializer.
     let keys: Map<String, Value> = serde_json::from_str(&serde_json::to_string(&record)?)?;
     Ok(views::json::summary(keys, run).into())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_name_is_not_exported_as_a_formula() {
+        let (mut run, histograms) = crate::sample::run();
+        run.subjects[0].name = "=1+1\u{1b}[2J".to_owned();
+        assert!(super::to_string(&run, &histograms, super::Format::Csv).unwrap().contains(",'=1+1 [2J,"));
+    }
 }

@@ -4,28 +4,30 @@
 
 use std::path::PathBuf;
 
+use queuebench_outputs::{
+    chart::Chart,
+    export::{csv, markdown},
+    render::{html_page, standalone},
+};
+
+use super::export::ExportError;
 pub use crate::views::runs::RUNS_MAX;
 use crate::{
     conclusion::{Concluded, HEADROOM_FOLDER, summarize, sweep::Sweep},
     histograms::Histograms,
-    outputs::{
-        export::{ExportError, csv, markdown},
-        render::{html_page, standalone},
-    },
     record::{
         self,
         folder::{FolderError, HOLD_FOLDER, RECORD_FILE, REPORT_FILE, RunFolder},
     },
     views::{
         self,
-        chart::Chart,
-        export::Exported,
+        export::csv_rows,
         history::Row,
         listings::{History, Index},
         page::Page,
         stored::StoredRun,
     },
-    words::summary::Summary,
+    words::summary,
 };
 
 /// Why a report could not be rendered.
@@ -154,8 +156,8 @@ pub fn write_all(folder: &RunFolder) -> Result<PathBuf, RenderError> {
     write_summaries(
         folder,
         page.charts(),
-        &markdown::of(&Summary::of_run(&run)),
-        &csv::summary(&Exported::of(&run))?,
+        &markdown::of(&summary::of_run(&run)),
+        &csv::table(&[], csv_rows(&run, &[])).map_err(ExportError::from)?,
     )?;
     Ok(folder.write(REPORT_FILE, html_page("page.html", &page)?.as_bytes())?)
 }

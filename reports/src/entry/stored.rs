@@ -15,23 +15,27 @@ use std::{
     time::UNIX_EPOCH,
 };
 
+use queuebench_outputs::listings;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     conclusion::{Concluded, sweep::Sweep},
     record::folder::{FolderError, RECORD_FILE, REPORT_FILE, RunFolder},
     sort::sort_by,
+    views::listings::listed_run,
 };
 
-pub use crate::{
-    outputs::listings::runs as to_text,
-    views::stored::{Filter, StoredRun, StoredSubject},
-};
+pub use crate::views::stored::{Filter, StoredRun, StoredSubject};
 
 /// Name of the cache file in a folder of runs.
 pub const CACHE_FILE: &str = ".runs.json";
 /// A cache of another version is rebuilt.
 const CACHE_VERSION: u32 = 4;
+
+/// Formats the runs for a terminal: start time, state and id, then the headline.
+pub fn to_text(runs: &[StoredRun]) -> String {
+    listings::runs(runs.iter().map(listed_run))
+}
 
 /// The runs found in a folder.
 #[derive(Debug, Default)]

@@ -2,6 +2,10 @@
 
 use std::path::Path;
 
+use queuebench_outputs::{
+    export::{csv, markdown},
+    terminal,
+};
 use serde_json::{Map, json};
 
 use super::{
@@ -10,11 +14,7 @@ use super::{
 };
 use crate::{
     conclusion::sweep::{Point, Sweep},
-    outputs::{
-        export::{csv, markdown},
-        terminal,
-    },
-    views::export::Exported,
+    views::export::csv_rows,
 };
 
 impl Sweep {
@@ -36,8 +36,8 @@ impl Sweep {
 
     pub(crate) fn csv(&self) -> Result<String, ExportError> {
         let keys: Vec<&str> = self.axes.iter().map(|axis| axis.key.as_str()).collect();
-        let runs: Vec<_> = self.each().map(Exported::of).collect();
-        csv::table(&keys, runs.iter().zip(self.swept_values()))
+        let rows = self.each().zip(self.swept_values()).flat_map(|(run, values)| csv_rows(run, values));
+        Ok(csv::table(&keys, rows)?)
     }
 
     /// The summary of the sweep's own record, with that of each point under `sweep`.

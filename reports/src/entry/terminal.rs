@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use queuebench_outputs::terminal::of_run;
+
 use crate::{
     conclusion::Concluded,
-    outputs::terminal::of_run,
     record,
-    words::summary::{Summary, narrowing_tables},
+    words::summary::{self, narrowing_tables},
 };
 
 /// Width at which sentences are wrapped, unless a terminal is narrower.
@@ -20,5 +21,5 @@ pub fn summary(run: &record::Run, report: Option<&Path>) -> String {
 /// The summary for a terminal of `width` columns.
 pub fn summary_within(run: &record::Run, report: Option<&Path>, width: usize) -> String {
     let run = Concluded::of(run);
-    of_run(&Summary::of_run(&run), &narrowing_tables(&run), report, width)
+    of_run(&summary::of_run(&run), &narrowing_tables(&run), report, width)
 }

@@ -44,14 +44,6 @@ pub struct Interval {
     pub trials: u32,
 }
 
-impl Interval {
-    /// The lower bound, the median and the upper bound. Without bounds, all three are the median.
-    pub(crate) fn values(self) -> [f64; 3] {
-        let [low, high] = self.ci95.unwrap_or([self.median; 2]);
-        [low, self.median, high]
-    }
-}
-
 /// One pass of the profile over one subject, in a process of its own.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trial {

@@ -1,6 +1,6 @@
 //! Formats ratios in words: `7 times lower`, `20 % higher`, never `0.145 ×`.
 
-use crate::text::figures::magnitude;
+use crate::text::magnitude;
 
 /// Smaller ratios are written as percentages, because `1.5 times higher` could be read as 2.5 times.
 const TIMES: f64 = 2.0;
@@ -33,7 +33,7 @@ fn number(ratio: f64, share: Share) -> (String, bool) {
         ratio => 10_f64.powi(magnitude(ratio) - 1),
     };
     let rounded = (ratio / unit).round() * unit;
-    let text = if unit < 1.0 { format!("{rounded:.1}") } else { crate::text::figures::whole(rounded) };
+    let text = if unit < 1.0 { format!("{rounded:.1}") } else { crate::text::whole(rounded) };
     (text.strip_suffix(".0").map_or_else(|| text.clone(), str::to_owned), true)
 }
 

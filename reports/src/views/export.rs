@@ -1,73 +1,144 @@
-//! The figures and counts of a run, as the formats for other tools need them.
+//! The figures and counts of a run, as each format for other tools needs them.
+//!
+//! Dashboards key their series by subject, phase and metric. These names come from the record, and stay the same from run
+//! to run.
+
+use std::collections::BTreeSet;
+
+use hdrhistogram::Histogram;
+use queuebench_outputs::{
+    chart::Estimate,
+    export::{bencher, csv, dashboard, openmetrics},
+};
 
 use crate::{
-    conclusion::{Concluded, Counts},
-    facts::{durability, provisioner},
+    conclusion::Concluded,
+    facts::{Run, Subject, durability, provisioner},
+    histograms::{Histograms, Kind},
     record::Interval,
+    statistics::{Direction, Metric, Unit},
 };
 
-// The outputs need these names to read the values.
-pub(crate) use crate::{
-    conclusion::ReadCount,
-    statistics::{Direction, Metric, Scale, Unit},
-};
-
-pub(crate) struct Exported {
-    pub(crate) id: String,
-    /// The profile's name.
-    pub(crate) profile: String,
-    pub(crate) commit: String,
-    pub(crate) measured_phases: Vec<String>,
-    pub(crate) subjects: Vec<ExportedSubject>,
-}
-
-pub(crate) struct ExportedSubject {
-    pub(crate) name: String,
-    pub(crate) version: String,
-    pub(crate) provisioner: &'static str,
-    pub(crate) durability: &'static str,
-    pub(crate) counts: Counts,
-    /// Each with its phase.
-    figures: Vec<(String, Metric, Interval)>,
-}
-
-impl Exported {
-    pub(crate) fn of(run: &Concluded) -> Self {
-        let mut subjects = Vec::new();
-        for (subject, concluded) in run.each() {
-            let mut figures = Vec::new();
-            for (phase, summary) in &subject.summary {
-                figures.extend(
-                    summary
-                        .iter()
-                        .filter_map(|(key, figure)| Some((phase.clone(), key.parse().ok()?, *figure))),
-                );
-            }
-            subjects.push(ExportedSubject {
-                name: subject.name.clone(),
-                version: subject.version.clone(),
-                provisioner: provisioner(subject.provisioner),
-                durability: durability(subject.durability),
-                counts: concluded.counts,
-                figures,
-            });
-        }
-        Self {
-            id: run.id.clone(),
-            profile: run.profile.name.clone(),
-            commit: run.environment.git_commit.clone().unwrap_or_default(),
-            measured_phases: run.measured_phases(),
-            subjects,
+/// Every summarized figure, with its subject and phase.
+fn figures(run: &Run) -> impl Iterator<Item = (&Subject, &str, Metric, Interval)> {
+    let mut all = Vec::new();
+    for subject in &run.subjects {
+        for (phase, summary) in &subject.summary {
+            let known = summary.iter().filter_map(|(key, figure)| Some((key.parse().ok()?, *figure)));
+            all.extend(known.map(|(metric, figure)| (subject, phase.as_str(), metric, figure)));
         }
     }
+    all.into_iter()
+}
 
-    /// Every summarized figure: subject, phase, metric, interval.
-    pub(crate) fn figures(&self) -> impl Iterator<Item = (&ExportedSubject, &str, Metric, Interval)> {
-        self.subjects.iter().flat_map(|subject| {
-            subject
-                .figures
-                .iter()
-                .map(move |(phase, metric, figure)| (subject, phase.as_str(), *metric, *figure))
+/// `swept` has the values of a sweep at this point.
+pub(crate) fn csv_rows<'r>(run: &'r Run, swept: &'r [String]) -> impl Iterator<Item = csv::Row<'r>> {
+    figures(run).map(move |(subject, phase, metric, interval)| csv::Row {
+        run: &run.id,
+        subject: &subject.name,
+        version: &subject.version,
+        provisioner: provisioner(subject.provisioner),
+        durability: durability(subject.durability),
+        phase,
+        metric: metric.key(),
+        estimate: interval.estimate(),
+        trials: interval.trials,
+        swept,
+    })
+}
+
+pub(crate) fn dashboard_entries(run: &Run, direction: Direction) -> impl Iterator<Item = dashboard::Entry> {
+    let wanted = figures(run).filter(move |(_, _, metric, _)| metric.better() == direction);
+    wanted.map(|(subject, phase, metric, interval)| {
+        // The unit depends only on the metric, so a series keeps its unit when the values change.
+        let (factor, unit) = match metric.unit() {
+            Unit::Microseconds => (1e3, "ms"),
+            Unit::Bytes => (1_048_576.0, "MiB"),
+            Unit::PerSecond => (1.0, "messages/s"),
+            Unit::Messages => (1.0, "messages"),
+            Unit::Share => (0.01, "%"),
+        };
+        dashboard::Entry {
+            name: format!("{}/{}/{phase} {}", subject.name, run.profile.name, metric.title()),
+            unit,
+            estimate: interval.estimate().in_unit(factor),
+            trials: interval.trials,
+        }
+    })
+}
+
+pub(crate) fn bencher_measurements(run: &Run) -> impl Iterator<Item = bencher::Measurement> {
+    figures(run).filter_map(|(subject, phase, metric, Interval { median, ci95, .. })| {
+        // Bencher defines `latency` in nanoseconds and `throughput` in operations per second. The other measures are ours.
+        let (measure, factor) = match metric {
+            Metric::ResponseP50 => ("latency", 1e3),
+            Metric::ResponseP95 => ("p95-latency", 1e3),
+            Metric::ResponseP99 => ("p99-latency", 1e3),
+            Metric::EndToEndP95 => ("p95-end-to-end-latency", 1e3),
+            Metric::Throughput => ("throughput", 1.0),
+            Metric::CpuPerMessage => ("cpu-ns-per-message", 1e3),
+            Metric::RssPeak => ("memory-peak-bytes", 1.0),
+            _ => return None,
+        };
+        Some(bencher::Measurement {
+            benchmark: format!("{}/{}/{phase}", subject.name, run.profile.name),
+            measure,
+            estimate: Estimate {
+                median: median * factor,
+                ci95: ci95.map(|ci95| ci95.map(|bound| bound * factor)),
+            },
         })
+    })
+}
+
+pub(crate) fn openmetrics_run<'r>(run: &'r Concluded, histograms: &Histograms) -> openmetrics::Run<'r> {
+    let mut systems = Vec::new();
+    for (subject, concluded) in run.each() {
+        let counts = concluded.counts;
+        let throughput =
+            |phase: &'r String| Some((phase.as_str(), subject.median(phase, Metric::Throughput)?));
+        systems.push(openmetrics::System {
+            name: &subject.name,
+            version: &subject.version,
+            sent: counts.attempted,
+            acknowledged: counts.acknowledged,
+            received: counts.received,
+            lost: counts.lost,
+            duplicated: counts.duplicated,
+            reordered: counts.reordered,
+            unknown: counts.unknown,
+            throughputs_per_s: subject.summary.keys().filter_map(throughput).collect(),
+            latencies: latencies(run, subject, histograms),
+        });
     }
+    let commit = run.environment.git_commit.as_deref().unwrap_or_default();
+    openmetrics::Run { id: &run.id, profile: &run.profile.name, commit, systems }
+}
+
+/// The latencies of each measured phase, with all trials merged.
+fn latencies(run: &Run, subject: &Subject, histograms: &Histograms) -> Vec<openmetrics::Latency> {
+    let stages = [
+        (Kind::Response, "publish"),
+        (Kind::EndToEnd, "e2e"),
+        (Kind::ScheduleLag, "schedule"),
+        (Kind::Service, "service"),
+    ];
+    let mut all = Vec::new();
+    for phase in BTreeSet::from_iter(run.measured_phases()) {
+        for (kind, stage) in stages {
+            if let Some(histogram) = histograms.merged(&subject.name, &phase, kind) {
+                all.push(openmetrics::Latency { phase: phase.clone(), stage, histogram });
+            }
+        }
+    }
+    all
+}
+
+/// A histogram for each subject, phase and kind, with all trials merged. Its name is like `kafka/steady/response`.
+pub(crate) fn distributions(histograms: &Histograms) -> impl Iterator<Item = (String, Histogram<u64>)> {
+    let keys: BTreeSet<(&str, &str, Kind)> =
+        histograms.keys().map(|key| (key.subject.as_str(), key.phase.as_str(), key.kind)).collect();
+    keys.into_iter().filter_map(|(subject, phase, kind)| {
+        Some((format!("{subject}/{phase}/{kind}"), histograms.merged(subject, phase, kind)?))
+    })
 }

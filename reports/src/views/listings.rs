@@ -1,17 +1,15 @@
-//! Pages over many runs: a list that links their reports, and a metric over time.
+//! Many runs, for a page and for a terminal: their list, and a metric over time.
 
+use queuebench_outputs::{
+    chart::{Chart, HistoryPlot, Plot},
+    listings::{Bar, Bars, ListedRun},
+};
 use serde::Serialize;
 
 use super::page::when;
 use crate::{
     text::{and, capitalized, plural, ratio},
-    views::{
-        axis::tick_of,
-        chart::{Chart, HistoryPlot, Plot},
-        history::Row,
-        palette::Palette,
-        stored::StoredRun,
-    },
+    views::{chart::tick_of, history::Row, palette::Palette, stored::StoredRun},
 };
 
 /// The index page.
@@ -51,6 +49,10 @@ impl Index {
             runs: runs.iter().map(listed).collect(),
         }
     }
+}
+
+pub(crate) fn listed_run(run: &StoredRun) -> ListedRun<'_> {
+    ListedRun { started_at: &run.started_at, state: run.state(), id: &run.id, headline: &run.headline }
 }
 
 /// Percent-encodes a folder's name for a URL.
@@ -103,22 +105,30 @@ fn day(started_at: &str) -> f64 {
 fn history_chart(at: usize, row: &Row, palette: &Palette) -> Chart {
     let plot = HistoryPlot {
         ink: palette.ink(&row.subject),
-        points: row.points.iter().map(|point| (day(&point.started_at), point.interval)).collect(),
+        points: row.points.iter().map(|point| (day(&point.started_at), point.interval.estimate())).collect(),
         changes: row.changes.iter().map(|change| (change.at, ratio::against(change.ratio))).collect(),
         tick: tick_of(row.metric.unit()),
     };
-    let scale = row.scale();
-    let cells = row.points.iter().enumerate().map(|(place, point)| {
-        let change = row.changes.iter().find(|change| change.at == place);
-        vec![
-            point.id.clone(),
-            point.version.clone(),
-            scale.labelled(&point.interval),
-            change.map_or_else(String::new, |change| ratio::against(change.ratio)),
-        ]
+    let Bars { title: caption, bars } = bars(row);
+    let cells = row.points.iter().zip(bars).map(|(point, bar)| {
+        vec![point.id.clone(), point.version.clone(), bar.label, bar.change.unwrap_or_default()]
     });
     let description = "A dot for each run with its interval; a line marks a lasting change.";
-    let caption = format!("{} ({}; {})", row.title(), row.profile, row.machine);
     let chart = Chart::new(&format!("chart-history-{at}"), &row.title(), description, Plot::History(plot));
     chart.with_caption(&caption).with_data(&["Run", "Version", "Median", "Changed"], cells)
+}
+
+pub(crate) fn bars(row: &Row) -> Bars<'_> {
+    let scale = row.scale();
+    let mut bars = Vec::new();
+    for (place, point) in row.points.iter().enumerate() {
+        let change = row.changes.iter().find(|change| change.at == place);
+        bars.push(Bar {
+            started_at: &point.started_at,
+            value: point.interval.median,
+            label: scale.labelled(&point.interval),
+            change: change.map(|change| ratio::against(change.ratio)),
+        });
+    }
+    Bars { title: format!("{} ({}; {})", row.title(), row.profile, row.machine), bars }
 }

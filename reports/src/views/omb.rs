@@ -1,60 +1,57 @@
 //! The load and the rates of a run, cut up as the OpenMessaging Benchmark (OMB) reports them.
 
+use hdrhistogram::Histogram;
+use queuebench_outputs::export::omb::{self, Latencies, Load, Period};
 use serde_json::Value;
 
 use crate::{
-    facts::{Phase, Profile, Run, Trial},
+    facts::{Phase, Profile, Run, Subject, Trial},
+    histograms::{Histograms, Key, Kind, new_histogram},
     record::Window,
 };
 
 /// OMB's reporting period; its chart script spaces the elements this far apart.
 const PERIOD_S: f64 = 10.0;
 
-/// One subject in one measured phase.
-pub(crate) struct OmbLoad {
-    /// Results of the same workload share a chart.
-    pub(crate) workload: String,
-    pub(crate) subject: String,
-    pub(crate) phase: String,
-    pub(crate) message_bytes: u64,
-    pub(crate) topics: u64,
-    pub(crate) partitions: u64,
-    pub(crate) producers: u64,
-    pub(crate) consumers: u64,
-    /// The round of each trial, and its periods. Never empty.
-    pub(crate) trials: Vec<(u32, Vec<Period>)>,
+/// A load has the unpacked histograms of all its trials, so each is made only when it is asked for.
+pub(crate) fn loads(run: &Run, histograms: &Histograms) -> impl Iterator<Item = Load> {
+    let all = run.subjects.iter().flat_map(move |subject| {
+        run.measured_phases().into_iter().map(move |phase| load(run, subject, &phase, histograms))
+    });
+    all.filter(|load| !load.trials.is_empty())
 }
 
-pub(crate) struct Period {
-    pub(crate) acknowledged_per_s: f64,
-    pub(crate) errors_per_s: f64,
-    pub(crate) received_per_s: f64,
-    pub(crate) backlog: u64,
-}
-
-pub(crate) fn loads(run: &Run) -> Vec<OmbLoad> {
+fn load(run: &Run, subject: &Subject, phase: &str, histograms: &Histograms) -> Load {
     let Profile { name, as_written: profile, .. } = &run.profile;
     let number = |key: &str| profile["workload"][key].as_u64().unwrap_or(1);
-    let phases = run.measured_phases();
-    let mut all = Vec::new();
-    for subject in &run.subjects {
-        for phase in &phases {
-            let of_trial = |trial: &Trial| Some((trial.index, periods(trial, trial.phase(phase)?)));
-            all.push(OmbLoad {
-                workload: if phases.len() == 1 { name.clone() } else { format!("{name}/{phase}") },
-                subject: subject.name.clone(),
-                phase: phase.clone(),
-                message_bytes: message_bytes(payload_of(profile, phase)),
-                topics: number("topics"),
-                partitions: number("partitions"),
-                producers: number("producers"),
-                consumers: number("consumers"),
-                trials: subject.trials.iter().filter_map(of_trial).collect(),
-            });
-        }
+    let of_trial = |trial: &Trial| {
+        Some(omb::Trial {
+            periods: periods(trial, trial.phase(phase)?),
+            latencies: latencies(&|kind| {
+                histograms.unpacked(&Key::new(&subject.name, trial.index, phase, kind))
+            }),
+        })
+    };
+    Load {
+        workload: if run.measured_phases().len() == 1 { name.clone() } else { format!("{name}/{phase}") },
+        subject: subject.name.clone(),
+        message_bytes: message_bytes(payload_of(profile, phase)),
+        topics: number("topics"),
+        partitions: number("partitions"),
+        producers: number("producers"),
+        consumers: number("consumers"),
+        trials: subject.trials.iter().filter_map(of_trial).collect(),
+        latencies: latencies(&|kind| histograms.merged(&subject.name, phase, kind)),
     }
-    all.retain(|load| !load.trials.is_empty());
-    all
+}
+
+fn latencies(find: &dyn Fn(Kind) -> Option<Histogram<u64>>) -> Latencies {
+    let of = |kind| find(kind).unwrap_or_else(new_histogram);
+    Latencies {
+        service: of(Kind::Service),
+        schedule_lag: of(Kind::ScheduleLag),
+        end_to_end: of(Kind::EndToEnd),
+    }
 }
 
 /// One for every ten seconds of a phase, or for the whole phase if it contains no window.

@@ -1,6 +1,10 @@
 //! The page of a single run.
 
 use indexmap::IndexMap;
+use queuebench_outputs::{
+    chart::{Chart, Table},
+    summary::{Note, Summary},
+};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -11,15 +15,8 @@ use crate::{
     histograms::Histograms,
     statistics::throughput_phase,
     text::{distinct, plural, span, unquoted},
-    views::{
-        chart::{Chart, Section, Table},
-        palette::Palette,
-    },
-    words::{
-        answer::describe_fault,
-        columns::work_words,
-        summary::{Note, Summary},
-    },
+    views::{chart::Section, palette::Palette},
+    words::{answer::describe_fault, columns::work_words, summary},
 };
 
 /// The page.
@@ -80,7 +77,7 @@ impl Page {
         stages: &[(&str, Concluded)],
     ) -> Self {
         let palette = Palette::of([run]);
-        let summary = Summary::of_run(run);
+        let summary = summary::of_run(run);
         let name = &run.profile.name;
         let compared =
             if run.compared.is_empty() { "run".to_owned() } else { format!("compare {}", run.compared) };

@@ -1,11 +1,12 @@
 //! Assigns each subject a colour that it keeps in every chart and table.
 //!
 //! The well-known queues have fixed palette indices; other subjects take the next free ones in record order. The
-//! earlier colours differ most, and all have AA contrast in both schemes (`outputs/render/chart.css`).
+//! earlier colours differ most, and all have AA contrast in both schemes (`chart.css` of the outputs).
 
 use indexmap::{IndexMap, IndexSet};
+use queuebench_outputs::chart::Ink;
 
-use crate::{conclusion::Concluded, views::chart::Ink};
+use crate::conclusion::Concluded;
 
 /// Number of colours.
 pub(crate) const PLACES: u8 = 16;

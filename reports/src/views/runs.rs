@@ -1,5 +1,6 @@
 //! The page of several runs side by side, each later run compared with the first.
 
+use queuebench_outputs::chart::{Chart, Curve, Dot, Dots, Plot, Width};
 use serde::Serialize;
 
 use super::{
@@ -14,8 +15,7 @@ use crate::{
     statistics::{Figure, Metric, RunComparison, Scale, comparisons_across, load_of},
     text::{and, count, distinct, ratio},
     views::{
-        axis::tick_of,
-        chart::{Chart, Curve, Dot, Dots, Plot, Section, Width, section},
+        chart::{Section, section, tick_of},
         palette::Palette,
     },
     words::summary_table::State,
@@ -225,7 +225,7 @@ fn dots_of(id: &str, phase: &str, compared: &[(&str, &RunComparison)], palette: 
         name: format!("{subject} {letter}"),
         ink: palette.ink(subject),
         text: scale.labelled(&interval),
-        interval: Some(interval),
+        interval: Some(interval.estimate()),
     };
     let mut rows: Vec<Dot> = Vec::new();
     for subject in distinct(compared.iter().map(|(_, c)| &c.subject)) {

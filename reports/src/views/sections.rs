@@ -1,5 +1,10 @@
 //! The chart sections of the page, in reading order.
 
+use queuebench_outputs::{
+    axis::Axis,
+    chart::{Chart, Dot, Dots, Ink, Plot},
+};
+
 use crate::{
     conclusion::{Concluded, Group, groups},
     facts::{Counted, Subject},
@@ -11,8 +16,7 @@ use crate::{
     },
     text::{self, and, bounds, capitalized, count, or_dash, plural},
     views::{
-        axis::{Axis, tick_of},
-        chart::{Chart, Dot, Dots, Ink, Plot, Section, section},
+        chart::{Section, section, tick_of},
         palette::Palette,
     },
     words::columns::work_words,
@@ -156,12 +160,8 @@ impl Sections<'_> {
 
     /// Plots the figure in a unit that is `factor` times its own.
     fn dot(&self, subject: &Subject, figure: Option<Interval>, factor: f64, text: String) -> Dot {
-        let in_unit = |Interval { median, ci95, trials }| Interval {
-            median: median / factor,
-            ci95: ci95.map(|ci95| ci95.map(|bound| bound / factor)),
-            trials,
-        };
-        Dot { name: subject.name.clone(), ink: self.ink(subject), interval: figure.map(in_unit), text }
+        let interval = figure.map(|figure| figure.estimate().in_unit(factor));
+        Dot { name: subject.name.clone(), ink: self.ink(subject), interval, text }
     }
 
     /// The axis that some phases and metrics share.

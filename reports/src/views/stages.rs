@@ -8,7 +8,7 @@ use super::{sections, tables};
 use crate::{
     conclusion::{Concluded, HEADROOM_FOLDER},
     views::{chart::Section, palette::Palette},
-    words::{answer::sentences, summary_table::SummaryTable},
+    words::{answer::sentences, summary_table},
 };
 
 /// The search for headroom or the hold, by the name of its folder.
@@ -34,7 +34,7 @@ pub(super) fn point(id: &str, title: &str, run: &Concluded, palette: &Palette) -
         lines => said.lines(),
         findings => said.findings,
         lead => lead(id, run, palette),
-        summary => SummaryTable::of(run),
+        summary => summary_table::of(run),
         ledger => tables::ledger(run, palette),
     }
 }

@@ -2,6 +2,11 @@
 
 use indexmap::IndexSet;
 use minijinja::{Value, context};
+use queuebench_outputs::{
+    axis::{Axis, count_tick},
+    chart::{Chart, Plot, SweepLine, SweepPlot, Table, Width},
+    summary::SummaryTable,
+};
 
 use super::{page, stages};
 use crate::{
@@ -14,11 +19,10 @@ use crate::{
     statistics::{Unit, is_limited},
     text::{bounds, capitalized, plural},
     views::{
-        axis::{Axis, count_tick, tick_of},
-        chart::{Chart, Plot, SweepLine, SweepPlot, Table, Width, with_direction},
+        chart::{tick_of, with_direction},
         palette::Palette,
     },
-    words::{key_settings::key_settings, summary_table::SummaryTable},
+    words::key_settings::key_settings,
 };
 
 /// Values that span this factor get a logarithmic axis.
@@ -105,7 +109,7 @@ fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
         let figure = |point: &Point| {
             let is_doubted =
                 is_limited(point.run.subject(name)?, &measure.phase) || !point.about(name)?.is_sound();
-            Some((point.figure(name, measure)?, is_doubted))
+            Some((point.figure(name, measure)?.estimate(), is_doubted))
         };
         SweepLine {
             name: name.to_owned(),

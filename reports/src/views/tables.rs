@@ -1,5 +1,6 @@
 //! The tables of the page, from the answer to every trial.
 
+use queuebench_outputs::axis::rate_tick;
 use serde::Serialize;
 
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
         ranking_metrics, unsent_share,
     },
     text::capitalized,
-    views::{axis::rate_tick, palette::Palette},
+    views::palette::Palette,
     words::{
         answer::slo_words,
         columns::{CapacityCell, Column},

@@ -26,7 +26,6 @@ mod drift;
 mod evidence;
 mod failover;
 mod faults;
-mod line;
 mod phrases;
 mod program;
 mod ranking;
@@ -35,8 +34,8 @@ mod stages;
 pub(crate) use capacity::slo_words;
 pub(crate) use evidence::where_messages_lie;
 pub(crate) use faults::describe_fault;
-pub(crate) use line::{Line, joined};
 pub(crate) use phrases::{noun, short_noun};
+pub(crate) use queuebench_outputs::summary::Line;
 
 /// The answer of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,6 +100,11 @@ impl Answer {
         let all = sentences(run);
         Self { headline: joined(&all.lines()), details: all.details(run) }
     }
+}
+
+/// The lines as running text.
+pub(crate) fn joined(lines: &[Line]) -> String {
+    lines.iter().map(Line::to_string).collect::<Vec<_>>().join(" ")
 }
 
 pub(crate) fn sentences(run: &Concluded) -> Sentences {

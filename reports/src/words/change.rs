@@ -135,7 +135,7 @@ impl Pair<'_> {
             result: format!("{} {amount}", short_noun(metric, self.run.counted)),
             rest: format!("{doubt}, from {from} to {to} {}", brief_load(self.run, phase)),
             is_open,
-            kind: None,
+            is_failure: false,
         };
         Some(Change { ratio, ci95, words })
     }

@@ -92,12 +92,10 @@ impl Worded {
                 .collect();
             let is_loss = matches!(kind, FindingKind::AllowedLoss | FindingKind::AllowedWitnessLoss);
             match place(kind) {
-                Place::First if is_loss => {
-                    worded.first.push(Line::of(kind, allowed_losses(&all, spared.take())))
-                }
+                Place::First if is_loss => worded.first.push(Line::from(allowed_losses(&all, spared.take()))),
                 Place::First => worded.add_first(kind, &all),
                 Place::Gates => worded.gates.extend(gate_lines(kind, &all)),
-                Place::Results => worded.gates.extend(all.iter().map(|one| Line::of(kind, one.sentence()))),
+                Place::Results => worded.gates.extend(all.iter().map(|one| Line::from(one.sentence()))),
                 Place::Details => worded.details.extend(all.iter().map(Located::sentence)),
                 Place::Elsewhere => {}
             }
@@ -109,7 +107,7 @@ impl Worded {
         // The cause of "not verified" is often long.
         let causes_max = if kind == FindingKind::NotVerified { 1 } else { CAUSES_MAX };
         if all.len() <= causes_max {
-            self.first.extend(all.iter().map(|one| Line::of(kind, one.sentence())));
+            self.first.extend(all.iter().map(|one| Line::from(one.sentence())));
             return;
         }
         let text = if kind == FindingKind::NotVerified && all.iter().all(|one| one.at == all[0].at) {
@@ -118,7 +116,7 @@ impl Worded {
         } else {
             all.iter().map(Located::clause).collect::<Vec<_>>().join("; ")
         };
-        self.first.push(Line::of(kind, text + "."));
+        self.first.push(Line::from(text + "."));
         self.details.extend(all.iter().filter(|one| !one.cause().is_empty()).map(Located::explanation));
     }
 }
@@ -172,7 +170,7 @@ fn gate_lines(kind: FindingKind, all: &[Located<'_>]) -> Vec<Line> {
             None => ("a gate does not fit this run or its baseline".to_owned(), ".".to_owned()),
         };
         let question = if has_failed { "Gate failed" } else { "Gate not decided" };
-        Line { question: question.to_owned(), result, rest, kind: Some(kind), is_open: false }
+        Line { question: question.to_owned(), result, rest, is_failure: has_failed, is_open: false }
     };
     by_gate.into_iter().map(line).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use queuebench_outputs::summary::SummaryTable;
 use serde::Serialize;
 
 use crate::{
@@ -15,57 +16,41 @@ use crate::{
     },
 };
 
-/// The table of the answer.
-#[derive(Clone, Debug, serde::Serialize)]
-pub(crate) struct SummaryTable {
-    pub(crate) head: Vec<String>,
-    pub(crate) right_aligned: Vec<bool>,
-    /// The indices of the columns that stand beside the leading figures.
-    pub(crate) secondary: Vec<usize>,
-    /// A cell's text, and the smaller one below it.
-    pub(crate) rows: Vec<Vec<(String, String)>>,
-    /// The first column whose smaller text is only an interval or a hint.
-    pub(crate) intervals_from: usize,
+pub(crate) fn of(run: &Concluded) -> SummaryTable {
+    with(run, &|_| true)
 }
 
-impl SummaryTable {
-    pub(crate) fn of(run: &Concluded) -> Self {
-        Self::with(run, &|_| true)
+/// The table with only some of its metrics. A run with an objective has a table of its own.
+pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> SummaryTable {
+    if let Some(objective) = run.objective() {
+        return objective.table(run);
     }
-
-    /// The table with only some of its metrics. A run with an objective has a table of its own.
-    pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Self {
-        if let Some(objective) = run.objective() {
-            return objective.table(run);
-        }
-        let columns = Column::all(run, is_shown);
-        let verdict = if run.counted == Counted::Messages { "delivery" } else { "verdict" };
-        let mut head = vec!["subject".to_owned()];
-        head.extend(columns.iter().map(|column| heading(run, column)));
-        head.extend(["ack survives", verdict].map(str::to_owned));
-        let is_secondary = |at: &usize| match &columns[at - 1] {
-            Column::Figure(Metric::Recovery | Metric::DrainTime | Metric::RssPeak, _) => false,
-            Column::Figure(metric, phase) => !is_leading(run, phase, *metric),
-            _ => false,
-        };
-        let row = |subject: &Subject| {
-            let mut cells =
-                vec![(subject.name.clone(), with_unit(provisioner(subject.provisioner), &subject.version))];
-            cells.extend(columns.iter().map(|column| cell(run, subject, column)));
-            cells.extend(
-                [subject.promise.brief(), delivery(run, subject).to_string()]
-                    .map(|text| (text, String::new())),
-            );
-            cells
-        };
-        Self {
-            right_aligned: (0..head.len()).map(|at| (1..=columns.len()).contains(&at)).collect(),
-            head,
-            secondary: (1..=columns.len()).filter(is_secondary).collect(),
-            rows: groups(run).into_iter().flat_map(|group| group.subjects).map(row).collect(),
-            // A capacity keeps its smaller text, which may say "at least".
-            intervals_from: 1 + usize::from(run.capacity.is_some()),
-        }
+    let columns = Column::all(run, is_shown);
+    let verdict = if run.counted == Counted::Messages { "delivery" } else { "verdict" };
+    let mut head = vec!["subject".to_owned()];
+    head.extend(columns.iter().map(|column| heading(run, column)));
+    head.extend(["ack survives", verdict].map(str::to_owned));
+    let is_secondary = |at: &usize| match &columns[at - 1] {
+        Column::Figure(Metric::Recovery | Metric::DrainTime | Metric::RssPeak, _) => false,
+        Column::Figure(metric, phase) => !is_leading(run, phase, *metric),
+        _ => false,
+    };
+    let row = |subject: &Subject| {
+        let mut cells =
+            vec![(subject.name.clone(), with_unit(provisioner(subject.provisioner), &subject.version))];
+        cells.extend(columns.iter().map(|column| cell(run, subject, column)));
+        cells.extend(
+            [subject.promise.brief(), delivery(run, subject).to_string()].map(|text| (text, String::new())),
+        );
+        cells
+    };
+    SummaryTable {
+        right_aligned: (0..head.len()).map(|at| (1..=columns.len()).contains(&at)).collect(),
+        head,
+        secondary: (1..=columns.len()).filter(is_secondary).collect(),
+        rows: groups(run).into_iter().flat_map(|group| group.subjects).map(row).collect(),
+        // A capacity keeps its smaller text, which may say "at least".
+        intervals_from: 1 + usize::from(run.capacity.is_some()),
     }
 }
 

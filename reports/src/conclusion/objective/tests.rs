@@ -117,7 +117,7 @@ fn headroom_is_a_lower_bound_unless_the_objective_ended_the_search() {
             probes: Vec::new(),
         };
         set_headroom(&mut run.subjects[0], &found);
-        assert_eq!(crate::words::summary_table::SummaryTable::of(&Concluded::of(&run)).rows[0][3].0, shown);
+        assert_eq!(crate::words::summary_table::of(&Concluded::of(&run)).rows[0][3].0, shown);
     }
 }
 

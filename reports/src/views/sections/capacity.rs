@@ -1,5 +1,7 @@
 //! Latency against rate, from the trials of a capacity search.
 
+use queuebench_outputs::chart::{Chart, Curve, Plot, Table, Width};
+
 use super::Sections;
 use crate::{
     conclusion::gate::Slo,
@@ -8,7 +10,7 @@ use crate::{
     sort::sort_by,
     statistics::Metric,
     text::{capitalized, count, millis, or_dash, rate},
-    views::chart::{Chart, Curve, Plot, Section, Table, Width, section},
+    views::chart::{Section, section},
     words::answer::slo_words,
 };
 

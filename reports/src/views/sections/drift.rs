@@ -1,14 +1,16 @@
 //! Rate, latency, memory and disk over a hold or a long phase.
 
+use queuebench_outputs::{
+    axis::{Axis, Tick, latency_tick, rate_tick, trimmed},
+    chart::{Chart, Line, Timeline},
+};
+
 use super::Sections;
 use crate::{
     facts::Quantity,
     statistics::{Scale, Trends, Unit, load_of, throughput_phase, trends},
     text::{bounds, capitalized, distinct, significant},
-    views::{
-        axis::{Axis, Tick, latency_tick, rate_tick, trimmed},
-        chart::{Chart, Line, Section, Timeline, section},
-    },
+    views::chart::{Section, section},
 };
 
 impl Sections<'_> {

@@ -1,5 +1,10 @@
 //! The timeline of a run with faults, consumer events or a backlog.
 
+use queuebench_outputs::{
+    axis::{Axis, count_tick, latency_tick, rate_tick},
+    chart::{Band, Ink, Marks, Timeline},
+};
+
 use super::Sections;
 use crate::{
     facts::{Counted, Fate, Phase, Quantity, Subject, Trial},
@@ -7,10 +12,7 @@ use crate::{
     sort::sort_by,
     statistics::{Scale, Unit},
     text::{and, bounds, capitalized, count, whole},
-    views::{
-        axis::{Axis, count_tick, latency_tick, rate_tick},
-        chart::{Band, Ink, Line, Marks, Section, Timeline, section},
-    },
+    views::chart::{Section, section, window_line},
     words::answer::{describe_fault, where_messages_lie},
 };
 
@@ -41,7 +43,7 @@ impl Sections<'_> {
                 let (window_s, end_s) = (trial.series.window_s, end_of(trial));
                 let value =
                     |window: &Window| figure(window, window_s).filter(|_| window.start_s + window_s <= end_s);
-                (subject.name.clone(), Line::of(trial, value, self.ink(subject), 1.8, 0.9))
+                (subject.name.clone(), window_line(trial, value, self.ink(subject), 1.8, 0.9))
             });
             let end_s = bounds(shown.iter().map(|(_, trial)| end_of(trial))).1;
             Timeline {

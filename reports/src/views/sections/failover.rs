@@ -1,15 +1,17 @@
 //! Node failures in a cluster: time to detect them, to agree on the new assignment, and to rejoin.
 
+use queuebench_outputs::{
+    axis::{Axis, Tick, count_tick, latency_tick},
+    chart::{Chart, Dots, Estimate, Plot, Table},
+};
+
 use super::Sections;
 use crate::{
     facts::Subject,
-    record::{Failover, Interval},
+    record::Failover,
     statistics::{FailoverFigure, failover_median, failovers},
     text::{count, or_dash, significant},
-    views::{
-        axis::{Axis, Tick, count_tick, latency_tick},
-        chart::{Chart, Dots, Plot, Section, Table, section},
-    },
+    views::chart::{Section, section},
 };
 
 impl Sections<'_> {
@@ -43,7 +45,7 @@ impl Sections<'_> {
         let rows: Vec<_> =
             self.run.subjects.iter().filter(|subject| failovers(subject).next().is_some()).map(row).collect();
         let highest =
-            rows.iter().filter_map(|row| row.interval).flat_map(Interval::values).fold(0.0, f64::max);
+            rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values).fold(0.0, f64::max);
         let dots = Dots { axis: Axis::linear(0.0, highest * 1.12), ..Dots::new(rows, tick) };
         let description = "One dot per subject, the median of its deaths with its interval.";
         let chart = Chart::new(

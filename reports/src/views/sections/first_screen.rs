@@ -1,5 +1,10 @@
 //! Chooses the charts of the first screen by what the run was asked.
 
+use queuebench_outputs::{
+    axis::Axis,
+    chart::{Chart, Dots, Plot, Width},
+};
+
 use super::Sections;
 use crate::{
     conclusion::Objective,
@@ -10,10 +15,7 @@ use crate::{
         throughput_phase, trends,
     },
     text::{capitalized, or_dash},
-    views::{
-        axis::{Axis, tick_of},
-        chart::{Chart, Dots, Plot, Section, Width, section, with_direction},
-    },
+    views::chart::{Section, section, tick_of, with_direction},
     words::{answer::noun, hold},
 };
 

@@ -1,6 +1,10 @@
 //! Latency in depth: by percentile, by part, by rate.
 
 use hdrhistogram::Histogram;
+use queuebench_outputs::{
+    axis::{Axis, percent_tick},
+    chart::{Chart, Curve, Part, Parts, Plot, Width},
+};
 
 use super::Sections;
 use crate::{
@@ -8,10 +12,7 @@ use crate::{
     histograms::Kind,
     statistics::{Scale, Unit, headline_phase, latency_phase, load_of, pooled},
     text::{and, count, millis, or_dash, significant},
-    views::{
-        axis::{Axis, percent_tick},
-        chart::{Chart, Curve, Part, Parts, Plot, Section, Width, section},
-    },
+    views::chart::{Section, section},
 };
 
 /// Highest quantile that the percentile curve shows, given enough samples.

@@ -1,5 +1,10 @@
 //! What happened over time: small multiples of latency, cores and backlog.
 
+use queuebench_outputs::{
+    axis::{Axis, Tick, count_tick, latency_tick, trimmed},
+    chart::{Band, Chart, Ink, Line, Panel, Plot},
+};
+
 use super::Sections;
 use crate::{
     facts::{Fault, Phase, Subject, Trial},
@@ -7,10 +12,7 @@ use crate::{
     sort::sort_by,
     statistics::latency_phase,
     text::{or_dash, plural, significant},
-    views::{
-        axis::{Axis, Tick, count_tick, latency_tick, trimmed},
-        chart::{Band, Chart, Ink, Line, Panel, Plot, Section, section},
-    },
+    views::chart::{Section, section, window_line},
 };
 
 /// A figure of a window.
@@ -81,7 +83,7 @@ impl Sections<'_> {
         let strokes = [(1.2, 0.5), (1.5, 0.75), (1.9, 1.0)];
         let charts = self.panels(&theme, &shown, |subject, trial| {
             let line = |((_, figure), (width, opacity)): (&(&str, Figure), _)| {
-                Line::of(trial, figure, self.ink(subject), width, opacity)
+                window_line(trial, figure, self.ink(subject), width, opacity)
             };
             LATENCIES.iter().zip(strokes).map(line).collect()
         });
@@ -114,8 +116,8 @@ impl Sections<'_> {
         };
         let charts = self.panels(&theme, &self.shown_trials(), |subject, trial| {
             vec![
-                Line::of(trial, |window| window.harness_cpu_cores, Ink::Neutral, 1.5, 1.0),
-                Line::of(trial, |window| window.subject_cpu_cores, self.ink(subject), 1.8, 1.0),
+                window_line(trial, |window| window.harness_cpu_cores, Ink::Neutral, 1.5, 1.0),
+                window_line(trial, |window| window.subject_cpu_cores, self.ink(subject), 1.8, 1.0),
             ]
         });
         section(
@@ -193,7 +195,7 @@ impl Sections<'_> {
         let axis: fn(&[f64]) -> Axis = |values| from_zero(values, 1.0);
         let theme = Theme { id, what, axis, tick: count_tick, columns: &[column], factor: 1.0 };
         self.panels(&theme, shown, |subject, trial| {
-            vec![Line::of(trial, column.1, self.ink(subject), 1.8, 1.0)]
+            vec![window_line(trial, column.1, self.ink(subject), 1.8, 1.0)]
         })
     }
 

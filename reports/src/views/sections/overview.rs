@@ -1,14 +1,13 @@
 //! The chart that sets p95 against throughput.
 
+use queuebench_outputs::chart::{Chart, Mark, Plot, Scatter, Width};
+
 use crate::{
     conclusion::groups,
     facts::Run,
     statistics::{latency_metric, latency_phase, load_of, rate_metric, throughput_phase},
     text::capitalized,
-    views::{
-        chart::{Chart, Mark, Plot, Scatter, Width},
-        palette::Palette,
-    },
+    views::palette::Palette,
 };
 
 /// p95 against throughput; `None` if no subject has both. The table of the answer holds its data.
@@ -24,8 +23,8 @@ pub(crate) fn overview(run: &Run, palette: &Palette) -> Option<Chart> {
                 name: subject.name.clone(),
                 ink: palette.ink(&subject.name),
                 group: index,
-                rate: subject.figure(&highest, rate)?,
-                latency: subject.figure(&steady, latency)?,
+                rate: subject.figure(&highest, rate)?.estimate(),
+                latency: subject.figure(&steady, latency)?.estimate(),
             })
         }));
     }

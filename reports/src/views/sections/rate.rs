@@ -1,5 +1,7 @@
 //! Latency against rate: over phases that differ in their load alone, and within a phase whose rate changes.
 
+use queuebench_outputs::chart::{Chart, Curve, Plot, Width};
+
 use super::Sections;
 use crate::{
     facts::Subject,
@@ -7,7 +9,7 @@ use crate::{
     sort::sort_by,
     statistics::Metric,
     text::{millis, rate},
-    views::chart::{Chart, Curve, Plot, Section, Width, section},
+    views::chart::{Section, section},
 };
 
 const TITLE: &str = "Response time p95 against rate";

@@ -1,10 +1,12 @@
 //! Throughput by number of processors, with the fitted law and the p95 of each count.
 
+use queuebench_outputs::chart::{Chart, Plot, ScalingPlot, Table, Width};
+
 use super::Sections;
 use crate::{
     statistics::{Scaling, load_of, scalings},
     text::{millis, or_dash, rate, significant},
-    views::chart::{Chart, Plot, ScalingPlot, Section, Table, Width, section},
+    views::chart::{Section, section},
 };
 
 /// Number of segments in the fitted curve.

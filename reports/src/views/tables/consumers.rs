@@ -1,11 +1,12 @@
 //! The tables of working consumers.
 
+use queuebench_outputs::chart::Table;
+
 use crate::{
     conclusion::{Concluded, ConsumerJobs},
     facts::Subject,
     statistics::Metric,
     text::{count, in_millis, or_dash, rate, rounded},
-    views::chart::Table,
 };
 
 /// Of more consumers than this, only the smallest and the largest share are shown.

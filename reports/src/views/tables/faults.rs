@@ -1,11 +1,12 @@
 //! The effect of each fault on each subject.
 
+use queuebench_outputs::chart::Table;
+
 use crate::{
     conclusion::{Concluded, ReadCount},
     facts::{Counted, Fault, Trial},
     statistics::{drained_s, median, p95s, recovered_s, recovery_after, windows},
     text::{count, millis, or_dash},
-    views::chart::Table,
     words::answer::describe_fault,
 };
 

@@ -1,5 +1,6 @@
 //! Tables of message or operation outcomes, and of backlogs.
 
+use queuebench_outputs::chart::Table;
 use serde::Serialize;
 
 use super::{Name, State, name, promise};
@@ -7,7 +8,7 @@ use crate::{
     conclusion::{Concluded, ReadCount, groups},
     facts::{Counted, Outcome, Run},
     text::{count, significant},
-    views::{chart::Table, palette::Palette},
+    views::palette::Palette,
 };
 
 /// The ledger's counts.

@@ -1,5 +1,6 @@
 //! Settings, machine and what the harness itself costs.
 
+use queuebench_outputs::axis::trimmed;
 use serde::Serialize;
 
 use super::{Name, name};
@@ -7,7 +8,7 @@ use crate::{
     facts::Run,
     statistics::{Scale, Unit},
     text::{plural, significant, unquoted},
-    views::{axis::trimmed, palette::Palette},
+    views::palette::Palette,
 };
 
 /// The settings of one subject.

@@ -1,11 +1,13 @@
 //! The one table of a run with an objective: verdicts, the judged figures, headroom, and what servers and clients cost.
 
+use queuebench_outputs::summary::SummaryTable;
+
 use crate::{
     conclusion::{Concluded, Judgement, Objective},
     facts::{Run, Subject, Verdict},
     statistics::{Metric, Scale, Unit, column_scale, median},
     text::{or_dash, significant, span},
-    words::{columns::ProgramColumn, hold, summary_table::SummaryTable},
+    words::{columns::ProgramColumn, hold},
 };
 
 /// A text, and the smaller one below it.

@@ -1,5 +1,7 @@
 //! The summary and the tables of a sweep.
 
+use queuebench_outputs::summary::{Note, Summary, SummaryTable, Weight};
+
 use crate::{
     conclusion::{
         Caveat, DeliveryState,
@@ -9,8 +11,8 @@ use crate::{
     text::{capitalized, or_dash},
     words::{
         key_settings::key_settings,
-        summary::{Note, Summary, Weight, logs},
-        summary_table::{SummaryTable, delivery},
+        summary::{caveats, logs},
+        summary_table::delivery,
     },
 };
 
@@ -24,7 +26,7 @@ impl Sweep {
         let note = |Caveat { title, text }| Note { title, code: None, text, weight: Weight::Routine };
         Summary {
             title: self.name(),
-            caveats: self.caveats(&lines),
+            caveats: caveats(self.caveats(&lines)),
             lines,
             logs: logs([&self.whole].into_iter().chain(self.each())),
             is_partial: self.whole.partial,

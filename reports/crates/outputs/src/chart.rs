@@ -1,0 +1,396 @@
+//! A chart as values: its series, its axes and its words. `render` decides where each pixel goes.
+
+use serde::Serialize;
+
+use crate::{
+    axis::{Axis, Tick},
+    numbers::bounds,
+};
+
+/// A median, with its 95 % interval if it has one.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Estimate {
+    pub median: f64,
+    pub ci95: Option<[f64; 2]>,
+}
+
+impl Estimate {
+    /// The lower bound, the median and the upper bound. Without bounds, all three are the median.
+    pub fn values(self) -> [f64; 3] {
+        let [low, high] = self.ci95.unwrap_or([self.median; 2]);
+        [low, self.median, high]
+    }
+
+    /// The same in a unit that is `factor` times as large.
+    #[must_use]
+    pub fn in_unit(self, factor: f64) -> Self {
+        Self { median: self.median / factor, ci95: self.ci95.map(|ci95| ci95.map(|bound| bound / factor)) }
+    }
+}
+
+/// A plain table: the first column names the row.
+#[derive(Debug, Default, Serialize)]
+pub struct Table {
+    pub caption: String,
+    pub head: Vec<String>,
+    pub rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    pub fn new(caption: &str, head: &[impl AsRef<str>], rows: impl IntoIterator<Item = Vec<String>>) -> Self {
+        let head = head.iter().map(|cell| cell.as_ref().to_owned()).collect();
+        Self { caption: caption.to_owned(), head, rows: rows.into_iter().collect() }
+    }
+}
+
+#[derive(Debug)]
+pub struct Chart {
+    /// Unique in the page.
+    pub id: String,
+    /// With the description, for a screen reader.
+    pub title: String,
+    pub description: String,
+    /// It stands above the chart.
+    pub caption: String,
+    /// It is drawn once for each. Empty if one size fits every page.
+    pub widths: &'static [Width],
+    pub plot: Plot,
+    /// Its data.
+    pub table: Table,
+}
+
+impl Chart {
+    /// A chart of one size, with its title as its caption.
+    pub fn new(id: &str, title: &str, description: &str, plot: Plot) -> Self {
+        Self {
+            id: id.to_owned(),
+            title: title.to_owned(),
+            description: description.to_owned(),
+            caption: title.to_owned(),
+            widths: &[],
+            plot,
+            table: Table::default(),
+        }
+    }
+
+    pub fn with_caption(self, caption: &str) -> Self {
+        Self { caption: caption.to_owned(), ..self }
+    }
+
+    pub fn with_widths(self, widths: &'static [Width]) -> Self {
+        Self { widths, ..self }
+    }
+
+    pub fn with_data(self, head: &[impl AsRef<str>], rows: impl IntoIterator<Item = Vec<String>>) -> Self {
+        Self { table: Table::new(&self.title, head, rows), ..self }
+    }
+}
+
+/// The page width that a chart is drawn for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Width {
+    Wide,
+    Narrow,
+}
+
+impl Width {
+    pub const BOTH: &[Self] = &[Self::Wide, Self::Narrow];
+}
+
+/// What a mark stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ink {
+    /// The subject with this palette index.
+    Subject(u8),
+    /// Grid lines.
+    Grid,
+    /// Tick labels and notes.
+    Dim,
+    /// Labels.
+    Text,
+    /// The band of an unmeasured phase.
+    Phase,
+    /// The band of a fault.
+    Fault,
+    /// Anything that is not a subject, such as the harness.
+    Neutral,
+}
+
+#[derive(Debug)]
+pub enum Plot {
+    Dots(Dots),
+    /// Points are (quantile, µs), up to the `highest` quantile.
+    Percentiles {
+        curves: Vec<Curve>,
+        highest: f64,
+    },
+    /// Points are (messages per second, µs). `limit_us` is drawn across.
+    Rates {
+        curves: Vec<Curve>,
+        limit_us: Option<f64>,
+    },
+    Parts(Parts),
+    Panel(Panel),
+    Timeline(Timeline),
+    Scatter(Scatter),
+    Scaling(ScalingPlot),
+    Sweep(SweepPlot),
+    History(HistoryPlot),
+}
+
+/// One row per subject: a dot with its interval on a shared axis.
+#[derive(Debug)]
+pub struct Dots {
+    pub rows: Vec<Dot>,
+    /// Each stands above the row of its index.
+    pub headings: Vec<(usize, String)>,
+    /// A labelled line.
+    pub limit: Option<(f64, String)>,
+    /// How many such charts share a row of a wide page.
+    pub in_a_row: usize,
+    pub axis: Axis,
+    pub tick: Tick,
+}
+
+#[derive(Debug)]
+pub struct Dot {
+    pub name: String,
+    pub ink: Ink,
+    /// `None` when the subject has no such figure.
+    pub interval: Option<Estimate>,
+    /// The figure as written beside the dot.
+    pub text: String,
+}
+
+impl Dots {
+    /// Three in a row, on an axis that holds all of `rows`.
+    pub fn new(rows: Vec<Dot>, tick: Tick) -> Self {
+        let axis = Axis::of(rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values));
+        Self { rows, headings: Vec::new(), limit: None, in_a_row: 3, axis, tick }
+    }
+}
+
+/// One subject's curve.
+#[derive(Debug)]
+pub struct Curve {
+    pub name: String,
+    pub ink: Ink,
+    pub points: Vec<(f64, f64)>,
+    /// Whether each point is drawn as a ring.
+    pub hollow: Vec<bool>,
+    pub opacity: f64,
+}
+
+impl Curve {
+    /// An opaque curve with filled points.
+    pub fn new(name: String, ink: Ink, points: Vec<(f64, f64)>) -> Self {
+        Self { name, ink, hollow: vec![false; points.len()], points, opacity: 1.0 }
+    }
+
+    /// An opaque curve through (x, y, hollow) points.
+    pub fn with_hollow(name: String, ink: Ink, points: &[(f64, f64, bool)]) -> Self {
+        let (points, hollow) = points.iter().map(|&(x, y, hollow)| ((x, y), hollow)).unzip();
+        Self { name, ink, points, hollow, opacity: 1.0 }
+    }
+}
+
+/// Where the time of one subject goes, on an axis that it shares with the others.
+#[derive(Debug)]
+pub struct Parts {
+    pub subject: String,
+    pub ink: Ink,
+    pub parts: Vec<Part>,
+    pub axis: Axis,
+}
+
+/// One kind of latency.
+#[derive(Clone, Debug)]
+pub struct Part {
+    pub name: &'static str,
+    /// p50, p95 and p99 in microseconds, and the p95 in words; `None` when nothing was recorded.
+    pub us: Option<([f64; 3], String)>,
+}
+
+/// One line over time.
+#[derive(Debug)]
+pub struct Line {
+    /// The line's segments between gaps.
+    pub pieces: Vec<Vec<(f64, f64)>>,
+    pub ink: Ink,
+    pub width: f64,
+    pub opacity: f64,
+}
+
+impl Line {
+    /// A line through points; a missing one leaves a gap.
+    pub fn through(
+        points: impl Iterator<Item = Option<(f64, f64)>>,
+        ink: Ink,
+        width: f64,
+        opacity: f64,
+    ) -> Self {
+        let points: Vec<_> = points.map(|point| point.filter(|(_, value)| value.is_finite())).collect();
+        let pieces = points.split(Option::is_none).filter(|piece| !piece.is_empty());
+        Self {
+            pieces: pieces.map(|piece| piece.iter().flatten().copied().collect()).collect(),
+            ink,
+            width,
+            opacity,
+        }
+    }
+
+    pub fn values(&self) -> impl Iterator<Item = f64> {
+        self.pieces.iter().flatten().map(|(_, value)| *value)
+    }
+}
+
+/// A stretch of time, or a moment.
+#[derive(Clone, Debug)]
+pub struct Band {
+    pub start_s: f64,
+    pub end_s: f64,
+    pub label: String,
+    pub ink: Ink,
+}
+
+impl Band {
+    pub fn new(start_s: f64, end_s: f64, label: &str, ink: Ink) -> Self {
+        Self { start_s, end_s, label: label.to_owned(), ink }
+    }
+}
+
+/// One subject over time, on axes that it shares with the others.
+#[derive(Debug)]
+pub struct Panel {
+    pub name: String,
+    pub ink: Ink,
+    pub lines: Vec<Line>,
+    /// Only those with [`Ink::Phase`] are filled.
+    pub phases: Vec<Band>,
+    pub faults: Vec<Band>,
+    pub end_s: f64,
+    pub axis: Axis,
+    pub tick: Tick,
+}
+
+/// One figure of all subjects over time.
+#[derive(Debug)]
+pub struct Timeline {
+    /// Each with its subject's name.
+    pub lines: Vec<(String, Line)>,
+    /// In order of time.
+    pub bands: Vec<Band>,
+    pub marks: Vec<Marks>,
+    pub end_s: f64,
+    pub axis: Axis,
+    pub tick: Tick,
+}
+
+/// When the messages of one subject and fate were acknowledged or sent.
+#[derive(Clone, Debug)]
+pub struct Marks {
+    /// Like `nats: 200 lost`.
+    pub label: String,
+    pub times_s: Vec<[f64; 2]>,
+    pub ink: Ink,
+}
+
+impl Timeline {
+    /// Without bands and marks, on an axis that holds all of `lines`.
+    pub fn new(lines: Vec<(String, Line)>, end_s: f64, tick: Tick) -> Self {
+        let axis = Axis::of(lines.iter().flat_map(|(_, line)| line.values()));
+        Self { lines, bands: Vec::new(), marks: Vec::new(), end_s, axis, tick }
+    }
+
+    pub fn peak(&self) -> f64 {
+        bounds(self.lines.iter().flat_map(|(_, line)| line.values())).1
+    }
+
+    /// `None` if no line has a value. `written` formats a value for the table.
+    pub fn chart(self, id: &str, title: &str, written: &dyn Fn(f64) -> String) -> Option<Chart> {
+        self.lines.iter().find(|(_, line)| !line.pieces.is_empty())?;
+        let events = self.bands.iter().filter(|band| !band.label.is_empty());
+        let events: String =
+            events.map(|band| format!("; {} at {:.1} s", band.label, band.start_s)).collect();
+        let mut rows = Vec::new();
+        for Marks { label, times_s, .. } in &self.marks {
+            rows.extend(
+                times_s
+                    .iter()
+                    .map(|[from, to]| vec![label.clone(), format!("{from:.2} to {to:.2}"), String::new()]),
+            );
+        }
+        for (name, line) in &self.lines {
+            let points = line.pieces.iter().flatten();
+            rows.extend(
+                points.map(|(at_s, value)| vec![name.clone(), format!("{at_s:.2}"), written(*value)]),
+            );
+        }
+        let chart =
+            Chart::new(id, title, &format!("One line per subject over time{events}."), Plot::Timeline(self));
+        Some(chart.with_widths(Width::BOTH).with_data(&["Subject", "At s", "Value"], rows))
+    }
+}
+
+/// Latency against throughput.
+#[derive(Debug)]
+pub struct Scatter {
+    pub marks: Vec<Mark>,
+    /// The label of each group.
+    pub legend: Vec<String>,
+    pub rate_title: String,
+    pub latency_title: String,
+}
+
+/// One subject of a [`Scatter`].
+#[derive(Debug)]
+pub struct Mark {
+    pub name: String,
+    pub ink: Ink,
+    /// Index into the legend.
+    pub group: usize,
+    pub rate: Estimate,
+    pub latency: Estimate,
+}
+
+/// Throughput by number of processors.
+#[derive(Debug)]
+pub struct ScalingPlot {
+    pub ink: Ink,
+    /// Processors, messages per second, and the p95 in microseconds.
+    pub points: Vec<(f64, f64, Option<f64>)>,
+    /// The fitted law; empty without one.
+    pub fitted: Vec<(f64, f64)>,
+}
+
+/// One figure along the first key of a sweep.
+#[derive(Debug)]
+pub struct SweepPlot {
+    pub key: String,
+    /// Each value of the key, with its place from 0 to 1.
+    pub values: Vec<(String, f64)>,
+    pub lines: Vec<SweepLine>,
+    /// That of the objective.
+    pub limit: Option<f64>,
+    pub axis: Axis,
+    pub tick: Tick,
+}
+
+#[derive(Debug)]
+pub struct SweepLine {
+    pub name: String,
+    pub ink: Ink,
+    /// For each value, the figure and whether it is in doubt.
+    pub figures: Vec<Option<(Estimate, bool)>>,
+}
+
+/// One figure, run by run.
+#[derive(Debug)]
+pub struct HistoryPlot {
+    pub ink: Ink,
+    /// Each with its time, in days since 1970.
+    pub points: Vec<(f64, Estimate)>,
+    /// The index of the first point after each lasting change, and the change in words.
+    pub changes: Vec<(usize, String)>,
+    pub tick: Tick,
+}

@@ -1,0 +1,63 @@
+//! One row per subject, phase and metric, in the record's units.
+
+use crate::chart::Estimate;
+
+#[derive(Debug)]
+pub struct Row<'r> {
+    pub run: &'r str,
+    pub subject: &'r str,
+    pub version: &'r str,
+    pub provisioner: &'static str,
+    pub durability: &'static str,
+    pub phase: &'r str,
+    pub metric: &'static str,
+    pub estimate: Estimate,
+    pub trials: u32,
+    /// In a sweep, the value of each key.
+    pub swept: &'r [String],
+}
+
+/// `keys` names the last columns, which have the values of a sweep.
+pub fn table<'r>(keys: &[&str], rows: impl Iterator<Item = Row<'r>>) -> csv::Result<String> {
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    let head = [
+        "run",
+        "subject",
+        "version",
+        "provisioner",
+        "durability",
+        "phase",
+        "metric",
+        "median",
+        "ci95_low",
+        "ci95_high",
+        "trials",
+    ];
+    let column = |key: &&str| if head.contains(key) { format!("sweep.{key}") } else { cell(key) };
+    writer.write_record(head.map(str::to_owned).into_iter().chain(keys.iter().map(column)))?;
+    for row in rows {
+        let bound = |index: usize| row.estimate.ci95.map_or_else(String::new, |ci95| ci95[index].to_string());
+        let cells = [
+            cell(row.run),
+            cell(row.subject),
+            cell(row.version),
+            row.provisioner.to_owned(),
+            row.durability.to_owned(),
+            cell(row.phase),
+            row.metric.to_owned(),
+            row.estimate.median.to_string(),
+            bound(0),
+            bound(1),
+            row.trials.to_string(),
+        ];
+        writer.write_record(cells.into_iter().chain(row.swept.iter().map(|value| cell(value))))?;
+    }
+    let bytes = writer.into_inner().map_err(|error| csv::Error::from(error.into_error()))?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Escapes text so that spreadsheets do not read it as a formula, nor terminals as an escape sequence.
+fn cell(text: &str) -> String {
+    let text = text.replace(char::is_control, " ");
+    if text.trim_start().starts_with(['=', '+', '-', '@']) { format!("'{text}") } else { text }
+}

@@ -1,0 +1,111 @@
+//! Draws the charts, and fills the templates of the pages.
+//!
+//! plotters draws through our own backend (`canvas`). The templates escape everything from the record.
+
+use minijinja::{AutoEscape, Environment, context};
+use serde::{Serialize, Serializer};
+
+use crate::chart::{Chart, Plot, Width};
+use sheet::Caption;
+
+mod canvas;
+mod curves;
+mod dots;
+mod history;
+mod marks;
+mod parts;
+mod scaling;
+mod scatter;
+mod sheet;
+mod sweep;
+mod time;
+mod timeline;
+mod value_labels;
+
+const TEMPLATES: [(&str, &str); 7] = [
+    ("sweep.html", include_str!("render/sweep.html")),
+    ("page.html", include_str!("render/page.html")),
+    ("runs.html", include_str!("render/runs.html")),
+    ("index.html", include_str!("render/index.html")),
+    ("history.html", include_str!("render/history.html")),
+    ("head.html", include_str!("render/head.html")),
+    ("macros.html", include_str!("render/macros.html")),
+];
+const EXPLORE: &str = include_str!("render/explore.js");
+const STYLE: &str = include_str!("render/page.css");
+const CHART_STYLE: &str = include_str!("render/chart.css");
+
+/// Fills the template of that name with a view.
+pub fn html_page(template: &str, view: &impl Serialize) -> Result<String, minijinja::Error> {
+    let mut environment = Environment::new();
+    environment.set_auto_escape_callback(|_| AutoEscape::Html);
+    environment.set_trim_blocks(true);
+    environment.set_lstrip_blocks(true);
+    environment.add_global("style", format!("{CHART_STYLE}{STYLE}"));
+    environment.add_global("explore", EXPLORE);
+    for (name, source) in TEMPLATES {
+        environment.add_template(name, source)?;
+    }
+    environment.get_template(template)?.render(view)
+}
+
+/// A chart as SVG files: name and content.
+pub fn standalone(chart: &Chart) -> Vec<(String, String)> {
+    // A standalone file cannot use the page's style sheet.
+    let style = format!("<style>{CHART_STYLE}</style></svg>");
+    let file = |variant: Variant| (format!("{}.svg", variant.id), variant.svg.replacen("</svg>", &style, 1));
+    variants(chart).into_iter().map(file).collect()
+}
+
+/// A template gets a chart as it is drawn.
+impl Serialize for Chart {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        context! { caption => self.caption, variants => variants(self), table => self.table }
+            .serialize(serializer)
+    }
+}
+
+/// A chart, drawn for one width of the page.
+#[derive(Serialize)]
+struct Variant {
+    id: String,
+    /// `wide`, `narrow` or `any`.
+    class: &'static str,
+    svg: String,
+}
+
+fn variants(chart: &Chart) -> Vec<Variant> {
+    if chart.widths.is_empty() {
+        return vec![Variant {
+            id: chart.id.clone(),
+            class: "any",
+            svg: draw(chart, &chart.id, Width::Narrow),
+        }];
+    }
+    let variant = |width: &Width| {
+        let suffix = if *width == Width::Wide { "wide" } else { "narrow" };
+        let id = format!("{}-{suffix}", chart.id);
+        Variant {
+            svg: draw(chart, &id, *width),
+            id,
+            class: if chart.widths.len() == 1 { "any" } else { suffix },
+        }
+    };
+    chart.widths.iter().map(variant).collect()
+}
+
+fn draw(chart: &Chart, id: &str, width: Width) -> String {
+    let caption = &Caption { id, title: &chart.title, description: &chart.description };
+    match &chart.plot {
+        Plot::Dots(plot) => dots::draw(caption, plot, width),
+        Plot::Percentiles { curves, highest } => curves::percentiles(caption, curves, *highest, width),
+        Plot::Rates { curves, limit_us } => curves::rates(caption, curves, *limit_us, width),
+        Plot::Parts(plot) => parts::draw(caption, plot),
+        Plot::Panel(plot) => time::draw(caption, plot),
+        Plot::Timeline(plot) => plot.draw(caption, width),
+        Plot::Scatter(plot) => plot.draw(caption, width),
+        Plot::Scaling(plot) => scaling::draw(caption, plot, width),
+        Plot::Sweep(plot) => sweep::draw(caption, plot, width),
+        Plot::History(plot) => history::draw(caption, plot),
+    }
+}

@@ -1,0 +1,274 @@
+//! Fits a summary to a terminal: it wraps the sentences, aligns the table, and keeps all within one screen.
+
+use std::{fmt::Write as _, path::Path};
+
+use indexmap::IndexSet;
+
+use crate::summary::{Summary, SummaryTable, Weight};
+
+/// The lines of one screen. Only caveats, very many subjects or a very narrow terminal make the summary longer.
+const LINES: usize = 30;
+/// A table is shortened if it leaves fewer lines than this for the notes.
+const NOTE_LINES: usize = 7;
+/// A sweep leaves further findings and settings to the page.
+const SWEEP_SENTENCES_MAX: usize = 6;
+const INCOMPLETE: &str = "△ incomplete: what was measured is kept\n";
+
+/// Shows the first of `tables` that fits.
+pub fn of_run(summary: &Summary, tables: &[SummaryTable], report: Option<&Path>, width: usize) -> String {
+    let mut out = top(summary, width);
+    out.push('\n');
+    let path = report.map(|report| format!("report: {}\n", report.display())).unwrap_or_default();
+    // Caveats and logs come on top, so that a doubtful run does not lose its findings.
+    let quoted: usize = summary.logs.iter().map(|log| 2 + log.lines.len()).sum();
+    let most = LINES + 3 * summary.caveats.len() + quoted;
+    let left = |out: &str| most.saturating_sub(out.lines().count() + path.lines().count());
+    out += &fitting_table(tables, width, left(&out).saturating_sub(NOTE_LINES));
+    if let Some(note) = &summary.burst_note {
+        push_wrapped(&mut out, width, "  ", note);
+    }
+    for (subject, reason) in &summary.skipped {
+        push_wrapped(&mut out, width, "  ", &format!("– {subject} was skipped: {reason}"));
+    }
+    out.push('\n');
+    if summary.is_partial {
+        out.push_str(INCOMPLETE);
+    }
+    out += &notes(summary, width, left(&out));
+    out + &path
+}
+
+pub fn of_sweep(summary: &Summary, report: &Path, width: usize) -> String {
+    let mut out = top(summary, width);
+    for (heading, table) in &summary.tables {
+        out.push('\n');
+        push_wrapped(&mut out, width, "  ", heading.as_deref().unwrap_or_default());
+        push_table(&mut out, &without_intervals(table.clone()), width);
+    }
+    out.push('\n');
+    if summary.is_partial {
+        out.push_str(INCOMPLETE);
+    }
+    let findings = summary.findings.iter().take(SWEEP_SENTENCES_MAX);
+    for text in findings.chain(summary.settings.iter().take(SWEEP_SENTENCES_MAX)) {
+        push_wrapped(&mut out, width, "  ", text);
+    }
+    push_wrapped(&mut out, width, "  ", "More in the report: intervals, notes, and each point");
+    out + &format!("report: {}\n", report.display())
+}
+
+/// The lines of the answer, its caveats, and the logs that it quotes.
+fn top(summary: &Summary, width: usize) -> String {
+    let mut out = String::new();
+    for line in &summary.lines {
+        push_wrapped(&mut out, width, "", &line.to_string());
+    }
+    if !summary.caveats.is_empty() {
+        out.push('\n');
+    }
+    for caveat in &summary.caveats {
+        push_wrapped(&mut out, width, "", &format!("△ {}: {}", caveat.title, caveat.text));
+    }
+    for log in &summary.logs {
+        out.push('\n');
+        push_wrapped(&mut out, width, "", &format!("{}:", log.title));
+        // A line of a log stays whole, so that it can be searched for.
+        for line in &log.lines {
+            let _ = writeln!(out, "  | {}", line.replace(char::is_control, " "));
+        }
+    }
+    out
+}
+
+/// As many findings, warnings and settings as fit `lines`, the most important first. A last line names the others.
+fn notes(summary: &Summary, width: usize, lines: usize) -> String {
+    let mut notes: Vec<(u8, String, String)> = Vec::new();
+    notes.extend(summary.findings.iter().map(|text| (1, "findings".to_owned(), text.clone())));
+    notes.extend(summary.changes.iter().map(|line| (3, "changes".to_owned(), line.to_string())));
+    notes.extend(summary.settings.iter().map(|text| (3, "settings".to_owned(), text.clone())));
+    let mut routine = Vec::new();
+    for note in &summary.notes {
+        let name = note.title.to_lowercase().replace("cpu", "CPU");
+        let text = format!("· {}: {}", note.title, note.text);
+        match note.weight {
+            Weight::Grave => notes.push((0, name, text)),
+            Weight::Usual => notes.push((2, name, text)),
+            Weight::Routine => routine.push(name),
+        }
+    }
+    notes.sort_by_key(|(importance, ..)| *importance);
+    // Subjects that share a server have the same warning about it.
+    notes.dedup();
+    let with_first = |count: usize| {
+        let mut out = String::new();
+        notes[..count].iter().for_each(|(.., text)| push_wrapped(&mut out, width, "  ", text));
+        let others = notes[count..].iter().map(|(_, name, _)| name).chain(&routine);
+        let others = Vec::from_iter(others.map(String::as_str).collect::<IndexSet<_>>());
+        if !others.is_empty() {
+            push_wrapped(&mut out, width, "  ", &format!("More in the report: {}", others.join(", ")));
+        }
+        out
+    };
+    let mut choices = (1..=notes.len().min(lines)).rev().map(with_first);
+    choices.find(|text| text.lines().count() <= lines).unwrap_or_else(|| with_first(0))
+}
+
+fn without_intervals(mut table: SummaryTable) -> SummaryTable {
+    for (_, below) in table.rows.iter_mut().flat_map(|row| &mut row[table.intervals_from..]) {
+        below.clear();
+    }
+    table
+}
+
+/// The fullest table that fits `lines`, or else the shortest. Columns go first, and then the intervals.
+fn fitting_table(tables: &[SummaryTable], width: usize, lines: usize) -> String {
+    let mut choices = Vec::new();
+    for has_intervals in [true, false] {
+        for table in tables {
+            let mut table = if has_intervals { table.clone() } else { without_intervals(table.clone()) };
+            for row in &mut table.rows {
+                // The version takes much width.
+                row[0].1.clear();
+                table.secondary.iter().for_each(|at| row[*at].1.clear());
+            }
+            let mut text = String::new();
+            push_table(&mut text, &table, width);
+            let wraps = widths(&table, width) != widths(&table, usize::MAX);
+            if has_intervals && !wraps && text.lines().count() <= lines {
+                return text;
+            }
+            choices.push(((text.lines().count().max(lines), !has_intervals, wraps), text));
+        }
+    }
+    choices.into_iter().min_by_key(|(drawbacks, _)| *drawbacks).map(|(_, text)| text).unwrap_or_default()
+}
+
+fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
+    if table.rows.is_empty() {
+        return;
+    }
+    let widths = widths(table, width);
+    if widths.iter().sum::<usize>() + 2 * widths.len() > width {
+        push_list(out, table, width);
+        return;
+    }
+    let heads: Vec<Vec<String>> =
+        table.head.iter().zip(&widths).map(|(head, width)| wrap_cell(head, *width)).collect();
+    let height = heads.iter().map(Vec::len).max().unwrap_or(0);
+    // Align the headings at the bottom.
+    let heads = heads.into_iter().map(|lines| [vec![String::new(); height - lines.len()], lines].concat());
+    push_lines(out, &heads.collect::<Vec<_>>(), &widths, &table.right_aligned);
+    let rule: usize = widths.iter().sum::<usize>() + 2 * widths.len();
+    let _ = writeln!(out, "  {}", "─".repeat(rule.saturating_sub(2)));
+    for row in &table.rows {
+        let cells: Vec<Vec<String>> = row
+            .iter()
+            .zip(&widths)
+            .map(|((text, below), width)| {
+                let mut lines = wrap_cell(text, *width);
+                lines.extend(wrap_cell(below, *width).into_iter().filter(|line| !line.is_empty()));
+                lines
+            })
+            .collect();
+        push_lines(out, &cells, &widths, &table.right_aligned);
+    }
+}
+
+/// Fallback for a table that does not fit: subject by subject, one figure per line.
+fn push_list(out: &mut String, table: &SummaryTable, width: usize) {
+    for row in &table.rows {
+        for (at, ((text, below), head)) in row.iter().zip(&table.head).enumerate() {
+            let below = if below.is_empty() { String::new() } else { format!(" ({below})") };
+            match at {
+                0 => push_wrapped(out, width, "  ", &format!("{text}{below}")),
+                _ => push_wrapped(out, width, "    ", &format!("{head}: {text}{below}")),
+            }
+        }
+    }
+}
+
+/// Column widths that fit the cells. If the table is too wide for the terminal, the widest columns wrap.
+fn widths(table: &SummaryTable, width: usize) -> Vec<usize> {
+    let cells = |column: usize| table.rows.iter().flat_map(move |row| [&row[column].0, &row[column].1]);
+    let columns = 0..table.head.len();
+    let least: Vec<usize> = columns
+        .clone()
+        .map(|column| {
+            let texts = cells(column).chain([&table.head[column]]);
+            longest(texts.flat_map(|text| pieces(text)).map(str::trim_end))
+        })
+        .collect();
+    let mut widths: Vec<usize> = columns
+        // Headings always wrap, so only their longest word matters.
+        .map(|column| longest(cells(column).map(String::as_str)).max(least[column]))
+        .collect();
+    while widths.iter().sum::<usize>() + 2 * widths.len() > width {
+        let widest = (0..widths.len()).filter(|&at| widths[at] > least[at]).max_by_key(|&at| widths[at]);
+        let Some(at) = widest else { break };
+        widths[at] -= 1;
+    }
+    widths
+}
+
+fn longest<'t>(texts: impl Iterator<Item = &'t str>) -> usize {
+    texts.map(|text| text.chars().count()).max().unwrap_or(0)
+}
+
+/// Splits text at possible line breaks: after a space, and after the dash of a range.
+fn pieces(text: &str) -> impl Iterator<Item = &str> {
+    text.split_inclusive([' ', '–'])
+}
+
+fn wrap_cell(text: &str, width: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for piece in pieces(text) {
+        let line = lines.last_mut().expect("never empty");
+        if !line.is_empty() && line.chars().count() + piece.trim_end().chars().count() > width {
+            lines.push(piece.to_owned());
+        } else {
+            line.push_str(piece);
+        }
+    }
+    lines.iter().map(|line| line.trim_end().to_owned()).collect()
+}
+
+fn push_lines(out: &mut String, cells: &[Vec<String>], widths: &[usize], right_aligned: &[bool]) {
+    let height = cells.iter().map(Vec::len).max().unwrap_or(0);
+    for index in 0..height {
+        let mut line = String::new();
+        for ((lines, width), right) in cells.iter().zip(widths).zip(right_aligned) {
+            let cell = lines.get(index).map_or("", String::as_str);
+            let pad = " ".repeat(width.saturating_sub(cell.chars().count()));
+            let _ = if *right { write!(line, "  {pad}{cell}") } else { write!(line, "  {cell}{pad}") };
+        }
+        let _ = writeln!(out, "{}", line.trim_end());
+    }
+}
+
+fn push_wrapped(out: &mut String, width: usize, indent: &str, text: &str) {
+    // Control characters from a record must not reach the terminal.
+    let clean: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
+    // Indent continuation lines by two more columns.
+    let hanging = "  ";
+    for (index, line) in wrap(&clean, width.saturating_sub(indent.len()), hanging.len()).iter().enumerate() {
+        let hanging = if index > 0 { hanging } else { "" };
+        let _ = writeln!(out, "{indent}{hanging}{line}");
+    }
+}
+
+pub(super) fn wrap(text: &str, width: usize, hanging: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split_whitespace() {
+        let width = if lines.len() > 1 { width.saturating_sub(hanging) } else { width };
+        let line = lines.last_mut().expect("never empty");
+        if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > width {
+            lines.push(word.to_owned());
+        } else {
+            if !line.is_empty() {
+                line.push(' ');
+            }
+            line.push_str(word);
+        }
+    }
+    lines
+}
