@@ -87,7 +87,9 @@ pub(crate) fn is_routine(run: &Concluded, note: &Warning) -> bool {
     let concluded = note.subject.as_deref().and_then(|name| run.conclusion().subject(name));
     match note.code {
         Some(WarningCode::ErrorsSeen) => concluded.is_some_and(|subject| subject.counts.unknown == 0),
-        Some(WarningCode::DeliveryViolated) => concluded.is_some_and(|subject| subject.violations.len() <= 1),
+        Some(WarningCode::DeliveryViolated) => {
+            run.breach(note).is_some_and(|breach| breach.further_violations.is_empty())
+        }
         Some(WarningCode::OfferedRateNotReached) | None => false,
         Some(
             WarningCode::BudgetSpent

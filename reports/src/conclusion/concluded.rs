@@ -2,10 +2,11 @@
 
 use std::ops::Deref;
 
+use super::finding::Breach;
 use super::objective::{Judgement, Objective};
 use crate::{
     conclusion::{Conclusion, Finding, FindingKind, SubjectConclusion},
-    facts::{Facts, Run, Subject},
+    facts::{Facts, Run, Subject, Warning},
     record,
 };
 
@@ -52,6 +53,12 @@ impl Concluded {
             .findings
             .iter()
             .find(|finding| finding.kind == kind && finding.subject() == Some(&subject.name))
+    }
+
+    /// How the subject of a warning broke its promise.
+    pub(crate) fn breach(&self, warning: &Warning) -> Option<&Breach> {
+        let subject = self.run.subject(warning.subject.as_deref()?)?;
+        self.finding(subject, FindingKind::PromiseBroken)?.breach.as_ref()
     }
 
     /// How each subject did by the objective, those that meet it first.

@@ -93,6 +93,8 @@ pub struct Finding {
     pub(crate) by_stage: Vec<StageCount>,
     #[serde(skip)]
     pub(crate) detail: Detail,
+    #[serde(skip)]
+    pub(crate) breach: Option<Breach>,
 }
 
 /// A few whole lines of a server's log.
@@ -108,6 +110,14 @@ impl LogQuote {
     pub(crate) fn of(title: String, log: &[String]) -> Option<Self> {
         (!log.is_empty()).then(|| Self { title, lines: last_lines(log) })
     }
+}
+
+/// What the sentence on a broken promise has no room for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Breach {
+    /// Those that broke it.
+    pub(crate) trials: usize,
+    pub(crate) further_violations: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,6 +167,7 @@ impl Finding {
             counted: run.counted,
             by_stage: Vec::new(),
             detail: Detail::None,
+            breach: None,
         }
     }
 

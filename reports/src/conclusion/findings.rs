@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 
 use super::{
-    finding::{Detail, Finding, FindingKind, LogQuote, StageCount},
+    finding::{Breach, Detail, Finding, FindingKind, LogQuote, StageCount},
     ranking::leaders::{Lead, leads},
     upgrade::{self, UpgradeResult},
 };
 use crate::{
     conclusion::{Counts, DeliveryState, StageCounts, SubjectConclusion},
-    facts::{Facts, Fault, Holding, Ledger, Run, Stage, Subject, Trial, TrialLedger, Verdict, WarningCode},
+    facts::{
+        Facts, Fault, Holding, Ledger, Run, Stage, Subject, Trial, TrialLedger, Verdict, ViolationKind,
+        WarningCode,
+    },
     statistics::{Metric, ranking_metrics},
     text::distinct,
 };
@@ -98,15 +101,24 @@ impl Finder<'_> {
         let loss = self.counting(kind, |stage| stage.counts.lost, |counts| counts.acknowledged);
         let mut finding =
             loss.filter(|_| self.is_loss_forbidden()).unwrap_or_else(|| self.finding(kind, None));
-        let mut broken = self.ledger.trials.iter().filter(|trial| trial.is_broken());
-        let violations = broken.clone().next().map(|trial| trial.delivery.violations.join("; "));
-        finding.cause = violations.filter(|violations| !violations.is_empty());
-        if broken.any(|trial| trial.delivery.lost > 0 && trial.may_be_broken_by_loss()) {
+        let broken: Vec<_> = self.ledger.trials.iter().filter(|trial| trial.is_broken()).collect();
+        let of_first = broken.first().map_or(&[][..], |trial| &trial.delivery.violations);
+        finding.cause = (!of_first.is_empty()).then(|| of_first.join("; "));
+        let mut further: Vec<_> = broken.iter().flat_map(|trial| &trial.violations).collect();
+        if broken.iter().any(|trial| trial.delivery.lost > 0 && trial.may_be_broken_by_loss()) {
             finding.detail = Detail::BrokenByLoss;
         } else if let Some(incident) = &self.ledger.broken_elsewhere {
             finding.detail = Detail::BrokenElsewhere;
             finding.cause = Some(incident.clone());
+        } else {
+            further.retain(|violation| !of_first.contains(&violation.sentence));
         }
+        if finding.count.is_some() {
+            further.retain(|violation| violation.kind != ViolationKind::Lost);
+        }
+        let further = distinct(further.into_iter().map(|violation| &violation.sentence));
+        let further_violations = further.into_iter().map(str::to_owned).collect();
+        finding.breach = Some(Breach { trials: broken.len(), further_violations });
         Some(finding)
     }
 

@@ -10,7 +10,7 @@ use crate::{
         Metric, TRIALS_MIN, by_round, consumers_fell_behind, describe_disturbance, is_busy,
         skips_limited_trials,
     },
-    text::{and, capitalized, distinct, plural, rate},
+    text::{and, capitalized, distinct, plural},
 };
 
 pub(super) mod bottleneck;
@@ -235,11 +235,12 @@ impl Warnings {
     fn about_consumers(&mut self, run: &Run, subject: &Subject) {
         for phase in subject.summary.keys().filter(|phase| consumers_fell_behind(run, subject, phase)) {
             let median = |metric| subject.median(phase, metric).unwrap_or(0.0);
+            let share =
+                median(Metric::Received) / run.profile.consumer_groups as f64 / median(Metric::Throughput);
             let text = format!(
-                "The consumers of {} fell behind in {phase}: they got {} of the {} messages/s that it acknowledged.",
+                "The consumers of {} fell behind in {phase}: they got {:.0} % of what it acknowledged.",
                 subject.name,
-                rate(median(Metric::Received) / run.profile.consumer_groups as f64),
-                rate(median(Metric::Throughput))
+                share * 100.0
             );
             let warning = Warning::of_phase(WarningCode::ConsumersFellBehind, subject, phase, text);
             // It is as serious as producers that fall behind.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{
-    facts::{Disturbance, Phase, Run, Subject},
+    facts::{Disturbance, Phase, Run, Subject, WarningCode},
     record,
     statistics::{TRIALS_MIN, measured_as},
     text::{and, plural},
@@ -128,8 +128,11 @@ pub(crate) fn describe_disturbance(run: &Run) -> Option<String> {
         let share = hit().filter_map(|found| of(found.whole)).reduce(f64::max)?;
         (share >= 0.01).then(|| format!("{name} up to {:.0} %", share * 100.0))
     };
+    // That warning has the share already.
+    let names_share = run.warnings.iter().any(|warning| warning.is(WarningCode::OtherProcesses));
     let causes = [
-        highest("foreign CPU", |it| it.foreign_share),
+        highest("foreign CPU", |it| it.foreign_share)
+            .map(|words| if names_share { "foreign CPU".to_owned() } else { words }),
         highest("stolen CPU", |it| it.stolen_share),
         highest("hiccups", |it| it.hiccup_share),
         hit()

@@ -77,11 +77,16 @@ impl Page {
         stages: &[(&str, Concluded)],
     ) -> Self {
         let palette = Palette::of([run]);
-        let summary = summary::of_run(run);
+        let mut summary = summary::of_run(run);
         let name = &run.profile.name;
         let compared =
             if run.compared.is_empty() { "run".to_owned() } else { format!("compare {}", run.compared) };
         let (first, sections) = sections::all(run, histograms, &palette);
+        // The page has these sentences beside their tables and charts.
+        let mut placed: Vec<String> = summary.changes.iter().map(ToString::to_string).collect();
+        placed.extend(run.objective().into_iter().flat_map(|objective| objective.explanations(run)));
+        placed.extend(first.iter().chain(&sections).flat_map(|section| section.findings.clone()));
+        summary.details.retain(|sentence| !placed.contains(sentence));
         let places: Vec<_> =
             run.subjects.iter().map(|subject| palette.place(&subject.name).to_string()).collect();
         Self {

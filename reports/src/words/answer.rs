@@ -4,6 +4,9 @@
 //! search, otherwise what consumers get. It states a difference only if the interval's verdict supports it.
 //! Every subject appears, with its figure or the reason why it has none. The gravest findings come first: a fast
 //! queue that loses messages has not won.
+//!
+//! A figure stands in one sentence, the first that needs it. Only a verdict on a gate or an objective gives again the figure
+//! that it judges.
 
 use crate::{
     conclusion::{Concluded, FindingKind, has_high_error_share},
@@ -11,6 +14,7 @@ use crate::{
     statistics::{Scaling, headline_phase, load_of, ranking_metrics, scalings},
     text::and,
     words::{
+        change::Figures,
         findings::Worded,
         key_settings::key_settings,
         variants::{families, label},
@@ -32,6 +36,7 @@ mod ranking;
 mod stages;
 
 pub(crate) use capacity::slo_words;
+pub(crate) use drift::findings as drifts;
 pub(crate) use evidence::where_messages_lie;
 pub(crate) use faults::describe_fault;
 pub(crate) use phrases::{noun, short_noun};
@@ -141,9 +146,7 @@ fn of_trials(run: &Concluded) -> Sentences {
         };
     }
     let (events, usual) = ranking_metrics(run);
-    let effect =
-        faults::nothing_lost_in_power_cut(run).or_else(|| faults::outage(run).filter(|_| events.is_empty()));
-    let mut all = Sentences { headline: Vec::from_iter(effect), ..Sentences::default() };
+    let mut all = Sentences { headline: Vec::from_iter(faults::effect(run)), ..Sentences::default() };
     // With one subject, what an upgrade did is the whole answer.
     let is_rehearsal =
         [FindingKind::Upgrade, FindingKind::UpgradeRefused].map(|kind| run.conclusion().has(kind));
@@ -152,24 +155,32 @@ fn of_trials(run: &Concluded) -> Sentences {
         || events.is_empty() && faults::unrecovered(run).is_some();
     all.findings.extend(run.subjects.iter().filter_map(|subject| faults::sentence(run, subject)));
     all.findings.extend(run.subjects.iter().flat_map(|subject| super::upgrade::details(run, subject)));
-    for metrics in [events, usual] {
+    for (metrics, is_of_events) in [(events, true), (usual, false)] {
         let rankings: Vec<_> =
             metrics.iter().map(|(metric, phase)| ranking::by_metric(run, phase, *metric)).collect();
         let mut ranks: Vec<_> = rankings.iter().flat_map(|ranking| ranking.lines.clone()).collect();
-        let mut changes = changes::lines(run, &metrics);
+        let mut changes = changes::lines(run, &metrics, Figures::Both);
         // Among variants of a single backend, the question is what changed, and not who wins.
         let covers_all = families(run).len() == 1
             && changes.len() == metrics.len() * (run.subjects.len() - 1)
             && changes.len() <= COMPARISONS_MAX;
         let is_answered = is_broken || is_rehearsal || !all.lines().is_empty() || run.objective().is_some();
-        if !is_answered && !covers_all {
+        // Either the changes give the figures, or the ranking does.
+        if covers_all {
+            ranks.clear();
+        } else {
+            changes = changes::lines(run, &metrics, Figures::None);
+        }
+        if !is_answered {
             all.comparisons.append(&mut ranks);
         }
         if all.comparisons.len() + changes.len() <= COMPARISONS_MAX {
             all.comparisons.append(&mut changes);
         }
         all.changes.extend(changes);
-        all.figures.extend(ranks.iter().map(Line::to_string));
+        // The sentence on a fault leaves the time to recover to its ranking, so a short summary needs both.
+        let others = if is_of_events { &mut all.findings } else { &mut all.figures };
+        others.extend(ranks.iter().map(Line::to_string));
         all.figures.extend(
             rankings.into_iter().filter_map(|ranking| ranking.rest).filter(|_| run.subjects.len() > 1),
         );

@@ -36,6 +36,17 @@ fn name((subject, judgement): Judged<'_>) -> String {
     }
 }
 
+/// The reasons of a verdict, without the one that the headline gives for a miss of no condition.
+fn further_reasons(judgement: &Judgement) -> Vec<String> {
+    let Miss { place, conditions, reason } = &judgement.miss;
+    let mut reasons = judgement.reasons.clone();
+    if judgement.verdict == Verdict::Missed && conditions.is_empty() {
+        let placed = format!("{}, {reason}", place.as_deref().unwrap_or_default());
+        reasons.retain(|other| other != reason && *other != placed);
+    }
+    reasons
+}
+
 impl Objective {
     /// Puts the verdicts in front of a run's answer. The ranking becomes a detail.
     pub(crate) fn lead(&self, run: &Concluded, sentences: &mut Sentences) {
@@ -101,7 +112,8 @@ impl Objective {
                 Verdict::NotJudged => "could not be judged",
                 Verdict::CutShort => "was cut short",
             };
-            Some(format!("{} {verb}: {}.", subject.name, judgement.reasons.join("; ")))
+            let reasons = further_reasons(judgement);
+            (!reasons.is_empty()).then(|| format!("{} {verb}: {}.", subject.name, reasons.join("; ")))
         };
         let workers = self.worker_limit_per_s.map(|limit| {
             format!(

@@ -11,16 +11,20 @@ use super::{
     summary_table,
 };
 use crate::{
-    conclusion::{Caveat, Concluded, LogQuote, is_routine, place},
-    facts::{Warning, WarningCode},
+    conclusion::{Caveat, Concluded, FindingKind, LogQuote, is_routine, place},
+    facts::{Subject, Warning, WarningCode},
     statistics::Metric,
-    text::{count, without_log},
+    text::{count, plural, without_log},
 };
 
 pub(crate) fn of_run(run: &Concluded) -> Summary {
     let said = sentences(run);
     let lines = said.lines();
     let placed = place(run, lines.iter().any(|line| line.is_open));
+    let mut notes: Vec<_> = placed.notes.into_iter().map(|warning| note(run, warning)).collect();
+    // Subjects that share a server have the same warning about it.
+    let mut texts = HashSet::new();
+    notes.retain(|note| texts.insert(note.text.clone()));
     let compared =
         if run.compared.is_empty() { String::new() } else { format!("compare {} · ", run.compared) };
     Summary {
@@ -37,7 +41,7 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
         settings: settings(run, many_changed_defaults),
         details: said.details(run),
         gates: run.gates.iter().map(ToString::to_string).collect(),
-        notes: placed.notes.into_iter().map(|warning| note(run, warning)).collect(),
+        notes,
         skipped: run
             .skipped
             .iter()
@@ -53,18 +57,53 @@ fn note(run: &Concluded, warning: &Warning) -> Note {
         Some(WarningCode::DeliveryViolated) => Weight::Grave,
         _ => Weight::Usual,
     };
-    let subject = warning.subject.as_deref().and_then(|name| run.conclusion().subject(name));
-    let text = match subject {
-        // The first lines have the count of the rejections.
-        Some(subject) if warning.is(WarningCode::ErrorsSeen) && weight == Weight::Usual => format!(
-            "{} left {} {} without a clear answer, and so without a response time.",
-            subject.name,
-            count(subject.counts.unknown),
-            if subject.counts.unknown == 1 { run.counted.one() } else { run.counted.many() }
-        ),
-        _ => warning.text.clone(),
+    Note {
+        title: warning.title(),
+        code: Some(warning.spelling.clone()),
+        text: note_text(run, warning),
+        weight,
+    }
+}
+
+/// The text of a warning, without the counts that the first lines have.
+pub(super) fn note_text(run: &Concluded, warning: &Warning) -> String {
+    let subject = warning.subject.as_deref().and_then(|name| run.subject(name));
+    let shortened = match warning.code {
+        Some(WarningCode::ErrorsSeen) => subject.and_then(|subject| unanswered(run, subject)),
+        Some(WarningCode::DeliveryViolated) => subject.and_then(|subject| breach(run, subject, warning)),
+        _ => None,
     };
-    Note { title: warning.title(), code: Some(warning.spelling.clone()), text, weight }
+    shortened.unwrap_or_else(|| warning.text.clone())
+}
+
+fn unanswered(run: &Concluded, subject: &Subject) -> Option<String> {
+    let name = &subject.name;
+    let things = run.counted.many();
+    match run.about(subject).counts.unknown {
+        0 => run
+            .finding(subject, FindingKind::Rejections)
+            .map(|_| format!("The {things} that {name} rejected have no response time.")),
+        unknown => Some(format!(
+            "{name} left {} {} without a clear answer, and so without a response time.",
+            count(unknown),
+            if unknown == 1 { run.counted.one() } else { things }
+        )),
+    }
+}
+
+fn breach(run: &Concluded, subject: &Subject, warning: &Warning) -> Option<String> {
+    let breach = run.breach(warning)?;
+    let further = match &breach.further_violations[..] {
+        [] => String::new(),
+        all => format!(", also in this way: {}", all.join("; ")),
+    };
+    Some(format!(
+        "{} broke its {} in {} of {}{further}.",
+        subject.name,
+        run.counted.promise(),
+        breach.trials,
+        plural(subject.trials.len(), "trial")
+    ))
 }
 
 pub(super) fn caveats(concluded: Vec<Caveat>) -> Vec<summary::Caveat> {

@@ -219,8 +219,9 @@ impl Expected<'_> {
     fn check_words(&self, headline: &str, details: &str, found: &mut Findings) {
         let Truth { name, has_cycle, lasting_share, .. } = *self.truth;
         if self.case.load == Load::Closed {
-            let drifts = details.contains(&format!("{name}'s delivered rate falls"));
-            found.require(drifts == (has_cycle || lasting_share < 1.0), "wrong drift", details);
+            let all = [headline, details].join(" ");
+            let drifts = all.matches(&format!("{name}'s delivered rate falls")).count();
+            found.require(drifts == usize::from(has_cycle || lasting_share < 1.0), "wrong drift", all);
         }
         if self.verdict() != Some(Verdict::Missed)
             || self.case.mode == Mode::Capacity

@@ -97,8 +97,6 @@ fn notes(summary: &Summary, width: usize, lines: usize) -> String {
         }
     }
     notes.sort_by_key(|(importance, ..)| *importance);
-    // Subjects that share a server have the same warning about it.
-    notes.dedup();
     let with_first = |count: usize| {
         let mut out = String::new();
         notes[..count].iter().for_each(|(.., text)| push_wrapped(&mut out, width, "  ", text));

@@ -53,6 +53,13 @@ fn the_answer_names_who_meets_it_and_why_another_does_not() {
 }
 
 #[test]
+fn the_reason_in_the_headline_is_not_repeated() {
+    let answer = answer(&run(|trial| trial.delivery.lost = 5));
+    let all = answer.headline + &answer.details.concat();
+    assert_eq!(all.matches("as its settings allow").count(), 1, "{all}");
+}
+
+#[test]
 fn the_wait_for_a_worker_is_explained() {
     let waiting = |trial: &mut Trial| {
         let phase = &mut trial.phases[1];
@@ -170,14 +177,12 @@ fn what_fails_its_hold_is_not_claimed() {
             Verdict::Met,
             "held by kafka for 90 s at 2,000/s. kafka met it at 4,000/s in short trials, but not for 90 s",
         ),
-        (
-            Verdict::Missed,
-            "kafka misses the objective: it passed short trials, but not a hold of 90 s; slow.",
-        ),
+        (Verdict::Missed, "kafka misses the objective: it passed short trials, but not a hold of 90 s."),
     ] {
         let mut run = run(|_| ());
         run.subjects[1].set_holds(vec![hold(4e3, Verdict::Missed), hold(2e3, last)]);
         assert_eq!(verdict_of_kafka(&run), last);
+        assert_eq!(answer(&run).headline.contains("in its hold (slow)"), last == Verdict::Missed);
         let details = answer(&run).details.join(" ");
         assert!(details.contains(wanted) && details.contains("nats met it for "), "{details}");
     }

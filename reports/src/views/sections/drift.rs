@@ -11,6 +11,7 @@ use crate::{
     statistics::{Scale, Trends, Unit, load_of, throughput_phase, trends},
     text::{bounds, capitalized, distinct, significant},
     views::chart::{Section, section},
+    words::answer::drifts,
 };
 
 impl Sections<'_> {
@@ -28,7 +29,7 @@ impl Sections<'_> {
             charts.extend(quantities.into_iter().filter_map(|it| self.trend(index, trends, it)));
         }
         let text = "One long trial of each subject. Drift is a change under a constant load that noise does not explain; it is judged from 30 s on. Only a database tells its size on disk; the files of a log grow too.";
-        let findings = all.iter().flat_map(Trends::sentences).collect();
+        let findings = drifts(self.run);
         Some(Section { findings, ..section("drift", "Under a lasting load", text, "pair", charts)? })
     }
 

@@ -6,7 +6,7 @@ use super::faults;
 use crate::{
     conclusion::{Concluded, LimitedJobs, SubjectConclusion, consumer_limit, consumer_limit_in},
     facts::{Run, Subject},
-    statistics::{Metric, consumers_fell_behind, headline_phase, load_of, median},
+    statistics::{Metric, consumers_fell_behind, headline_phase, load_of, median, ranking_metrics},
     text::{and, capitalized, count, in_millis, rate, rounded, span},
 };
 
@@ -20,18 +20,7 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
         .flatten()
         .collect();
     for phase in run.measured_phases() {
-        let mut by_limit: IndexMap<String, Vec<String>> = IndexMap::new();
-        for subject in run.subjects.iter().filter(|subject| consumers_fell_behind(run, subject, &phase)) {
-            if let (Some(limit), Some(done)) =
-                (consumer_limit_in(run, subject, &phase), subject.figure(&phase, Metric::Received))
-            {
-                let subjects = by_limit.entry(limit).or_default();
-                let verb = if subjects.is_empty() { " finished" } else { "" };
-                subjects.push(format!("{}{verb} {}/s", subject.name, rate(done.median)));
-            }
-        }
-        let load = capitalized(&load_of(run, &phase));
-        all.extend(by_limit.iter().map(|(limit, subjects)| format!("{load} {}: {limit}.", and(subjects))));
+        all.extend(limits_in(run, &phase));
     }
     // Short summaries keep the first findings, so the subject that the timeline hurt most goes first.
     let worst = |subject: &Subject| {
@@ -56,6 +45,27 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
     }
     all.extend(stretch(run).into_iter().chain(order(run)));
     all
+}
+
+/// A sentence for each limit that kept consumers behind in a phase.
+fn limits_in(run: &Run, phase: &str) -> Vec<String> {
+    let (_, usual) = ranking_metrics(run);
+    let is_ranked = usual.iter().any(|(metric, ranked)| *metric == Metric::Received && ranked == phase);
+    let mut by_limit: IndexMap<String, Vec<String>> = IndexMap::new();
+    for subject in run.subjects.iter().filter(|subject| consumers_fell_behind(run, subject, phase)) {
+        let Some(limit) = consumer_limit_in(run, subject, phase) else { continue };
+        let Some(done) = subject.median(phase, Metric::Received) else { continue };
+        let subjects = by_limit.entry(limit).or_default();
+        let verb = if subjects.is_empty() { " finished" } else { "" };
+        let figure = if is_ranked { String::new() } else { format!("{verb} {}/s", rate(done)) };
+        subjects.push(format!("{}{figure}", subject.name));
+    }
+    let load = capitalized(&load_of(run, phase));
+    let sentence = |(limit, subjects): (&String, &Vec<String>)| match is_ranked {
+        true => format!("{load} the consumers of {} fell behind: {limit}.", and(subjects)),
+        false => format!("{load} {}: {limit}.", and(subjects)),
+    };
+    by_limit.iter().map(sentence).collect()
 }
 
 /// The sentences on failures and on faults have their own count.

@@ -55,14 +55,23 @@ impl Trends<'_> {
         subject.hold.as_ref().filter(|_| self.is_hold).map(|hold| hold.at_rate()).unwrap_or_default()
     }
 
-    /// A sentence for each subject that drifted, and one for the others that were judged.
-    pub(crate) fn sentences(&self) -> Vec<String> {
-        let (place, mut all, mut level) = (capitalized(&self.place()), Vec::new(), Vec::new());
+    /// A sentence for each subject that drifted, and one for the others that were judged. It leaves out the drift that is
+    /// `said`.
+    fn sentences(&self, said: Option<(&Subject, &Drift, &Trend)>) -> Vec<String> {
+        let place = capitalized(&self.place());
+        let mut all = Vec::new();
+        let mut level = Vec::new();
         for (subject, trend) in self.subjects.iter().filter(|(_, trend)| trend.drift.is_some()) {
-            let clauses: Vec<String> = trend.drifts().iter().map(|drift| clause(drift, trend)).collect();
-            if clauses.is_empty() {
+            let is_said = |drift: &Drift| {
+                said.is_some_and(|(other, first, _)| {
+                    other.name == subject.name && first.quantity == drift.quantity
+                })
+            };
+            let unsaid = trend.drifts().iter().filter(|drift| !is_said(drift));
+            let clauses: Vec<String> = unsaid.map(|drift| clause(drift, trend)).collect();
+            if trend.drifts().is_empty() {
                 level.push(subject.name.as_str());
-            } else {
+            } else if !clauses.is_empty() {
                 all.push(format!(
                     "{place}{}, {}'s {}.",
                     self.at_rate(subject),
@@ -71,32 +80,44 @@ impl Trends<'_> {
                 ));
             }
         }
-        all.extend((!level.is_empty()).then(|| format!("{place}, {} showed no drift.", and(&level))));
+        if !level.is_empty() {
+            all.push(format!("{place}, {} showed no drift.", and(&level)));
+        }
         all
+    }
+
+    /// Each subject that slows down, with its first such drift.
+    fn slowing(&self) -> impl Iterator<Item = (&Subject, &Drift, &Trend)> {
+        self.subjects.iter().filter_map(|(subject, trend)| {
+            let drift = trend.drifts().iter().find(|drift| drift.quantity.is_speed() && drift.is_worse())?;
+            Some((*subject, drift, trend))
+        })
     }
 }
 
-pub(super) fn findings(run: &Run) -> Vec<String> {
-    trends(run).iter().flat_map(Trends::sentences).collect()
+/// All drifts but the one of the headline.
+pub(crate) fn findings(run: &Run) -> Vec<String> {
+    let mut all = Vec::new();
+    let mut has_headline = false;
+    for trends in trends(run) {
+        let said = trends.slowing().next().filter(|_| !has_headline);
+        has_headline |= said.is_some();
+        all.extend(trends.sentences(said));
+    }
+    all
 }
 
 /// Names the subjects that slow down, since their rank may not last.
 pub(super) fn headline(run: &Run) -> Option<String> {
     trends(run).iter().find_map(|trends| {
-        let slowing = |(subject, trend): &(&Subject, Trend)| {
-            let drift = trend.drifts().iter().find(|drift| drift.quantity.is_speed() && drift.is_worse())?;
-            let clause = clause(&Drift { back_to: None, ..*drift }, trend);
-            Some((
-                subject.name.clone(),
-                format!("Under a lasting load{}, {}'s {clause}", trends.at_rate(subject), subject.name),
-            ))
-        };
-        let (names, clauses): (Vec<_>, Vec<_>) = trends.subjects.iter().filter_map(slowing).unzip();
-        let others = match names.get(1..)? {
+        let mut slowing = trends.slowing();
+        let (subject, drift, trend) = slowing.next()?;
+        let others = match &Vec::from_iter(slowing.map(|(other, ..)| other.name.as_str()))[..] {
             [] => String::new(),
             [one] => format!("; {one} slows down too"),
             several => format!("; {} slow down too", and(several)),
         };
-        Some(format!("{}{others}.", clauses[0]))
+        let at_rate = trends.at_rate(subject);
+        Some(format!("Under a lasting load{at_rate}, {}'s {}{others}.", subject.name, clause(drift, trend)))
     })
 }

@@ -5,7 +5,7 @@ use indexmap::IndexMap;
 use crate::{
     conclusion::{Concluded, DeliveryState, FindingKind},
     facts::{Counted, Fault, FaultKind, Run, Subject, Trial},
-    statistics::{FaultRecovery, Metric, median, phase_of, recovery_after},
+    statistics::{FaultRecovery, Metric, median, phase_of, ranking_metrics, recovery_after},
     text::{and, count, distinct, plural},
 };
 
@@ -31,7 +31,7 @@ pub(super) fn spared(run: &Concluded) -> Option<String> {
 }
 
 /// The answer to a power cut, unless the sentence on allowed losses gives it.
-pub(super) fn nothing_lost_in_power_cut(run: &Concluded) -> Option<String> {
+fn nothing_lost_in_power_cut(run: &Concluded) -> Option<String> {
     let names = kept_all(run, Fault::cut_power);
     let is_said = run.conclusion().has(FindingKind::AllowedLoss);
     (!names.is_empty() && !is_said).then(|| format!("In a power cut, {} lost nothing.", and(&names)))
@@ -39,15 +39,50 @@ pub(super) fn nothing_lost_in_power_cut(run: &Concluded) -> Option<String> {
 
 /// States how long the subjects were unavailable. This is the headline when there is no recovery time, as on a ramp,
 /// where p95 never returns to its earlier level.
-pub(super) fn outage(run: &Run) -> Option<String> {
+fn outage(run: &Run) -> Option<String> {
     let of_subject = |subject: &Subject| {
-        let phases = subject.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
-        let seconds = phases.map(|figure| figure.median).sum::<f64>() / 1e6;
-        (seconds >= MIN_OUTAGE_S && still_missing(run, subject).is_none())
-            .then(|| format!("{} was unavailable for {seconds:.1} s", subject.name))
+        let seconds = total_outage_s(subject).filter(|_| still_missing(run, subject).is_none())?;
+        Some(format!("{} was unavailable for {seconds:.1} s", subject.name))
     };
     let outages: Vec<String> = run.subjects.iter().filter_map(of_subject).collect();
     (!outages.is_empty()).then(|| format!("After the fault, {}.", and(&outages)))
+}
+
+fn total_outage_s(subject: &Subject) -> Option<f64> {
+    let phases = subject.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
+    let seconds = phases.map(|figure| figure.median).sum::<f64>() / 1e6;
+    (seconds >= MIN_OUTAGE_S).then_some(seconds)
+}
+
+/// What the faults did to all subjects, where no ranking by recovery says it.
+pub(super) fn effect(run: &Concluded) -> Option<String> {
+    nothing_lost_in_power_cut(run).or_else(|| outage(run).filter(|_| leads_with_outages(run)))
+}
+
+fn leads_with_outages(run: &Concluded) -> bool {
+    let (events, _) = ranking_metrics(run);
+    events.is_empty() && nothing_lost_in_power_cut(run).is_none()
+}
+
+/// The figures of a subject's recovery that earlier sentences give.
+#[derive(Clone, Copy)]
+struct Said {
+    outage: bool,
+    recovery: bool,
+}
+
+impl Said {
+    fn about(run: &Concluded, subject: &Subject) -> Self {
+        let outage = match still_missing(run, subject) {
+            Some((_, outage)) => !outage.is_empty(),
+            None => leads_with_outages(run) && total_outage_s(subject).is_some(),
+        };
+        let (events, _) = ranking_metrics(run);
+        let recovery = events
+            .iter()
+            .any(|(metric, phase)| *metric == Metric::Recovery && subject.figure(phase, *metric).is_some());
+        Self { outage, recovery }
+    }
 }
 
 /// Names every subject that did not recover, and those whose recovery shows no fail-over.
@@ -155,7 +190,8 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
         let counts = delivery_counts(run, subject).join(", ");
         return (!counts.is_empty()).then(|| format!("{} ({faults}): {counts}{trials}.", subject.name));
     }
-    let effect = if only_clients { longest_delay(&hit)? } else { recovery(&after) };
+    let effect =
+        if only_clients { longest_delay(&hit)? } else { recovery(&after, Said::about(run, subject)) };
     let kills = subject.faults().filter(|fault| fault.kind == FaultKind::Kill);
     let dead_s = median(&kills.filter_map(|fault| Some(fault.end_s? - fault.start_s)).collect::<Vec<_>>());
     let mut text = format!("{} ({}): {effect}", subject.name, and(&distinct(&descriptions)));
@@ -208,7 +244,7 @@ fn longest_delay(trials: &[&Trial]) -> Option<String> {
 
 /// Describes the recovery with medians over trials. With several faults in a trial, it takes the longest recovery time
 /// and the total unavailable time.
-fn recovery(trials: &[Vec<FaultRecovery>]) -> String {
+fn recovery(trials: &[Vec<FaultRecovery>], said: Said) -> String {
     if trials.is_empty() {
         return "too little data before the fault to measure recovery".to_owned();
     }
@@ -225,17 +261,15 @@ fn recovery(trials: &[Vec<FaultRecovery>]) -> String {
     let rate_s = over(&|found| worst(found, |after| after.rate_back_s));
     let p95_s = over(&|found| worst(found, |after| after.p95_back_s));
     let delivery_s = over(&|found| worst(found, |after| after.delivery_back_s));
-    let back = |what: &str, after_s: Option<f64>| match after_s {
-        None => format!("{what} not back when the phase ended"),
-        Some(after_s) => format!("{what} back after {after_s:.1} s"),
-    };
     if unavailable_s < MIN_OUTAGE_S && [rate_s, p95_s, delivery_s] == [Some(0.0); 3] {
         return "no measurable effect".to_owned();
     }
-    let several = match trials[0].len() {
-        1 => String::new(),
-        faults => format!(" over {faults} faults; at worst"),
-    };
+    let is_later = delivery_s.unwrap_or(f64::INFINITY) > rate_s.unwrap_or(f64::INFINITY);
+    let mut times = vec![("the offered rate", rate_s), ("the old p95", p95_s)];
+    if is_later {
+        times.push(("delivery to consumers", delivery_s));
+    }
+    let times = times_back(&times, said.recovery);
     let outage = if unavailable_s < MIN_OUTAGE_S {
         "kept answering".to_owned()
     } else if in_most(trials, |it| it.outlasts_phase) {
@@ -243,14 +277,32 @@ fn recovery(trials: &[Vec<FaultRecovery>]) -> String {
     } else {
         format!("unavailable for {unavailable_s:.1} s")
     };
-    let is_later = delivery_s.unwrap_or(f64::INFINITY) > rate_s.unwrap_or(f64::INFINITY);
-    let delivery =
-        if is_later { format!(", {}", back("delivery to consumers", delivery_s)) } else { String::new() };
-    format!(
-        "{outage}{several}, {}, {}{delivery}",
-        back("the offered rate", rate_s),
-        back("the old p95", p95_s)
-    )
+    match (trials[0].len(), said.outage) {
+        (1, true) => times,
+        (1, false) => format!("{outage}, {times}"),
+        (faults, true) => format!("at worst of {faults} faults, {times}"),
+        (faults, false) => format!("{outage} over {faults} faults; at worst, {times}"),
+    }
+}
+
+/// Says when each thing was back. The longest time is the time to recover, so it is left out if that `is_ranked`.
+fn times_back(times: &[(&str, Option<f64>)], is_ranked: bool) -> String {
+    let all_s: Option<Vec<f64>> = times.iter().map(|(_, after_s)| *after_s).collect();
+    let longest_s = all_s.filter(|_| is_ranked).and_then(|all_s| all_s.into_iter().reduce(f64::max));
+    let mut clauses = Vec::new();
+    let mut last = Vec::new();
+    for &(what, after_s) in times {
+        match after_s {
+            None => clauses.push(format!("{what} not back when the phase ended")),
+            Some(_) if after_s == longest_s => last.push(what),
+            Some(after_s) => clauses.push(format!("{what} back after {after_s:.1} s")),
+        }
+    }
+    if !last.is_empty() {
+        let when = if clauses.is_empty() { "at the same time" } else { "last" };
+        clauses.push(format!("{} back {when}", and(&last)));
+    }
+    clauses.join(", ")
 }
 
 /// The delivery counts, like `none lost, 12 duplicated, 3 reordered`. The first lines have those of a loss.

@@ -50,8 +50,17 @@ pub(super) fn by_metric(run: &Run, phase: &str, metric: Metric) -> WordedRanking
     let mut listed: Vec<_> = ranking.groups.iter().collect();
     let place = |rivals: &Rivals<'_>| (rivals.conditions.is_embedded, Reverse(rivals.conditions.promise));
     sort_by(&mut listed, |a, b| place(a).cmp(&place(b)));
+    // With nobody to rank it against, the line of its gate says it all.
+    if run.subjects.len() == 1 && has_gate_line(run, phase, metric) {
+        listed.clear();
+    }
     let lines = listed.iter().map(|rivals| question.line(rivals)).chain(question.refusals(&ranking.refusing));
     WordedRanking { lines: lines.collect(), rest: question.rest(&ranking) }
+}
+
+fn has_gate_line(run: &Run, phase: &str, metric: Metric) -> bool {
+    let mut results = run.gates.iter().filter(|result| !result.holds || result.is_undecided());
+    results.any(|result| result.phase == phase && result.metric == metric.key())
 }
 
 /// Who is best by a metric in a phase?

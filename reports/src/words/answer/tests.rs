@@ -468,3 +468,4 @@ fn a_certain_winner_needs_more_trials_while_its_ratio_is_imprecise() {
 }
 
 mod fairness;
+mod once;

@@ -9,7 +9,7 @@ use crate::{
         undecided_caveat,
     },
     text::without_log,
-    words::answer::Line,
+    words::{answer::Line, summary::note_text},
 };
 
 impl Sweep {
@@ -36,7 +36,7 @@ impl Sweep {
             let notes = place(run, false).notes.into_iter().filter(|_| run.trials().next().is_some());
             let titled = notes.map(|it| {
                 let about = it.subject.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-                (format!("{}{about}", it.title()), it.text.clone())
+                (format!("{}{about}", it.title()), note_text(run, it))
             });
             titled.collect()
         })

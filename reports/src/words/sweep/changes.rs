@@ -7,7 +7,10 @@ use crate::{
     },
     facts::Subject,
     statistics::Direction,
-    words::{answer::Line, change::Pair},
+    words::{
+        answer::Line,
+        change::{Figures, Pair},
+    },
 };
 
 impl Point {
@@ -27,10 +30,8 @@ impl Sweep {
     pub(super) fn changes(&self) -> Vec<Line> {
         let mut measures = self.ranked();
         measures.sort_by_key(|it| it.metric.better() == Direction::Higher);
-        let slices =
-            self.slices().filter(|it| it.points.iter().all(|point| point.has_load_of(&it.points[0])));
         let mut lines = Vec::new();
-        for slice in slices {
+        for slice in self.slices() {
             lines.extend(
                 self.subjects().into_iter().flat_map(|name| self.changes_of(name, &slice, &measures)),
             );
@@ -43,8 +44,11 @@ impl Sweep {
         point.run.subject(name).filter(|_| point.about(name).is_some_and(SubjectConclusion::is_sound))
     }
 
-    fn changes_of(&self, name: &str, slice: &Slice<'_>, measures: &[Measure]) -> Vec<Line> {
+    pub(super) fn changes_of(&self, name: &str, slice: &Slice<'_>, measures: &[Measure]) -> Vec<Line> {
         let (key, first) = (self.axes[0].key.as_str(), &slice.points[0]);
+        if !slice.points.iter().all(|point| point.has_load_of(first)) {
+            return Vec::new();
+        }
         let Some(from) = self.sound(first, name).filter(|it| !it.ignored_keys.contains(&self.axes[0].key))
         else {
             return Vec::new();
@@ -58,7 +62,7 @@ impl Sweep {
             let Some(to) = self.sound(point, name) else { continue };
             let question =
                 format!("From {name} with {key} = {} to {}{fixed}", first.values[0], point.values[0]);
-            let pair = Pair { run: &point.run, from, to };
+            let pair = Pair { run: &point.run, from, to, figures: Figures::Both };
             lines.extend(measures.iter().filter_map(|it| pair.line(&question, &it.phase, it.metric)));
         }
         lines

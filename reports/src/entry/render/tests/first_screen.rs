@@ -56,7 +56,8 @@ fn a_table_names_its_bursts_and_shows_a_hold_beside_them() {
     assert_in_order(
         &html(&run, &Histograms::default()).unwrap().replace("&#x2f;", "/"),
         &[
-            "falls from 38,000 to 18,000/s within a minute.</b></h1>",
+            "falls from 38,000 to 18,000/s within a minute, then returns to",
+            "</h1>",
             "<figcaption>End to end p95 at 10,000",
             "<figcaption>Delivered throughput with 256",
             "Delivered rate in the hold",
@@ -135,10 +136,7 @@ fn a_fault_leads_with_its_timeline_and_with_all_who_did_not_recover() {
             "faults: leader killed",
         ],
     );
-    assert_in_order(
-        &answer(&run).details.join(" "),
-        &["nats (leader killed): unavailable for at least 5.0 s"],
-    );
+    assert_in_order(&answer(&run).details.join(" "), &["nats (leader killed): the offered rate not back"]);
     let gate: Gate = "*.steady-10k.unavailable_us < 60s".parse().unwrap();
     let results = gate.evaluate(&run, None).unwrap();
     assert!(!results[1].holds && results[2].holds, "a lower bound proves no limit: {results:?}");

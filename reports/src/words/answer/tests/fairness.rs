@@ -28,10 +28,7 @@ fn acknowledgements_alone_do_not_win() {
     summarize(&mut run);
     let page = page(&mut run);
     assert!(page.contains("<b>nats, 61,800") && page.contains("△ backlog grew"));
-    assert_eq!(
-        page.matches("The consumers of kafka fell behind in saturation: they got 20,000 of").count(),
-        1
-    );
+    assert_eq!(page.matches("The consumers of kafka fell behind in saturation: they got 17 % of").count(), 1);
 
     run.profile["phase"] = json!([{ "name": "saturation", "consumers": "absent" }]);
     summarize(&mut run);
