@@ -35,6 +35,30 @@ needed_step() { # TITLE COMMAND...
     ! $failed || finish
 }
 
+# Starts a script on the CPU time that the next steps leave idle. `await_beside` prints its output, and fails if it does.
+start_beside() { # SCRIPT
+    beside_log=$(mktemp)
+    # Linux may share the CPU among sessions and containers before it looks at a priority. So the session needs one too.
+    setsid chrt --idle 0 bash -c 'echo 19 2>/dev/null >/proc/self/autogroup; time "$0"' "$1" &>"$beside_log" &
+    beside=$!
+}
+
+await_beside() {
+    local status=0
+    wait "$beside" || status=$?
+    beside=''
+    cat "$beside_log"
+    rm "$beside_log"
+    return $status
+}
+
+beside='' engine=''
+stop_what_we_started() {
+    [ -z "$beside" ] || kill -- "-$beside" 2>/dev/null || true
+    [ -z "$engine" ] || { kill "$engine" && wait "$engine"; } 2>/dev/null || true
+}
+trap stop_what_we_started EXIT
+
 finish() {
     printf '\n== the time of each step\n%s%6d s  in all\n' "$step_times" $SECONDS
     ! $failed || exit 1
@@ -47,7 +71,6 @@ start_engine() {
     log=$(mktemp)
     dockerd ${DOCKER_HOST:+--host "$DOCKER_HOST"} >"$log" 2>&1 &
     engine=$!
-    trap '{ kill "$engine"; wait "$engine"; } 2>/dev/null || true' EXIT
     for _ in $(seq 60); do
         docker info >/dev/null 2>&1 && return
         sleep 1
