@@ -13,12 +13,12 @@ test *ARGS:
     cargo test --workspace "$@"
 
 # Every test, also with brokers, containers, mounts and Kubernetes; needs root and cargo-nextest.
-test-all:
-    cargo test --workspace
+test-all $FEATURES="queuebench/journeys,queuebench/kafka-tls":
+    cargo test --workspace --features "$FEATURES"
     .ci/test-servers --long
     .ci/test-servers --kafka
     .ci/test-servers --timed
-    cargo test --workspace --test orders --test shop
+    cargo test --workspace --features "$FEATURES" --test orders --test shop
     .ci/kubernetes --long
 
 # Run COUNT generated scenarios from SEED on, with real servers; see docs/CONTRIBUTING.md.
@@ -34,7 +34,7 @@ growth *ARGS:
 # The long kill test of key-value nodes: 200 kills.
 [group('longer checks')]
 test-faults *ARGS:
-    QUEUEBENCH_KV_KILLS=200 cargo test -p queuebench-system --test kv_cluster "$@" -- --nocapture
+    QUEUEBENCH_KV_KILLS=200 cargo test -p queuebench-system --test kv_cluster "$@" -- --include-ignored --skip ::timed_ --nocapture
 
 # Every named fault on three replicas of each broker, Kafka with acks = 1, then 50 power cuts of our store; about an hour.
 [group('longer checks')]
@@ -74,13 +74,13 @@ test-restart KEYS="1000000" *ARGS:
 # 10,000 simulated membership storms, five minutes of kills and pauses of real nodes, and 24 timed failovers.
 [group('longer checks')]
 test-storms SEEDS="10000" SECONDS="300" *ARGS:
-    QUEUEBENCH_SIM_SEEDS={{quote(SEEDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation "${@:3}" -- --nocapture
-    QUEUEBENCH_STORM_SECONDS={{quote(SECONDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_nodes storm "${@:3}" -- --nocapture --test-threads 1
+    QUEUEBENCH_SIM_SEEDS={{quote(SEEDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation "${@:3}" -- --include-ignored --nocapture
+    QUEUEBENCH_STORM_SECONDS={{quote(SECONDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_nodes storm "${@:3}" -- --include-ignored --nocapture --test-threads 1
 
 # Messages per second and time to agree against the number of nodes, up to a hundred, simulated.
 [group('measurements')]
 cluster-scale:
-    cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation agree -- --nocapture --test-threads 1
+    cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation agree -- --include-ignored --nocapture --test-threads 1
 
 # Run the cluster example: kill one of three nodes under load, and check that no acknowledged write is lost.
 [group('longer checks')]

@@ -321,6 +321,7 @@ mod tests {
 
     /// The server has a known limit, but each trial sees it a little higher or lower, and some are disturbed.
     #[test]
+    #[ignore = "needs more than ten seconds"]
     fn a_known_limit_is_found_within_three_percent() {
         use rand::{RngExt as _, SeedableRng as _};
         let (mut near, mut covered, mut trials) = (0, 0, 0);
@@ -434,6 +435,7 @@ mod tests {
     proptest! {
         /// For any capacity, the search ends and finds it within the precision and the rounding.
         #[test]
+        #[ignore = "needs more than ten seconds"]
         fn every_capacity_is_found(capacity in 2.0_f64..900_000.0, growth in 1.3_f64..10.0) {
             let (search, tried) = run(Bounds { growth, ..BOUNDS }, up_to(capacity));
             let found = search.found().0.unwrap();

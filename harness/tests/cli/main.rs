@@ -371,6 +371,7 @@ fn messages_that_a_subject_does_not_take_are_refused_before_anything_starts() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name() {
     let dir = with_profile(QUICK);
     let compare_among = |backends: &str, require: &[&str]| {

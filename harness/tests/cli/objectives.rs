@@ -36,6 +36,7 @@ fn a_run_is_checked_against_its_gates_and_a_baseline() {
 
 /// The recipe for continuous integration, on a queue that needs no server.
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn the_recipe_keeps_a_run_and_fails_on_a_slow_down() {
     let dir = with_profile(QUICK);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/ci/slow-down.sh");

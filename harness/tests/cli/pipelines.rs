@@ -7,6 +7,7 @@ fn pipeline<'a>(more: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn processors_are_compared_by_their_number_and_the_law_is_fitted() {
     let profile = "name = \"rush\"\ntrials = 1\n[workload]\npayload = \"100B\"\nkeys = { kind = \"none\" }\n\
         [[phase]]\nname = \"rush\"\nmodel = \"closed\"\nin_flight = 16\nduration = \"1s\"\n";

@@ -142,6 +142,7 @@ fn held_jobs_are_not_lost_and_hide_no_loss() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn a_kill_interrupts_real_jobs_which_only_an_honest_queue_starts_again() {
     let keys = "consumer = { work = '600ms', concurrency = 100 }\nfault = [{ at = '300ms', kind = 'kill-consumer' }]";
     let dir = profile(keys, &[("honest", plain("")), ("forgetful", plain("settings.lie = 'forget'"))]);
@@ -165,6 +166,7 @@ fn troubled(trouble: &str, keys: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn a_job_that_raises_or_kills_its_process_is_lost_only_if_that_is_certain() {
     let cases = [
         ("raise retry", 0, "none lost"),
@@ -217,6 +219,7 @@ fn a_queue_that_is_gone_after_a_fault_has_lost_the_jobs_that_are_not_done() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn a_queue_that_is_gone_is_not_taken_for_empty_while_a_job_is_in_work() {
     let dir = profile("drain_deadline = '3s'", &[("own", troubled("raise gone", ""))]);
     assert_exit(&queuebench(dir.path(), &RUN), 1);

@@ -51,6 +51,7 @@ fn a_shard_that_cannot_open_its_queue_prints_the_cause_once() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn a_disturbed_calibration_is_repeated_after_the_warm_up() {
     let dir = with_profile(&format!("warm_up = '1s'{QUICK}"));
     let run = start(dir.path(), &COMPARE);

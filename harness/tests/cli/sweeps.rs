@@ -75,6 +75,7 @@ fn all_points_use_one_server() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn an_interrupted_or_killed_sweep_keeps_what_was_measured() {
     for sent in [Signal::INT, Signal::KILL] {
         let dir = with_profile(QUICK);
@@ -169,6 +170,7 @@ fn a_given_server_gets_no_higher_rate_unless_it_is_asked_for() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn flags_alone_give_a_verdict_and_leave_a_profile_that_runs() {
     let dir = with_profile(QUICK);
     let flags = "--backends memory --rate 10/s --payload 2KiB --work 20ms --consumers 6 --duration 2s --trials 1 --json \

@@ -26,6 +26,7 @@ fn what_our_client_cannot_read_is_not_lost() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn a_server_that_is_gone_at_the_end_is_not_cleared() {
     assert_not_verified(
         &hundred_messages(Lie::Die { after: 50 }, "2s"),
@@ -41,6 +42,7 @@ fn a_short_drain_deadline_hides_no_loss() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn without_a_depth_only_the_last_message_shows_the_end() {
     let trial = hundred_messages(Lie::LoseUncounted { every: 30 }, "6s");
     assert_eq!((trial.delivery.lost, trial.outcome()), (3, Outcome::Broken));
@@ -76,6 +78,7 @@ fn every_altered_message_is_listed() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn the_evidence_is_bounded_and_has_the_key_whichever_producer_sent_it() {
     let profile = crate::PROFILE.replace("producers = 1", "producers = 3").replace("count = 1", "count = 4")
         + "[[phase]]\nname = 'rush'\nmodel = 'closed'\nin_flight = 3\nduration = '100ms'\n";

@@ -122,6 +122,7 @@ async fn fault(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs more than ten seconds"]
 async fn processes_that_are_killed_and_paused_agree_again_and_lose_nothing() {
     let mut directory = tempfile::tempdir().unwrap();
     if std::env::var_os("QUEUEBENCH_STORM_KEEP").is_some() {

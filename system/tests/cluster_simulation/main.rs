@@ -2,7 +2,7 @@
 //! reconciliation) on simulated nodes, links, disks and time, replayable by seed.
 //!
 //! Raft is modelled by its guarantees and not tested here (`consensus.rs`). `QUEUEBENCH_SIM_SEEDS=10000` runs the long
-//! form, and `QUEUEBENCH_SIM_SEED=n` replays one storm.
+//! form, and `QUEUEBENCH_SIM_SEED=n` replays one storm. Both need `-- --ignored`.
 
 #![expect(clippy::unwrap_used, reason = "a simulation that cannot go on has failed")]
 
@@ -27,6 +27,7 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn storms_leave_nothing_broken() {
     let (first, count) = match number("QUEUEBENCH_SIM_SEED") {
         Some(seed) => (seed, 1),
@@ -63,6 +64,7 @@ fn the_same_seed_gives_the_same_storm() {
 }
 
 #[test]
+#[ignore = "needs more than ten seconds"]
 fn a_hundred_nodes_agree() {
     scale::report();
 }

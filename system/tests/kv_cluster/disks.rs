@@ -180,6 +180,7 @@ impl Ledger {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs more than ten seconds"]
 async fn power_loss_of_the_whole_cluster_loses_nothing_acknowledged() {
     let mut cluster = Disks::start().await;
     let mut ledger = Ledger::default();
@@ -260,6 +261,7 @@ async fn a_membership_change_completes_after_its_client_disconnects() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs more than ten seconds"]
 async fn a_leader_whose_disk_hangs_hands_over_and_then_fails() {
     // The node fails after twenty election timeouts, so use those of `faults::FAST`.
     let mut cluster = Disks::start_with(|config| {

@@ -269,6 +269,7 @@ async fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs more than ten seconds"]
 async fn a_paused_leader_answers_no_stale_read() {
     let cluster = Cluster::start(3, &FAST).await;
     let load = start_load(&cluster, 4);

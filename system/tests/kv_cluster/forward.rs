@@ -52,6 +52,7 @@ async fn a_write_does_the_same_at_every_member() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs more than ten seconds"]
 async fn reported_write_outcomes_are_true_while_leaders_change() {
     let mut cluster = Cluster::start(3, &[]).await;
     let (mut done, mut refused, mut unknown) = (0, 0, 0);
