@@ -111,7 +111,8 @@ fn keep_only_the_folder(dir: TempDir) -> TempDir {
 fn repeat_in(folder: &Path) {
     let profile = fs::read_to_string(folder.join("profile.toml")).expect("a profile");
     let command = profile.lines().find_map(|line| line.strip_prefix("#     queuebench ")).expect("a command");
-    assert_exit(&queuebench(folder, &words(command)), 0);
+    let arguments = shlex::split(command).expect("a command for a shell");
+    assert_exit(&queuebench(folder, &Vec::from_iter(arguments.iter().map(String::as_str))), 0);
 }
 
 /// A load on the memory queue, with these keys of `[workload]` and of its only phase.
@@ -120,6 +121,15 @@ fn load_of_files(workload: &str, phase: &str) -> TempDir {
         "name = 'files'\ntrials = 1\n[workload]\n{workload}\n\
          [[phase]]\nname = 'steady'\nmodel = 'open'\nrate = '100/s'\nduration = '100ms'\n{phase}\n[subjects.memory]"
     ))
+}
+
+#[test]
+fn the_folder_repeats_a_sweep_over_whole_payloads() {
+    let dir = load_of_files("payload = '128B'", "");
+    fs::write(dir.path().join("order.json"), "{}".repeat(64)).unwrap();
+    let sweep = "workload.payload=256B,{kind='file',path='order.json'}";
+    assert_exit(&queuebench(dir.path(), &["run", "quick.toml", "--sweep", sweep]), 0);
+    repeat_in(&keep_only_the_folder(dir).path().join("run"));
 }
 
 #[test]

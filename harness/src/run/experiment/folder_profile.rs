@@ -103,15 +103,23 @@ impl<'a> Writer<'a> {
     fn swept_values(&self, axis: &Axis) -> String {
         let copy_of = |value: &str| {
             let path = Path::new(value.trim_matches(['"', '\'']));
-            match (axis.key.rsplit('.').next()?, self.inputs.find(path)) {
-                ("path", Some(Input::Copied(name))) => Some(name),
-                (SERVER_FILE, _) => self.server_files.get(&inputs::identity(path)),
-                _ => None,
+            match axis.key.rsplit('.').next()? {
+                "path" => self.inputs.copy_of(path).cloned(),
+                SERVER_FILE => self.server_files.get(&inputs::identity(path)).cloned(),
+                _ => self.table_with_copy(value),
             }
         };
         let values: Vec<_> =
-            axis.values.iter().map(|value| copy_of(value).unwrap_or(value).as_str()).collect();
+            axis.values.iter().map(|value| copy_of(value).unwrap_or_else(|| value.clone())).collect();
         values.join(",")
+    }
+
+    /// A value like `{ kind = "file", path = "order.json" }`, with the name of the file's copy.
+    fn table_with_copy(&self, value: &str) -> Option<String> {
+        let mut table: toml::Value = value.parse().ok()?;
+        let path = table.get_mut("path")?;
+        *path = self.inputs.copy_of(Path::new(path.as_str()?))?.as_str().into();
+        Some(table.to_string())
     }
 
     fn write(

@@ -49,7 +49,15 @@ impl Inputs {
         Ok(input)
     }
 
-    pub(super) fn find(&self, path: &Path) -> Option<&Input> {
+    /// The name of a file's copy below the run's folder.
+    pub(super) fn copy_of(&self, path: &Path) -> Option<&String> {
+        match self.find(path)? {
+            Input::Copied(name) => Some(name),
+            Input::LeftOut(_) => None,
+        }
+    }
+
+    fn find(&self, path: &Path) -> Option<&Input> {
         let path = identity(path);
         self.known.iter().find(|(known, _)| *known == path).map(|(_, input)| input)
     }
