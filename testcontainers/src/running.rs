@@ -355,6 +355,12 @@ impl Running {
         Box::pin(self.run_tool(self.backend.recipe().upgrade_rules().enable_features))
     }
 
+    /// Waits after an upgrade until [`enable_features`](Self::enable_features) is safe.
+    #[doc(hidden)]
+    pub fn await_features(&self) -> LocalBoxFuture<'_, Result<(), FaultError>> {
+        Box::pin(self.run_tool(self.backend.recipe().upgrade_rules().await_features))
+    }
+
     /// Runs a tool of the running release against this server.
     pub(crate) async fn run_tool(&self, tool: Option<Tool>) -> Result<(), FaultError> {
         let Some(tool @ (program, arguments)) = tool else { return Ok(()) };

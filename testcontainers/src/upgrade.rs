@@ -22,6 +22,8 @@ pub(crate) struct UpgradeRules {
     pub(crate) hand_over_signal: Option<Signal>,
     /// Their command that enables the features of the running release. It runs before and after an upgrade.
     pub(crate) enable_features: Option<Tool>,
+    /// Waits after the last member until those features are safe to enable.
+    pub(crate) await_features: Option<Tool>,
     /// Their command that waits until the cluster can do without the member that it runs on.
     pub(crate) await_spare: Option<Tool>,
 }
@@ -31,8 +33,13 @@ pub(crate) type Tool = (&'static str, &'static [&'static str]);
 
 impl UpgradeRules {
     /// Any change is tried, and the new release says itself whether it takes the data.
-    pub(crate) const ANY: Self =
-        Self { check: |_| Ok(()), hand_over_signal: None, enable_features: None, await_spare: None };
+    pub(crate) const ANY: Self = Self {
+        check: |_| Ok(()),
+        hand_over_signal: None,
+        enable_features: None,
+        await_features: None,
+        await_spare: None,
+    };
 }
 
 /// The numbers of the versions in one upgrade or rollback. A version may lack its last ones, as `7.2` does.

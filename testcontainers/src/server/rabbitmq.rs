@@ -26,6 +26,20 @@ use crate::release::Releases;
 use crate::running::Running;
 use crate::upgrade::{Change, UpgradeRules, line};
 
+/// Erlang that returns when every quorum queue uses the state machine of the running release. A queue changes to it some
+/// seconds after its last member has. If `rabbitmq_4.0.0` is enabled before, the queue confirms messages and drops them
+/// (rabbitmq/rabbitmq-server#17504). No command of RabbitMQ waits for this.
+const AWAIT_QUEUE_VERSIONS: &str = "\
+    IsBehind = fun(Queue) -> case catch ra:member_overview(amqqueue:get_pid(Queue)) of \
+        {ok, #{effective_machine_version := Version}, _} -> Version < rabbit_fifo:version(); \
+        _ -> false \
+    end end, \
+    Await = fun Again() -> case lists:any(IsBehind, rabbit_amqqueue:list_by_type(rabbit_quorum_queue)) of \
+        true -> timer:sleep(200), Again(); \
+        false -> ok \
+    end end, \
+    Await().";
+
 /// What is installed if no server is found. Its start scripts do not quote their own paths.
 const PACKAGE: CondaPackage =
     CondaPackage { name: PROGRAM, version: "4.2", program: PROGRAM, takes_spaces: false };
@@ -166,6 +180,7 @@ impl Recipe for Rabbitmq {
         UpgradeRules {
             check: check_change,
             enable_features: Some(("rabbitmqctl", &["enable_feature_flag", "all"])),
+            await_features: Some(("rabbitmqctl", &["eval", AWAIT_QUEUE_VERSIONS])),
             await_spare: Some(("rabbitmq-upgrade", &["await_online_quorum_plus_one"])),
             ..UpgradeRules::ANY
         }

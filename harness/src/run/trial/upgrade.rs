@@ -106,6 +106,7 @@ impl Upgrading<'_> {
         if let ServerSet::Cluster(cluster) = self.set {
             cluster.confirm_upgrade(&from, &release).await?;
         }
+        members[0].await_features().await?;
         members[0].enable_features().await?;
         // A new feature may convert the data, and hold the load up meanwhile.
         if let Some(last) = upgrade.steps.last_mut() {
