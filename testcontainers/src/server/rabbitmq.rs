@@ -28,7 +28,7 @@ use crate::upgrade::{Change, UpgradeRules, line};
 
 /// Erlang that returns when every quorum queue uses the state machine of the running release. A queue changes to it some
 /// seconds after its last member has. If `rabbitmq_4.0.0` is enabled before, the queue confirms messages and drops them
-/// (rabbitmq/rabbitmq-server#17504). No command of RabbitMQ waits for this.
+/// (rabbitmq/rabbitmq-server#17504).
 const AWAIT_QUEUE_VERSIONS: &str = "\
     IsBehind = fun(Queue) -> case catch ra:member_overview(amqqueue:get_pid(Queue)) of \
         {ok, #{effective_machine_version := Version}, _} -> Version < rabbit_fifo:version(); \
