@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use queuebench_model::{Durability, DurabilityFacts, Settings, Subject};
 use queuebench_queue::QueueConfig;
 use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
-use queuebench_reports::record::{Durability, DurabilityFacts, Settings, Subject, Warning};
-use queuebench_reports::statistics::WarningCode;
+use queuebench_reports::run::{Warning, WarningCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::envelope::{Envelope, Received};
 use crate::profile::Profile;
 use crate::shard::recorded_durability;
-use crate::subject::{Deployment, SubjectConfig, SubjectRequest};
+use crate::subject::{ClientSettings, Deployment, SubjectRequest};
 
 /// The name of the queue that is asked about. It is never created. Rights often go by a name's beginning.
 pub(crate) const PROBE: &str = "qb-probe";
@@ -107,7 +107,7 @@ pub(crate) async fn admit(
 }
 
 pub(crate) fn queue_of(config: &Value) -> Option<QueueConfig> {
-    SubjectConfig::deserialize(config).ok()?.queue()
+    ClientSettings::from_json(config).ok()?.into_queue()
 }
 
 /// The findings of each server of a queue.
@@ -210,7 +210,7 @@ impl Admission {
 /// such a policy is known, and returns a warning if one is known or possible.
 pub(crate) fn explain_loss(subject: &mut Subject) -> Option<Warning> {
     let policies = subject.settings.get(POLICIES)?.as_str()?;
-    let trial = subject.trials.last_mut().filter(|trial| trial.delivery.lost + trial.not_received() > 0)?;
+    let trial = subject.trials.last_mut().filter(|trial| trial.delivery.lost + trial.not_received > 0)?;
     if policies == UNKNOWN {
         let text = "the server's policies could not be read, and a limit on length, age or memory may have dropped the missing messages";
         return Some(warning(WarningCode::ServerPolicy, &subject.name, text));
@@ -225,5 +225,5 @@ pub(crate) fn explain_loss(subject: &mut Subject) -> Option<Warning> {
 }
 
 fn warning(code: WarningCode, subject: &str, text: &str) -> Warning {
-    Warning { code: code.to_string(), subject: Some(subject.to_owned()), text: format!("{subject}: {text}.") }
+    Warning::new(code, Some(subject), format!("{subject}: {text}."))
 }

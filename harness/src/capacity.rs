@@ -8,7 +8,7 @@
 
 mod limit;
 
-use queuebench_reports::record::{CapacityLimit, ProbeKind};
+use queuebench_model::{CapacityLimit, ProbeKind};
 
 use limit::Limit;
 

@@ -4,30 +4,30 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use jiff::Timestamp;
+use queuebench_model::compat;
 use serde_json::json;
 
 use crate::plan::Plan;
-use crate::shard::ShardResult;
+use crate::shard::ShardOutput;
 
 const FORMAT: &str = "queuebench.evidence/1";
 const FOLDER: &str = "evidence";
 
 /// Adds the evidence of merged shards to their record. A trial of one process has done so by itself.
-pub(crate) fn add_of_shards(result: &mut ShardResult, plan: impl FnOnce() -> Option<Plan>) {
-    let record = &mut result.record;
-    let evidence = record.ledger.take_evidence(&record.trial, result.groups, plan);
-    record.trial.add_evidence(evidence);
+pub(crate) fn add_of_shards(result: &mut ShardOutput, plan: impl FnOnce() -> Option<Plan>) {
+    let evidence = result.ledger.take_evidence(&result.trial, result.groups, plan);
+    result.trial.add_evidence(evidence);
 }
 
 /// Moves the single messages, if there are any, from the record to `evidence/NAME.jsonl` below `run`.
 pub(crate) fn write(
-    result: &mut ShardResult,
+    result: &mut ShardOutput,
     run: &Path,
     name: &str,
     began: Option<Timestamp>,
 ) -> anyhow::Result<()> {
-    let trial = &mut result.record.trial;
-    let Some(mut evidence) = trial.take_evidence() else { return Ok(()) };
+    let trial = &mut result.trial;
+    let Some(mut evidence) = trial.evidence.take() else { return Ok(()) };
     let messages = std::mem::take(&mut evidence.messages);
     let head = json!({
         "format": FORMAT,
@@ -35,7 +35,7 @@ pub(crate) fn write(
         "load_began_at": began,
         "messages": evidence.stretches.iter().map(|stretch| stretch.count).sum::<u64>(),
         "listed": messages.len(),
-        "faults": trial.faults,
+        "faults": Vec::from_iter(trial.faults.iter().cloned().map(compat::Fault::from)),
         "server_settings": result.server_settings,
     });
     let mut text = format!("{head}\n");

@@ -7,18 +7,19 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use indexmap::IndexMap;
-use queuebench_reports::histograms::Histograms;
-use queuebench_reports::record::{self, Provisioner, Run, Subject, Warning};
-use queuebench_reports::statistics::WarningCode;
+use queuebench_model::histograms::Histograms;
+use queuebench_model::{Provisioner, Subject};
+use queuebench_reports::run::{Run, Warning, WarningCode};
 
 use crate::evidence;
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
 use crate::profile::Profile;
-use crate::shard::{self, Origin, ShardResult};
+use crate::shard::{self, Origin, ShardOutput, ShardResult};
 
 mod overlap;
+
+use queuebench_reports::conclusion::merge::{MergeError, window_bound};
 
 use overlap::Overlap;
 
@@ -27,12 +28,12 @@ use overlap::Overlap;
 /// # Errors
 /// Names the folder that cannot be read, the shard that is missing or duplicated, or what differs.
 pub fn merge(folders: &[PathBuf]) -> anyhow::Result<(ShardResult, Histograms)> {
-    Merged::of(folders).map(|merged| (merged.result, merged.histograms))
+    Merged::of(folders).map(|merged| (merged.result.into(), merged.histograms))
 }
 
 /// The results of one or more shards.
 pub(crate) struct Merged {
-    pub(crate) result: ShardResult,
+    pub(crate) result: ShardOutput,
     pub(crate) histograms: Histograms,
     origin: Option<Origin>,
     pub(crate) warnings: Vec<Warning>,
@@ -48,9 +49,9 @@ impl Merged {
         let mut take = |shard: &mut Self| {
             let late = shard.own_start().zip(started_at).map(|(own, first)| own.duration_since(first));
             let late_s = late.unwrap_or_default().as_secs_f64();
-            overlap.place(&mut shard.result.record.trial, late_s);
-            shard.result.record.ledger.shift(late_s);
-            ledger.absorb(std::mem::take(&mut shard.result.record.ledger)).map_err(anyhow::Error::msg)
+            overlap.place(&mut shard.result.trial, late_s);
+            shard.result.ledger.shift(late_s);
+            ledger.absorb(std::mem::take(&mut shard.result.ledger)).map_err(anyhow::Error::msg)
         };
         take(&mut whole)?;
         for folder in others {
@@ -68,17 +69,18 @@ impl Merged {
             bail!("shard {missing} is missing: {} shards of {of} were given", indices.len());
         }
         ledger.shift(-overlap.start_s());
-        for text in overlap.finish(&mut whole.result.record.trial) {
+        for text in overlap.finish(&mut whole.result.trial) {
             whole.warn(WarningCode::ShardsApart, text);
         }
-        let ShardResult { shard, record, promise, groups, .. } = &mut whole.result;
+        let ShardOutput { trial, promise, groups, .. } = &mut whole.result;
         // An operated subject has no ledger, and its counts are summed already.
         if let Some(promise) = *promise {
-            ledger.judge_trial(&mut record.trial, promise, *groups);
+            ledger.give_verdict(trial, promise, *groups);
             // A shard's consumers also receive other shards' messages, so the shards' backlogs cannot be summed.
-            record.trial.series.count_backlog(u64::from(*groups));
+            trial.series.count_backlog(u64::from(*groups));
         }
-        (*shard, record.ledger) = (Shard::WHOLE, ledger);
+        whole.result.shard = Shard::WHOLE;
+        whole.result.ledger = ledger;
         Ok(whole)
     }
 
@@ -98,6 +100,7 @@ impl Merged {
     fn read(folder: &Path) -> anyhow::Result<Self> {
         let read = || {
             let (result, origin, histograms) = shard::read_with_origin(folder)?;
+            let result = ShardOutput::from(result);
             let Shard { index, of } = result.shard;
             ensure!(index < of, "a trial of {of} shards has no shard {index}");
             shard::check_ran_once(&result)?;
@@ -119,7 +122,7 @@ impl Merged {
             ("the trial's id", a.trial_id == b.trial_id),
             ("the number of shards", a.shard.of == b.shard.of),
             ("the subject", a.subject == b.subject),
-            ("the round", a.record.trial.index == b.record.trial.index),
+            ("the round", a.trial.index == b.trial.index),
             ("the number of groups", a.groups == b.groups),
             ("the promise", a.promise == b.promise),
             ("the backend", origins.is_none_or(|(a, b)| a.backend == b.backend)),
@@ -132,18 +135,19 @@ impl Merged {
 
     /// Adds all of a shard but its ledger.
     fn add(&mut self, shard: Self) -> anyhow::Result<()> {
-        let so_far = (as_run(&self.result), std::mem::take(&mut self.histograms));
-        let (mut run, histograms) =
-            queuebench_reports::merge::merge(vec![so_far, (as_run(&shard.result), shard.histograms)])?;
-        self.histograms = histograms;
-        let record = &mut self.result.record;
-        record.trial = run.subjects.pop().and_then(|mut it| it.trials.pop()).context("it has no trial")?;
-        record.started_ns = record.started_ns.min(shard.result.record.started_ns);
-        record.partial |= shard.result.record.partial;
-        if let Some(bound) =
-            run.warnings.into_iter().find(|it| it.code == queuebench_reports::merge::WINDOW_BOUND)
-        {
-            self.warn(WarningCode::WindowPercentilesAreUpperBounds, bound.text);
+        for (number, one) in [(1, &*self), (2, &shard)] {
+            if let Some(key) = one.result.trial.missing_histogram(&one.result.subject, &one.histograms) {
+                return Err(MergeError::no_histogram(number, key).into());
+            }
+        }
+        self.histograms.merge(&shard.histograms)?;
+        let whole = &mut self.result;
+        whole.trial.absorb(shard.result.trial);
+        whole.trial.take_latencies(&whole.subject, &self.histograms);
+        whole.started_ns = whole.started_ns.min(shard.result.started_ns);
+        whole.partial |= shard.result.partial;
+        if !whole.trial.series.windows.is_empty() {
+            self.warn(WarningCode::WindowPercentilesAreUpperBounds, window_bound().text);
         }
         let (Some(ours), Some(theirs)) = (&mut self.origin, shard.origin) else {
             let text = "Shards of an earlier version record neither their plan nor their start. The rates are right \
@@ -163,7 +167,7 @@ impl Merged {
     }
 
     fn warn(&mut self, code: WarningCode, text: String) {
-        let warning = Warning { code: code.to_string(), subject: None, text };
+        let warning = Warning::new(code, None, text);
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }
@@ -171,44 +175,39 @@ impl Merged {
 
     /// The record of a run of this one trial, without its statistics.
     pub(crate) fn to_run(&self) -> Run {
-        let mut run = as_run(&self.result);
-        run.compared = "queues".to_owned();
-        run.warnings.clone_from(&self.warnings);
-        run.started_at =
-            self.origin.as_ref().map_or_else(jiff::Timestamp::now, |it| it.started_at).to_string();
-        let (subject, quoted) = (&mut run.subjects[0], &self.result.server_settings);
+        let result = &self.result;
+        let mut subject = Subject::new(&result.subject, "", Provisioner::External, result.durability);
+        subject.trials.push(result.trial.clone());
+        let quoted = &result.server_settings;
         let version = quoted.iter().find(|(key, _)| *key == "version" || key.ends_with("_version"));
         subject.version = version.map(|(_, version)| version.clone()).unwrap_or_default();
+        let mut run = Run {
+            id: format!("{:016x}", result.trial_id),
+            started_at: self
+                .origin
+                .as_ref()
+                .map_or_else(jiff::Timestamp::now, |origin| origin.started_at)
+                .to_string(),
+            partial: result.partial,
+            compared: "queues".to_owned(),
+            warnings: self.warnings.clone(),
+            ..Run::default()
+        };
         if let Some(origin) = &self.origin {
-            (run.profile, run.seed, run.environment) =
-                (origin.profile.clone(), origin.seed, origin.environment.clone());
-            (subject.backend, subject.settings) = (origin.backend.clone(), origin.settings.clone());
+            run.profile = origin.profile.clone().into();
+            run.seed = origin.seed;
+            run.environment = origin.environment.clone();
+            subject.backend.clone_from(&origin.backend);
+            subject.settings.clone_from(&origin.settings);
             if origin.embedded {
-                (subject.provisioner, subject.version) =
-                    (Provisioner::Embedded, env!("CARGO_PKG_VERSION").to_owned());
+                subject.provisioner = Provisioner::Embedded;
+                env!("CARGO_PKG_VERSION").clone_into(&mut subject.version);
             }
         }
-        subject
-            .settings
-            .extend(quoted.iter().map(|(key, value)| (format!("server.{key}"), value.clone().into())));
+        for (key, value) in quoted {
+            subject.quote_server(key, value);
+        }
+        run.subjects.push(subject);
         run
-    }
-}
-
-/// Wraps a single trial in a run.
-fn as_run(result: &ShardResult) -> Run {
-    Run {
-        partial: result.record.partial,
-        subjects: vec![Subject {
-            name: result.subject.clone(),
-            backend: String::new(),
-            version: String::new(),
-            provisioner: Provisioner::External,
-            durability: result.durability,
-            settings: record::Settings::new(),
-            trials: vec![result.record.trial.clone()],
-            summary: IndexMap::new(),
-        }],
-        ..crate::run::experiment::record::empty_record(format!("{:016x}", result.trial_id))
     }
 }

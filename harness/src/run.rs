@@ -30,7 +30,7 @@ use std::rc::Rc;
 
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::gate::Gate;
-use queuebench_reports::record::Run;
+use queuebench_reports::run::Run;
 use queuebench_reports::sweep::{self, Axis, POINTS_FOLDER};
 use tokio_util::sync::CancellationToken;
 
@@ -50,7 +50,7 @@ use engine::journal::Journal;
 use engine::schedule::{Climbs, Rounds, Schedule, Searches};
 use engine::{AnySite, Engine, Part, follow_up};
 use experiment::compare::given_servers;
-use experiment::record::{empty_record, short_id};
+use experiment::record::short_id;
 pub use experiment::{CapacityTask, Gates, RunSpec, Task};
 use experiment::{Experiment, Point, Resolved, Venue, folder_profile, programs, remote_servers, secrets};
 use site::Site;
@@ -126,7 +126,7 @@ pub(crate) async fn run_resolved(
 
 /// As [`run`], with the shards on `machines` if there are any.
 async fn run_on(
-    Experiment { spec, axes, points, repeat, data_dir, venue, notes, .. }: Experiment,
+    Experiment { spec, axes, points, repeat, data_dir, venue, notes, user_code, .. }: Experiment,
     machines: Option<Rc<Machines>>,
     ui: &Ui,
     stop: &CancellationToken,
@@ -146,7 +146,15 @@ async fn run_on(
     servers.log_names = LogNames::of_sweep(&axes, &points);
     points.iter().for_each(|point| servers.size_for(&point.profile, &point.subjects));
     let (compared, command) = (spec.compared.clone(), spec.command.clone());
-    let record = Run { compared, command, seed: spec.seed, profile, environment, ..empty_record(id) };
+    let record = Run {
+        compared,
+        command,
+        seed: spec.seed,
+        profile: profile.into(),
+        environment,
+        id,
+        ..Run::default()
+    };
     let whole = Journal::begin(record, folder, short_id)?;
     let (sweep, mut parts) = begin_parts(whole, &axes, points)?;
     for remark in write_profiles(&spec, sweep.as_ref(), &axes, &parts, &repeat)? {
@@ -155,15 +163,15 @@ async fn run_on(
     share_traces(&mut parts)?;
     parts.iter_mut().for_each(|part| part.journal.warn(notes.clone()));
 
-    let mut engine = Engine::new(&spec, Site::new(servers, machines, venue, spec.seed, ui, stop));
+    let mut engine = Engine::new(&spec, Site::new(servers, machines, venue, user_code, spec.seed, ui, stop));
     let measured = Box::pin(measure(&mut engine, &axes, &mut parts)).await;
     // Stop every server that was started, also after an error.
     engine.site.clear().await;
     measured?;
     ui.stop_logging();
     // A journal does not hear of a warm-up that failed.
-    for Part { point, journal } in parts.iter_mut().filter(|part| part.journal.failures.is_empty()) {
-        journal.failures.extend(point.profile.failure_of_caller().map(str::to_owned));
+    for Part { journal, .. } in parts.iter_mut().filter(|part| part.journal.failures.is_empty()) {
+        journal.failures.extend(engine.site.user_code.failure().map(str::to_owned));
     }
     finish(&engine, sweep, &axes, parts)
 }
@@ -258,7 +266,8 @@ fn finish(
     for part in parts {
         let label = sweep::label(axes, &part.point.values);
         let point = whole.take_part(engine.finish(part, gates)?, &label);
-        (whole.record.environment, whole.record.calibration) = (point.environment.clone(), point.calibration);
+        whole.record.environment = point.environment.clone();
+        whole.record.calibration = point.calibration;
         whole.warn(point.calibration.and_then(|_| engine.spec.calibration_length().warning()));
         let skipped = &mut whole.record.skipped;
         skipped.extend(Vec::from_iter(point.skipped.iter().filter(|it| !skipped.contains(it)).cloned()));

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use queuebench_harness::user_code::UserCode;
+use queuebench_model::Durability;
+use queuebench_model::histograms::Histograms;
 use queuebench_queue as queue;
-use queuebench_reports::histograms::Histograms;
-use queuebench_reports::record::Durability;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -23,20 +24,21 @@ use crate::envelope::Envelope;
 use crate::event::{Event, Order};
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
-use crate::profile::{EndOrder, MessageIds, Profile};
-use crate::subject::program::ProgramConfig;
-use crate::subject::{QueueTrial, SubjectRequest, custom, function, pipeline};
-use crate::trial::{ShardClocks, TrialSpec};
+use crate::profile::{EndOrder, LoadEnd, MessageIds, Profile};
+use crate::subject::{ClientSettings, QueueTrial, SubjectRequest};
+use crate::trial::{ShardClocks, TrialConfig};
 
-mod calls;
+mod compat;
 #[cfg(feature = "servers")]
 mod operated;
 mod origin;
 
+pub use compat::{read, write};
 pub(crate) use origin::{Origin, files_of};
 
+pub(crate) use queuebench_harness::shard_output::ShardOutput;
 #[doc(inline)]
-pub use queuebench_harness::shard_result::ShardResult;
+pub use queuebench_harness::shard_output::ShardResult;
 
 /// All that a shard needs to know.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -95,7 +97,7 @@ pub const HISTOGRAMS_FILE: &str = "histograms.hlog";
 /// With shards on several machines: the end-to-end latencies of the messages that this one sent and received.
 pub(crate) const OWN_LATENCIES_FILE: &str = "own.hlog";
 
-/// A line on the standard input of a shard that is coordinated, or whose load has overtime.
+/// A line on the standard input of a shard that is coordinated, or whose load is extended.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Input {
@@ -114,6 +116,9 @@ pub(crate) struct Coordination {
     pub(crate) clocks: Option<Arc<ShardClocks>>,
     /// Whether a runner started it, which knows the plan and starts each shard once.
     pub(crate) has_runner: bool,
+    pub(crate) load_end: LoadEnd,
+    /// Only on a thread of a load test.
+    pub(crate) user_code: UserCode,
 }
 
 /// Runs a shard in this process: events go to standard output, results to `out`. With `orders`, a shard coordinator
@@ -135,7 +140,7 @@ pub(crate) fn run_with(
     spec: ShardSpec,
     shard: Shard,
     out: &Path,
-    Coordination { orders, clocks, has_runner }: Coordination,
+    Coordination { orders, clocks, has_runner, load_end, user_code }: Coordination,
     stop: &CancellationToken,
     emit: &dyn Fn(&Event),
 ) -> anyhow::Result<()> {
@@ -149,7 +154,7 @@ pub(crate) fn run_with(
     let share = if orders.is_some() { 0 } else { shard.index };
     let topics = profile.workload.topics;
     let first_topic = share.saturating_mul(topics);
-    let mut trial = TrialSpec {
+    let trial = TrialConfig {
         subject: spec.subject.clone(),
         index: spec.index,
         position: spec.position,
@@ -160,80 +165,67 @@ pub(crate) fn run_with(
         trial_id: spec.trial_id,
         message_ids: spec.message_ids,
         embedded: spec.embedded,
+        user_code,
+        load_end,
     };
-    if function::is_function(&spec.config) {
-        return calls::run(&plan, &trial, out, stop, emit);
-    }
-    if ["store", "cluster"].into_iter().any(|kind| spec.config.get(kind).is_some()) {
+    let client = ClientSettings::from_json(&spec.config).context("`config` does not describe a subject")?;
+    let operated = match &client {
+        ClientSettings::Function => {
+            let functions = trial.user_code.functions.as_ref();
+            let functions = functions.context("an operation runs only in the process of its load test")?;
+            // The record needs a class. The report shows none for an operation.
+            Some(ShardOutput::new(&trial, functions.run(&plan, &trial, stop, emit)?, Durability::Volatile))
+        }
         #[cfg(feature = "servers")]
-        return operated::run(&spec.config, &plan, &trial, out, stop, emit);
+        ClientSettings::Store { config, is_external } => {
+            Some(operated::store(config, *is_external, &plan, &trial, out, stop, emit)?)
+        }
+        #[cfg(feature = "servers")]
+        ClientSettings::Cluster(config) => Some(operated::cluster(config, &plan, &trial, stop, emit)?),
         #[cfg(not(feature = "servers"))]
-        anyhow::bail!(crate::own_servers::NOT_BUILT);
-    }
-    trial.trial_id = own_id.unwrap_or(spec.trial_id);
-    let runtime = QueueTrial::runtime()?;
-    let workload = &trial.profile.workload;
-    let (trial_id, groups) = (spec.trial_id, workload.groups);
-    let has_keys = workload.has_keys();
-    let task =
-        QueueTrial { plan, runtime: &runtime, orders, clocks: clocks.clone(), stop, spec: trial, emit };
-    let (outcome, promise, server_settings) =
-        match (ProgramConfig::of(&spec.config), custom::of_config(&spec.config)) {
-            (Some(program), _) => {
-                anyhow::ensure!(has_runner, "a program runs only in a run with --allow-programs");
-                task.over_program(&program)??
-            }
-            (_, Some(custom)) => task.over_custom(custom, &spec.config[custom.name])??,
-            (None, None) => {
-                let witnesses = pipeline::witness::of(&spec.config).context("`config.witnesses`")?;
-                let config =
-                    serde_json::from_value(spec.config).context("`config` does not describe a subject")?;
-                if witnesses.is_empty() {
-                    task.over_built_in(&config)??
-                } else {
-                    task.over_pipeline(&config, witnesses)??
-                }
-            }
-        };
-    let promise = Ledger::promise_to(has_keys, promise);
-    let (record, histograms) = outcome.into_shard_record();
-    let durability = recorded_durability(promise.durability);
-    let mut result = ShardResult {
-        shard,
-        trial_id,
-        subject: spec.subject,
-        promise: Some(promise),
-        store: None,
-        groups,
-        record,
-        durability,
-        server_settings,
+        ClientSettings::Store { .. } | ClientSettings::Cluster(_) => {
+            anyhow::bail!(crate::own_servers::NOT_BUILT)
+        }
+        ClientSettings::Program(_) if !has_runner => {
+            anyhow::bail!("a program runs only in a run with --allow-programs")
+        }
+        _ => None,
     };
+    if let Some((output, histograms)) = operated {
+        return write(out, &output.into(), &histograms);
+    }
+
+    let runtime = QueueTrial::runtime()?;
+    let own = TrialConfig { trial_id: own_id.unwrap_or(trial.trial_id), ..trial.clone() };
+    let task = QueueTrial { plan, runtime: &runtime, orders, clocks: clocks.clone(), stop, spec: own, emit };
+    let (measurement, promise, server_settings) = task.over_client(client)??;
+    let workload = &trial.profile.workload;
+    let promise = Ledger::promise_to(workload.has_keys(), promise);
+    let (output, histograms) = ShardOutput::new(&trial, measurement, recorded_durability(promise.durability));
+    let mut result =
+        ShardOutput { promise: Some(promise), groups: workload.groups, server_settings, ..output };
     if let Some(clocks) = clocks {
-        write_histograms(
-            out,
-            OWN_LATENCIES_FILE,
-            &clocks.own_latencies(&result.subject, &result.record.trial)?,
-        )?;
+        write_histograms(out, OWN_LATENCIES_FILE, &clocks.own_latencies(&result.subject, &result.trial)?)?;
     }
     let ran_once = check_ran_once(&result);
     if let Err(cause) = &ran_once {
-        let trial = &mut result.record.trial;
+        let trial = &mut result.trial;
         trial.withdraw_loss();
         trial.withdraw_violations(|_| true);
         trial.set_not_verified(cause.to_string());
     }
     let started_at =
-        jiff::Timestamp::now() - Duration::from_nanos(clock::now().saturating_sub(result.record.started_ns));
+        jiff::Timestamp::now() - Duration::from_nanos(clock::now().saturating_sub(result.started_ns));
     let origin = serde_json::to_value(origin.map(|origin| Origin { started_at, ..origin }))?;
-    write_files(out, &result.to_json_with_origin(&origin)?, &histograms)?;
+    write_files(out, &ShardResult::from(result).to_json_with_origin(&origin)?, &histograms)?;
     runtime.shutdown_timeout(Duration::from_secs(1));
     ran_once
 }
 
 /// Two copies of a shard share its topics, so neither one's ledger says anything about the server.
-pub(crate) fn check_ran_once(result: &ShardResult) -> anyhow::Result<()> {
-    let (index, strays) = (result.shard.index, result.record.ledger.strays_of_same_plan());
+pub(crate) fn check_ran_once(result: &ShardOutput) -> anyhow::Result<()> {
+    let index = result.shard.index;
+    let strays = result.ledger.strays_of_same_plan();
     anyhow::ensure!(
         strays == 0,
         "shard {index} ran twice: it received {strays} messages of its other copy; make a new plan and start each \
@@ -259,14 +251,6 @@ pub(crate) fn print_event(event: &Event) {
     }
 }
 
-/// Writes a shard's result files.
-///
-/// # Errors
-/// Names the file that cannot be written.
-pub fn write(out: &Path, result: &ShardResult, histograms: &Histograms) -> anyhow::Result<()> {
-    write_files(out, &result.to_json()?, histograms)
-}
-
 fn write_files(out: &Path, record: &[u8], histograms: &Histograms) -> anyhow::Result<()> {
     write_histograms(out, HISTOGRAMS_FILE, histograms)?;
     // Written last: if this file exists, the others do.
@@ -285,12 +269,8 @@ fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Reads a shard's result files.
-///
-/// # Errors
-/// Names the file that is missing or malformed.
-pub fn read(folder: &Path) -> anyhow::Result<(ShardResult, Histograms)> {
-    read_with_origin(folder).map(|(result, _, histograms)| (result, histograms))
+pub(crate) fn read_output(folder: &Path) -> anyhow::Result<(ShardOutput, Histograms)> {
+    read(folder).map(|(result, histograms)| (result.into(), histograms))
 }
 
 pub(crate) fn read_with_origin(folder: &Path) -> anyhow::Result<(ShardResult, Option<Origin>, Histograms)> {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
-use queuebench_reports::record::{Outcome, Trial};
+use queuebench_model::{Outcome, Trial, compat};
 use queuebench_testcontainers::{Progress, Running};
 
 use crate::event::{Event, Snapshot};
@@ -268,7 +268,11 @@ impl TrialBar {
     }
 
     /// Shows the trial's result.
-    pub fn finish(&self, trial: &Trial) {
+    pub fn finish(&self, trial: &compat::Trial) {
+        self.finish_trial(&trial.decode());
+    }
+
+    pub(crate) fn finish_trial(&self, trial: &Trial) {
         let measured = trial.phases.iter().filter(|p| p.measured);
         let phases: Vec<_> = measured
             .map(|p| {

@@ -21,7 +21,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
 use crate::profile::{Consumer, FaultKind, Profile};
-use crate::subject::{Backend, SubjectConfig};
+use crate::subject::{Backend, ClientSettings};
 
 /// How long a victim may take to start working. Its process exits by itself after twice that time.
 const START_LIMIT: Duration = Duration::from_secs(30);
@@ -55,7 +55,7 @@ pub(crate) struct Victim {
 impl Victim {
     /// Only a queue with a server of ours can have a client in another process.
     pub(crate) fn is_possible(backend: Backend) -> bool {
-        !backend.servers().is_empty()
+        !backend.server_kinds().is_empty()
             && !backend.is_store()
             && !backend.has_own_processes()
             && !backend.is_program()
@@ -98,7 +98,7 @@ impl Victim {
             return working?.await;
         }
         let mut config =
-            SubjectConfig::deserialize(&self.config)?.queue().context("the subject is not a queue")?;
+            ClientSettings::from_json(&self.config)?.into_queue().context("the subject is not a queue")?;
         config.among(0);
         config.distinguish("victim");
         // At the interval of the trial's consumers, a victim might always poll just after one of them and get nothing.

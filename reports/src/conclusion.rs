@@ -3,11 +3,12 @@
 //! A run may have *parts*, each with a record of its own: the points of a sweep, the search for headroom, the hold. What
 //! a part proves counts for the whole.
 
+use queuebench_model::{DeliveryVerdict, Verdict};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    facts::{Facts, Run},
-    record::{self, DeliveryVerdict, Verdicts},
+    record::{self, Verdicts},
+    run::Run,
 };
 
 mod calls;
@@ -22,13 +23,13 @@ pub mod gate;
 mod groups;
 mod jobs;
 pub(crate) mod main_figures;
-pub(crate) mod merge;
+pub mod merge;
 pub(crate) mod objective;
 mod ranking;
 mod subject;
 mod summarize;
 pub(crate) mod sweep;
-pub(crate) mod undecided;
+pub mod undecided;
 mod upgrade;
 mod warnings;
 
@@ -39,7 +40,7 @@ pub(crate) use curve::{Curves, Range, RangeRanking, SubjectCurve};
 pub(crate) use finding::{Detail, Gathered, LogQuote, StageCount};
 pub(crate) use groups::{Conditions, Group, groups, is_fair};
 pub(crate) use jobs::{ConsumerJobs, LimitedJobs, ProgramJobs};
-pub(crate) use objective::{HEADROOM_FOLDER, Judgement, Miss, Objective};
+pub(crate) use objective::{HEADROOM_FOLDER, Judgement, Miss, Objective, hold::how_cut};
 pub(crate) use ranking::{
     Entry, Unranked, has_high_error_share,
     leaders::{Lead, leads},
@@ -48,7 +49,6 @@ pub(crate) use ranking::{
 pub(crate) use subject::{DeliveryState, ReadCount};
 pub(crate) use upgrade::UpgradeResult;
 
-pub use crate::facts::{HoldResult, Stage, Verdict};
 pub use finding::{Finding, FindingKind};
 pub use subject::{Counts, StageCounts, SubjectConclusion};
 pub use summarize::summarize;
@@ -91,18 +91,18 @@ pub enum Ending {
 impl Conclusion {
     /// `points` are those of a sweep, and none for another run. The statistics must be filled in.
     pub fn of(whole: &record::Run, points: &[&record::Run]) -> Self {
-        Self::of_facts(&Facts::decode(whole), points.iter().map(|point| Self::of(point, &[])).collect())
+        Self::of_run(&Run::decode(whole), points.iter().map(|point| Self::of(point, &[])).collect())
     }
 
-    fn of_facts(facts: &Facts, points: Vec<Self>) -> Self {
-        let whole = &facts.run;
+    fn of_run(whole: &Run, points: Vec<Self>) -> Self {
         let objective = Objective::of(whole);
-        let subjects: Vec<_> = facts
-            .each()
-            .map(|(subject, ledger)| SubjectConclusion::of(whole, subject, ledger, objective.as_ref()))
+        let subjects: Vec<_> = whole
+            .subjects
+            .iter()
+            .map(|subject| SubjectConclusion::of(whole, subject, objective.as_ref()))
             .collect();
 
-        let mut findings = findings::of_run(facts, &subjects);
+        let mut findings = findings::of_run(whole, &subjects);
         for (index, point) in points.iter().enumerate() {
             findings.extend(
                 point.findings.iter().map(|finding| Finding { point: Some(index), ..finding.clone() }),
@@ -182,14 +182,12 @@ impl Ending {
     }
 }
 
-impl Verdict {
-    pub(crate) fn label(self) -> &'static str {
-        match self {
-            Self::Met => "✓ met",
-            Self::Missed => "✗ missed",
-            Self::NotJudged => "? not judged",
-            Self::CutShort => "△ cut short",
-        }
+pub(crate) fn verdict_label(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Met => "✓ met",
+        Verdict::Missed => "✗ missed",
+        Verdict::NotJudged => "? not judged",
+        Verdict::CutShort => "△ cut short",
     }
 }
 
@@ -200,18 +198,18 @@ fn delivery_verdict(run: &Run) -> Option<DeliveryVerdict> {
     if probes.any(|probe| !probe.violations.is_empty()) {
         return Some(DeliveryVerdict::Violated);
     }
-    run.subjects.iter().filter_map(|subject| subject.outcome.as_ref()).max()?.verdict()
+    run.subjects.iter().filter_map(|subject| subject.outcome()).max()?.verdict()
 }
 
 /// Counts a trial's or a part's verdict on consistency.
-pub fn add_consistency(run: &mut record::Run, word: Option<&str>) {
+pub fn add_consistency(run: &mut Run, word: Option<&str>) {
     run.verdicts.consistency = worst(&CONSISTENCY, &[run.verdicts.consistency.as_deref(), word]);
 }
 
 /// Gives a sweep's own record the worst verdicts of its points.
-pub fn sum_verdicts(whole: &mut record::Run, points: &[&record::Run]) {
-    let begun: Vec<_> =
-        points.iter().filter(|run| run.outcome().is_some()).map(|run| run.verdicts.delivery).collect();
+pub fn sum_verdicts(whole: &mut Run, points: &[&Run]) {
+    let is_begun = |run: &&&Run| run.subjects.iter().any(|subject| subject.outcome().is_some());
+    let begun: Vec<_> = points.iter().filter(is_begun).map(|run| run.verdicts.delivery).collect();
     let deliveries = [Some(DeliveryVerdict::Violated), None, Some(DeliveryVerdict::Kept)];
     whole.verdicts.delivery = deliveries.into_iter().find(|worst| begun.contains(worst)).flatten();
     whole.verdicts.gate =
@@ -233,18 +231,18 @@ fn worst(words: &[&str], found: &[Option<&str>]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{answer::answer, conclusion::summarize, facts::Incident, sample};
+    use crate::{answer::answer, sample, statistics::summarize};
 
     #[test]
     fn a_trial_outside_the_figures_counts_for_the_whole_run() {
-        for (incident, wanted, headline) in [
-            (Incident::Broken, Ending::PromiseBroken, "nats broke its delivery promise in the hold."),
-            (Incident::NotVerified, Ending::NotVerified, "nats is not verified: in the hold."),
+        for (key, wanted, headline) in [
+            ("verdict.broken", Ending::PromiseBroken, "nats broke its delivery promise in the hold."),
+            ("verdict.not_verified", Ending::NotVerified, "nats is not verified: in the hold."),
         ] {
             let (mut run, _) = sample::raw(1);
             summarize(&mut run);
             assert_eq!(Conclusion::of(&run, &[]).ending, Ending::Done);
-            run.subjects[1].add_incident(incident, "in the hold");
+            run.subjects[1].settings.insert(key.to_owned(), "in the hold".into());
             summarize(&mut run);
             assert_eq!(Conclusion::of(&run, &[]).ending, wanted);
             assert!(answer(&run).headline.starts_with(headline), "{:?}", answer(&run));
@@ -255,7 +253,7 @@ mod tests {
     fn the_worst_history_decides() {
         let (mut run, _) = sample::raw(1);
         for word in ["linearizable", "violated", "undecided"] {
-            add_consistency(&mut run, Some(word));
+            run.judge_with(|run| add_consistency(run, Some(word)));
         }
         assert_eq!(Conclusion::of(&run, &[]).ending, Ending::PromiseBroken);
     }

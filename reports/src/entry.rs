@@ -3,9 +3,10 @@
 use queuebench_outputs::listings;
 
 use crate::{
-    conclusion::Concluded,
-    facts::Run,
+    conclusion::{self, Concluded, undecided::Undecided},
     record,
+    run::Run,
+    statistics::{RunComparison, comparisons_across},
     views::{history::Row, listings::bars},
     words::{
         answer::Answer,
@@ -33,4 +34,32 @@ pub fn since(baseline: &record::Run, new: &record::Run) -> Vec<SubjectChange> {
 /// Formats the rows for a terminal: one line per run, with a bar and any change.
 pub fn history_to_text(rows: &[Row]) -> String {
     listings::history(rows.iter().map(bars))
+}
+
+/// Fills summaries, comparisons, warnings and the delivery verdict of a record.
+///
+/// Recomputes the warnings that follow from the trials, and keeps those that the runner has added.
+pub fn summarize(run: &mut record::Run) {
+    run.judge_with(conclusion::summarize);
+}
+
+/// Names of the measured phases of a run, in order of time.
+pub fn measured_phases(run: &record::Run) -> Vec<String> {
+    Run::decode(run).measured_phases()
+}
+
+/// Every key metric that both runs measured for the same subject and phase.
+pub fn compare_runs(first: &record::Run, second: &record::Run) -> Vec<RunComparison> {
+    comparisons_across(&Run::decode(first), &Run::decode(second))
+}
+
+/// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other. The run's
+/// statistics must be filled in.
+pub fn undecided(run: &record::Run) -> Vec<Undecided> {
+    conclusion::undecided::undecided(&Run::decode(run))
+}
+
+/// Lists the headline's ratios that are not yet known within a factor of 2.
+pub fn imprecise(run: &record::Run) -> Vec<Undecided> {
+    conclusion::undecided::imprecise(&Run::decode(run))
 }

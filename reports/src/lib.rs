@@ -3,7 +3,7 @@
 //! The source has a folder for each step, and a folder imports only from those before it:
 //!
 //! ```text
-//! text → record → facts → statistics → conclusion → words → views → entry
+//! text → record → run → statistics → conclusion → words → views → entry
 //! ```
 //!
 //! `entry` hands the words and views to the crate `queuebench-outputs`, which lays them out. That crate sees nothing of
@@ -30,8 +30,9 @@ extern crate self as queuebench_reports;
 #[doc(hidden)]
 pub mod conclusion;
 mod entry;
-mod facts;
 pub mod record;
+#[doc(hidden)]
+pub mod run;
 pub mod statistics;
 mod text;
 mod views;
@@ -47,18 +48,18 @@ use queuebench_numerics::sort;
 /// The answer of a run in plain sentences, and the comparisons that need more trials.
 pub mod answer {
     pub use crate::{
-        conclusion::undecided::{Undecided, far_apart, imprecise, undecided},
-        entry::answer,
+        conclusion::undecided::Undecided,
+        entry::{answer, imprecise, undecided},
         words::answer::Answer,
     };
 }
 
 /// What a run shows, as typed values.
 pub mod finding {
-    pub use crate::{
-        conclusion::{Finding, FindingKind},
-        facts::Stage,
-    };
+    #[doc(inline)]
+    pub use queuebench_model::Stage;
+
+    pub use crate::conclusion::{Finding, FindingKind};
 }
 
 /// The folder of a run. Its files are written whole or not at all, and the folder of a killed run still opens.
@@ -102,11 +103,6 @@ pub mod main_figures {
 #[doc(hidden)]
 pub mod objective {
     pub use crate::conclusion::objective::*;
-}
-
-#[doc(hidden)]
-pub mod spelling {
-    pub use crate::statistics::spelling::*;
 }
 
 #[doc(hidden)]

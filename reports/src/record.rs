@@ -5,43 +5,21 @@
 //! version always loads. A record of another major version is rejected with an error that names both versions.
 //! Latencies are recorded in nanoseconds (`histograms.hlog`) and stated in microseconds here.
 
-use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-mod capacity;
-mod delivery;
 mod environment;
-mod failover;
 pub(crate) mod folder;
 mod gate;
-mod phase;
-mod series;
-mod subject;
 
-pub use capacity::{Capacity, CapacityLimit, CapacitySearch, Probe, ProbeKind};
-pub use delivery::{Delivery, DeliveryVerdict, Promise};
 pub use environment::{ContainerEngine, Environment};
-pub use failover::Failover;
 pub use gate::{AgainstBaseline, GateResult};
-pub use phase::{Latency, LoadVerdict, Model, Phase};
-pub use series::{Series, Window};
-pub(crate) use subject::Count;
-pub use subject::{
-    Backlog, Calibration, Durability, Fault, Interval, PhaseSummary, Provisioner, Resources, Skipped,
-    Subject, Trial, Usage,
+#[doc(inline)]
+pub use queuebench_model::{
+    Backlog, Capacity, CapacityLimit, CapacitySearch, Delivery, DeliveryVerdict, Durability, Failover,
+    Interval, Latency, LoadVerdict, Model, Outcome, PhaseSummary, Probe, ProbeKind, Promise, Provisioner,
+    Resources, Series, Settings, Usage, Window,
+    compat::{Fault, Phase, Subject, Trial},
 };
-
-// Released paths.
-pub use crate::facts::Outcome;
-#[doc(hidden)]
-pub use crate::facts::{
-    Bottleneck, ConsumerFigures, ConsumerPeriod, CoreUse, Cost, CurveRecord, DeliveryEvidence, DeliveryLimit,
-    Deployment, Disturbance, Doubt, DurabilityFacts, EndedServer, Evidence, Fate, HoldResult, Holding,
-    Incident, MessageEvidence, PacingFacts, Pauses, ProgramFigures, RateStep, ServerLimit, Setup, Stage,
-    StepLimit, Stretch, Upgrade, UpgradeLatency, UpgradeStep, Verdict, Violation, ViolationKind, Witness,
-};
-#[doc(hidden)]
-pub use crate::facts::{FaultCost, MessageTimes, MessagesHit};
 
 /// The `format` of records that this version writes.
 pub const FORMAT: &str = "queuebench.run/1";
@@ -106,11 +84,6 @@ impl Run {
     pub(crate) fn subject(&self, name: &str) -> Option<&Subject> {
         self.subjects.iter().find(|subject| subject.name == name)
     }
-
-    /// The trials of all subjects.
-    pub(crate) fn trials(&self) -> impl Iterator<Item = &Trial> {
-        self.subjects.iter().flat_map(|subject| &subject.trials)
-    }
 }
 
 /// Ratio of two subjects on one metric, paired by round.
@@ -168,8 +141,31 @@ pub struct Verdicts {
     pub gate: Option<String>,
 }
 
-/// Free-form settings, in the order in which they were given.
-pub type Settings = IndexMap<String, serde_json::Value>;
+/// A subject that was asked for and could not be started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Skipped {
+    /// Its name.
+    pub subject: String,
+    /// What was tried, and why it failed.
+    pub reason: String,
+}
+
+/// The harness's own cost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Calibration {
+    /// Rate offered to the null subject.
+    pub offered_per_s: f64,
+    /// Due to actual send.
+    pub schedule_lag_p50_us: f64,
+    /// Due to actual send.
+    pub schedule_lag_p99_us: f64,
+    /// CPU per message of pacer, producer, ledger, recorder and consumer at that rate. Up to 0.1.3 it was mostly
+    /// that of a closed phase.
+    pub cpu_us_per_message: f64,
+    /// Closed model, messages per second.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub closed_per_s: Option<f64>,
+}
 
 /// Deprecated name of [`Failover`].
 #[deprecated(note = "renamed to `Failover`")]

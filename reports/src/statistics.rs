@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    facts::{Phase, Run, Subject, Trial},
-    record::{self, Interval, LoadVerdict, PhaseSummary},
-    text::distinct,
+use queuebench_model::{
+    Interval, LoadVerdict, Phase, PhaseSummary, Subject, Trial,
+    recovery::{phase_of, recovery_after},
 };
+
+use crate::{run::Run, text::distinct};
 
 mod around_fault;
 mod backlog;
@@ -28,16 +29,15 @@ mod hold;
 mod keeping_up;
 mod leading;
 mod load;
-mod metric;
-mod recovery;
+#[cfg(test)]
+mod recovery_tests;
 mod run_comparison;
 mod scale;
 mod scaling;
-pub(crate) mod spelling;
 mod stalls;
 
 pub(crate) use around_fault::{drained_s, p95s, recovered_s, windows};
-pub(crate) use backlog::{consumers_fell_behind, growth_of_backlog};
+pub(crate) use backlog::consumers_fell_behind;
 pub(crate) use calm::{describe_disturbance, is_busy};
 pub(crate) use changes::changes;
 pub(crate) use comparison::{Rule, compare, is_decided, judge, verdict};
@@ -51,17 +51,11 @@ pub(crate) use leading::{
 pub(crate) use load::{
     brief_load, headline_phase, latency_phase, load_of, megabytes_per_s, message_size, throughput_phase,
 };
-pub(crate) use recovery::{
-    FaultRecovery, may_hide_outage, outage_resolution_s, outages_of_steps, phase_of, recovery_after,
-    recovery_after_client_fault,
-};
 pub(crate) use run_comparison::{comparisons_across, ratio_across};
 pub(crate) use scale::{Figure, Scale, column_scale};
 pub(crate) use scaling::{Point, Scaling, scalings};
 pub(crate) use stalls::pooled;
 
-#[doc(hidden)]
-pub use backlog::backlog_growth;
 #[doc(hidden)]
 pub use calm::{behind_in_calm_trials, short_of_calm_trials};
 #[doc(hidden)]
@@ -70,38 +64,22 @@ pub use curve::{Curve, CurvePoint};
 pub use fault_cost::measure_faults;
 #[doc(hidden)]
 pub use hold::attach;
+#[doc(hidden)]
+pub use keeping_up::rate_step;
 pub(crate) use queuebench_numerics::bootstrap::{self, median};
 #[doc(hidden)]
 pub use stalls::add_stall_warnings;
 
-pub use comparison::{KEY_METRICS, NOISE_THRESHOLD};
-pub use metric::{Direction, Metric, Unit};
-pub use run_comparison::{RunComparison, compare_runs};
+pub use comparison::KEY_METRICS;
+#[doc(inline)]
+pub use queuebench_model::{AUTO, Direction, Metric, NOISE_THRESHOLD, TRIALS_MIN, Unit};
+pub use run_comparison::RunComparison;
 
 // Released paths.
 pub use crate::{
-    conclusion::summarize,
-    facts::{AUTO, WarningCode},
+    entry::{compare_runs, measured_phases, summarize},
+    run::WarningCode,
 };
-
-/// Minimum number of trials for an interval or a verdict.
-pub const TRIALS_MIN: usize = 3;
-
-impl Subject {
-    /// A metric's summary in a phase; `None` if it was not measured.
-    pub(crate) fn figure(&self, phase: &str, metric: Metric) -> Option<Interval> {
-        self.summary.get(phase)?.get(metric.key()).copied()
-    }
-
-    pub(crate) fn median(&self, phase: &str, metric: Metric) -> Option<f64> {
-        Some(self.figure(phase, metric)?.median)
-    }
-}
-
-/// Names of the measured phases of a run, in order of time.
-pub fn measured_phases(run: &record::Run) -> Vec<String> {
-    Run::decode(run).measured_phases()
-}
 
 fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {
     let mut summary = PhaseSummary::new();
@@ -190,17 +168,15 @@ fn interval(values: &[f64], seed: u64) -> Option<Interval> {
     Some(Interval { median, ci95, trials: u32::try_from(values.len()).unwrap_or(u32::MAX) })
 }
 
-impl Subject {
-    /// Whether the subject did not keep up with a phase's offered rate in at least one of five trials that count. Among
-    /// many short trials, some end during a pause of the server. A trial without its server or queue says nothing of speed.
-    pub(crate) fn fell_behind(&self, phase: &str) -> bool {
-        let behind = self.counted(phase).filter(|(trial, it)| {
-            it.load_verdict == LoadVerdict::OfferedRateNotReached
-                && !trial.lost_server_or_queue
-                && !it.is_short_by_failures()
-        });
-        behind.count() * 5 >= self.counted(phase).count().max(1)
-    }
+/// Whether the subject did not keep up with a phase's offered rate in at least one of five trials that count. Among
+/// many short trials, some end during a pause of the server. A trial without its server or queue says nothing of speed.
+pub(crate) fn fell_behind(subject: &Subject, phase: &str) -> bool {
+    let behind = subject.counted(phase).filter(|(trial, it)| {
+        it.load_verdict == LoadVerdict::OfferedRateNotReached
+            && !trial.lost_server_or_queue()
+            && !it.is_short_by_failures()
+    });
+    behind.count() * 5 >= subject.counted(phase).count().max(1)
 }
 
 /// Fills in the summary of each subject and measured phase, and the paired comparisons.

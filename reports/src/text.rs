@@ -6,8 +6,9 @@ use indexmap::IndexSet;
 
 pub(crate) mod ratio;
 
+pub(crate) use queuebench_model::text::{count, unquoted};
 pub(crate) use queuebench_outputs::numbers::{
-    bounds, count, in_millis, magnitude, millis, rate, rounded, significant, span, whole, with_unit,
+    bounds, in_millis, magnitude, millis, rate, rounded, significant, span, whole, with_unit,
 };
 
 /// `a`, `a and b`, `a, b and c`.
@@ -20,8 +21,10 @@ pub(crate) fn and<S: Borrow<str>>(names: &[S]) -> String {
 }
 
 /// Each text once, in the order of first appearance.
-pub(crate) fn distinct<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
-    texts.into_iter().map(String::as_str).collect::<IndexSet<_>>().into_iter().collect()
+pub(crate) fn distinct<'a, S: AsRef<str> + ?Sized + 'a>(
+    texts: impl IntoIterator<Item = &'a S>,
+) -> Vec<&'a str> {
+    texts.into_iter().map(AsRef::as_ref).collect::<IndexSet<_>>().into_iter().collect()
 }
 
 /// `1 trial`, `2 trials`.
@@ -32,11 +35,6 @@ pub(crate) fn plural(count: usize, word: &str) -> String {
 /// The text, or a dash for a missing value.
 pub(crate) fn or_dash(text: Option<String>) -> String {
     text.unwrap_or_else(|| "–".to_owned())
-}
-
-/// A string without its quotes, and any other value as JSON.
-pub(crate) fn unquoted(value: &serde_json::Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Capitalizes the first letter.
@@ -64,4 +62,9 @@ pub(crate) fn without_log(text: &str) -> (String, Vec<String>) {
         }
     }
     (words.join("\n"), log)
+}
+
+/// Like ` at 800/s`; empty without a rate.
+pub(crate) fn at_rate(per_s: Option<f64>) -> String {
+    per_s.map_or_else(String::new, |per_s| format!(" at {}/s", rate(per_s)))
 }

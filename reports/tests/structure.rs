@@ -9,7 +9,7 @@ use std::{
 use queuebench_reports::statistics::WarningCode;
 
 /// Each may import only from those before it.
-const FOLDERS: [&str; 8] = ["text", "record", "facts", "statistics", "conclusion", "words", "views", "entry"];
+const FOLDERS: [&str; 8] = ["text", "record", "run", "statistics", "conclusion", "words", "views", "entry"];
 /// What `lib.rs` takes from the crate below this one.
 const NUMERICS: [&str; 2] = ["histograms", "sort"];
 
@@ -99,7 +99,7 @@ fn the_steps_after_the_conclusion_take_no_record() {
     let mut takers = Vec::new();
     for folder in ["words", "views"] {
         for (file, code) in sources(&root().join("src").join(folder)) {
-            let signs = ["record::Run", "::decode(", "Facts", ".runs()", ".record()"];
+            let signs = ["record::Run", "::decode(", ".runs()", ".record()"];
             let found = signs.into_iter().filter(|sign| code.contains(sign));
             takers.extend(found.map(|sign| format!("{} has `{sign}`: ask the conclusion", file.display())));
         }

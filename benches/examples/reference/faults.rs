@@ -10,7 +10,8 @@ use queuebench::queue::client::Client as _;
 use queuebench::queue::driver::Driven;
 use queuebench::trial::{self, TrialSpec};
 use queuebench::units::Span;
-use queuebench_reports::record::{Fault, FaultCost};
+use queuebench_model::FaultCost;
+use queuebench_reports::record::Fault;
 use queuebench_reports::statistics::measure_faults;
 
 use crate::client::Reference;
@@ -52,8 +53,8 @@ pub(crate) fn measure(server: SocketAddr) -> Result<Vec<FaultCost>> {
         end_s: Some(step.period().end.as_secs_f64()),
     };
     trial.faults = SCRIPT.iter().map(fault).collect();
-    measure_faults(&mut trial);
-    let costs = trial.fault_costs();
+    trial.edit(measure_faults);
+    let costs = trial.decode().fault_costs;
     ensure!(costs.len() == SCRIPT.len(), "the load ended before the script");
     Ok(costs)
 }

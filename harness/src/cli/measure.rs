@@ -47,7 +47,7 @@ fn show(report: &RunReport, sweep: Option<&Sweep>, json: bool) -> anyhow::Result
     let page = report.folder.join("index.html");
     if json {
         // The summary needs no histograms.
-        let histograms = queuebench_reports::histograms::Histograms::default();
+        let histograms = queuebench_model::histograms::Histograms::default();
         print(&sweep.map_or_else(
             || export::to_string(&report.run, &histograms, export::Format::Json),
             Sweep::json,

@@ -50,7 +50,7 @@ impl Plan {
         self.place.fill(&mut place);
         let mut request = SubjectRequest::new(&self.subject, &profile, place.durability).map_err(Usage)?;
         place.apply(std::slice::from_mut(&mut request), Remarks(&say))?;
-        request.omit_needless_ids(&profile, &profile, None);
+        request.omit_needless_ids(&profile, &profile, &[]);
         if profile.consumer().is_some() {
             return Err(Usage(
                 "[consumer] does not go with shards: one process counts a message's attempts".to_owned(),

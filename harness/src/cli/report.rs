@@ -9,7 +9,7 @@ use indexmap::IndexSet;
 use queuebench_reports::export::{self, Format};
 use queuebench_reports::folder::{FolderError, RunFolder};
 use queuebench_reports::render::{self, RenderError};
-use queuebench_reports::statistics::WarningCode;
+use queuebench_reports::run::{Run, WarningCode};
 use queuebench_reports::sweep::Sweep;
 
 use super::flags::GateFlags;
@@ -173,7 +173,9 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<bool> {
     for result in &results {
         say(&result.to_string());
     }
-    if let Some(difference) = gates.baseline.as_ref().and_then(|baseline| run.pacing_difference(baseline)) {
+    if let Some(baseline) = &gates.baseline
+        && let Some(difference) = Run::decode(&run).pacing_difference(&Run::decode(baseline))
+    {
         say(&difference);
     }
     folder.write_record(&run)?;

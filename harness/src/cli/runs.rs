@@ -4,10 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
+use queuebench_model::{Metric, spelling};
 use queuebench_reports::history::{self, HistoryQuery};
 use queuebench_reports::render;
-use queuebench_reports::spelling;
-use queuebench_reports::statistics::Metric;
 use queuebench_reports::stored::{self, Filter, StoredRun};
 
 use super::print;

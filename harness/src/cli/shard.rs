@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::Args;
+use queuebench_reports::run::{Run, WarningCode};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -16,7 +17,7 @@ use crate::plan;
 use crate::profile::LoadEnd;
 use crate::program::runtime;
 use crate::run::experiment::{Usage, quoted};
-use crate::shard::{self, Coordination, Input, ShardSpec};
+use crate::shard::{self, Coordination, Input, ShardResult, ShardSpec};
 use crate::trial::ShardClocks;
 
 /// One shard of one trial.
@@ -72,12 +73,18 @@ impl Shard {
         }
         let shard = plan::Shard { index: self.index, of: self.of };
         let clocks = self.own_clock.then(|| Arc::new(ShardClocks::new(shard)));
-        let load_end = spec.profile.load_end().clone();
+        let load_end = LoadEnd::default();
         let orders = self.conducted.then(|| orders(clocks.clone(), load_end.clone(), stop.clone()));
         if !self.conducted && self.with_parent && spec.profile.has_rolling_fault() {
-            await_end_of_load(load_end);
+            await_end_of_load(load_end.clone());
         }
-        let coordination = Coordination { orders, clocks, has_runner: self.with_parent };
+        let coordination = Coordination {
+            orders,
+            clocks,
+            load_end,
+            has_runner: self.with_parent,
+            ..Coordination::default()
+        };
         shard::run_with(spec, shard, &self.out, coordination, &stop, &shard::print_event)?;
         Ok(if stop.is_cancelled() && !self.with_parent { Exit::Interrupted } else { Exit::Done })
     }
@@ -141,10 +148,12 @@ impl Merge {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let mut merged = Merged::of(&self.folders)?;
         merged.write_evidence(self.folders.len(), &self.out)?;
-        let result = &merged.result;
+        let run = merged.to_run();
+        let result = &ShardResult::from(merged.result);
         shard::write(&self.out, result, &merged.histograms)?;
-        self.write_run(&merged)?;
-        for warning in merged.warnings.iter().filter(|it| it.code != queuebench_reports::merge::WINDOW_BOUND)
+        self.write_run(run)?;
+        for warning in
+            merged.warnings.iter().filter(|warning| !warning.is(WarningCode::WindowPercentilesAreUpperBounds))
         {
             crate::ui::warn(&warning.text);
         }
@@ -161,16 +170,15 @@ impl Merge {
     }
 
     /// Also writes the result as a run of one trial, so that `queuebench report` can render it.
-    fn write_run(&self, merged: &Merged) -> anyhow::Result<()> {
-        let mut run = merged.to_run();
+    fn write_run(&self, mut run: Run) -> anyhow::Result<()> {
         run.command = "cargo queuebench merge".to_owned();
         for folder in &self.folders {
             run.command.push_str(&format!(" {}", quoted(&folder.display().to_string())));
         }
         run.command.push_str(&format!(" --out {}", quoted(&self.out.display().to_string())));
-        queuebench_reports::statistics::summarize(&mut run);
+        queuebench_reports::conclusion::summarize(&mut run);
         let path = self.out.join(queuebench_reports::folder::RECORD_FILE);
-        std::fs::write(&path, serde_json::to_vec_pretty(&run)?)
+        std::fs::write(&path, serde_json::to_vec_pretty(&run.encode())?)
             .with_context(|| format!("cannot write {}", path.display()))
     }
 }

@@ -12,12 +12,10 @@ use queuebench_testcontainers::{
 use super::flags::{DurabilityArg, ViaArg};
 use super::{print, stop_on_signal};
 use crate::exit::Exit;
-use crate::program::runtime;
-use crate::program::with_own_program;
+use crate::program::{runtime, with_own_program};
 use crate::run::experiment::Usage;
 use crate::subject::BackendName;
-use crate::ui::say;
-use crate::ui::{Ui, server_line};
+use crate::ui::{Ui, say, server_line};
 
 /// The default number of members.
 const NODES: u8 = 3;
@@ -57,7 +55,7 @@ impl Up {
         if members.is_none() && self.nodes.is_some() {
             bail!(Usage(format!("{subject} has no members: --nodes applies to stores and clusters")));
         }
-        let servers = subject.servers();
+        let servers = subject.server_kinds();
         if self.subject.name.contains('+') {
             bail!(Usage(format!("{} is a dual write: start each child by itself", self.subject.name)));
         }
@@ -136,7 +134,7 @@ impl Up {
         let stop = stop_on_signal();
         let mut running: Vec<Running> = Vec::new();
         let mut has_failed = false;
-        for &backend in self.subject.backend.servers() {
+        for &backend in self.subject.backend.server_kinds() {
             let step = ui.step(&format!("starting {}", backend.name()));
             let options = StartOptions {
                 via: self.via.into(),
@@ -147,7 +145,7 @@ impl Up {
             };
             let starting = async {
                 let server = start_with(backend, options.clone(), self.needs()).await?;
-                Extension::install_all(&[self.subject.name], &server, &options).await.map(|()| server)
+                Extension::install_all(&[&self.subject.name], &server, &options).await.map(|()| server)
             };
             let started = tokio::select! {
                 started = starting => started,

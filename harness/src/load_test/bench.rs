@@ -120,7 +120,7 @@ impl Load {
                 });
             }
         }
-        Ok(Self { test, benches, has_faults: !experiment.spec.profile.faults.is_empty() })
+        Ok(Self { test, benches, has_faults: experiment.spec.profile.has_faults() })
     }
 
     /// Gives the test the chosen subjects, and the length that the flags ask for.
@@ -175,8 +175,8 @@ impl Bench {
     }
 
     fn figures(&self, run: &Run) -> Option<MainFigures> {
-        let subject = run.subjects.iter().find(|subject| subject.name == self.subject)?;
-        Some(MainFigures::of(run, subject))
+        let run = queuebench_reports::run::Run::decode(run);
+        Some(MainFigures::of(&run, run.subject(&self.subject)?))
     }
 
     fn line(&self, figures: Option<MainFigures>) -> String {

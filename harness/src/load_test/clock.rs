@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use queuebench_reports::record::Warning;
-use queuebench_reports::statistics::{Metric, Unit, WarningCode};
+use queuebench_model::{Metric, Unit};
+use queuebench_reports::run::{Warning, WarningCode};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::{Error, ErrorKind};
-use crate::run::experiment::record::warning;
 use crate::run::experiment::{Experiment, Task};
 
 /// Longer than a tick of any system clock, and no multiple of the millisecond by which a paused clock jumps.
@@ -53,5 +52,5 @@ pub(super) fn refuse(latency_condition: Option<&str>) -> Result<(), Error> {
 pub(super) fn note() -> Warning {
     let text = "The test's function ran on a paused clock, so its waits took no time. The counts are exact, but the latencies \
                 are too short.";
-    warning(WarningCode::PausedClock, None, text.to_owned())
+    Warning::new(WarningCode::PausedClock, None, text.to_owned())
 }

@@ -9,7 +9,7 @@ use queuebench_reports::conclusion::Conclusion;
 use queuebench_reports::finding::{Finding, FindingKind};
 use queuebench_reports::folder::{REPORT_FILE, RunFolder};
 use queuebench_reports::record::Run;
-use queuebench_reports::statistics::WarningCode;
+use queuebench_reports::run::WarningCode;
 use queuebench_reports::sweep::Sweep;
 
 use super::SubjectReport;

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use queuebench_reports::conclusion::{Conclusion, SubjectConclusion, Verdict};
+use queuebench_model::{Delivery, Subject, Verdict};
+use queuebench_reports::conclusion::{Conclusion, SubjectConclusion};
 use queuebench_reports::main_figures::MainFigures;
-use queuebench_reports::record::{Delivery, Run, Subject, Trial};
+use queuebench_reports::record;
+use queuebench_reports::run::Run;
 
 /// The figures and counts of one subject.
 ///
@@ -107,8 +109,9 @@ impl SubjectReport {
         own
     }
 
-    pub(super) fn all_of(run: &Run, point: &[String]) -> Vec<Self> {
-        let concluded = Conclusion::of(run, &[]).subjects;
+    pub(super) fn all_of(record: &record::Run, point: &[String]) -> Vec<Self> {
+        let concluded = Conclusion::of(record, &[]).subjects;
+        let run = &Run::decode(record);
         run.subjects
             .iter()
             .zip(concluded)
@@ -121,10 +124,14 @@ impl SubjectReport {
         let figures = MainFigures::of(run, subject);
         let [p50, p95, p99] = latencies(&figures);
         let phases = subject.trials.iter().flat_map(|trial| &trial.phases);
-        let consumers: Vec<_> = phases.filter_map(|phase| phase.consumers()).collect();
-        let witnesses = subject.trials.iter().filter_map(Trial::witness).filter(|witness| !witness.is_apart);
+        let consumers: Vec<_> = phases.filter_map(|phase| phase.consumers.as_ref()).collect();
+        let witnesses = subject
+            .trials
+            .iter()
+            .filter_map(|trial| trial.witness.as_ref())
+            .filter(|witness| !witness.is_apart);
         Self {
-            witnesses: witnesses.map(|witness| witness.delivery).collect(),
+            witnesses: witnesses.map(|witness| witness.delivery.clone()).collect(),
             name,
             point: point.to_vec(),
             p50,
@@ -147,7 +154,7 @@ impl SubjectReport {
             corrupted: counts.corrupted,
             retries: consumers.iter().map(|figures| figures.retries).sum(),
             dead_letters: consumers.iter().map(|figures| figures.dead_lettered).sum(),
-            consumer_restarts: subject.trials.iter().map(Trial::consumer_restarts).sum(),
+            consumer_restarts: subject.trials.iter().map(|trial| trial.consumer_restarts).sum(),
             errors,
             phases: subject.summary.keys().map(|phase| PhaseReport::of(run, subject, phase)).collect(),
         }

@@ -2,7 +2,7 @@
 //! they are put on one timeline before they are merged.
 
 use indexmap::IndexMap;
-use queuebench_reports::record::{LoadVerdict, Trial};
+use queuebench_model::{LoadVerdict, Trial};
 
 /// The share of a phase that the shards may start apart.
 const APART_SHARE_MAX: f64 = 0.1;

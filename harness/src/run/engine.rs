@@ -5,9 +5,9 @@
 use std::rc::Rc;
 use std::time::Instant;
 
+use queuebench_model::ProbeKind;
 use queuebench_queue::with_causes;
-use queuebench_reports::record::{Calibration, ProbeKind};
-use queuebench_reports::sweep::set_ignored_keys;
+use queuebench_reports::record::Calibration;
 
 use super::environment::CpuTicks;
 use super::experiment::probe::per_second;
@@ -135,13 +135,8 @@ impl<'s, S: AnySite> Engine<'s, S> {
         let mut cells = Vec::new();
         for (at, Part { point, journal }) in parts.iter_mut().enumerate() {
             for request in &point.subjects {
-                if let Some(reason) = request.cannot_run(&point.profile) {
-                    journal.skip(
-                        &request.name,
-                        Skip::Unable(reason.into()),
-                        &self.spec.require,
-                        self.site.ui(),
-                    );
+                if let Some(reason) = request.obstacle(&point.profile) {
+                    journal.skip(&request.name, Skip::Unable(reason), &self.spec.require, self.site.ui());
                     continue;
                 }
                 cells.push(Cell {
@@ -167,7 +162,7 @@ impl<'s, S: AnySite> Engine<'s, S> {
                 Ok(mut subject) => {
                     point.objective.iter().for_each(|objective| objective.describe(&mut subject));
                     let ignored = point.ignored_keys.iter().filter(|(subject, _)| subject == name);
-                    set_ignored_keys(&mut subject, &Vec::from_iter(ignored.map(|(_, key)| key.as_str())));
+                    subject.ignored_keys = ignored.map(|(_, key)| key.clone()).collect();
                     journal.record.subjects.push(subject);
                     ready.push(cell);
                 }
@@ -278,7 +273,9 @@ impl<'s, S: AnySite> Engine<'s, S> {
         let mut result = self.site.trial(fresh.as_ref().unwrap_or(cell), params, bar).await;
         match &mut result {
             TrialResult::Failed(_) if needs_fresh_servers && self.site.is_stopped() => return None,
-            TrialResult::Interrupted(finished) => finished.result.record.trial.set_cut_short(INTERRUPTED),
+            TrialResult::Interrupted(finished) => {
+                finished.result.trial.cut_short = Some(INTERRUPTED.to_owned())
+            }
             _ => {}
         }
         Some(result)
@@ -331,5 +328,5 @@ fn show(bar: &TrialBar, result: &TrialResult, line: Option<&str>) {
     if !disturbed.is_empty() {
         bar.remark(&format!("the machine disturbed {}", disturbed.join(", ")));
     }
-    bar.finish(trial);
+    bar.finish_trial(trial);
 }

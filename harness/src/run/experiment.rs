@@ -4,8 +4,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use queuebench_harness::user_code::UserCode;
 use queuebench_reports::objective::Objective;
-use queuebench_reports::record::Warning;
+use queuebench_reports::run::Warning;
 use queuebench_reports::sweep::Axis;
 
 use crate::profile::Profile;
@@ -70,6 +71,7 @@ pub(crate) struct Experiment {
     pub(crate) venue: Venue,
     /// What the record says about a run of the library.
     pub(crate) notes: Vec<Warning>,
+    pub(crate) user_code: UserCode,
 }
 
 /// A complete load, its subjects, and what is asked about them.
@@ -106,6 +108,7 @@ impl From<RunSpec> for Experiment {
             data_dir: None,
             venue: Venue::Processes,
             notes: Vec::new(),
+            user_code: UserCode::default(),
         }
     }
 }

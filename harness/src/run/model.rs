@@ -21,7 +21,6 @@ use queuebench_reports::sweep::Sweep;
 
 use super::engine::Engine;
 use super::engine::journal::Journal;
-use super::experiment::record::empty_record;
 use super::experiment::{Experiment, Remarks, secrets};
 use super::{RunReport, begin_parts, finish, measure};
 use crate::cli::flags::Command;
@@ -34,6 +33,8 @@ mod numbers;
 mod outputs;
 mod sentences;
 mod site;
+
+use queuebench_reports::run;
 
 use case::Case;
 use site::{SimulatedSite, Tried};
@@ -103,7 +104,7 @@ fn run(
     is_drawn: bool,
 ) -> anyhow::Result<(RunReport, Vec<Tried>)> {
     let (compared, profile) = (spec.compared.clone(), secrets::shown(&spec.profile)?);
-    let record = Run { compared, profile, ..empty_record("model".to_owned()) };
+    let record = run::Run { id: "model".to_owned(), compared, profile: profile.into(), ..Default::default() };
     let mut whole = Journal::begin(record, RunFolder::create(out, "model")?, String::new())?;
     whole.writes_all = is_drawn;
     let (sweep, mut parts) = begin_parts(whole, &axes, points)?;

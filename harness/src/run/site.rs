@@ -2,8 +2,9 @@
 
 use std::rc::Rc;
 
+use queuebench_model::{DeliveryVerdict, Doubt, Durability, Subject};
 use queuebench_queue::with_causes;
-use queuebench_reports::record::{self, DeliveryVerdict, Doubt, Subject, Warning};
+use queuebench_reports::run::Warning;
 use queuebench_testcontainers::{Provisioner, Running};
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +31,8 @@ mod shipped;
 pub(crate) mod trial_process;
 pub(crate) mod warm_up;
 
+use queuebench_harness::user_code::UserCode;
+
 use cell::{Cell, TrialResult};
 use guest::Visit;
 use servers::Servers;
@@ -41,6 +44,7 @@ pub(crate) struct Site {
     /// With these, the run starts no server and reaches none.
     pub(crate) machines: Option<Rc<Machines>>,
     pub(crate) venue: Venue,
+    pub(crate) user_code: UserCode,
     pub(crate) ui: Ui,
     pub(crate) stop: CancellationToken,
     pub(crate) seed: u64,
@@ -70,6 +74,7 @@ impl Site {
         servers: Servers,
         machines: Option<Rc<Machines>>,
         venue: Venue,
+        user_code: UserCode,
         seed: u64,
         ui: &Ui,
         stop: &CancellationToken,
@@ -79,6 +84,7 @@ impl Site {
             servers,
             machines,
             venue,
+            user_code,
             ui,
             stop,
             seed,
@@ -131,27 +137,22 @@ impl Site {
         if let Some(reason) = admission.refusal {
             return Ok((Err(Skip::Refused(reason)), warnings));
         }
-        let mut subject = Subject {
-            name: request.name.clone(),
-            backend: request.backend.name().to_owned(),
-            version: self.servers.version(request),
-            provisioner: self.servers.provisioner(request),
-            // The requested class, until a trial reports the client's promise.
-            durability: match request.backend.is_embedded() {
-                true => record::Durability::Volatile,
-                false => crate::shard::recorded_durability(Deployment::of(request).durability),
-            },
-            settings: visible_settings(&config),
-            trials: Vec::new(),
-            summary: indexmap::IndexMap::default(),
+        // The requested class, until a trial reports the client's promise.
+        let durability = match request.backend.is_embedded() {
+            true => Durability::Volatile,
+            false => crate::shard::recorded_durability(Deployment::of(request).durability),
         };
+        let provisioner = self.servers.provisioner(request);
+        let mut subject = Subject::new(&request.name, request.backend.name(), provisioner, durability);
+        subject.version = self.servers.version(request);
+        subject.settings = visible_settings(&config);
         if let Some(probed) = probed {
             probed.describe(&mut subject);
         }
         admission.describe(&mut subject);
         setup::describe_members(&self.servers, cell, &mut subject);
-        subject.set_deployment(&deployment);
-        subject.set_setup(setup::of(&self.servers, cell, &config));
+        subject.deployment = deployment;
+        subject.setup = setup::of(&self.servers, cell, &config);
         warnings.extend(conditions::of(&self.servers, cell));
         warnings.extend(self.servers.upgrade_warnings(cell));
         Ok((Ok(subject), warnings))
@@ -233,19 +234,19 @@ impl Site {
 
     fn is_sound(&self, request: &SubjectRequest, profile: &Profile, finished: &Finished) -> bool {
         // Damage to files can stay hidden until a later trial.
-        let damages_files = profile.faults.iter().any(|fault| {
-            fault.kind.cuts_power() || matches!(fault.kind, FaultKind::FullDisk | FaultKind::FailingDisk)
+        let damages_files = profile.timeline().into_iter().any(|fault| {
+            fault.cuts_power() || fault.is(FaultKind::FullDisk) || fault.is(FaultKind::FailingDisk)
         });
         let trial = finished.trial();
         let went_well = trial.delivery.acknowledged > 0
             && trial.delivery.verdict != DeliveryVerdict::Violated
-            && !matches!(trial.doubt(), Some(Doubt::Unreadable(_)))
+            && !matches!(trial.doubt, Some(Doubt::Unreadable(_)))
             && !trial.lost_server_or_queue();
         let has_ended =
             |server: &Running| server.provisioner() == Provisioner::Native && server.pids().is_empty();
         let lost_member = self.servers.breakable(request).iter().flat_map(|set| set.members()).any(has_ended);
         // Each trial begins on the old release, with data that no other has touched.
-        let was_upgraded = !trial.upgrades().is_empty();
+        let was_upgraded = !trial.upgrades.is_empty();
         went_well && !damages_files && !lost_member && !was_upgraded
     }
 

@@ -52,7 +52,8 @@ fn the_manual_has_the_table_of_what_each_backend_can_do() {
     let mut table =
         format!("| subject | {heads} | `replicas` | default limits |\n{}|\n", "|---".repeat(ASKED.len() + 3));
     let queues = BackendName::all().filter(|it| !it.backend.is_store() && !it.backend.has_own_processes());
-    let mut rows: Vec<_> = queues.map(|it| (it.name, "")).chain(VARIANTS).collect();
+    let queues: Vec<_> = queues.collect();
+    let mut rows: Vec<_> = queues.iter().map(|kind| (kind.name.as_str(), "")).chain(VARIANTS).collect();
     rows.sort_unstable();
     table.extend(rows.into_iter().map(|(name, setting)| row(name, setting)));
     let page =

@@ -1,6 +1,7 @@
 //! Consumers that work, fail, join and leave, held against arithmetic on real servers.
 
-use queuebench_reports::record::{ConsumerFigures, Run, Trial};
+use queuebench_model::ConsumerFigures;
+use queuebench_reports::record::{Run, Trial};
 
 use super::{assert_exit, assert_fails, page, queuebench, record, with_profile, words};
 
@@ -25,7 +26,7 @@ fn run(profile: &str, servers: &str) -> (Run, String) {
 fn trials(run: &Run) -> impl Iterator<Item = (&str, &Trial, ConsumerFigures)> {
     run.subjects.iter().map(|subject| {
         let trial = &subject.trials[0];
-        (subject.name.as_str(), trial, trial.phases[0].consumers().expect("the consumers' figures"))
+        (subject.name.as_str(), trial, trial.phases[0].decode().consumers.expect("the consumers' figures"))
     })
 }
 

@@ -1,6 +1,7 @@
 //! A queue is blamed or cleared only with evidence.
 
-use queuebench_reports::record::{Fate, Outcome, Trial};
+use queuebench_model::Fate;
+use queuebench_reports::record::{Outcome, Trial};
 
 use crate::common::trial;
 use crate::liar::Lie;
@@ -56,7 +57,7 @@ fn the_evidence_names_each_message_and_its_times() {
         (Lie::Withhold { every: 30 }, "1s", Fate::Held, &[]),
         (Lie::Duplicate { every: 30 }, "20s", Fate::Repeated, &["received", "received again"]),
     ] {
-        let evidence = hundred_messages(lie, deadline).evidence().unwrap();
+        let evidence = hundred_messages(lie, deadline).decode().evidence.unwrap();
         let found: Vec<_> = evidence.messages.iter().map(|it| (it.fate, it.sequence.unwrap())).collect();
         assert_eq!(found, [29, 59, 89].map(|sequence| (fate, sequence)));
         assert_eq!(evidence.stretches.iter().map(|it| it.count).sum::<u64>(), 3);
@@ -66,12 +67,12 @@ fn the_evidence_names_each_message_and_its_times() {
         assert!((0.29..3.0).contains(&to) && to - from < 0.002 && from <= acknowledged, "{first:?}");
         assert_eq!(first.deliveries.iter().map(|it| &it.outcome).collect::<Vec<_>>(), outcomes);
     }
-    assert_eq!(hundred_messages(Lie::Honest, "20s").evidence(), None);
+    assert_eq!(hundred_messages(Lie::Honest, "20s").decode().evidence, None);
 }
 
 #[test]
 fn every_altered_message_is_listed() {
-    let evidence = hundred_messages(Lie::Corrupt { every: 30 }, "1s").evidence().unwrap();
+    let evidence = hundred_messages(Lie::Corrupt { every: 30 }, "1s").decode().evidence.unwrap();
     let altered = evidence.messages.iter().filter(|it| it.fate == Fate::Altered);
     let outcomes: Vec<_> = altered.map(|it| &it.deliveries.last().unwrap().outcome).collect();
     assert_eq!(outcomes, ["received with a wrong checksum"; 3]);
@@ -83,7 +84,7 @@ fn the_evidence_is_bounded_and_has_the_key_whichever_producer_sent_it() {
     let profile = crate::PROFILE.replace("producers = 1", "producers = 3").replace("count = 1", "count = 4")
         + "[[phase]]\nname = 'rush'\nmodel = 'closed'\nin_flight = 3\nduration = '100ms'\n";
     let (outcome, told) = trial(Lie::LoseKey("key-000002"), &profile);
-    let evidence = outcome.trial.evidence().unwrap();
+    let evidence = outcome.trial.decode().evidence.unwrap();
     assert_eq!(evidence.stretches.iter().map(|it| it.count).sum::<u64>(), told);
     assert!(told > 2_000 && (500..=1_000).contains(&evidence.messages.len()));
     assert!(evidence.messages.iter().all(|it| it.key.as_deref() == Some("key-000002")));

@@ -1,10 +1,9 @@
 //! Judges the failed calls of a load test's operation. They fail the run, unless they are within a limit of the user's.
 
+use queuebench_model::{Phase, Subject, Trial};
+
 use super::gate::{Gate, Slo};
-use crate::{
-    facts::{Phase, Run, Subject, Trial},
-    statistics::Metric,
-};
+use crate::{run::Run, statistics::Metric};
 
 /// Whether a gate or the objective allows the failed calls of every trial, and of every phase in it.
 ///

@@ -6,15 +6,16 @@
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
+use queuebench_model::{Subject, Verdict};
 use serde::Serialize;
 
 use super::warnings::bottleneck::what_to_raise;
 use crate::{
     conclusion::{Concluded, Conditions},
-    facts::{Run, Subject, Verdict, Warning, WarningCode},
+    run::{AckPromise, Run, Warning, WarningCode},
     statistics::{
-        Direction, Metric, Rule, TRIALS_MIN, by_round, headline_phase, is_busy, is_limited, median,
-        ranking_metrics,
+        Direction, Metric, Rule, TRIALS_MIN, by_round, fell_behind, headline_phase, is_busy, is_limited,
+        median, ranking_metrics,
     },
     text::and,
 };
@@ -52,7 +53,7 @@ pub(crate) fn place(run: &Concluded, is_open: bool) -> Placed<'_> {
         let (_, warnings) =
             alike.entry((&warning.spelling, question.remedy(warning))).or_insert((text, Vec::new()));
         // A caveat quotes only its first warning.
-        if warnings.first().is_some_and(|first| first.text != warning.text) {
+        if warnings.first().is_some_and(|first| first.words() != warning.words()) {
             notes.push(warning);
         }
         warnings.push(warning);
@@ -104,7 +105,7 @@ fn is_method(run: &Concluded, warning: &Warning) -> bool {
         // Nobody takes a queue in our own process for a durable one.
         Some(WarningCode::DurabilityDiffers) => {
             let servers = run.subjects.iter().filter(|subject| !subject.is_embedded());
-            servers.map(|subject| subject.promise).collect::<BTreeSet<_>>().len() < 2
+            servers.map(|subject| AckPromise::of(subject)).collect::<BTreeSet<_>>().len() < 2
         }
         // The median absorbs a few limited trials, and our threads are the usual limit of an in-process queue.
         Some(WarningCode::GeneratorLimited) => {
@@ -219,7 +220,7 @@ impl<'r> Question<'r> {
             WarningCode::RareStalls if self.has_limit && subject?.hold.as_ref().is_none() => {
                 "Add `--hold 2m` to measure across the stalls."
             }
-            WarningCode::OfferedRateNotReached if subject?.fell_behind(&self.steady_phase()?) => LOWER_RATE,
+            WarningCode::OfferedRateNotReached if fell_behind(subject?, &self.steady_phase()?) => LOWER_RATE,
             WarningCode::ConsumersFellBehind if is_about(&self.steady_phase()?) => LOWER_RATE,
             WarningCode::PacedOtherwise => {
                 "Measure the baseline again, with this version and the same `pacing_slack`."
@@ -238,7 +239,7 @@ impl<'r> Question<'r> {
             }
             _ => return None,
         };
-        Some(format!("{}. {advice}", warning.text.trim_end_matches('.')).trim_end().to_owned())
+        Some(format!("{}. {advice}", warning.words().trim_end_matches('.')).trim_end().to_owned())
     }
 
     /// What helps against a limit of the harness. One subject may need more threads, and another a larger window.

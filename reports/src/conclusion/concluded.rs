@@ -2,12 +2,16 @@
 
 use std::ops::Deref;
 
-use super::finding::Breach;
-use super::objective::{Judgement, Objective};
+use queuebench_model::Subject;
+
+use super::{
+    finding::Breach,
+    objective::{Judgement, Objective},
+};
 use crate::{
     conclusion::{Conclusion, Curves, Finding, FindingKind, SubjectConclusion},
-    facts::{Facts, Run, Subject, Warning},
     record,
+    run::{Run, Warning},
     statistics::NOISE_THRESHOLD,
 };
 
@@ -26,8 +30,8 @@ impl Concluded {
     }
 
     pub(super) fn with_points(record: &record::Run, points: Vec<Conclusion>) -> Self {
-        let facts = Facts::decode(record);
-        Self { conclusion: Conclusion::of_facts(&facts, points), run: facts.run }
+        let run = Run::decode(record);
+        Self { conclusion: Conclusion::of_run(&run, points), run }
     }
 
     pub(crate) fn conclusion(&self) -> &Conclusion {

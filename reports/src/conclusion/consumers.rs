@@ -1,7 +1,9 @@
 //! Finds what held working consumers back.
 
+use queuebench_model::{ConsumerFigures, Phase, Subject};
+
 use crate::{
-    facts::{ConsumerFigures, Phase, Run, Subject},
+    run::Run,
     statistics::{consumers_fell_behind, median},
     text::{count, in_millis, rounded},
 };
@@ -112,7 +114,7 @@ mod tests {
     fn a_group_that_has_not_formed_lacks_no_partitions() {
         let (mut run, _) = crate::sample::raw(1);
         for (idle, wanted) in [(1, Some("1 of 2 consumers had no partition")), (2, None)] {
-            run.subjects[2].trials[0].phases[1].set_unassigned(idle, 2);
+            run.subjects[2].trials[0].phases[1].edit(|phase| phase.unassigned = Some((idle, 2)));
             let run = Run::decode(&run);
             assert_eq!(consumer_limit_in(&run, &run.subjects[2], "steady-2k").as_deref(), wanted);
         }

@@ -1,5 +1,6 @@
 //! What the curves of a run show together: where each subject ends, and who has the lowest p95 in which range of rates.
 
+use queuebench_model::{RateStep, Subject};
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
@@ -8,8 +9,8 @@ use super::{
     sweep::{Measure, Slice, Sweep},
 };
 use crate::{
-    facts::{Counted, RateStep, Run, Subject},
-    statistics::{Curve, CurvePoint, Metric},
+    run::{Counted, Run},
+    statistics::{Curve, CurvePoint, Metric, rate_step},
     text::{distinct, magnitude},
 };
 
@@ -55,7 +56,7 @@ impl Curves {
             ended_early: subject.curve.ended_early.clone(),
             ..SubjectCurve::new(subject, Curve::of(&subject.curve.steps).without_tries())
         };
-        Self::ranked(run.subjects.iter().map(curve).collect(), run.counted)
+        Self::ranked(run.subjects.iter().map(curve).collect(), run.counted())
     }
 
     fn ranked(mut subjects: Vec<SubjectCurve>, counted: Counted) -> Option<Self> {
@@ -195,15 +196,15 @@ impl Sweep {
                 let groups = (metric == Metric::EndToEndP95).then_some(run.profile.consumer_groups);
                 let measured = run.subject(name).into_iter().flat_map(|subject| subject.counted(&phase));
                 let whole = measured.filter(|(trial, _)| trial.cut_short.is_none());
-                let found = whole.filter_map(|(trial, phase)| RateStep::of_facts(trial, phase, groups));
+                let found = whole.filter_map(|(trial, phase)| rate_step(trial, phase, groups));
                 // The key may be the rate of another phase. Random arrivals miss a rate by far less than this.
                 let swept = found.filter(|step| (step.offered_per_s / offered_per_s).ln().abs() < 0.3);
                 steps.extend(swept.map(|step| RateStep { offered_per_s, ..step }));
             }
             // A promise that broke at one rate keeps the subject out of the ranking at all of them.
-            let worst = runs().filter_map(|run| run.subject(name)).max_by_key(|subject| &subject.outcome)?;
+            let worst = runs().filter_map(|run| run.subject(name)).max_by_key(|subject| subject.outcome())?;
             subjects.push(SubjectCurve::new(worst, Curve::of(&steps)));
         }
-        Curves::ranked(subjects, runs().next()?.counted)
+        Curves::ranked(subjects, runs().next()?.counted())
     }
 }

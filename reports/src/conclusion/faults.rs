@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use queuebench_model::{
+    Fault, FaultCost, MessagesHit, Subject, Trial,
+    recovery::{FaultRecovery, phase_of, recovery_after, recovery_after_client_fault},
+};
 use serde::Serialize;
 
 use crate::{
-    facts::{Fault, FaultCost, MessagesHit, Run, Subject, Trial},
-    statistics::{FaultRecovery, median, phase_of, recovery_after, recovery_after_client_fault},
+    run::{Run, Tuning},
+    statistics::median,
 };
 
 /// What one fault cost, or several that overlap. The figures are medians over the trials.
@@ -64,7 +68,7 @@ fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
     let faults: Vec<Fault> =
         cost.faults.iter().filter_map(|index| trial.faults.get(*index)).cloned().collect();
     Some(FaultResult {
-        kinds: faults.iter().map(|fault| fault.name.clone()).collect(),
+        kinds: faults.iter().map(|fault| fault.name().to_owned()).collect(),
         faults,
         start_s: in_most(&start_s)?,
         outage_s: in_most(&|_, cost| Some(cost.outage_s()))?,
@@ -78,7 +82,7 @@ fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
         },
         delayed_after_s: in_most(&|_, cost| Some(cost.delayed_after_s))?,
         longest_delay_s: in_most(&|_, cost| cost.longest_delay_s),
-        longest_delay_is_lower_bound: in_half(|trial, _| trial.lacks_messages),
+        longest_delay_is_lower_bound: in_half(|trial, _| trial.lacks_messages()),
         recovery_s: in_most(&recovery_s),
         election_timeout_s: cost.election_timeout_s,
         new_leader_s: in_most(&|trial, cost| Some(cost.new_leader_at_s? - start_s(trial, cost)?)),
@@ -91,10 +95,10 @@ fn start_s(trial: &Trial, cost: &FaultCost) -> Option<f64> {
 
 /// By the same rules as the metric `recovery_us`.
 fn recovery_s(trial: &Trial, cost: &FaultCost) -> Option<f64> {
-    if trial.lacks_messages {
+    if trial.lacks_messages() {
         return None;
     }
-    if trial.faults.iter().all(|fault| fault.hit_client) {
+    if trial.faults.iter().all(|fault| fault.hit_client()) {
         return recovery_after_client_fault(trial, trial.faults.get(*cost.faults.first()?)?);
     }
     Some(cost.recovered_at_s? - start_s(trial, cost)?)
@@ -124,7 +128,7 @@ pub(crate) enum Lack {
 
 pub(super) fn unrecovered(run: &Run, subject: &Subject) -> Option<Unrecovered> {
     let trials = recoveries(subject);
-    if subject.faults().all(|fault| fault.hit_client)
+    if subject.faults().all(|fault| fault.hit_client())
         || !in_half(&trials, |after| after.recovery_s().is_none())
     {
         return None;
@@ -158,7 +162,7 @@ pub(super) fn unrecovered(run: &Run, subject: &Subject) -> Option<Unrecovered> {
 /// Whether the killed replica was back before another one answered, so that the outage is not that of a fail-over.
 /// Nobody expects a single server to answer while it is dead.
 pub(crate) fn awaited_restart(subject: &Subject) -> bool {
-    subject.tuning.replicas > Some(1) && in_half(&recoveries(subject), |after| after.awaited_restart)
+    Tuning::of(subject).replicas > Some(1) && in_half(&recoveries(subject), |after| after.awaited_restart)
 }
 
 /// Whether a condition holds for some fault in at least half of the trials.

@@ -1,5 +1,6 @@
 //! One thing that a run shows, as typed values.
 
+use queuebench_model::{Drift, Holding, Stage, Subject};
 use serde::Serialize;
 
 use super::{
@@ -7,8 +8,8 @@ use super::{
     upgrade::UpgradeResult,
 };
 use crate::{
-    facts::{Counted, Drift, Holding, Run, Stage, Subject},
     record::GateResult,
+    run::{Counted, Run},
     text::last_lines,
 };
 
@@ -191,7 +192,7 @@ impl Finding {
             log: None,
             upgrade: None,
             fault: None,
-            counted: run.counted,
+            counted: run.counted(),
             by_stage: Vec::new(),
             detail: Detail::None,
             breach: None,

@@ -1,5 +1,7 @@
 //! Finds all that one run or point shows. A new kind of finding gets a function here.
 
+use queuebench_model::{Fault, Holding, Stage, Subject, Trial, Verdict, ViolationKind};
+
 use super::{
     calls::are_errors_allowed,
     faults::{self, FaultResult},
@@ -9,10 +11,7 @@ use super::{
 };
 use crate::{
     conclusion::{Counts, DeliveryState, StageCounts, SubjectConclusion},
-    facts::{
-        Facts, Fault, Holding, Ledger, Run, Stage, Subject, Trial, TrialLedger, Verdict, ViolationKind,
-        WarningCode,
-    },
+    run::{Run, WarningCode},
     statistics::{Metric, ranking_metrics},
     text::distinct,
 };
@@ -20,11 +19,10 @@ use crate::{
 mod speed;
 
 /// In no order. `subjects` are the conclusions about the subjects of the run.
-pub(super) fn of_run(facts: &Facts, subjects: &[SubjectConclusion]) -> Vec<Finding> {
-    let run = &facts.run;
+pub(super) fn of_run(run: &Run, subjects: &[SubjectConclusion]) -> Vec<Finding> {
     let mut all = Vec::new();
-    for ((subject, ledger), concluded) in facts.each().zip(subjects) {
-        let finder = Finder { run, subject, ledger, concluded };
+    for (subject, concluded) in run.subjects.iter().zip(subjects) {
+        let finder = Finder { run, subject, concluded };
         all.extend(finder.broken_promise());
         all.extend(finder.refused_upgrade());
         all.extend(finder.not_verified());
@@ -45,7 +43,7 @@ pub(super) fn of_run(facts: &Facts, subjects: &[SubjectConclusion]) -> Vec<Findi
         all.extend(finder.fault_costs());
     }
     all.extend(no_fault_injected(run));
-    all.extend(run.unreadable.iter().map(|cause| Finding {
+    all.extend(run.profile.unreadable.iter().map(|cause| Finding {
         cause: Some(cause.clone()),
         ..Finding::new(FindingKind::UnreadableValue, run, None)
     }));
@@ -60,7 +58,6 @@ pub(super) fn of_run(facts: &Facts, subjects: &[SubjectConclusion]) -> Vec<Findi
 struct Finder<'r> {
     run: &'r Run,
     subject: &'r Subject,
-    ledger: &'r Ledger,
     concluded: &'r SubjectConclusion,
 }
 
@@ -95,8 +92,8 @@ impl Finder<'_> {
     /// Whether its losses break its promise. A subject may break it in another way, and lose only what it may.
     fn is_loss_forbidden(&self) -> bool {
         self.concluded.is_broken()
-            && (self.ledger.broken_elsewhere.is_some()
-                || self.ledger.trials.iter().any(TrialLedger::may_be_broken_by_loss))
+            && (self.subject.broken_elsewhere.is_some()
+                || self.subject.trials.iter().any(Trial::may_be_broken_by_loss))
     }
 
     fn broken_promise(&self) -> Option<Finding> {
@@ -107,13 +104,13 @@ impl Finder<'_> {
         let loss = self.counting(kind, |stage| stage.counts.lost, |counts| counts.acknowledged);
         let mut finding =
             loss.filter(|_| self.is_loss_forbidden()).unwrap_or_else(|| self.finding(kind, None));
-        let broken: Vec<_> = self.ledger.trials.iter().filter(|trial| trial.is_broken()).collect();
+        let broken: Vec<_> = self.subject.trials.iter().filter(|trial| trial.is_broken()).collect();
         let of_first = broken.first().map_or(&[][..], |trial| &trial.delivery.violations);
         finding.cause = (!of_first.is_empty()).then(|| of_first.join("; "));
-        let mut further: Vec<_> = broken.iter().flat_map(|trial| &trial.violations).collect();
+        let mut further: Vec<_> = broken.iter().flat_map(|trial| trial.violations()).collect();
         if broken.iter().any(|trial| trial.delivery.lost > 0 && trial.may_be_broken_by_loss()) {
             finding.detail = Detail::BrokenByLoss;
-        } else if let Some(incident) = &self.ledger.broken_elsewhere {
+        } else if let Some(incident) = &self.subject.broken_elsewhere {
             finding.detail = Detail::BrokenElsewhere;
             finding.cause = Some(incident.clone());
         } else {
@@ -122,7 +119,7 @@ impl Finder<'_> {
         if finding.count.is_some() {
             further.retain(|violation| violation.kind != ViolationKind::Lost);
         }
-        let further = distinct(further.into_iter().map(|violation| &violation.sentence));
+        let further = distinct(further.iter().map(|violation| &violation.sentence));
         let further_violations = further.into_iter().map(str::to_owned).collect();
         finding.breach = Some(Breach { trials: broken.len(), further_violations });
         Some(finding)
@@ -181,7 +178,7 @@ impl Finder<'_> {
     }
 
     fn ended_server(&self) -> Option<Finding> {
-        let ended: Vec<_> = self.ledger.trials.iter().flat_map(|trial| &trial.ended_servers).collect();
+        let ended: Vec<_> = self.subject.trials.iter().flat_map(|trial| &trial.ended_servers).collect();
         let first = ended.first()?;
         let mut finding = self.counting_trials(FindingKind::ServerEnded, first.to_string(), ended.len());
         finding.log = LogQuote::of(format!("logs/{}.log ends with", first.name), &first.last_lines);
@@ -190,7 +187,7 @@ impl Finder<'_> {
 
     fn queue_gone(&self) -> Option<Finding> {
         let answers: Vec<_> =
-            self.ledger.trials.iter().filter_map(|trial| trial.queue_gone.clone()).collect();
+            self.subject.trials.iter().filter_map(|trial| trial.queue_gone.clone()).collect();
         let mut finding =
             self.counting_trials(FindingKind::QueueGone, answers.first()?.clone(), answers.len());
         finding.out_of = Some(self.subject.trials.len() as u64);
@@ -218,14 +215,13 @@ impl Finder<'_> {
 
     /// What all the trials with a loss went through.
     fn occasion_of_loss(&self) -> Detail {
-        let all = self.subject.trials.iter().zip(&self.ledger.trials);
-        let lossy = all.filter(|(_, ledger)| ledger.delivery.lost > 0);
-        let faults = || lossy.clone().map(|(trial, _)| &trial.faults);
-        let ended_worker = |(trial, ledger): (&Trial, &TrialLedger)| {
-            ledger.delivery.promise.is_at_most_once()
+        let lossy = self.subject.trials.iter().filter(|trial| trial.delivery.lost > 0);
+        let faults = || lossy.clone().map(|trial| &trial.faults);
+        let ended_worker = |trial: &Trial| {
+            trial.delivery.promise.is_at_most_once()
                 && trial.program.is_some_and(|program| program.interrupted > 0)
         };
-        match distinct(faults().flatten().map(|fault| &fault.name))[..] {
+        match distinct(faults().flatten().map(Fault::name))[..] {
             _ if faults().all(|faults| faults.iter().any(Fault::cut_power)) => Detail::PowerCut,
             _ if lossy.clone().all(ended_worker) => Detail::EndedWorker,
             [kind] if faults().all(|faults| !faults.is_empty()) => Detail::Fault(kind.to_owned()),
@@ -234,14 +230,14 @@ impl Finder<'_> {
     }
 
     fn allowed_witness_loss(&self) -> Option<Finding> {
-        let lost = self.ledger.in_witness(|ledger| ledger.lost);
+        let lost = self.subject.in_witness(|ledger| ledger.lost);
         if lost == 0 || self.is_loss_forbidden() {
             return None;
         }
         let mut finding = self.finding(FindingKind::AllowedWitnessLoss, None);
         finding.add_count(StageCount { stage: Stage::Rounds, count: lost });
-        finding.out_of = Some(self.ledger.in_witness(|ledger| ledger.acknowledged));
-        let mut witnesses = self.ledger.trials.iter().filter_map(|trial| trial.witness.as_ref());
+        finding.out_of = Some(self.subject.in_witness(|ledger| ledger.acknowledged));
+        let mut witnesses = self.subject.trials.iter().filter_map(|trial| trial.witness.as_ref());
         if witnesses.all(|witness| witness.before_fault > 0 && witness.delivery.lost >= witness.before_fault)
         {
             finding.detail = Detail::KeptNothing;
@@ -250,7 +246,7 @@ impl Finder<'_> {
     }
 
     fn children(&self) -> Option<Finding> {
-        let holdings = Holding::sums(self.ledger.trials.iter().flat_map(|trial| &trial.holdings));
+        let holdings = Holding::sums(self.subject.trials.iter().flat_map(|trial| &trial.holdings));
         let of_first = holdings.first()?.holds;
         let agrees = |child: &Holding| {
             child.holds == of_first && child.alone + child.missing + child.lost_of_witness == 0
@@ -277,7 +273,8 @@ impl Finder<'_> {
     }
 
     fn server_limits(&self) -> Vec<Finding> {
-        let limits = self.ledger.server_limits.iter().map(|(stage, limit)| Finding {
+        let reached = self.subject.server_limits();
+        let limits = reached.iter().map(|(stage, limit)| Finding {
             stage: Some(*stage),
             log: LogQuote::of(format!("The server of {} said", self.subject.name), &limit.log_lines),
             ..self.finding(FindingKind::ServerLimit, Some(limit.to_string()))
@@ -331,7 +328,7 @@ impl Finder<'_> {
     }
 
     fn unreadable_values(&self) -> Vec<Finding> {
-        let values = self.ledger.unreadable.iter().cloned();
+        let values = self.subject.recorded.unreadable_details.iter().cloned();
         values.map(|cause| self.finding(FindingKind::UnreadableValue, Some(cause))).collect()
     }
 }

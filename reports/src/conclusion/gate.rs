@@ -13,27 +13,34 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::{
-    facts::{Facts, Holding, Ledger},
-    record,
-    statistics::{Metric, Scale, Unit, may_hide_outage, ratio_across, spelling},
-    text::{ratio, significant, whole},
+use queuebench_model::{
+    Holding, Subject,
+    condition::{self, Condition, LedgerCount, Limit, Operator, Target},
+    recovery::may_hide_outage,
 };
 
-use reading::{Measured, Reading};
+use crate::{
+    record,
+    run::Run,
+    statistics::{Metric, Scale, ratio_across},
+    text::{ratio, significant, whole},
+};
+use reading::Reading;
 
 mod baseline;
 mod growth;
-mod parse;
 mod reading;
 mod slo;
 
 pub use crate::record::{AgainstBaseline, GateResult};
 pub use baseline::differences;
+#[doc(hidden)]
+pub use baseline::differences_between;
 pub(crate) use baseline::{canonical_load, counterpart};
 #[doc(hidden)]
 pub use growth::judge_growth;
-pub use parse::ParseGateError;
+#[doc(inline)]
+pub use queuebench_model::condition::ParseGateError;
 pub use slo::Slo;
 
 /// A parsed gate.
@@ -44,14 +51,6 @@ pub struct Gate {
     operator: Operator,
     limit: Limit,
     any_baseline: bool,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-enum Target {
-    /// `SUBJECT.PHASE`, and the metric.
-    Phase(String, Metric),
-    /// `SUBJECT`, and the index into [`DELIVERY_COUNTS`].
-    Delivery(String, usize),
 }
 
 /// Whether the pattern is `*` or equals the name.
@@ -68,67 +67,21 @@ fn matches_pair(pattern: &str, subject: &str, phase: &str) -> bool {
 }
 
 /// Sums one count over all stages of a subject.
-type Total = fn(&Ledger) -> u64;
-
-/// The counts of the ledger that a gate can name.
-const DELIVERY_COUNTS: [(&str, Total); 10] = [
-    ("lost", |all| all.total(|ledger| ledger.lost) + all.in_witness(|ledger| ledger.lost)),
-    ("duplicated", |all| all.total(|ledger| ledger.duplicated)),
-    ("reordered", |all| all.total(|ledger| ledger.reordered)),
-    ("corrupted", |all| all.total(|ledger| ledger.corrupted)),
-    ("stray", |all| all.total(|ledger| ledger.stray)),
-    ("unknown", |all| all.total(|ledger| ledger.unknown)),
-    ("rejected", |all| all.total(|ledger| ledger.rejected)),
-    ("consumer_restarts", |all| all.stages.iter().map(|ledger| ledger.consumer_restarts).sum()),
-    ("dead_letters", |all| all.stages.iter().map(|ledger| ledger.dead_letters).sum()),
-    ("child_lacks", |all| all.trials.iter().map(|trial| Holding::lacking_copies(&trial.holdings)).sum()),
-];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operator {
-    Less,
-    LessOrEqual,
-    Greater,
-    GreaterOrEqual,
-    Equal,
-    NotEqual,
-}
-
-impl Operator {
-    fn holds(self, value: f64, limit: f64) -> bool {
-        match self {
-            Self::Less => value < limit,
-            Self::LessOrEqual => value <= limit,
-            Self::Greater => value > limit,
-            Self::GreaterOrEqual => value >= limit,
-            Self::Equal => (value - limit).abs() < f64::EPSILON,
-            Self::NotEqual => (value - limit).abs() >= f64::EPSILON,
+fn total(subject: &Subject, count: LedgerCount) -> u64 {
+    match count {
+        LedgerCount::Lost => subject.total(|all| all.lost) + subject.in_witness(|all| all.lost),
+        LedgerCount::Duplicated => subject.total(|all| all.duplicated),
+        LedgerCount::Reordered => subject.total(|all| all.reordered),
+        LedgerCount::Corrupted => subject.total(|all| all.corrupted),
+        LedgerCount::Stray => subject.total(|all| all.stray),
+        LedgerCount::Unknown => subject.total(|all| all.unknown),
+        LedgerCount::Rejected => subject.total(|all| all.rejected),
+        LedgerCount::ConsumerRestarts => subject.ledgers().iter().map(|stage| stage.consumer_restarts).sum(),
+        LedgerCount::DeadLetters => subject.ledgers().iter().map(|stage| stage.dead_letters).sum(),
+        LedgerCount::ChildLacks => {
+            subject.trials.iter().map(|trial| Holding::lacking_copies(&trial.holdings)).sum()
         }
     }
-
-    /// Whether it holds for a value somewhere in the interval.
-    fn may_hold(self, [low, high]: [f64; 2], limit: f64) -> bool {
-        match self {
-            Self::Equal => (low..=high).contains(&limit),
-            _ => self.holds(low, limit) || self.holds(high, limit),
-        }
-    }
-
-    /// Whether it holds for every value in the interval.
-    fn must_hold(self, interval: [f64; 2], limit: f64) -> bool {
-        match self {
-            Self::NotEqual => !Self::Equal.may_hold(interval, limit),
-            _ => interval.into_iter().all(|value| self.holds(value, limit)),
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Limit {
-    /// In the record's unit.
-    Value(f64),
-    /// A multiple of the baseline's figure.
-    Baseline(f64),
 }
 
 /// The outcome of a gate.
@@ -316,11 +269,10 @@ impl Gate {
         run: &record::Run,
         baseline: Option<&record::Run>,
     ) -> Result<Vec<GateResult>, GateError> {
-        self.results(&Facts::decode(run), baseline.map(Facts::decode).as_ref())
+        self.results(&Run::decode(run), baseline.map(Run::decode).as_ref())
     }
 
-    fn results(&self, facts: &Facts, baseline: Option<&Facts>) -> Result<Vec<GateResult>, GateError> {
-        let run = &facts.run;
+    fn results(&self, run: &Run, baseline: Option<&Run>) -> Result<Vec<GateResult>, GateError> {
         if self.needs_baseline() && baseline.is_none() {
             return Err(GateError::NoBaseline { gate: self.text.clone() });
         }
@@ -328,24 +280,17 @@ impl Gate {
         let names: Vec<&str> = run.subjects.iter().map(|subject| subject.name.as_str()).collect();
         self.check_names(&names, &phases.iter().map(String::as_str).collect::<Vec<_>>())?;
         let mut results = Vec::new();
-        for measured @ (subject, _) in facts.each() {
-            let before = baseline.and_then(|baseline| {
-                let other = counterpart(run, subject, &baseline.run)?;
-                baseline.each().find(|(known, _)| known.name == other.name)
-            });
+        for subject in &run.subjects {
+            let before = baseline.and_then(|baseline| counterpart(run, subject, baseline));
             match &self.target {
-                Target::Delivery(pattern, index) if matches_name(pattern, &subject.name) => {
-                    let (key, count) = DELIVERY_COUNTS[*index];
-                    results.push(
-                        self.judge(measured, "delivery", key, before, |one| {
-                            Reading::of_ledger(one, key, count)
-                        }),
-                    );
+                Target::Delivery(pattern, count) if matches_name(pattern, &subject.name) => {
+                    let read = |one: &Subject| Reading::of_ledger(one, *count);
+                    results.push(self.judge(subject, "delivery", count.key(), before, read));
                 }
                 Target::Delivery(..) => {}
                 Target::Phase(pattern, metric) => {
                     let named = phases.iter().filter(|phase| matches_pair(pattern, &subject.name, phase));
-                    results.extend(named.map(|phase| self.judge_phase(measured, phase, *metric, before)));
+                    results.extend(named.map(|phase| self.judge_phase(subject, phase, *metric, before)));
                 }
             }
         }
@@ -354,19 +299,18 @@ impl Gate {
 
     fn judge_phase(
         &self,
-        measured: Measured<'_>,
+        subject: &Subject,
         phase: &str,
         metric: Metric,
-        before: Option<Measured<'_>>,
+        before: Option<&Subject>,
     ) -> GateResult {
-        let (subject, _) = measured;
         let metric = if subject.takes_operations() { metric.for_operations() } else { metric };
         let is_error_metric = matches!(metric, Metric::Errors | Metric::ErrorShare);
         let read = if is_error_metric { Reading::of_errors } else { Reading::of_phase };
-        let mut result = self.judge(measured, phase, metric.key(), before, |one| read(one, phase, metric));
+        let mut result = self.judge(subject, phase, metric.key(), before, |one| read(one, phase, metric));
         // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
-        let is_exact = read(measured, phase, metric).is_some_and(|it| !it.is_lower_bound);
-        if let (Limit::Baseline(times), Some((other, _)), false) = (self.limit, before, is_error_metric)
+        let is_exact = read(subject, phase, metric).is_some_and(|it| !it.is_lower_bound);
+        if let (Limit::Baseline(times), Some(other), false) = (self.limit, before, is_error_metric)
             && is_exact
             && let Some((ratio, ci95)) = ratio_across(other, subject, phase, metric)
         {
@@ -382,11 +326,11 @@ impl Gate {
 
     fn judge(
         &self,
-        measured: Measured<'_>,
+        subject: &Subject,
         phase: &str,
         metric: &str,
-        before: Option<Measured<'_>>,
-        figure: impl Fn(Measured<'_>) -> Option<Reading>,
+        before: Option<&Subject>,
+        figure: impl Fn(&Subject) -> Option<Reading>,
     ) -> GateResult {
         let limit = match self.limit {
             Limit::Value(limit) => Some(limit),
@@ -397,13 +341,13 @@ impl Gate {
             let possible = [bound, f64::MAX];
             self.operator.must_hold(possible, limit) || !self.operator.may_hold(possible, limit)
         };
-        let reading = figure(measured)
+        let reading = figure(subject)
             .filter(|it| !it.is_lower_bound || limit.is_some_and(|limit| decides(it.value, limit)));
         let value = reading.map(|it| it.value);
         let holds = value.zip(limit).is_some_and(|(value, limit)| self.operator.holds(value, limit));
         GateResult {
             gate: self.text.clone(),
-            subject: measured.0.name.clone(),
+            subject: subject.name.clone(),
             phase: phase.to_owned(),
             metric: metric.to_owned(),
             value,
@@ -418,7 +362,8 @@ impl FromStr for Gate {
     type Err = ParseGateError;
 
     fn from_str(text: &str) -> Result<Self, ParseGateError> {
-        parse::gate(text)
+        let Condition { target, operator, limit } = condition::gate(text)?;
+        Ok(Self { text: text.trim().to_owned(), target, operator, limit, any_baseline: false })
     }
 }
 
@@ -437,38 +382,22 @@ pub fn evaluate_all(
     run: &record::Run,
     baseline: Option<&record::Run>,
 ) -> Result<(Vec<GateResult>, bool), GateError> {
-    let facts = Facts::decode(run);
-    let baseline = baseline.map(Facts::decode);
-    let mut results = Vec::new();
-    for gate in gates {
-        results.extend(gate.results(&facts, baseline.as_ref())?);
-    }
+    let results = results_of_all(gates, &Run::decode(run), baseline.map(Run::decode).as_ref())?;
     let hold = results.iter().all(|result| result.holds);
     Ok((results, hold))
 }
 
-/// The factor from the suffix `word` to the record's unit; `None` if the suffix does not fit this kind of value.
-fn unit_factor(unit: Unit, word: &str) -> Option<f64> {
-    match unit {
-        _ if word.is_empty() => Some(1.0),
-        // `100m` is more likely a slip for `100ms` than a limit of 100 minutes, and such a gate would always pass.
-        Unit::Microseconds if word == "m" => None,
-        Unit::Microseconds => Some(spelling::nanoseconds(word)? / 1e3),
-        Unit::PerSecond => spelling::rate(word).map(|(messages, seconds)| messages / seconds),
-        Unit::Bytes => spelling::bytes(word),
-        Unit::Messages => spelling::messages(word),
-        Unit::Share => (word == "%").then_some(0.01),
+#[doc(hidden)]
+pub fn results_of_all(
+    gates: &[Gate],
+    run: &Run,
+    baseline: Option<&Run>,
+) -> Result<Vec<GateResult>, GateError> {
+    let mut results = Vec::new();
+    for gate in gates {
+        results.extend(gate.results(run, baseline)?);
     }
-}
-
-fn unit_words(unit: Unit) -> &'static str {
-    match unit {
-        Unit::Microseconds => "ns, us, ms, s or min",
-        Unit::PerSecond => "/s, k/s or M/s",
-        Unit::Bytes => "B, kB, MB, GB, KiB, MiB or GiB",
-        Unit::Messages => "no unit, k or M",
-        Unit::Share => "% or no unit",
-    }
+    Ok(results)
 }
 
 #[cfg(test)]

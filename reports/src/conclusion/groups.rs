@@ -2,9 +2,11 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use queuebench_model::Subject;
+
 use crate::{
-    facts::{AckPromise, Run, Subject},
     record::{Comparison, ComparisonVerdict},
+    run::{AckPromise, Run},
     sort::sort_by,
     statistics::{Direction, FaultSet, fault_set, ranking_metrics},
 };
@@ -24,7 +26,7 @@ impl Conditions {
     pub(crate) fn of(subject: &Subject, phase: &str) -> Self {
         Self {
             is_embedded: subject.is_embedded(),
-            promise: subject.promise,
+            promise: AckPromise::of(subject),
             faults: fault_set(subject, phase),
             excluded: if subject.broke_promise() {
                 Some("with a broken promise")
@@ -94,7 +96,7 @@ pub(crate) fn groups(run: &Run) -> Vec<Group<'_>> {
     }
     let mut groups = BTreeMap::new();
     for subject in subjects {
-        let (is_embedded, promise) = (subject.is_embedded(), subject.promise);
+        let (is_embedded, promise) = (subject.is_embedded(), AckPromise::of(subject));
         let label = class_label(is_embedded, promise);
         let group =
             groups.entry((is_embedded, Reverse(promise))).or_insert(Group { label, subjects: Vec::new() });

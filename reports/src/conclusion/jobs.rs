@@ -1,8 +1,8 @@
 //! Counts what became of jobs, beyond the ledger's own counts. All are sums over a subject's trials.
 
-use crate::facts::{ConsumerFigures, Doubt, Ledger, Subject};
+use queuebench_model::{ConsumerFigures, Doubt, Subject};
 
-/// The jobs of a user's program. A field without a comment is that of [`ProgramFigures`](crate::facts::ProgramFigures).
+/// The jobs of a user's program. A field without a comment is that of [`ProgramFigures`](queuebench_model::ProgramFigures).
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct ProgramJobs {
     pub(crate) done_twice: u64,
@@ -23,18 +23,18 @@ pub(crate) struct ProgramJobs {
 
 impl ProgramJobs {
     /// `None` unless the subject is a program.
-    pub(super) fn of(subject: &Subject, ledger: &Ledger) -> Option<Self> {
+    pub(super) fn of(subject: &Subject) -> Option<Self> {
         let mut jobs = Self {
-            kills: subject.faults().filter(|fault| fault.hit_client).count() as u64,
+            kills: subject.faults().filter(|fault| fault.hit_client()).count() as u64,
             ..Self::default()
         };
-        for (trial, ledger) in subject.trials.iter().zip(&ledger.trials) {
+        for trial in &subject.trials {
             let figures = trial.program?;
-            let is_unsettled = matches!(ledger.doubt, Some(Doubt::Unsettled(_)));
-            let held = if is_unsettled { figures.held(ledger.not_received) } else { 0 };
-            jobs.done_twice += figures.done_twice.unwrap_or(ledger.delivery.duplicated);
+            let is_unsettled = matches!(trial.doubt, Some(Doubt::Unsettled(_)));
+            let held = if is_unsettled { figures.held(trial.not_received) } else { 0 };
+            jobs.done_twice += figures.done_twice.unwrap_or(trial.delivery.duplicated);
             jobs.held += held;
-            jobs.unaccounted += ledger.not_received - held;
+            jobs.unaccounted += trial.not_received - held;
             jobs.late += figures.late;
             jobs.longest_wait_s = jobs.longest_wait_s.max(figures.longest_wait_s);
             jobs.stops += figures.stops;
@@ -91,8 +91,8 @@ pub(crate) struct LimitedJobs {
 
 impl LimitedJobs {
     /// `None` unless it did either.
-    pub(super) fn of(ledger: &Ledger) -> Option<Self> {
-        let limits = ledger
+    pub(super) fn of(subject: &Subject) -> Option<Self> {
+        let limits = subject
             .trials
             .iter()
             .filter_map(|trial| Some((trial.delivery_limit.as_ref()?, trial.delivery.lost)));

@@ -1,9 +1,10 @@
 //! The figures that a report leads with, for a caller that names no phase.
 
+use queuebench_model::Subject;
+
 use crate::{
     conclusion::Objective,
-    facts::{Counted, Run},
-    record,
+    run::{Counted, Run},
     statistics::{Metric, latency_phase, throughput_phase},
 };
 
@@ -18,25 +19,24 @@ pub struct MainFigures {
 }
 
 impl MainFigures {
-    pub fn of(run: &record::Run, subject: &record::Subject) -> Self {
-        let run = Run::decode(run);
-        let of_latency = Objective::of(&run).map(|objective| objective.phase).or_else(|| latency_phase(&run));
-        let of_throughput = throughput_phase(&run).or(of_latency.clone());
+    pub fn of(run: &Run, subject: &Subject) -> Self {
+        let of_latency = Objective::of(run).map(|objective| objective.phase).or_else(|| latency_phase(run));
+        let of_throughput = throughput_phase(run).or(of_latency.clone());
         Self::in_phases(
-            &run,
+            run,
             &subject.name,
             &of_latency.unwrap_or_default(),
             &of_throughput.unwrap_or_default(),
         )
     }
 
-    pub fn of_phase(run: &record::Run, subject: &record::Subject, phase: &str) -> Self {
-        Self::in_phases(&Run::decode(run), &subject.name, phase, phase)
+    pub fn of_phase(run: &Run, subject: &Subject, phase: &str) -> Self {
+        Self::in_phases(run, &subject.name, phase, phase)
     }
 
     fn in_phases(run: &Run, subject: &str, of_latency: &str, of_throughput: &str) -> Self {
         let figure = |phase, metric: Metric| {
-            let metric = if run.counted == Counted::Operations { metric.for_operations() } else { metric };
+            let metric = if run.counted() == Counted::Operations { metric.for_operations() } else { metric };
             run.subject(subject)?.figure(phase, metric)
         };
         let median = |phase, metric| figure(phase, metric).map(|figure| figure.median);

@@ -1,17 +1,16 @@
 //! Judges each subject of a comparison by the objective that `--slo` gave it.
 
+use queuebench_model::{Interval, StoredObjective, Subject, Verdict};
+
 use crate::{
     conclusion::{gate::Slo, summarize},
-    facts::{Facts, Ledger, Run, StoredObjective, Subject},
-    record::{self, Interval},
+    run::Run,
     statistics::{Direction, Metric},
     text::and,
 };
 
-mod hold;
+pub(super) mod hold;
 mod judge;
-
-pub use crate::facts::{Verdict, set_headroom};
 
 /// The folder, within the run's, of the search for headroom.
 pub const HEADROOM_FOLDER: &str = "headroom";
@@ -84,16 +83,16 @@ impl Objective {
     }
 
     /// Records it for a subject.
-    pub fn describe(&self, subject: &mut record::Subject) {
+    pub fn describe(&self, subject: &mut Subject) {
         let Self { conditions, phase, rate_per_s, worker_limit_per_s } = self.clone();
         let conditions = conditions.iter().map(ToString::to_string).collect();
-        StoredObjective { conditions, phase, rate_per_s, worker_limit_per_s }.encode(&mut subject.settings);
+        subject.objective = Some(StoredObjective { conditions, phase, rate_per_s, worker_limit_per_s });
     }
 
     /// The run's statistics must be filled in.
-    pub(super) fn judge(&self, run: &Run, subject: &Subject, ledger: &Ledger) -> Judgement {
+    pub(super) fn judge(&self, run: &Run, subject: &Subject) -> Judgement {
         let phases = self.phases(run);
-        let Assessment { verdict, reasons, miss } = self.verdict(run, subject, ledger, &phases);
+        let Assessment { verdict, reasons, miss } = self.verdict(run, subject, &phases);
         let highest_per_s = subject
             .headroom
             .and_then(|(highest, _)| highest)
@@ -109,18 +108,15 @@ impl Objective {
     }
 
     /// Judges a probe or a hold by the rules of any run. `alone` has one subject with that one trial.
-    pub fn judge_trial(&self, mut alone: record::Run) -> Assessment {
+    pub fn judge_trial(&self, mut alone: Run) -> Assessment {
         summarize(&mut alone);
-        let Facts { run, ledgers } = Facts::decode(&alone);
-        self.verdict_of_trials(&run, &run.subjects[0], &ledgers[0], &self.phases(&run))
+        self.verdict_of_trials(&alone, &alone.subjects[0], &self.phases(&alone))
     }
 
     /// The names of the subjects that meet it.
-    pub fn met_by<'r>(&self, run: &'r record::Run) -> Vec<&'r str> {
-        let facts = Facts::decode(run);
-        let verdicts = facts.each().map(|(subject, ledger)| self.judge(&facts.run, subject, ledger).verdict);
-        let met = run.subjects.iter().zip(verdicts).filter(|(_, verdict)| *verdict == Verdict::Met);
-        met.map(|(subject, _)| subject.name.as_str()).collect()
+    pub fn met_by<'r>(&self, run: &'r Run) -> Vec<&'r str> {
+        let met = run.subjects.iter().filter(|subject| self.judge(run, subject).verdict == Verdict::Met);
+        met.map(|subject| subject.name.as_str()).collect()
     }
 
     pub(crate) fn words(&self) -> String {

@@ -5,10 +5,12 @@
 
 use std::cmp::Reverse;
 
+use queuebench_model::{Interval, Subject};
+
 use crate::{
     conclusion::Conditions,
-    facts::{Run, Subject},
-    record::{Comparison, ComparisonVerdict, Interval},
+    record::{Comparison, ComparisonVerdict},
+    run::Run,
     sort::sort_by,
     statistics::{Direction, Metric, failed_shares, is_decided, is_limited, unsent_share},
 };

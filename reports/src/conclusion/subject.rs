@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use queuebench_model::{
+    Capacity, CapacityLimit, Count, Delivery, HoldResult, Outcome, Promise, Stage, Subject, Verdict,
+};
 use serde::Serialize;
 
 use super::{
-    HoldResult, Stage, Verdict,
     jobs::{ConsumerJobs, LimitedJobs, ProgramJobs},
     upgrade::messages_carried_over,
 };
 use crate::{
     conclusion::{Judgement, Objective},
-    facts::{Ledger, Outcome, Run, Subject, WarningCode, is_unfinished},
-    record::{Capacity, CapacityLimit, Count, Delivery, Promise},
+    run::{Run, WarningCode, is_unfinished},
     text::distinct,
 };
 
@@ -137,13 +138,13 @@ impl Counts {
 }
 
 impl DeliveryState {
-    fn of(run: &Run, subject: &Subject, ledger: &Ledger, outcome: Option<&Outcome>) -> Self {
+    fn of(run: &Run, subject: &Subject, outcome: Option<&Outcome>) -> Self {
         match outcome {
             Some(Outcome::Broken) => Self::Broken,
             _ if subject.trials.is_empty() => Self::NotMeasured,
             Some(Outcome::NotVerified(_)) => Self::NotVerified,
             _ if run.has_warning(WarningCode::ConsistencyUndecided, subject) => Self::Undecided,
-            _ if ledger.total(|stage| stage.lost) + ledger.in_witness(|witness| witness.lost) > 0 => {
+            _ if subject.total(|stage| stage.lost) + subject.in_witness(|witness| witness.lost) > 0 => {
                 Self::Missing
             }
             _ => Self::NoneLost,
@@ -152,9 +153,9 @@ impl DeliveryState {
 }
 
 impl SubjectConclusion {
-    pub(super) fn of(run: &Run, subject: &Subject, ledger: &Ledger, objective: Option<&Objective>) -> Self {
-        let stages = ledger
-            .stages
+    pub(super) fn of(run: &Run, subject: &Subject, objective: Option<&Objective>) -> Self {
+        let stages = subject
+            .ledgers()
             .iter()
             .map(|ledger| StageCounts {
                 stage: ledger.stage,
@@ -166,16 +167,16 @@ impl SubjectConclusion {
                 may_be_late: ledger.delivery.drain_deadline_passed,
             })
             .collect();
-        let counts = Counts::of(&Vec::from_iter(ledger.stages.iter().map(|stage| stage.counted())));
-        let mut outcome = subject.outcome.clone();
+        let counts = Counts::of(&Vec::from_iter(subject.ledgers().iter().map(|stage| stage.counted())));
+        let mut outcome = subject.outcome().clone();
         if subject.objective.is_some() && objective.is_none() {
             outcome =
                 outcome.max(Some(Outcome::NotVerified("the record's objective cannot be read".to_owned())));
         }
-        let in_trials: Vec<Delivery> = ledger.trials.iter().map(|trial| trial.delivery.clone()).collect();
+        let in_trials: Vec<Delivery> = subject.trials.iter().map(|trial| trial.delivery.clone()).collect();
         let violations = distinct(in_trials.iter().flat_map(|ledger| &ledger.violations));
         let mut errors = BTreeMap::new();
-        for (text, count) in ledger.trials.iter().flat_map(|trial| &trial.rejections) {
+        for (text, count) in subject.trials.iter().flat_map(|trial| &trial.rejections) {
             *errors.entry(text.clone()).or_default() += count;
         }
         let mut found = Self {
@@ -183,31 +184,31 @@ impl SubjectConclusion {
             name: subject.name.clone(),
             stages,
             counts,
-            state: DeliveryState::of(run, subject, ledger, outcome.as_ref()),
+            state: DeliveryState::of(run, subject, outcome.as_ref()),
             outcome,
             verdict: None,
             reasons: Vec::new(),
             highest_per_s: None,
             headroom: None,
-            holds: subject.holds.clone(),
+            holds: subject.stages.holds.clone(),
             cut_short: subject.cut_short(),
             in_trials: Counts::of(&in_trials),
             promise: in_trials.first().map(|ledger| ledger.promise.clone()),
             violations: violations
                 .into_iter()
-                .chain(ledger.broken_elsewhere.as_deref())
+                .chain(subject.broken_elsewhere.as_deref())
                 .map(str::to_owned)
                 .collect(),
-            program_jobs: ProgramJobs::of(subject, ledger),
+            program_jobs: ProgramJobs::of(subject),
             consumer_jobs: ConsumerJobs::of(subject),
-            limited_jobs: LimitedJobs::of(ledger),
-            carried_over: messages_carried_over(subject, ledger),
+            limited_jobs: LimitedJobs::of(subject),
+            carried_over: messages_carried_over(subject),
             judgement: None,
         };
         let mut searched = run.capacity.iter().flat_map(|search| &search.subjects);
         if let Some(objective) = objective {
-            found.take_judgement(objective.judge(run, subject, ledger), objective.rate_per_s);
-        } else if let Some((verdict, reason)) = subject.open_search.clone() {
+            found.take_judgement(objective.judge(run, subject), objective.rate_per_s);
+        } else if let Some((verdict, reason)) = subject.stages.open_search.clone() {
             found.verdict = Some(verdict);
             found.reasons = vec![reason];
         } else if let Some(capacity) = searched.find(|capacity| capacity.subject == subject.name) {

@@ -2,11 +2,11 @@
 
 use super::warnings;
 use crate::{
-    facts::{Facts, WarningCode},
     record::{
         self,
         folder::{FolderError, HOLD_FOLDER, RECORD_FILE, RunFolder, read_record},
     },
+    run::{Run, WarningCode},
     statistics::fill_in,
 };
 
@@ -20,7 +20,7 @@ impl RunFolder {
         self.count_released_hold(&mut run);
         if self.is_partial() {
             run.partial = true;
-            summarize(&mut run);
+            run.judge_with(summarize);
         }
         Ok(run)
     }
@@ -38,21 +38,11 @@ impl RunFolder {
     }
 }
 
-/// Fills summaries, comparisons, warnings and the delivery verdict of a record.
-///
-/// Recomputes the warnings that follow from the trials, and keeps those that the runner has added.
-pub fn summarize(run: &mut record::Run) {
-    let mut facts = Facts::decode(run);
-    fill_in(&mut facts.run);
-    let found = run.renew_warnings(WarningCode::is_derived, warnings::find(&facts));
+/// Fills in summaries, comparisons and the delivery verdict, and renews the warnings that follow from the trials.
+pub fn summarize(run: &mut Run) {
+    fill_in(run);
+    let found = warnings::find(run);
+    run.warnings.retain(|known| !known.code.is_some_and(WarningCode::is_derived));
     run.warnings.splice(0..0, found);
-    run.verdicts.delivery = super::delivery_verdict(&facts.run);
-    run.comparisons = facts.run.comparisons;
-    for (stored, subject) in run.subjects.iter_mut().zip(facts.run.subjects) {
-        let stored_phases = stored.trials.iter_mut().flat_map(|trial| &mut trial.phases);
-        for (stored, phase) in stored_phases.zip(subject.phases()) {
-            stored.set_left_out(phase.is_left_out);
-        }
-        stored.summary = subject.summary;
-    }
+    run.verdicts.delivery = super::delivery_verdict(run);
 }

@@ -5,12 +5,13 @@
 
 use std::path::Path;
 
+use queuebench_model::Interval;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     conclusion::{Concluded, Conclusion, Objective, SubjectConclusion},
     record::{
-        self, Interval,
+        self,
         folder::{FolderError, RunFolder},
     },
     statistics::{
@@ -19,7 +20,7 @@ use crate::{
     text::distinct,
 };
 
-pub use crate::{conclusion::sum_verdicts, facts::set_ignored_keys};
+pub use crate::conclusion::sum_verdicts;
 
 const FILE: &str = "sweep.json";
 /// The folder, within the sweep's, that holds the points' runs.

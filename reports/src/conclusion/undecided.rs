@@ -2,8 +2,7 @@
 
 use super::ranking::Ranker;
 use crate::{
-    facts::Run,
-    record,
+    run::Run,
     statistics::{Metric, is_decided, load_of, ranking_metrics},
 };
 
@@ -42,18 +41,17 @@ pub struct Undecided {
 
 /// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other. The run's
 /// statistics must be filled in.
-pub fn undecided(run: &record::Run) -> Vec<Undecided> {
+pub fn undecided(run: &Run) -> Vec<Undecided> {
     pairs(run, undecided_pairs)
 }
 
 /// Lists the headline's ratios that are not yet known within a factor of 2.
-pub fn imprecise(run: &record::Run) -> Vec<Undecided> {
+pub fn imprecise(run: &Run) -> Vec<Undecided> {
     pairs(run, |run, phase, metric| imprecise_pair(run, phase, metric).into_iter().collect())
 }
 
 /// Lists the undecided pairs of any two subjects whose medians are far apart. More trials will soon decide them.
-#[doc(hidden)]
-pub fn far_apart(run: &record::Run) -> Vec<Undecided> {
+pub fn far_apart(run: &Run) -> Vec<Undecided> {
     const FAR: f64 = 1.5;
     pairs(run, |run, phase, metric| {
         let at = |name: &str| run.subjects.iter().position(|subject| subject.name == name);
@@ -66,8 +64,7 @@ pub fn far_apart(run: &record::Run) -> Vec<Undecided> {
     })
 }
 
-fn pairs(record: &record::Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Undecided> {
-    let run = &Run::decode(record);
+fn pairs(run: &Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Undecided> {
     let (events, usual) = ranking_metrics(run);
     let open = |(metric, phase): &(Metric, String)| -> Vec<Undecided> {
         let named = |[a, b]: [usize; 2]| {

@@ -1,12 +1,13 @@
 //! What the upgrades of a subject showed, over all its trials.
 
 use indexmap::IndexMap;
+use queuebench_model::{
+    Subject, Trial, Upgrade, UpgradeLatency,
+    recovery::{outage_resolution_s, outages_of_steps},
+};
 use serde::Serialize;
 
-use crate::{
-    facts::{Ledger, Subject, Trial, TrialLedger, Upgrade, UpgradeLatency},
-    statistics::{median, outage_resolution_s, outages_of_steps},
-};
+use crate::statistics::median;
 
 /// One upgrade or rollback of a profile that reached all members. Its figures are medians over the trials.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -78,14 +79,15 @@ pub(super) fn refused(subject: &Subject) -> Vec<&Upgrade> {
 }
 
 /// How many messages the first release wrote and the last one read, in the trials whose upgrades were all done.
-pub(super) fn messages_carried_over(subject: &Subject, ledger: &Ledger) -> u64 {
-    let of_trial = |(Trial { upgrades, .. }, ledger): (&Trial, &TrialLedger)| {
-        let witness = ledger.witness.as_ref()?;
+pub(super) fn messages_carried_over(subject: &Subject) -> u64 {
+    let of_trial = |trial: &Trial| {
+        let upgrades = &trial.upgrades;
+        let witness = trial.witness.as_ref()?;
         let is_done = !upgrades.is_empty() && upgrades.iter().all(|upgrade| upgrade.refusal.is_none());
         let is_whole = witness.delivery.lost == 0 && witness.not_verified.is_none();
         // In a composite, the other child's copies would make the witness whole.
-        let all_kept = ledger.holdings.iter().all(|child| child.is_read_to_end && child.lost_of_witness == 0);
+        let all_kept = trial.holdings.iter().all(|child| child.is_read_to_end && child.lost_of_witness == 0);
         (is_done && is_whole && all_kept).then_some(witness.before_fault)
     };
-    subject.trials.iter().zip(&ledger.trials).filter_map(of_trial).sum()
+    subject.trials.iter().filter_map(of_trial).sum()
 }

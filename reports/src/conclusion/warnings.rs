@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use queuebench_model::{LoadVerdict, Model, Phase, Provisioner, Subject};
+
 use crate::{
-    facts::{AckPromise, Counted, Facts, Ledger, Phase, Run, Subject, Warning, WarningCode},
-    record::{LoadVerdict, Model, Provisioner},
+    run::{AckPromise, Counted, Run, Warning, WarningCode},
     sort::sort_by,
     statistics::{
-        Metric, TRIALS_MIN, by_round, consumers_fell_behind, describe_disturbance, is_busy,
+        Metric, TRIALS_MIN, by_round, consumers_fell_behind, describe_disturbance, fell_behind, is_busy,
         skips_limited_trials,
     },
     text::{and, capitalized, distinct, plural},
@@ -25,12 +26,11 @@ const STOLEN_SHARE: f64 = 0.05;
 const CORES_TO_SHARE: u32 = 4;
 
 /// All warnings of a run, the most serious first.
-pub(super) fn find(facts: &Facts) -> Vec<Warning> {
-    let run = &facts.run;
+pub(super) fn find(run: &Run) -> Vec<Warning> {
     let mut found = Warnings::default();
     found.about_run(run);
-    for (subject, ledger) in facts.each() {
-        found.about_promises(subject, ledger, run.counted);
+    for subject in &run.subjects {
+        found.about_promises(subject, run.counted());
         found.about_load(subject);
         found.about_consumers(run, subject);
         found.about_cost(subject);
@@ -47,7 +47,7 @@ struct Warnings {
 
 impl Warnings {
     fn push(&mut self, code: WarningCode, subject: Option<&Subject>, text: String) {
-        self.warnings.push((code, Warning::new(code, subject, text)));
+        self.warnings.push((code, Warning::new(code, subject.map(|subject| subject.name.as_str()), text)));
     }
 
     fn about_run(&mut self, run: &Run) {
@@ -71,7 +71,7 @@ impl Warnings {
             let text = format!(
                 "In a closed phase each {} waits for an earlier response. Its latencies therefore depend on the \
                  number in flight, and do not show what a client with its own schedule would see.",
-                run.counted.one()
+                run.counted().one()
             );
             self.push(WarningCode::ClosedModelPercentiles, None, text);
         }
@@ -93,7 +93,7 @@ impl Warnings {
 
     fn about_shared_cores(&mut self, run: &Run) {
         let cores = run.environment.cores;
-        let is_remote = run.subjects.iter().any(|subject| subject.has_remote_load);
+        let is_remote = run.subjects.iter().any(|subject| subject.load_platform.is_some());
         if !(1..CORES_TO_SHARE).contains(&cores) || is_remote {
             return;
         }
@@ -109,7 +109,7 @@ impl Warnings {
             _ => sharing,
         };
         users.push("load generator");
-        if run.counted == Counted::Messages {
+        if run.counted() == Counted::Messages {
             users.push("consumers");
         }
         let text = format!(
@@ -145,7 +145,7 @@ impl Warnings {
         let mut by_durability: BTreeMap<AckPromise, Vec<&str>> = BTreeMap::new();
         let mut by_provisioner: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for subject in &run.subjects {
-            by_durability.entry(subject.promise).or_default().push(&subject.name);
+            by_durability.entry(AckPromise::of(subject)).or_default().push(&subject.name);
             // An embedded queue is a different system, not another way to start the same one.
             if !subject.is_embedded() {
                 by_provisioner.entry(provisioner_word(subject.provisioner)).or_default().push(&subject.name);
@@ -171,12 +171,12 @@ impl Warnings {
         }
     }
 
-    fn about_promises(&mut self, subject: &Subject, ledger: &Ledger, counted: Counted) {
+    fn about_promises(&mut self, subject: &Subject, counted: Counted) {
         if let Some(cause) = subject.not_verified() {
             let text = format!("{} is not verified: {}.", subject.name, cause.trim_end_matches('.'));
             self.push(WarningCode::NotVerified, Some(subject), text);
         }
-        let violated = ledger.trials.iter().filter(|trial| trial.is_broken());
+        let violated = subject.trials.iter().filter(|trial| trial.is_broken());
         let violations = distinct(violated.clone().flat_map(|trial| &trial.delivery.violations));
         let broken = violated.count();
         if broken > 0 {
@@ -187,7 +187,7 @@ impl Warnings {
                 format!("{} broke its {} in {broken} of {trials}{why}.", subject.name, counted.promise());
             self.push(WarningCode::DeliveryViolated, Some(subject), text);
         }
-        let late = ledger.trials.iter().filter(|trial| trial.delivery.drain_deadline_passed).count();
+        let late = subject.trials.iter().filter(|trial| trial.delivery.drain_deadline_passed).count();
         if late > 0 {
             let text = format!(
                 "{} still had messages to deliver when the drain deadline passed in {late} of {}: what is \
@@ -197,8 +197,8 @@ impl Warnings {
             );
             self.push(WarningCode::DrainDeadlinePassed, Some(subject), text);
         }
-        let errors = ledger.total(|delivery| delivery.rejected);
-        let unknown = ledger.total(|delivery| delivery.unknown);
+        let errors = subject.total(|delivery| delivery.rejected);
+        let unknown = subject.total(|delivery| delivery.unknown);
         if errors + unknown > 0 && !subject.is_function() {
             let text = format!(
                 "{} rejected {errors} {} and left {unknown} without a clear answer; neither has a response \
@@ -230,7 +230,7 @@ impl Warnings {
             self.warnings.push((code, Warning::of_phase(code, subject, phase, text)));
         }
         let mut behind = phases_of(subject, LoadVerdict::OfferedRateNotReached);
-        behind.retain(|phase| subject.fell_behind(phase));
+        behind.retain(|phase| fell_behind(subject, phase));
         if !behind.is_empty() {
             let text = format!(
                 "{} fell behind the offered rate in {}, so its response times grow with the length of the phase.",
@@ -322,12 +322,15 @@ fn provisioner_word(provisioner: Provisioner) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::Deployment;
+
     use super::*;
-    use crate::{conclusion::summarize, facts::Deployment, record};
+    use crate::{record, statistics::summarize};
 
     fn shared_cores(run: &mut record::Run) -> Option<String> {
         summarize(run);
-        let warning = run.warnings.iter().find(|warning| warning.is(WarningCode::CoresShared))?;
+        let warning =
+            run.warnings.iter().find(|warning| warning.code == WarningCode::CoresShared.as_str())?;
         Some(warning.text.split(" share ").next()?.to_owned())
     }
 
@@ -337,11 +340,11 @@ mod tests {
         run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));
         let one_core = Deployment { cores: Some(1), ..Deployment::default() };
         assert_eq!(shared_cores(&mut run).unwrap(), "Subjects, load generator and consumers");
-        run.subjects[0].set_deployment(&one_core);
+        run.subjects[0].edit(|subject| subject.deployment = one_core.clone());
         assert_eq!(shared_cores(&mut run).unwrap(), "kafka, load generator and consumers");
-        run.subjects[1].set_deployment(&one_core);
+        run.subjects[1].edit(|subject| subject.deployment = one_core.clone());
         assert_eq!(shared_cores(&mut run), None);
-        run.warnings.push(record::Warning::new(WarningCode::TooFewCores, Some("nats"), String::new()));
+        run.warnings.push(crate::sample::warning(WarningCode::TooFewCores, Some("nats"), String::new()));
         assert_eq!(shared_cores(&mut run).unwrap(), "nats, load generator and consumers");
     }
 }

@@ -9,9 +9,9 @@ use serde_json::{Map, Value};
 pub use super::format::{ExportError, Format, ParseFormatError};
 use crate::{
     conclusion::Concluded,
-    facts::Run,
     histograms::Histograms,
     record,
+    run::Run,
     statistics::Direction,
     views::{
         self,

@@ -153,7 +153,7 @@ pub fn write_all(folder: &RunFolder) -> Result<PathBuf, RenderError> {
     let mut record = folder.record()?;
     let histograms = folder.histograms()?;
     // The record of a killed run has no statistics yet.
-    summarize(&mut record);
+    record.judge_with(summarize);
     let run = Concluded::of(&record);
     let page = Page::of(&run, &histograms, embedded(&record)?, &stages(folder)?);
     write_curves(folder, run.curves())?;

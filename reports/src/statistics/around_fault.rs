@@ -1,10 +1,11 @@
 //! Latency and backlog before and after one fault.
 
-use crate::{
-    facts::{Fault, Trial},
-    record::Window,
-    statistics::{median, phase_of, recovery_after},
+use queuebench_model::{
+    Fault, Trial, Window,
+    recovery::{phase_of, recovery_after},
 };
+
+use crate::statistics::median;
 
 /// A backlog of this many messages is normal in transit to consumers that keep up.
 const IN_TRANSIT: f64 = 100.0;

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use queuebench_model::{Disturbance, Phase, Subject};
+
 use crate::{
-    facts::{Disturbance, Phase, Run, Subject, WarningCode},
-    record,
+    run::{Run, WarningCode},
     statistics::{TRIALS_MIN, measured_as},
     text::{and, plural},
 };
@@ -71,11 +72,7 @@ pub(crate) fn leave_out_disturbed(run: &mut Run) {
 
 /// The indices of the subjects that need another trial to have `wanted` calm ones in every phase. An embedded
 /// subject has no periodic work to meet, so the fewest trials do.
-pub fn short_of_calm_trials(run: &record::Run, wanted: usize) -> Vec<usize> {
-    short_of_calm(&Run::decode(run), wanted)
-}
-
-fn short_of_calm(run: &Run, wanted: usize) -> Vec<usize> {
+pub fn short_of_calm_trials(run: &Run, wanted: usize) -> Vec<usize> {
     let phases = run.measured_phases();
     let is_short = |subject: &Subject| {
         let mut tallies = phases.iter().map(|phase| Tally::of(subject, phase));
@@ -87,8 +84,7 @@ fn short_of_calm(run: &Run, wanted: usize) -> Vec<usize> {
 }
 
 /// The indices of the subjects that alone keep a phase's figures from being those of calm trials.
-pub fn behind_in_calm_trials(run: &record::Run) -> Vec<usize> {
-    let run = Run::decode(run);
+pub fn behind_in_calm_trials(run: &Run) -> Vec<usize> {
     let mut behind = BTreeSet::new();
     for phase in run.measured_phases() {
         let lacks = |at: &usize| !Tally::of(&run.subjects[*at], &phase).calm_suffice();

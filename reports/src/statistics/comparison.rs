@@ -5,15 +5,14 @@
 //! a fixed number of trials, a verdict needs the whole interval to be more than [`NOISE_THRESHOLD`] away from 1. With
 //! sequential trials the interval accounts for the stopping rule, and excluding 1 is enough.
 
+use queuebench_model::{NOISE_THRESHOLD, Subject};
+
 use super::{bootstrap, calm, difference};
 use crate::{
-    facts::{Run, Subject},
     record::{Comparison, ComparisonVerdict},
+    run::Run,
     statistics::{Direction, Metric, TRIALS_MIN, by_round, is_limited, measured_as},
 };
-
-/// Differences up to this share count as noise: reruns of one subject on a quiet machine differ by that much.
-pub const NOISE_THRESHOLD: f64 = 0.05;
 
 /// The metrics on which subjects are compared.
 pub const KEY_METRICS: [Metric; 9] = [
@@ -86,7 +85,7 @@ pub(crate) fn compare(
     if metric.is_cost() && a.is_embedded() != b.is_embedded() {
         return None;
     }
-    if metric == Metric::RssPeak && (a.shares_server || b.shares_server) {
+    if metric == Metric::RssPeak && (!a.shares_server_with.is_empty() || !b.shares_server_with.is_empty()) {
         return None;
     }
     let log_ratios = log_ratios(a, b, phase, metric);

@@ -1,12 +1,9 @@
 //! A subject's curve: its steps gathered by rate, and where it ends.
 
+use queuebench_model::{Interval, RateStep, StepLimit};
+
 use super::{TRIALS_MIN, median};
-use crate::{
-    facts::{RateStep, StepLimit},
-    record::Interval,
-    sort::sort_by,
-    text::bounds,
-};
+use crate::{sort::sort_by, text::bounds};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 #[doc(hidden)]

@@ -4,10 +4,11 @@
 //! with the worst level, wherever that is: a fitted line would miss a table that slows down until each vacuum.
 //! The steps of a long phase would swallow such a cycle, so its beginning is also looked at alone, in finer steps.
 
+use queuebench_model::{Drift, Phase, Quantity, Step, Subject, Trend, Trial, Window};
+
 use crate::{
-    facts::{Counted, Drift, Phase, Quantity, Run, Step, Subject, Trend, Trial},
-    record::Window,
-    statistics::{Unit, fault_set, median},
+    run::{Counted, Run},
+    statistics::{fault_set, median},
 };
 
 mod levels;
@@ -27,77 +28,37 @@ const DISTURBED_SHARE: f64 = 0.1;
 const SETTLED_SHARE: f64 = 0.07;
 const MIB: f64 = 1_048_576.0;
 
-impl Quantity {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Rate, Self::Latency, Self::Memory, Self::Stored, Self::DiskWrites];
-
-    pub(crate) fn of(self, step: &Step) -> Option<f64> {
-        match self {
-            Self::Rate => Some(step.rate_per_s),
-            Self::Latency => step.p95_us,
-            Self::Memory => step.rss_bytes,
-            Self::Stored => step.stored_bytes,
-            Self::DiskWrites => step.disk_bytes_per_s,
-        }
-    }
-
-    pub(crate) fn unit(self) -> Unit {
-        match self {
-            Self::Rate => Unit::PerSecond,
-            Self::Latency => Unit::Microseconds,
-            Self::Memory | Self::Stored | Self::DiskWrites => Unit::Bytes,
-        }
-    }
-
-    /// The least factor and the least difference that matter to a user.
-    fn least_change(self) -> (f64, f64) {
-        match self {
-            Self::Rate => (1.5, 5.0),
-            Self::Latency => (3.0, 1_000.0),
-            Self::Memory | Self::Stored => (1.3, 32.0 * MIB),
-            Self::DiskWrites => (3.0, MIB),
-        }
-    }
-
-    /// Whether producers and consumers feel it.
-    pub(crate) fn is_speed(self) -> bool {
-        matches!(self, Self::Rate | Self::Latency)
+/// The least factor and the least difference that matter to a user.
+fn least_change(quantity: Quantity) -> (f64, f64) {
+    match quantity {
+        Quantity::Rate => (1.5, 5.0),
+        Quantity::Latency => (3.0, 1_000.0),
+        Quantity::Memory | Quantity::Stored => (1.3, 32.0 * MIB),
+        Quantity::DiskWrites => (3.0, MIB),
     }
 }
 
-impl Drift {
-    pub(crate) fn is_worse(&self) -> bool {
-        (self.to < self.from) == (self.quantity == Quantity::Rate)
-    }
-}
-
-impl Trend {
-    pub(crate) fn of(run: &Run, subject: &Subject, trial: &Trial, phase: &Phase) -> Self {
-        let end_to_end =
-            run.counted == Counted::Messages && run.consumes_in(&phase.name) && phase.end_to_end_us.count > 0;
-        let shorter = BEGINNINGS_S.into_iter().filter(|length_s| *length_s < phase.length_s().round());
-        let beginnings: Vec<_> = shorter.map(|length_s| steps(trial, phase, length_s, end_to_end)).collect();
-        let steps = steps(trial, phase, f64::INFINITY, end_to_end);
-        let is_constant = !run.rate_varies(&phase.name)
-            && run.consumes_in(&phase.name)
-            && trial.backlog.is_none()
-            && trial.consumer_periods.is_empty()
-            && fault_set(subject, &phase.name).is_empty();
-        // A fixed heap becomes resident page by page, whatever the server needs.
-        let is_judged = |it: &Quantity| *it != Quantity::Memory || subject.setup.fixed_heap_bytes.is_none();
-        let drift = (is_constant && is_long(phase) && steps.len() >= STEPS / 2).then(|| {
-            Quantity::ALL
-                .into_iter()
-                .filter(is_judged)
-                .filter_map(|it| strongest(&steps, &beginnings, it))
-                .collect()
-        });
-        Self { phase: phase.name.clone(), length_s: run.length_s(phase), end_to_end, steps, drift }
-    }
-
-    pub(crate) fn drifts(&self) -> &[Drift] {
-        self.drift.as_deref().unwrap_or_default()
-    }
+pub(crate) fn trend_of(run: &Run, subject: &Subject, trial: &Trial, phase: &Phase) -> Trend {
+    let end_to_end =
+        run.counted() == Counted::Messages && run.consumes_in(&phase.name) && phase.end_to_end_us.count > 0;
+    let shorter = BEGINNINGS_S.into_iter().filter(|length_s| *length_s < phase.length_s().round());
+    let beginnings: Vec<_> = shorter.map(|length_s| steps(trial, phase, length_s, end_to_end)).collect();
+    let steps = steps(trial, phase, f64::INFINITY, end_to_end);
+    let is_constant = !run.rate_varies(&phase.name)
+        && run.consumes_in(&phase.name)
+        && trial.backlog.is_none()
+        && trial.consumer_periods.is_empty()
+        && fault_set(subject, &phase.name).is_empty();
+    // A fixed heap becomes resident page by page, whatever the server needs.
+    let is_judged = |it: &Quantity| *it != Quantity::Memory || subject.setup.fixed_heap_bytes.is_none();
+    let drift = (is_constant && is_long(phase) && steps.len() >= STEPS / 2).then(|| {
+        Quantity::ALL
+            .into_iter()
+            .filter(is_judged)
+            .filter_map(|it| strongest(&steps, &beginnings, it))
+            .collect()
+    });
+    Trend { phase: phase.name.clone(), length_s: run.length_s(phase), end_to_end, steps, drift }
 }
 
 fn is_long(phase: &Phase) -> bool {
@@ -132,7 +93,7 @@ pub(crate) fn trends<'r>(run: &'r Run) -> Vec<Trends<'r>> {
 /// The trend of one trial, with only the drift that most trials share.
 fn typical(run: &Run, subject: &Subject, phase: &str) -> Option<Trend> {
     let long = subject.counted(phase).filter(|(_, phase)| is_long(phase));
-    let all: Vec<Trend> = long.map(|(trial, phase)| Trend::of(run, subject, trial, phase)).collect();
+    let all: Vec<Trend> = long.map(|(trial, phase)| trend_of(run, subject, trial, phase)).collect();
     let is_shared = |drift: &Drift| {
         let is_same =
             |other: &&Drift| other.quantity == drift.quantity && other.is_worse() == drift.is_worse();
@@ -207,7 +168,7 @@ fn find(steps: &[Step], quantity: Quantity) -> Option<Drift> {
     // Servers write in bursts, at each checkpoint. An odd number of steps has one of them as its median.
     let least = if quantity == Quantity::DiskWrites { values.len() / 3 } else { SMOOTHING.0 };
     let span = (least | 1..values.len()).step_by(2).find(|span| *span as f64 * step_s >= SMOOTHING.1)?;
-    let smooth = Levels::of(&values, span, quantity.least_change())?;
+    let smooth = Levels::of(&values, span, least_change(quantity))?;
     let (levels, last) = (&smooth.levels, smooth.levels.len() - 1);
     // A change for the worse is positive.
     let sign = if quantity == Quantity::Rate { -1.0 } else { 1.0 };

@@ -1,10 +1,8 @@
 //! Tells apart the requests without a response time: rejected, cut off by a kill, or left without an answer.
 
-use crate::{
-    facts::{Phase, Subject, Trial},
-    record,
-    statistics::{measured_as, median},
-};
+use queuebench_model::{Phase, Subject, Trial};
+
+use crate::statistics::{measured_as, median};
 
 /// A kill cuts off only the requests that are on their way. It does not explain more than this share of a phase.
 const CUT_OFF_SHARE_MAX: f64 = 0.1;
@@ -38,17 +36,4 @@ fn share(count: u64, phase: &Phase) -> Option<f64> {
 fn unanswered(trial: &Trial, phase: &Phase) -> u64 {
     let are_few = share(phase.unknown, phase) <= Some(CUT_OFF_SHARE_MAX);
     if are_few && trial.was_killed_in(phase) { 0 } else { phase.unknown }
-}
-
-impl Phase {
-    /// Whether fewer requests ended than were offered. One that failed has ended too.
-    pub(crate) fn left_requests_waiting(&self) -> bool {
-        let failed_per_s = (self.errors + self.unknown) as f64 / self.length_s();
-        record::Phase::falls_short(self.offered_per_s, self.achieved_per_s + failed_per_s)
-    }
-
-    /// Whether failed requests are the whole reason why too few were acknowledged. No request waits longer for that.
-    pub(crate) fn is_short_by_failures(&self) -> bool {
-        self.fell_short() && self.unsent == 0 && !self.left_requests_waiting()
-    }
 }

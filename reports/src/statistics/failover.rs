@@ -1,10 +1,9 @@
 //! Figures of nodes that were killed, over all trials of a subject.
 
+use queuebench_model::{Failover, Interval, Subject};
+
 use super::{bootstrap, interval};
-use crate::{
-    facts::{Run, Subject},
-    record::{Failover, Interval},
-};
+use crate::run::Run;
 
 /// A figure of one node failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,12 +3,10 @@
 //! A message belongs to the moment at which it was due, whenever it arrived. Faults that overlap form one *episode* with
 //! one cost, and each moment and each message belongs to one episode at most.
 
+use queuebench_model::{Delays, DueBin, Fault, FaultCost, MessageTimes, MessagesHit, Phase, Trial};
+
 use super::bootstrap::median;
-use crate::{
-    facts::{Delays, DueBin, Fault, FaultCost, MessageTimes, MessagesHit, unsent_of},
-    record,
-    sort::sort_by,
-};
+use crate::sort::sort_by;
 
 /// What is usual follows from the messages that were due within this time before an episode.
 const USUAL_FROM_S: f64 = 5.0;
@@ -25,8 +23,8 @@ const HIT_SHARE_MAX: f64 = 0.05;
 type Period = [f64; 2];
 
 /// Replaces the times of a trial's messages with the cost of its faults, which must be in order of time.
-pub fn measure_faults(trial: &mut record::Trial) {
-    let Some(times) = trial.take_message_times() else { return };
+pub fn measure_faults(trial: &mut Trial) {
+    let Some(times) = trial.message_times.take() else { return };
     let Some(last_phase) = trial.phases.last() else { return };
     let load = Load::new(&times, last_phase);
     let episodes = episodes(&trial.faults, last_phase.end_s);
@@ -37,14 +35,14 @@ pub fn measure_faults(trial: &mut record::Trial) {
     for episode in &episodes {
         usual = load.usual_before(episode.start_s, unclaimed).unwrap_or(usual);
         let (mut cost, later) = load.cost(episode, usual, unclaimed);
-        let is_last_of = |phase: &&record::Phase| {
+        let is_last_of = |phase: &&Phase| {
             (phase.start_s..phase.end_s).contains(&episode.start_s) && episode.next_s >= phase.end_s
         };
-        cost.hit.unsent = trial.phases.iter().filter(is_last_of).map(unsent_of).sum();
+        cost.hit.unsent = trial.phases.iter().filter(is_last_of).map(|phase| phase.unsent).sum();
         costs.push(cost);
         unclaimed = later;
     }
-    trial.set_fault_costs(&costs);
+    trial.fault_costs = costs;
 }
 
 /// Faults that overlap.
@@ -57,9 +55,9 @@ struct Episode {
     is_rolling: bool,
 }
 
-fn episodes(faults: &[record::Fault], load_end_s: f64) -> Vec<Episode> {
+fn episodes(faults: &[Fault], load_end_s: f64) -> Vec<Episode> {
     let mut all: Vec<Episode> = Vec::new();
-    for (index, fault) in faults.iter().map(Fault::decode).enumerate() {
+    for (index, fault) in faults.iter().enumerate() {
         if fault.start_s >= load_end_s {
             break;
         }
@@ -133,7 +131,7 @@ struct Load<'t> {
 }
 
 impl<'t> Load<'t> {
-    fn new(times: &'t MessageTimes, last_phase: &record::Phase) -> Self {
+    fn new(times: &'t MessageTimes, last_phase: &Phase) -> Self {
         let all: Vec<&DueBin> = times.bins.values().collect();
         let mut bins = Vec::new();
         for (index, &counts) in all.iter().enumerate() {
@@ -164,7 +162,7 @@ impl<'t> Load<'t> {
             silences.push([start_s, first_s]);
             answered_s = last_s;
         }
-        let silent_from_s = first_due_from(answered_s).or((unsent_of(last_phase) > 0).then_some(answered_s));
+        let silent_from_s = first_due_from(answered_s).or((last_phase.unsent > 0).then_some(answered_s));
         silences.extend(silent_from_s.map(|start_s| [start_s, last_phase.end_s]));
         Self { times, bins, silences, silent_from_s }
     }

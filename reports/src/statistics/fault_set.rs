@@ -1,7 +1,9 @@
 //! Finds the faults that affected a subject in a phase.
 
-use super::recovery::{phase_of, recovery_after};
-use crate::facts::{Fault, Phase, Subject, Trial};
+use queuebench_model::{
+    Fault, Phase, Subject, Trial,
+    recovery::{phase_of, recovery_after},
+};
 
 /// Faults of one kind that start within this time count as one fault, across servers and trials.
 const SAME_WITHIN_S: f64 = 1.0;
@@ -33,9 +35,9 @@ pub(crate) fn fault_set(subject: &Subject, phase: &str) -> FaultSet {
         let Some(phase) = trial.phase(phase) else { continue };
         for fault in trial.faults.iter().filter(|fault| affects(trial, fault, phase)) {
             // A client is killed as soon as it has messages, so the start time differs between subjects.
-            let start_s = if fault.hit_client { 0.0 } else { fault.start_s };
-            if !fault_set.contains(&fault.name, start_s) {
-                fault_set.0.push((fault.name.clone(), start_s));
+            let start_s = if fault.hit_client() { 0.0 } else { fault.start_s };
+            if !fault_set.contains(fault.name(), start_s) {
+                fault_set.0.push((fault.name().to_owned(), start_s));
             }
         }
     }

@@ -2,49 +2,37 @@
 //!
 //! A hold is a run of its own. Its parent keeps what the answer needs, so that it renders without the hold's folder.
 
+use queuebench_model::{Hold, Subject};
+
 use crate::{
-    facts::{Hold, Run, Subject, Trend},
-    record,
-    statistics::Metric,
-    text::rate,
+    run::Run,
+    statistics::{Metric, drift::trend_of},
 };
 
 /// Records in each subject of `run` what its last trial in `hold` measured.
-pub fn attach(run: &mut record::Run, hold: &record::Run) {
-    let hold = Run::decode(hold);
+pub fn attach(run: &mut Run, hold: &Run) {
     for subject in &mut run.subjects {
-        if let Some(found) = hold.subject(&subject.name).and_then(|held| Hold::of(&hold, held)) {
-            subject.set_hold(&found);
+        if let Some(found) = hold.subject(&subject.name).and_then(|held| hold_of(hold, held)) {
+            subject.hold = Some(found);
         }
     }
 }
 
-impl Hold {
-    fn of(hold: &Run, subject: &Subject) -> Option<Self> {
-        let trial = subject.trials.last()?;
-        let phase = trial.phases.iter().rfind(|phase| phase.measured)?;
-        let figure = |metric: Metric| {
-            let value = metric.read(subject.provisioner, trial, phase).filter(|value| value.is_finite())?;
-            Some((metric.key().to_owned(), value))
-        };
-        let mut trend = Trend::of(hold, subject, trial, phase);
-        // A part of a hold can show drift, but not that there is none. It has no figures for the tables either.
-        let is_whole = trial.cut_short.is_none();
-        trend.drift.take_if(|found| !is_whole && found.is_empty());
-        Some(Self {
-            offered_per_s: phase.offered_per_s,
-            disturbed: phase.is_disturbed(),
-            figures: Metric::all().filter(|_| is_whole).filter_map(figure).collect(),
-            trend,
-        })
-    }
-
-    /// Like ` at 800/s`; empty for a closed phase.
-    pub(crate) fn at_rate(&self) -> String {
-        self.offered_per_s.map_or_else(String::new, |per_s| format!(" at {}/s", rate(per_s)))
-    }
-
-    pub(crate) fn figure(&self, metric: Metric) -> Option<f64> {
-        self.figures.get(metric.key()).copied()
-    }
+fn hold_of(hold: &Run, subject: &Subject) -> Option<Hold> {
+    let trial = subject.trials.last()?;
+    let phase = trial.phases.iter().rfind(|phase| phase.measured)?;
+    let figure = |metric: Metric| {
+        let value = metric.read(subject.provisioner, trial, phase).filter(|value| value.is_finite())?;
+        Some((metric.key().to_owned(), value))
+    };
+    let mut trend = trend_of(hold, subject, trial, phase);
+    // A part of a hold can show drift, but not that there is none. It has no figures for the tables either.
+    let is_whole = trial.cut_short.is_none();
+    trend.drift.take_if(|found| !is_whole && found.is_empty());
+    Some(Hold {
+        offered_per_s: phase.offered_per_s,
+        disturbed: phase.is_disturbed(),
+        figures: Metric::all().filter(|_| is_whole).filter_map(figure).collect(),
+        trend,
+    })
 }

@@ -3,11 +3,11 @@
 //! A step is too short to tell by its rate alone: a subject that is 3 % too slow and one that pauses for 30 ms at the end
 //! deliver the same. But only the first has a latency that rises all the time.
 
-use super::{NOISE_THRESHOLD, growth_of_backlog};
-use crate::{
-    facts::{Bottleneck, Phase, RateStep, StepLimit, Trial},
-    record::{self, LoadVerdict, Window},
+use queuebench_model::{
+    Bottleneck, LoadVerdict, Phase, RateStep, StepLimit, Trial, Window, growth_of_backlog,
 };
+
+use super::NOISE_THRESHOLD;
 
 /// The share of the requests that may be rejected or unknown.
 const FAILED_SHARE_MAX: f64 = 0.01;
@@ -16,36 +16,28 @@ const RISE_SHARE: f64 = 0.01;
 /// It must also grow by this factor, so that work of varying length does not pass for a rise.
 const RISE_FACTOR: f64 = 2.0;
 
-impl RateStep {
-    /// `groups` counts the consumer groups, and is `None` if nothing is consumed. `None` for a closed phase.
-    pub fn of(trial: &record::Trial, phase: &record::Phase, groups: Option<u64>) -> Option<Self> {
-        let (trial, phase) = Trial::decode_with(trial, phase);
-        Self::of_facts(&trial, &phase, groups)
-    }
-
-    pub(crate) fn of_facts(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<Self> {
-        let latency = if groups.is_some() { phase.end_to_end_us } else { phase.response_us };
-        let delivered_per_s = match groups {
-            Some(groups) => (phase.received_per_s / groups.max(1) as f64).min(phase.achieved_per_s),
-            None => phase.achieved_per_s,
-        };
-        let kept_up =
-            latency.count > 0 && has_its_rate(trial, phase, groups)? && !rises(trial, phase, groups);
-        let mut step = Self {
-            offered_per_s: phase.offered_per_s?,
-            delivered_per_s,
-            length_s: phase.length_s(),
-            p50_us: latency.p50,
-            p95_us: latency.p95,
-            p99_us: latency.p99,
-            schedule_lag_p95_us: phase.schedule_lag_us.p95,
-            kept_up,
-            limited_by: None,
-            disturbed: phase.is_disturbed(),
-        };
-        step.limited_by = limit(phase, &step);
-        Some(step)
-    }
+/// `groups` counts the consumer groups, and is `None` if nothing is consumed. `None` for a closed phase.
+pub fn rate_step(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<RateStep> {
+    let latency = if groups.is_some() { phase.end_to_end_us } else { phase.response_us };
+    let delivered_per_s = match groups {
+        Some(groups) => (phase.received_per_s / groups.max(1) as f64).min(phase.achieved_per_s),
+        None => phase.achieved_per_s,
+    };
+    let kept_up = latency.count > 0 && has_its_rate(trial, phase, groups)? && !rises(trial, phase, groups);
+    let mut step = RateStep {
+        offered_per_s: phase.offered_per_s?,
+        delivered_per_s,
+        length_s: phase.length_s(),
+        p50_us: latency.p50,
+        p95_us: latency.p95,
+        p99_us: latency.p99,
+        schedule_lag_p95_us: phase.schedule_lag_us.p95,
+        kept_up,
+        limited_by: None,
+        disturbed: phase.is_disturbed(),
+    };
+    step.limited_by = limit(phase, &step);
+    Some(step)
 }
 
 /// Whether producers and consumers carried nearly all of the offered rate.
@@ -88,8 +80,10 @@ fn limit(phase: &Phase, step: &RateStep) -> Option<StepLimit> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::{CoreUse, Series};
+
     use super::*;
-    use crate::record::{CoreUse, Series};
+    use crate::record;
 
     /// A second at 10,000/s. `waiting` gives the backlog at the end of each tenth, and the latency follows from it.
     fn trial(waiting: impl Fn(u64) -> u64) -> record::Trial {
@@ -114,7 +108,8 @@ mod tests {
     }
 
     fn step(trial: &record::Trial) -> RateStep {
-        RateStep::of(trial, &trial.phases[0], Some(1)).unwrap()
+        let trial = trial.decode();
+        rate_step(&trial, &trial.phases[0], Some(1)).unwrap()
     }
 
     #[test]
@@ -147,7 +142,7 @@ mod tests {
     fn a_full_machine_marks_a_step_that_was_kept_up_with() {
         let mut full = trial(|_| 0);
         assert_eq!(step(&full).limited_by, None);
-        full.phases[0].set_core_use(CoreUse { busy_share: 0.9, harness_share: 0.4 });
+        full.phases[0].edit(|phase| phase.core_use = Some(CoreUse { busy_share: 0.9, harness_share: 0.4 }));
         assert_eq!((step(&full).kept_up, step(&full).limited_by), (true, Some(StepLimit::Machine)));
     }
 }

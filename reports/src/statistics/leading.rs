@@ -1,7 +1,7 @@
 //! Chooses the metrics that the answer ranks by.
 
 use crate::{
-    facts::{Counted, Run},
+    run::{Counted, Run},
     statistics::{Metric, headline_phase, latency_phase, throughput_phase},
 };
 
@@ -34,7 +34,7 @@ pub(crate) fn rate_metric(run: &Run, phase: &str) -> Metric {
 }
 
 fn reaches_consumers(run: &Run, phase: &str, metric: Metric) -> bool {
-    run.counted == Counted::Messages && run.consumes_in(phase) && is_measured(run, phase, metric)
+    run.counted() == Counted::Messages && run.consumes_in(phase) && is_measured(run, phase, metric)
 }
 
 fn is_measured(run: &Run, phase: &str, metric: Metric) -> bool {

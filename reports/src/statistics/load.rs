@@ -1,9 +1,10 @@
 //! Selects the phases for the headline and describes their load.
 
+use queuebench_model::{Model, Subject, spelling};
+
 use crate::{
-    facts::{Counted, Run, Subject},
-    record::Model,
-    statistics::{consumers_fell_behind, fault_set, is_limited, spelling},
+    run::{Counted, Run},
+    statistics::{consumers_fell_behind, fault_set, fell_behind, is_limited},
     text::{rate, significant},
 };
 
@@ -52,7 +53,7 @@ pub(crate) fn throughput_phase(run: &Run) -> Option<String> {
     let clients = |name: &str| run.phases_named(name).filter_map(|phase| phase.in_flight).max();
     // On a tie, take the first.
     let selected = closed.iter().rev().max_by_key(|name| {
-        (clients(name).filter(|_| run.counted == Counted::Operations), run.planned_length(name))
+        (clients(name).filter(|_| run.counted() == Counted::Operations), run.planned_length(name))
     });
     // If all subjects kept up in an open phase, its throughput only reflects the offered rate.
     let overloads = |name: &&String| run.subjects.iter().any(|subject| is_overloaded(run, subject, name));
@@ -65,7 +66,7 @@ pub(crate) fn load_of(run: &Run, phase: &str) -> String {
     if run.capacity.is_some() {
         return "at each one's highest rate".to_owned();
     }
-    if run.counted == Counted::Operations || run.rate_varies(phase) {
+    if run.counted() == Counted::Operations || run.rate_varies(phase) {
         return format!("in {phase}");
     }
     let Some(first) = run.phases_named(phase).next() else { return phase.to_owned() };
@@ -97,12 +98,12 @@ pub(crate) fn message_size<'r>(run: &'r Run, phase: Option<&str>) -> Option<(f64
 
 /// A rate of messages as one of bytes, like `12.8 MB/s`.
 pub(crate) fn megabytes_per_s(run: &Run, phase: Option<&str>, per_s: f64) -> Option<String> {
-    let (number, unit) = message_size(run, phase).filter(|_| run.counted == Counted::Messages)?;
+    let (number, unit) = message_size(run, phase).filter(|_| run.counted() == Counted::Messages)?;
     Some(format!("{} MB/s", significant(per_s * number * spelling::bytes(unit)? / 1e6, 3)))
 }
 
 fn is_overloaded(run: &Run, subject: &Subject, phase: &str) -> bool {
-    subject.fell_behind(phase) || consumers_fell_behind(run, subject, phase)
+    fell_behind(subject, phase) || consumers_fell_behind(run, subject, phase)
 }
 
 /// Whether most trials left the machine room. Without it, a latency shows the wait for a core.
@@ -142,7 +143,9 @@ mod tests {
                 phase.load_verdict = crate::record::LoadVerdict::Ok;
             }
             for trial in &mut run.subjects[1].trials {
-                trial.phases[2].set_core_use(crate::record::CoreUse { busy_share, harness_share: 0.2 });
+                trial.phases[2].edit(|phase| {
+                    phase.core_use = Some(queuebench_model::CoreUse { busy_share, harness_share: 0.2 })
+                });
             }
             headline_phase(&Run::decode(&run)).unwrap()
         };

@@ -3,10 +3,12 @@
 //! Rounds of different runs share no disturbances, so they are not paired. The interval is that of the difference
 //! between the means of the logarithms.
 
+use queuebench_model::{Interval, Subject};
+
 use super::{bootstrap, comparison, difference};
 use crate::{
-    facts::{Run, Subject},
-    record::{self, ComparisonVerdict, Interval},
+    record::ComparisonVerdict,
+    run::Run,
     statistics::{KEY_METRICS, Metric, NOISE_THRESHOLD, TRIALS_MIN, by_round},
 };
 
@@ -29,11 +31,6 @@ pub struct RunComparison {
     pub ci95: Option<[f64; 2]>,
     /// How the second run compares with the first.
     pub verdict: ComparisonVerdict,
-}
-
-/// Every key metric that both runs measured for the same subject and phase.
-pub fn compare_runs(first: &record::Run, second: &record::Run) -> Vec<RunComparison> {
-    comparisons_across(&Run::decode(first), &Run::decode(second))
 }
 
 pub(crate) fn comparisons_across(first: &Run, second: &Run) -> Vec<RunComparison> {

@@ -1,8 +1,9 @@
 //! Writes a metric's figures: one unit per column, and no more digits than the interval supports.
 
+use queuebench_model::Interval;
+
 use crate::{
-    facts::Run,
-    record::Interval,
+    run::Run,
     statistics::{Metric, Unit},
     text::{bounds, magnitude, rounded, significant, with_unit},
 };

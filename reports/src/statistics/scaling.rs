@@ -9,8 +9,10 @@
 //! `n / X(n)` is linear in the coefficients, so least squares finds them. Contention and coherency must not be
 //! negative, so the best fit that meets this constraint wins. A fit needs at least three processor counts.
 
+use queuebench_model::{Subject, Trial};
+
 use crate::{
-    facts::{Run, Subject, Trial, WarningCode},
+    run::{Run, Tuning, WarningCode},
     sort::sort_by,
     statistics::{Metric, throughput_phase},
     text::distinct,
@@ -82,7 +84,7 @@ pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
 }
 
 fn point(subject: &Subject, phase: &str) -> Option<Point> {
-    let processors = subject.tuning.processors?;
+    let processors = Tuning::of(subject).processors?;
 
     let mut used: Vec<f64> =
         subject.trials.iter().filter_map(|trial| cores_used(trial, phase)).filter(|u| *u > 0.0).collect();

@@ -1,12 +1,12 @@
 //! Finds what a median over short trials hides: a checkpoint, collection or flush that hits only a few of them.
 
 use hdrhistogram::Histogram;
+use queuebench_model::{Model, Subject};
 
 use super::calm;
 use crate::{
-    facts::{Run, Subject, Warning, WarningCode},
     histograms::{Histograms, Kind},
-    record::{self, Model},
+    run::{Run, Warning, WarningCode},
     statistics::Metric,
     text::millis,
 };
@@ -36,15 +36,13 @@ pub(crate) fn pooled(
 }
 
 /// Warns of each subject whose medians hide stalls on a calm machine. The run's statistics must be filled in.
-pub fn add_stall_warnings(record: &mut record::Run, histograms: &Histograms) {
-    let run = Run::decode(record);
+pub fn add_stall_warnings(run: &mut Run, histograms: &Histograms) {
     let mut phases = run.measured_phases();
-    phases.retain(|phase| calm::is_calm(&run, phase));
+    phases.retain(|phase| calm::is_calm(run, phase));
     let metered = run.subjects.iter().filter(|subject| subject.is_metered());
-    let found = metered.filter_map(|subject| worst_stall(subject, &phases, histograms)).collect();
-    let found =
-        record.renew_warnings(|code| matches!(code, WarningCode::Stalls | WarningCode::RareStalls), found);
-    record.warnings.extend(found);
+    let found: Vec<_> = metered.filter_map(|subject| worst_stall(subject, &phases, histograms)).collect();
+    run.warnings.retain(|known| !known.is(WarningCode::Stalls) && !known.is(WarningCode::RareStalls));
+    run.warnings.extend(found);
 }
 
 fn worst_stall(subject: &Subject, phases: &[String], histograms: &Histograms) -> Option<Warning> {

@@ -1,10 +1,10 @@
 use pretty_assertions::assert_eq;
 use proptest::prelude::*;
+use queuebench_model::{DeliveryVerdict, Durability, LoadVerdict, Provisioner};
 
 use super::*;
-use crate::record::Run;
 use crate::{
-    record::{Comparison, ComparisonVerdict, DeliveryVerdict, Durability, LoadVerdict, Provisioner},
+    record::{self, Comparison, ComparisonVerdict, Run},
     sample,
 };
 

@@ -1,16 +1,13 @@
 //! Turns figures of a run into the parts of a chart, and groups charts into sections.
 
+use queuebench_model::{Interval, Trial, Window};
 use queuebench_outputs::{
     axis::{Tick, count_tick, latency_tick, percent_tick, rate_tick},
     chart::{Chart, Estimate, Ink, Line},
 };
 use serde::Serialize;
 
-use crate::{
-    facts::Trial,
-    record::{Interval, Window},
-    statistics::{Direction, Metric, Unit},
-};
+use crate::statistics::{Direction, Metric, Unit};
 
 /// A heading, an explanation of what is measured, and the charts.
 #[derive(Debug, Serialize)]
@@ -59,16 +56,14 @@ pub(super) fn tick_of(unit: Unit) -> Tick {
     }
 }
 
-impl Interval {
-    /// What an output gets of it.
-    pub(super) fn estimate(self) -> Estimate {
-        Estimate { median: self.median, ci95: self.ci95 }
-    }
+/// What an output gets of it.
+pub(super) fn estimate(interval: Interval) -> Estimate {
+    Estimate { median: interval.median, ci95: interval.ci95 }
+}
 
-    /// What an axis has to hold: the median and both bounds.
-    pub(super) fn values(self) -> [f64; 3] {
-        self.estimate().values()
-    }
+/// What an axis has to hold: the median and both bounds.
+pub(super) fn extent(interval: Interval) -> [f64; 3] {
+    estimate(interval).values()
 }
 
 /// A line through the middle of each window; windows without a value leave a gap.

@@ -8,9 +8,10 @@ use queuebench_outputs::{
 use super::palette::Palette;
 use crate::{
     conclusion::{Curves, SubjectCurve},
-    facts::Counted,
+    run::Counted,
     statistics::{CurvePoint, Scale, Unit},
     text::{millis, or_dash, rate},
+    views::chart::estimate,
     words::curve::limit_label,
 };
 
@@ -72,7 +73,7 @@ fn mark(name: &str, point: &CurvePoint) -> Option<LoadPoint> {
     hint.extend(remark(point));
     Some(LoadPoint {
         rate_per_s: point.offered_per_s,
-        latency_us: p95.estimate(),
+        latency_us: estimate(p95),
         is_kept: point.kept_up(),
         is_limited: point.limited_by().is_some(),
         hint,

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use hdrhistogram::Histogram;
+use queuebench_model::{Interval, Subject};
 use queuebench_outputs::{
     chart::Estimate,
     export::{bencher, csv, dashboard, openmetrics},
@@ -13,10 +14,10 @@ use queuebench_outputs::{
 
 use crate::{
     conclusion::Concluded,
-    facts::{Run, Subject, durability, provisioner},
     histograms::{Histograms, Kind},
-    record::Interval,
+    run::{Run, durability, provisioner},
     statistics::{Direction, Metric, Unit},
+    views::chart::estimate,
 };
 
 /// Every summarized figure, with its subject and phase.
@@ -41,7 +42,7 @@ pub(crate) fn csv_rows<'r>(run: &'r Run, swept: &'r [String]) -> impl Iterator<I
         durability: durability(subject.durability),
         phase,
         metric: metric.key(),
-        estimate: interval.estimate(),
+        estimate: estimate(interval),
         trials: interval.trials,
         swept,
     })
@@ -61,7 +62,7 @@ pub(crate) fn dashboard_entries(run: &Run, direction: Direction) -> impl Iterato
         dashboard::Entry {
             name: format!("{}/{}/{phase} {}", subject.name, run.profile.name, metric.title()),
             unit,
-            estimate: interval.estimate().in_unit(factor),
+            estimate: estimate(interval).in_unit(factor),
             trials: interval.trials,
         }
     })

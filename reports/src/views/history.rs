@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 
 use indexmap::IndexMap;
+use queuebench_model::Interval;
 use serde::Serialize;
 
 use crate::{
-    facts::durability,
-    record::Interval,
+    run::durability,
     sort::sort_by,
     statistics::{Metric, Scale, changes, median},
     views::stored::{StoredPoint, StoredRun},

@@ -1,8 +1,9 @@
 //! The summary that `--json` prints on standard output: the record without trials and series.
 
+use queuebench_model::Outcome;
 use serde_json::{Map, Value, json};
 
-use crate::{conclusion::Concluded, facts::Outcome, statistics::trends, words::answer::Answer};
+use crate::{conclusion::Concluded, statistics::trends, words::answer::Answer};
 
 /// Adds what the run shows to `summary`, which has the keys of its record.
 pub(crate) fn summary(mut summary: Map<String, Value>, run: &Concluded) -> Map<String, Value> {

@@ -9,7 +9,12 @@ use serde::Serialize;
 use super::page::when;
 use crate::{
     text::{and, capitalized, plural, ratio},
-    views::{chart::tick_of, history::Row, palette::Palette, stored::StoredRun},
+    views::{
+        chart::{estimate, tick_of},
+        history::Row,
+        palette::Palette,
+        stored::StoredRun,
+    },
 };
 
 /// The index page.
@@ -105,7 +110,7 @@ fn day(started_at: &str) -> f64 {
 fn history_chart(at: usize, row: &Row, palette: &Palette) -> Chart {
     let plot = HistoryPlot {
         ink: palette.ink(&row.subject),
-        points: row.points.iter().map(|point| (day(&point.started_at), point.interval.estimate())).collect(),
+        points: row.points.iter().map(|point| (day(&point.started_at), estimate(point.interval))).collect(),
         changes: row.changes.iter().map(|change| (change.at, ratio::against(change.ratio))).collect(),
         tick: tick_of(row.metric.unit()),
     };

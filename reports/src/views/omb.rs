@@ -1,13 +1,13 @@
 //! The load and the rates of a run, cut up as the OpenMessaging Benchmark (OMB) reports them.
 
 use hdrhistogram::Histogram;
+use queuebench_model::{Phase, Subject, Trial, Window};
 use queuebench_outputs::export::omb::{self, Latencies, Load, Period};
 use serde_json::Value;
 
 use crate::{
-    facts::{Phase, Profile, Run, Subject, Trial},
     histograms::{Histograms, Key, Kind, new_histogram},
-    record::Window,
+    run::{Profile, Run},
 };
 
 /// OMB's reporting period; its chart script spaces the elements this far apart.

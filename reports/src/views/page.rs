@@ -12,8 +12,8 @@ use serde_json::Value;
 use super::{sections, stages, tables};
 use crate::{
     conclusion::{Concluded, FindingKind},
-    facts::{Counted, PlannedPhase, Run, WarningCode, only_operation},
     histograms::Histograms,
+    run::{Counted, PlannedPhase, Run, WarningCode, only_operation},
     statistics::message_size,
     text::{distinct, plural, span, unquoted},
     views::{chart::Section, palette::Palette},
@@ -104,7 +104,7 @@ impl Page {
             gates: tables::gates(run),
             pairs: tables::pairs(run, &palette),
             ledger: tables::ledger(run, &palette),
-            operations: run.counted == Counted::Operations,
+            operations: run.counted() == Counted::Operations,
             functions: run.has_functions(),
             faults: tables::faults(run),
             backlog: tables::backlog(run),
@@ -169,7 +169,7 @@ pub(super) fn load(run: &Run) -> String {
     let work = &run.profile.work;
     facts.extend((work.concurrency > 1).then(|| format!("{} workers per consumer", work.concurrency)));
     facts.extend(work_words(run));
-    if run.counted == Counted::Operations {
+    if run.counted() == Counted::Operations {
         facts = Vec::from_iter(only_operation(run).map(|name| format!("operation {name}")));
     }
     // A search runs neither the phases nor the events of its profile.
@@ -204,7 +204,7 @@ pub(super) fn load(run: &Run) -> String {
 
 fn workload(run: &Run) -> Vec<String> {
     let mut facts = vec![format!("profile {}", run.profile.name)];
-    if run.counted == Counted::Messages {
+    if run.counted() == Counted::Messages {
         facts.extend(message_size(run, None).map(|(number, unit)| format!("{number} {unit} messages")));
         let count = |key: &str| usize::try_from(run.profile.as_written["workload"][key].as_u64()?).ok();
         if let (Some(producers), Some(consumers)) = (count("producers"), count("consumers")) {
@@ -235,7 +235,7 @@ fn meta(run: &Concluded) -> Vec<String> {
     let mut meta = vec![trials, machine, when(&run.started_at)];
     meta.extend(duration(run));
     // The answer of a curve ends with it.
-    if run.curves().is_none() || run.counted == Counted::Operations {
+    if run.curves().is_none() || run.counted() == Counted::Operations {
         meta.push(delivery_in_words(run));
     }
     meta
@@ -243,7 +243,7 @@ fn meta(run: &Concluded) -> Vec<String> {
 
 fn delivery_in_words(run: &Concluded) -> String {
     let conclusion = run.conclusion();
-    let counted = run.counted;
+    let counted = run.counted();
     let is_broken = conclusion.has(FindingKind::PromiseBroken);
     if run.trials().next().is_none() {
         return "nothing was measured".to_owned();
@@ -306,7 +306,7 @@ fn interval_note(run: &Concluded) -> String {
             format!("Medians over {trials} trials; below each is its 95 % bootstrap confidence interval.")
         }
     };
-    note += match run.counted {
+    note += match run.counted() {
         Counted::Messages if work_words(run).is_empty() => {
             " End to end runs from the moment a message was due until a consumer has it, and publish latency (the \
              response time) until it is acknowledged."

@@ -1,5 +1,6 @@
 //! The page of several runs side by side, each later run compared with the first.
 
+use queuebench_model::Interval;
 use queuebench_outputs::chart::{Chart, Curve, Dot, Dots, Plot, Width};
 use serde::Serialize;
 
@@ -11,16 +12,15 @@ use super::{
 use crate::{
     conclusion::Concluded,
     histograms::{Histograms, Kind},
-    record::{ComparisonVerdict, Interval},
+    record::ComparisonVerdict,
     statistics::{Figure, Metric, RunComparison, Scale, comparisons_across, latency_metric, load_of},
     text::{and, count, distinct, ratio},
     views::{
-        chart::{Section, section, tick_of},
+        chart::{Section, estimate, section, tick_of},
         palette::Palette,
     },
     words::summary_table::State,
 };
-
 use differences::{differences, unmatched};
 
 mod differences;
@@ -229,7 +229,7 @@ fn dots_of(id: &str, phase: &str, compared: &[(&str, &RunComparison)], palette: 
         name: format!("{subject} {letter}"),
         ink: palette.ink(subject),
         text: scale.labelled(&interval),
-        interval: Some(interval.estimate()),
+        interval: Some(estimate(interval)),
     };
     let mut rows: Vec<Dot> = Vec::new();
     for subject in distinct(compared.iter().map(|(_, c)| &c.subject)) {

@@ -1,5 +1,6 @@
 //! The chart sections of the page, in reading order.
 
+use queuebench_model::{Interval, Model, Subject};
 use queuebench_outputs::{
     axis::Axis,
     chart::{Chart, Dot, Dots, Ink, Plot},
@@ -7,16 +8,15 @@ use queuebench_outputs::{
 
 use crate::{
     conclusion::{Concluded, Group, groups},
-    facts::{Counted, Subject},
     histograms::Histograms,
-    record::{Interval, Model},
+    run::Counted,
     statistics::{
         Metric, NOISE_THRESHOLD, Unit, column_scale, consumers_fell_behind, cost_columns, latency_metric,
         load_of, rate_metric,
     },
     text::{self, and, bounds, capitalized, count, or_dash, plural},
     views::{
-        chart::{Section, section, tick_of},
+        chart::{Section, estimate, extent, section, tick_of},
         curve,
         palette::Palette,
     },
@@ -153,14 +153,14 @@ impl Sections<'_> {
         if metric.is_cost() && self.has_short_names() {
             dots.in_a_row = 4;
         }
-        let title = format!("{}, {caption}", self.run.counted.metric(metric));
+        let title = format!("{}, {caption}", self.run.counted().metric(metric));
         let chart = Chart::new(id, &title, "One dot per subject with its interval.", Plot::Dots(dots));
         Some(chart.with_caption(caption).with_data(&["Subject", "Median", "Interval", "Trials"], cells))
     }
 
     /// Plots the figure in a unit that is `factor` times its own.
     fn dot(&self, subject: &Subject, figure: Option<Interval>, factor: f64, text: String) -> Dot {
-        let interval = figure.map(|figure| figure.estimate().in_unit(factor));
+        let interval = figure.map(|figure| estimate(figure).in_unit(factor));
         Dot { name: subject.name.clone(), ink: self.ink(subject), interval, text }
     }
 
@@ -170,7 +170,7 @@ impl Sections<'_> {
             let summaries = phases.iter().filter_map(|phase| subject.summary.get(phase));
             summaries.flat_map(|summary| metrics.iter().filter_map(|metric| summary.get(metric.key())))
         });
-        Axis::of(intervals.flat_map(|interval| interval.values()))
+        Axis::of(intervals.flat_map(|interval| extent(*interval)))
     }
 
     /// One chart for each phase, all on one axis.
@@ -190,7 +190,7 @@ impl Sections<'_> {
 
     fn curve(&self) -> Option<Section> {
         let curves = self.run.curves()?;
-        let explanation = curve::explanation(self.run.counted, !self.with_work().is_empty());
+        let explanation = curve::explanation(self.run.counted(), !self.with_work().is_empty());
         let chart = curve::chart("chart-curve", curve::TITLE, curves, self.palette).with_caption("");
         section("curve", curve::TITLE, &explanation, "one", vec![chart])
     }
@@ -218,7 +218,7 @@ impl Sections<'_> {
         let charts = self.by_phase("response", &self.run.measured_phases(), Metric::ResponseP95);
         section(
             "response",
-            if self.run.counted == Counted::Messages {
+            if self.run.counted() == Counted::Messages {
                 "Publish latency (response time), p95"
             } else {
                 "Response time, p95"
@@ -226,8 +226,8 @@ impl Sections<'_> {
             &format!(
                 "From the moment {} was due until its {}, including queueing time. Lower is better. Bars are \
                  confidence intervals; all charts share one scale.",
-                self.run.counted.a(),
-                self.run.counted.answer()
+                self.run.counted().a(),
+                self.run.counted().answer()
             ),
             "three",
             charts,
@@ -244,7 +244,7 @@ impl Sections<'_> {
             })
             .cloned()
             .collect();
-        let mut text = match self.run.counted {
+        let mut text = match self.run.counted() {
             Counted::Messages => {
                 "Messages per second that consumers got. The acknowledged rate stands beside it where it differs. Higher is better."
             }
@@ -258,7 +258,7 @@ impl Sections<'_> {
         let mut charts = Vec::new();
         for (index, phase) in shown.iter().enumerate() {
             let caption = self.phase_caption(phase);
-            if self.run.counted == Counted::Operations {
+            if self.run.counted() == Counted::Operations {
                 let id = format!("chart-throughput-{index}");
                 charts.extend(self.dots(&id, &caption, phase, Metric::Throughput, None));
                 continue;
@@ -278,12 +278,12 @@ impl Sections<'_> {
             }
         }
         // Put the acknowledged and received charts of a phase side by side.
-        let layout = if self.run.counted == Counted::Messages { "two" } else { "three" };
+        let layout = if self.run.counted() == Counted::Messages { "two" } else { "three" };
         section("throughput", "Throughput", &text, layout, charts)
     }
 
     fn phase_caption(&self, phase: &str) -> String {
-        if self.run.counted == Counted::Operations {
+        if self.run.counted() == Counted::Operations {
             let first = self.run.phases_named(phase).next();
             let load = first.and_then(|first| match (first.model, first.offered_per_s, first.in_flight) {
                 (Model::Open, Some(offered), _) => Some(format!("{}/s", text::rate(offered))),
@@ -308,7 +308,7 @@ impl Sections<'_> {
         {
             charts.extend(self.dots(
                 id,
-                &capitalized(&self.run.counted.metric(*metric)),
+                &capitalized(&self.run.counted().metric(*metric)),
                 phase,
                 *metric,
                 None,

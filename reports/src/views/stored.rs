@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
+use queuebench_model::{Durability, PhaseSummary, Subject};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -11,8 +12,8 @@ use crate::{
         gate::canonical_load,
         sweep::{self, Sweep},
     },
-    facts::{Run, Skipped, Subject},
-    record::{self, Durability, Environment, FORMAT, PhaseSummary, Verdicts},
+    record::{self, Environment, FORMAT, Verdicts},
+    run::{Run, Skipped},
     statistics::bootstrap::seed_of,
     text::{and, distinct, plural},
     words::answer::Answer,
@@ -73,7 +74,7 @@ pub(crate) struct StoredPoint {
 
 impl StoredPoint {
     fn of(run: &Run, values: Option<String>) -> Self {
-        let faults = distinct(run.trials().flat_map(|trial| &trial.faults).map(|fault| &fault.name));
+        let faults = distinct(run.trials().flat_map(|trial| &trial.faults).map(|fault| fault.name()));
         let faults = (!faults.is_empty()).then(|| format!("with {}", and(&faults)));
         Self {
             load: format!("{:016x}", seed_of(0, &[&canonical_load(&run.profile.as_written).to_string()])),

@@ -14,12 +14,11 @@ use crate::{
         gate::Slo,
         sweep::{self, Measure, Point, Slice, Sweep},
     },
-    facts::provisioner,
-    record::Interval,
+    run::{AckPromise, provisioner},
     statistics::{Unit, is_limited},
     text::{and, bounds, capitalized, plural},
     views::{
-        chart::{tick_of, with_direction},
+        chart::{estimate, extent, tick_of, with_direction},
         palette::Palette,
     },
 };
@@ -46,7 +45,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
             place => palette.place(name),
             how => variants(all().map(|(_, it)| format!("{} {}", provisioner(it.provisioner), it.version)).collect()).join(", "),
             is_function => all().any(|(_, it)| it.is_function()),
-            survives => variants(all().map(|(_, it)| it.promise.survives()).collect()).join(", or "),
+            survives => variants(all().map(|(_, it)| AckPromise::of(it).survives()).collect()).join(", or "),
             settings => sweep.settings_of(name, |_| None).unwrap_or_default(),
         }
     });
@@ -132,7 +131,7 @@ fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
         let figure = |point: &Point| {
             let is_doubted =
                 is_limited(point.run.subject(name)?, &measure.phase) || !point.about(name)?.is_sound();
-            Some((point.figure(name, measure)?.estimate(), is_doubted))
+            Some((estimate(point.figure(name, measure)?), is_doubted))
         };
         SweepLine {
             name: name.to_owned(),
@@ -150,7 +149,7 @@ fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
         lines: sweep.subjects().into_iter().map(line).collect(),
         limit,
         // All charts of one measure share their scale.
-        axis: Axis::of(sweep.figures(measure).flat_map(Interval::values).chain(limit)),
+        axis: Axis::of(sweep.figures(measure).flat_map(extent).chain(limit)),
         tick: match measure.metric.unit() {
             Unit::Bytes => |bytes| count_tick(bytes) + "B",
             unit => tick_of(unit),

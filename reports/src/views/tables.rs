@@ -1,14 +1,15 @@
 //! The tables of the page, from the answer to every trial.
 
+use queuebench_model::Subject;
 use queuebench_outputs::axis::rate_tick;
 use serde::Serialize;
 
 use crate::{
     conclusion::{Concluded, Judgement, Objective, groups},
-    facts::{Counted, Run, Subject, provisioner, rate_unit, survives},
+    run::{AckPromise, Counted, Run, provisioner, rate_unit, survives},
     statistics::{
-        Figure, Metric, Unit, column_scale, consumers_fell_behind, is_leading, is_limited, load_of,
-        megabytes_per_s, ranking_metrics, unsent_share,
+        Figure, Metric, Unit, column_scale, consumers_fell_behind, fell_behind, is_leading, is_limited,
+        load_of, megabytes_per_s, ranking_metrics, unsent_share,
     },
     text::capitalized,
     views::palette::Palette,
@@ -145,7 +146,7 @@ pub(super) fn answer(run: &Concluded, palette: &Palette) -> AnswerTable {
     let groups = groups(run).into_iter().map(|group| AnswerGroup {
         label: capitalized(&group.label),
         survives: survives(group.subjects[0].durability),
-        fsync: group.subjects[0].promise.fsync(),
+        fsync: AckPromise::of(group.subjects[0]).fsync(),
         rows: group.subjects.into_iter().map(row).collect(),
     });
     AnswerTable {
@@ -215,7 +216,7 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
                 rate_unit(run),
                 run.capacity.as_ref().map(slo_words).unwrap_or_default()
             ),
-            brief: format!("highest {}/s", run.counted.many()),
+            brief: format!("highest {}/s", run.counted().many()),
             leads: true,
         },
         Column::Figure(metric, phase) => heading_of_figure(run, *metric, phase),
@@ -258,7 +259,8 @@ pub(super) fn objective(run: &Concluded, objective: &Objective, palette: &Palett
 }
 
 fn heading_of_figure(run: &Run, metric: Metric, phase: &str) -> Heading {
-    let (counted, word, load) = (run.counted, column_scale(run, phase, metric).word, short_load(run, phase));
+    let (counted, word, load) =
+        (run.counted(), column_scale(run, phase, metric).word, short_load(run, phase));
     let unit = match metric {
         Metric::Throughput | Metric::Received => format!("per s, {}", load.trim_start_matches("with ")),
         Metric::CpuPerMessage => format!("{word}/{}, whole trial", counted.one()),
@@ -281,7 +283,7 @@ fn short_load(run: &Run, phase: &str) -> String {
         return "at that rate".to_owned();
     }
     let offered = run.phases_named(phase).find_map(|phase| phase.offered_per_s);
-    match offered.filter(|_| run.counted == Counted::Messages && !run.rate_varies(phase)) {
+    match offered.filter(|_| run.counted() == Counted::Messages && !run.rate_varies(phase)) {
         Some(offered) => format!("at {}", rate_tick(offered)),
         None => load_of(run, phase),
     }
@@ -299,7 +301,7 @@ fn flag(run: &Run, subject: &Subject, phase: &str, metric: Metric) -> Option<&'s
         Some("△ consumer lag grew")
     } else if is_limited(subject, phase) {
         Some("△ harness was the limit")
-    } else if subject.fell_behind(phase) {
+    } else if fell_behind(subject, phase) {
         Some("△ fell behind the plan")
     } else {
         None

@@ -5,10 +5,12 @@
 //! supports it. Every subject appears, with its figure or the reason why it has none. The gravest findings come first: a
 //! fast queue that loses messages has not won.
 
+use queuebench_model::Subject;
+
 use crate::{
     conclusion::{Concluded, FindingKind, has_high_error_share},
-    facts::{Run, Subject, WarningCode},
-    statistics::{Scaling, headline_phase, load_of, ranking_metrics, scalings},
+    run::{Run, WarningCode},
+    statistics::{self, Scaling, headline_phase, load_of, ranking_metrics, scalings},
     text::and,
     words::{
         curve,
@@ -23,7 +25,7 @@ mod caveats;
 mod changes;
 mod clients;
 pub(crate) mod consumers;
-mod drift;
+pub(crate) mod drift;
 mod evidence;
 mod failover;
 mod faults;
@@ -220,7 +222,7 @@ fn fell_behind(run: &Concluded, phase: &str) -> Option<String> {
     if run.has_curve_for(phase) {
         return None;
     }
-    let names = names_where(run, &|subject| subject.fell_behind(phase))?;
+    let names = names_where(run, &|subject| statistics::fell_behind(subject, phase))?;
     Some(format!("{names} did not keep up {}.", load_of(run, phase)))
 }
 
@@ -248,7 +250,7 @@ fn unmeasured(run: &Run) -> Vec<String> {
 /// Names the skipped subjects that the user expects.
 pub(crate) fn missing(run: &Run) -> Option<String> {
     let warnings = run.warnings.iter().filter(|warning| warning.is(WarningCode::Skipped));
-    let texts: Vec<_> = warnings.map(|warning| warning.text.as_str()).collect();
+    let texts: Vec<_> = warnings.map(|warning| warning.words()).collect();
     (!texts.is_empty()).then(|| format!("{}.", texts.join("; ")))
 }
 

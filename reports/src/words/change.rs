@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use queuebench_model::Subject;
+
 use crate::{
     conclusion::{gate::counterpart, has_high_error_share},
-    facts::{Run, Subject},
     record::ComparisonVerdict,
+    run::{AckPromise, Run},
     statistics::{
         Direction, Metric, NOISE_THRESHOLD, Rule, Scale, brief_load, compare, fault_set, is_decided,
         is_limited, latency_metric, latency_phase, rate_metric, ratio_across, throughput_phase, unsent_share,
@@ -73,7 +75,7 @@ impl Pair<'_> {
         let found = compare(Rule::of(run), to, from, phase, metric)
             .filter(|_| fault_set(from, phase) == fault_set(to, phase))?;
         let words = self.change(phase, metric, found.ratio, found.ci95, found.verdict)?.words;
-        let promise = if to.promise.covers(from.promise) { "" } else { "; it promises less" };
+        let promise = if AckPromise::of(to).covers(AckPromise::of(from)) { "" } else { "; it promises less" };
         Some(Line { question: question.to_owned(), rest: format!("{}{promise}.", words.rest), ..words })
     }
 
@@ -132,7 +134,7 @@ impl Pair<'_> {
         });
         let words = Line {
             question: String::new(),
-            result: format!("{} {amount}", short_noun(metric, self.run.counted)),
+            result: format!("{} {amount}", short_noun(metric, self.run.counted())),
             rest: format!("{doubt}, from {from} to {to} {}", brief_load(self.run, phase)),
             is_open,
             is_failure: false,

@@ -1,9 +1,8 @@
 //! Says how the children of a composite differ.
 
-use crate::{
-    facts::Holding,
-    text::{and, count},
-};
+use queuebench_model::Holding;
+
+use crate::text::{and, count};
 
 /// Like `none lost; 412 messages are only in redis (redis holds 2,000 and kafka 1,588)`.
 pub(super) fn differences(holdings: &[Holding], lost_none: bool) -> String {

@@ -1,16 +1,17 @@
 //! Chooses the columns of the answer's tables, and names them.
 
+use queuebench_model::Subject;
+
+use super::hold;
 use crate::{
     conclusion::Concluded,
-    facts::{Counted, Run, Subject, WorkTime},
+    run::{Counted, Run, WorkTime},
     statistics::{
         Metric, NOISE_THRESHOLD, PhaseMetric, Unit, cost_columns, headline_phase, is_leading, latency_metric,
         latency_phase, ranking_metrics, rate_metric, throughput_phase,
     },
     text::with_unit,
 };
-
-use super::hold;
 
 mod capacity;
 mod curve;

@@ -1,11 +1,12 @@
 //! Words the curves: who has the lowest p95 in which range, where each subject falls behind, and what its hold showed.
 
 use indexmap::IndexMap;
+use queuebench_model::StepLimit;
 
 use super::answer::Line;
 use crate::{
     conclusion::{Concluded, Curves, DeliveryState, Range, RangeRanking, SubjectCurve},
-    facts::{Counted, StepLimit},
+    run::Counted,
     statistics::{CurvePoint, Scale, Unit},
     text::{and, capitalized, rate, span},
 };
@@ -213,7 +214,7 @@ fn none_lost(run: &Concluded) -> Option<String> {
     let is_proven = subjects
         .iter()
         .all(|subject| subject.state == DeliveryState::NoneLost && subject.not_received() == 0);
-    (is_proven && run.counted == Counted::Messages).then(|| "No message was lost.".to_owned())
+    (is_proven && run.counted() == Counted::Messages).then(|| "No message was lost.".to_owned())
 }
 
 /// What puts the curves in doubt.
@@ -247,7 +248,7 @@ fn listed(clauses: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{conclusion::Conditions, facts::Run, sample};
+    use crate::{conclusion::Conditions, run::Run, sample};
 
     /// Each range has its best subjects, and its lowest and highest rate.
     fn said(ranges: &[(&[&str], f64, f64)]) -> String {

@@ -1,5 +1,6 @@
 //! Words what each fault cost, as measured from the messages: a small table, and a clause for its finding.
 
+use queuebench_model::{MessagesHit, Subject};
 use queuebench_outputs::summary::SummaryTable;
 
 use super::{answer::describe_fault, findings::fault_noun};
@@ -8,7 +9,7 @@ use crate::{
         Concluded,
         faults::{FaultResult, Lack, Unrecovered},
     },
-    facts::{Counted, MessagesHit, Subject},
+    run::Counted,
     text::{and, count, distinct, or_dash, rounded},
 };
 
@@ -86,7 +87,7 @@ pub(crate) fn table(run: &Concluded) -> Option<SummaryTable> {
     if rows.is_empty() {
         return None;
     }
-    let hit = format!("{} hit", run.counted.many());
+    let hit = format!("{} hit", run.counted().many());
     let head = ["subject and fault", "outage", &hit, "longest delay", "recovery"].map(str::to_owned);
     Some(SummaryTable {
         right_aligned: vec![false, true, true, true, true],
@@ -153,10 +154,13 @@ mod tests {
 
     use crate::{
         answer::answer,
-        conclusion::{Conclusion, FindingKind, gate::Gate, summarize},
+        conclusion::{Conclusion, FindingKind, gate::Gate},
         record::Run,
         sample,
-        statistics::fault_cost::tests::{frozen, play},
+        statistics::{
+            fault_cost::tests::{frozen, play},
+            summarize,
+        },
         terminal::summary_within,
     };
 

@@ -3,13 +3,14 @@
 use std::fmt;
 
 use indexmap::IndexMap;
+use queuebench_model::Stage;
 
 use super::answer::{Line, noun};
 use crate::{
     conclusion::{Detail, Finding, FindingKind, Gathered, StageCount},
-    facts::Stage,
     statistics::{Metric, Scale},
     text::{and, capitalized, count},
+    words::answer::drift::drift_words,
 };
 
 /// With more findings of one kind, the top of the answer leaves their causes to the details.
@@ -182,16 +183,15 @@ fn gate_lines(kind: FindingKind, all: &[Located<'_>]) -> Vec<Line> {
     by_gate.into_iter().map(line).collect()
 }
 
-impl Stage {
-    /// Like `in the hold`.
-    pub(super) fn place(self) -> &'static str {
-        match self {
-            Self::WarmUp => "in the warm-up",
-            Self::Rounds => "in the rounds",
-            Self::Probes => "in the search",
-            Self::Holds => "in the hold",
-            Self::Curve => "on the curve",
-        }
+/// Like `in the hold`.
+pub(super) fn in_stage(stage: Stage) -> &'static str {
+    match stage {
+        Stage::WarmUp => "in the warm-up",
+        Stage::Rounds => "in the rounds",
+        Stage::Probes => "in the search",
+        Stage::Holds => "in the hold",
+        Stage::Curve => "on the curve",
+        _ => "in a later stage",
     }
 }
 
@@ -349,7 +349,7 @@ impl Located<'_> {
             }
             (FindingKind::ServerEnded | FindingKind::ServerLimit, _)
             | (_, Detail::BrokenByLoss | Detail::Gate(_)) => String::new(),
-            (_, Detail::Drift { drift, end_to_end }) => format!(": its {}", drift.words(*end_to_end)),
+            (_, Detail::Drift { drift, end_to_end }) => format!(": its {}", drift_words(drift, *end_to_end)),
             _ if cause.is_empty() => String::new(),
             (_, Detail::BrokenElsewhere) => format!(" {cause}"),
             (FindingKind::Rejections, _) => format!(", most often with: {cause}"),
@@ -377,10 +377,10 @@ impl Located<'_> {
 fn stages(finding: &Finding) -> String {
     match finding.stage {
         Some(Stage::Rounds) => String::new(),
-        Some(stage) => format!(" {}", stage.place()),
+        Some(stage) => format!(" {}", in_stage(stage)),
         None if finding.by_stage.is_empty() => String::new(),
         None => {
-            let part = |part: &StageCount| format!("{} {}", count(part.count), part.stage.place());
+            let part = |part: &StageCount| format!("{} {}", count(part.count), in_stage(part.stage));
             format!(" ({})", finding.by_stage.iter().map(part).collect::<Vec<_>>().join(", "))
         }
     }

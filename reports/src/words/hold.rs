@@ -1,13 +1,15 @@
 //! The figures of a hold in the table of the answer, and the note on how long its figures were measured.
 
+use queuebench_model::{Hold, Quantity, Subject};
+
 use crate::{
     conclusion::Concluded,
-    facts::{Hold, Quantity, Run, Subject},
+    run::Run,
     statistics::{
         LONG_S, Metric, Unit, column_scale, headline_phase, latency_metric, median, rate_metric,
         throughput_phase,
     },
-    text::{bounds, significant, span},
+    text::{at_rate, bounds, significant, span},
 };
 
 fn holds(run: &Run) -> impl Iterator<Item = &Hold> {
@@ -17,8 +19,8 @@ fn holds(run: &Run) -> impl Iterator<Item = &Hold> {
 /// Like ` at 800/s`, if all subjects were held at one rate.
 fn shared_rate(run: &Run) -> Option<String> {
     let mut holds = holds(run);
-    let first = holds.next()?.at_rate();
-    holds.all(|hold| hold.at_rate() == first).then_some(first)
+    let first = at_rate(holds.next()?.offered_per_s);
+    holds.all(|hold| at_rate(hold.offered_per_s) == first).then_some(first)
 }
 
 /// Like `held 120 s at 800/s`, or `held 30 s to 120 s`; `None` without a hold.
@@ -61,7 +63,7 @@ pub(crate) fn cell(
     let value = significant(hold.figure(metric)? / column_scale(run, phase, metric).factor, 3);
     let drift = drift.map(|drift| if drift.to < drift.from { "↘ falls" } else { "↗ rises" });
     let word = drift.or((hold.disturbed && quantity.is_speed()).then_some("△ disturbed"));
-    let rate = if shared_rate(run).is_some() { String::new() } else { hold.at_rate() };
+    let rate = if shared_rate(run).is_some() { String::new() } else { at_rate(hold.offered_per_s) };
     Some((value + &rate, word))
 }
 
@@ -75,7 +77,7 @@ pub(crate) fn burst_note(run: &Concluded) -> Option<String> {
         let length = span(median(&Vec::from_iter(steps_s))?);
         let note =
             format!("Each rate lasted {length} in a trial; --hold 2m checks that the highest one lasts.");
-        return run.subjects.iter().all(|subject| subject.holds.is_empty()).then_some(note);
+        return run.subjects.iter().all(|subject| subject.stages.holds.is_empty()).then_some(note);
     }
     if run.compared != "queues" || run.capacity.is_some() || has_events || run.objective().is_some() {
         return None;
@@ -85,7 +87,7 @@ pub(crate) fn burst_note(run: &Concluded) -> Option<String> {
     let figures = if throughput_phase(run).is_some() { "Throughput" } else { "Latency" };
     let rest = if held(run).is_some() {
         "“held” is one long trial"
-    } else if run.subjects.iter().any(|subject| !subject.holds.is_empty()) {
+    } else if run.subjects.iter().any(|subject| !subject.stages.holds.is_empty()) {
         "the hold did not finish"
     } else {
         "--hold 2m shows whether they last"

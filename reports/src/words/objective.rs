@@ -1,12 +1,12 @@
 //! Who meets the objective, with how much headroom and at what cost: as sentences and JSON.
 
 use indexmap::IndexMap;
+use queuebench_model::{CapacityLimit, Subject, Verdict};
 use serde_json::{Value, json};
 
 use crate::{
     conclusion::{Concluded, Judgement, Miss, Objective, gate::Slo},
-    facts::{Run, Subject, Verdict},
-    record::CapacityLimit,
+    run::Run,
     statistics::Metric,
     text::{and, rate, significant},
     words::answer::Sentences,
@@ -75,7 +75,7 @@ impl Objective {
         let clauses = groups.iter().map(clause).collect::<Vec<_>>().join("; ");
         let load = match &self.phases(run)[..] {
             [one] if !run.rate_varies(one) => {
-                format!("At {} {}/s", rate(self.rate_per_s), run.counted.many())
+                format!("At {} {}/s", rate(self.rate_per_s), run.counted().many())
             }
             // Each miss names its own phase.
             [_, _, ..] if !is_met_by_any => return clauses + ".",
@@ -183,7 +183,7 @@ impl Objective {
                 "highest_per_s": highest,
                 "headroom": highest.map(|highest| highest / self.rate_per_s),
                 "limited_by": found.map(|(_, limit)| limit),
-                "holds": Vec::from_iter(subject.holds.iter().filter(|hold| hold.length_s > 0.0)),
+                "holds": Vec::from_iter(subject.stages.holds.iter().filter(|hold| hold.length_s > 0.0)),
                 "cpu_cores": usage.cpu_cores,
                 "client_cpu_cores": self.client_cores(subject),
                 "rss_peak_bytes": usage.rss_peak_bytes,

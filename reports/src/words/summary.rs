@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use queuebench_model::Subject;
 use queuebench_outputs::summary::{self, Log, Note, Summary, SummaryTable, Weight};
 
 use super::{
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{
     conclusion::{Caveat, Concluded, FindingKind, LogQuote, is_routine, place},
-    facts::{Subject, Warning, WarningCode},
+    run::{Warning, WarningCode},
     statistics::Metric,
     text::{count, plural, without_log},
 };
@@ -75,12 +76,12 @@ pub(super) fn note_text(run: &Concluded, warning: &Warning) -> String {
         Some(WarningCode::DeliveryViolated) => subject.and_then(|subject| breach(run, subject, warning)),
         _ => None,
     };
-    shortened.unwrap_or_else(|| warning.text.clone())
+    shortened.unwrap_or_else(|| warning.words())
 }
 
 fn unanswered(run: &Concluded, subject: &Subject) -> Option<String> {
     let name = &subject.name;
-    let things = run.counted.many();
+    let things = run.counted().many();
     match run.about(subject).counts.unknown {
         0 => run
             .finding(subject, FindingKind::Rejections)
@@ -88,7 +89,7 @@ fn unanswered(run: &Concluded, subject: &Subject) -> Option<String> {
         unknown => Some(format!(
             "{name} left {} {} without a clear answer, and so without a response time.",
             count(unknown),
-            if unknown == 1 { run.counted.one() } else { things }
+            if unknown == 1 { run.counted().one() } else { things }
         )),
     }
 }
@@ -102,7 +103,7 @@ fn breach(run: &Concluded, subject: &Subject, warning: &Warning) -> Option<Strin
     Some(format!(
         "{} broke its {} in {} of {}{further}.",
         subject.name,
-        run.counted.promise(),
+        run.counted().promise(),
         breach.trials,
         plural(subject.trials.len(), "trial")
     ))
@@ -118,7 +119,7 @@ pub(super) fn logs<'r>(runs: impl IntoIterator<Item = &'r Concluded>) -> Vec<Log
     for run in runs {
         all.extend(run.conclusion().findings.iter().filter_map(|finding| finding.log.clone()));
         for warning in run.warnings.iter().filter(|warning| !warning.is(WarningCode::Skipped)) {
-            all.extend(LogQuote::of(format!("{}, and its log ends with", warning.title()), &warning.log));
+            all.extend(LogQuote::of(format!("{}, and its log ends with", warning.title()), &warning.log()));
         }
         for skipped in &run.skipped {
             all.extend(LogQuote::of(

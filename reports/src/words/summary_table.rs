@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use queuebench_model::Subject;
 use queuebench_outputs::summary::SummaryTable;
 use serde::Serialize;
 
 use crate::{
     conclusion::{Concluded, DeliveryState, Finding, FindingKind, groups},
-    facts::{Counted, Subject, provisioner},
+    run::{AckPromise, Counted, provisioner},
     statistics::{Metric, Unit, brief_load, column_scale, is_leading, is_limited},
     text::{count, or_dash, with_unit},
     words::{
@@ -26,7 +27,7 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         return objective.table(run);
     }
     let columns = Column::all(run, is_shown);
-    let verdict = if run.counted == Counted::Messages { "delivery" } else { "verdict" };
+    let verdict = if run.counted() == Counted::Messages { "delivery" } else { "verdict" };
     let mut head = vec!["subject".to_owned()];
     head.extend(columns.iter().map(|column| heading(run, column)));
     if run.has_functions() {
@@ -44,7 +45,7 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         let mut cells = vec![(subject.name.clone(), if subject.is_function() { String::new() } else { how })];
         cells.extend(columns.iter().map(|column| cell(run, subject, column)));
         if !subject.is_function() {
-            cells.push((subject.promise.brief(), String::new()));
+            cells.push((AckPromise::of(subject).brief(), String::new()));
         }
         cells.push((delivery(run, subject).to_string(), String::new()));
         cells
@@ -60,9 +61,9 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
 }
 
 fn heading(run: &Concluded, column: &Column) -> String {
-    let short = |metric, phase| run.counted.short_heading(metric, column_scale(run, phase, metric).word);
+    let short = |metric, phase| run.counted().short_heading(metric, column_scale(run, phase, metric).word);
     match column {
-        Column::Capacity => format!("highest {}/s", run.counted.many()),
+        Column::Capacity => format!("highest {}/s", run.counted().many()),
         Column::Figure(metric @ (Metric::CpuPerMessage | Metric::RssPeak), phase) => short(*metric, phase),
         Column::Figure(metric, phase) => format!("{} {}", short(*metric, phase), brief_load(run, phase)),
         Column::Held(metric, phase) => {

@@ -1,13 +1,14 @@
 //! The answer of a sweep: where the winner changes, where the objective is met, and how each subject's figure moves.
 
 use indexmap::IndexMap;
+use queuebench_model::Verdict;
 
 use crate::{
     conclusion::{
         DeliveryState, Lead, consumer_limit, groups, leads,
         sweep::{Measure, Point, Slice, Sweep, label},
     },
-    facts::{Counted, Verdict},
+    run::Counted,
     statistics::{Direction, Scale, load_of, median},
     text::{and, capitalized, distinct},
     words::{
@@ -356,7 +357,7 @@ impl Sweep {
     pub(crate) fn title(&self, Measure { metric, phase }: &Measure) -> String {
         let runs = self.each().filter(|run| run.measured_phases().contains(phase));
         let loads: Vec<String> = runs.map(|run| load_of(run, phase)).collect();
-        let noun = noun(*metric).replace(Counted::Messages.one(), self.whole.counted.one());
+        let noun = noun(*metric).replace(Counted::Messages.one(), self.whole.counted().one());
         match distinct(&loads)[..] {
             [load] => format!("{noun} {load}"),
             _ if self.each().all(|run| run.measured_phases().len() < 2) => noun,

@@ -1,8 +1,10 @@
 //! The title of a report, and the line that says what each subject is.
 
+use queuebench_model::Subject;
+
 use crate::{
     conclusion::Concluded,
-    facts::{Subject, WarningCode},
+    run::WarningCode,
     text::{and, capitalized, rate},
 };
 

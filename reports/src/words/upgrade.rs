@@ -1,8 +1,9 @@
 //! Words what an upgrade or a rollback did to the load.
 
+use queuebench_model::{Subject, UpgradeLatency};
+
 use crate::{
     conclusion::{Concluded, UpgradeResult},
-    facts::{Subject, UpgradeLatency},
     statistics::{Scale, Unit, median},
     text::{and, count, span},
     words::fault_cost::time,
@@ -68,7 +69,8 @@ pub(super) fn details(run: &Concluded, subject: &Subject) -> Vec<String> {
             ),
         });
     }
-    if let Some(seconds) = median(&Vec::from_iter(subject.trials.iter().filter_map(|trial| trial.overtime_s)))
+    if let Some(seconds) =
+        median(&Vec::from_iter(subject.trials.iter().filter_map(|trial| trial.extension_s)))
     {
         sentences.push(format!(
             "The load of {name} went on {} longer than planned, until after its last member was back.",
@@ -80,11 +82,14 @@ pub(super) fn details(run: &Concluded, subject: &Subject) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::{EndedServer, Holding, Upgrade, UpgradeLatency, UpgradeStep, Witness};
+
     use crate::{
         answer::answer,
-        conclusion::{Conclusion, Ending, FindingKind, summarize},
-        record::{EndedServer, Holding, Run, Upgrade, UpgradeLatency, UpgradeStep, Witness},
+        conclusion::{Conclusion, Ending, FindingKind},
+        record::Run,
         sample,
+        statistics::summarize,
     };
 
     /// nats is silent for 1.5 s in the second of two steps.
@@ -111,7 +116,7 @@ mod tests {
         if let Some(cause) = upgrade.failure() {
             trial.set_not_verified(cause);
         }
-        trial.set_upgrades(&[upgrade]);
+        trial.edit(|trial| trial.upgrades = vec![upgrade]);
         summarize(&mut run);
         run
     }
@@ -151,14 +156,18 @@ mod tests {
             let trial = &mut run.subjects[0].trials[0];
             let delivery = trial.delivery.clone();
             let violation_kinds = Vec::new();
-            trial.set_witness(&Witness {
-                delivery,
-                not_verified: None,
-                is_apart: true,
-                before_fault: 12,
-                violation_kinds,
+            trial.edit(|trial| {
+                trial.witness = Some(Witness {
+                    delivery,
+                    not_verified: None,
+                    is_apart: true,
+                    before_fault: 12,
+                    violation_kinds,
+                })
             });
-            trial.set_holdings(&[Holding { lost_of_witness, is_read_to_end: true, ..Holding::default() }]);
+            trial.edit(|trial| {
+                trial.holdings = vec![Holding { lost_of_witness, is_read_to_end: true, ..Holding::default() }]
+            });
             assert_eq!(answer(&run).details.concat().contains("all 12 messages"), is_said);
         }
     }

@@ -1,10 +1,11 @@
 //! Subjects of one backend are *variants* of each other. Each is labelled by what differs between them.
 
 use indexmap::{IndexMap, IndexSet};
+use queuebench_model::Subject;
 use serde_json::Value;
 
 use crate::{
-    facts::{Run, Subject, provisioner},
+    run::{Run, provisioner},
     statistics::{Scale, Unit},
     text::unquoted,
 };
@@ -85,7 +86,7 @@ fn choices(subject: &Subject) -> IndexMap<String, String> {
     ];
     all.extend(of_server.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
     // Keys with a dot hold what the server or the harness reported.
-    for (key, value) in subject.settings.iter().filter(|(key, _)| !key.contains('.')) {
+    for (key, value) in subject.recorded.settings.iter().filter(|(key, _)| !key.contains('.')) {
         flatten(key, value, &mut all);
     }
     all

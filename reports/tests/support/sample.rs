@@ -14,9 +14,11 @@ use std::{
 };
 
 use indexmap::IndexMap;
+use queuebench_model::{Disturbance, Metered, MeteredWindow};
 use queuebench_reports::{
     histograms::{Histograms, Key, Kind, Span, new_histogram},
     record::*,
+    statistics::WarningCode,
 };
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
@@ -348,4 +350,22 @@ fn tail(rng: &mut Pcg64) -> f64 {
     let normal = normal(rng);
     let slow = if rng.random::<f64>() < 0.004 { 4.0 } else { 1.0 };
     (normal * 0.35).exp() * slow
+}
+
+pub(crate) fn warning(code: WarningCode, subject: Option<&str>, text: String) -> Warning {
+    Warning { code: code.to_string(), subject: subject.map(str::to_owned), text }
+}
+
+/// The disturbance of a whole phase, and of the windows that begin at the given seconds.
+pub(crate) fn metered(whole: Disturbance, disturbed: bool, windows: &[(f64, Disturbance)]) -> Metered {
+    let windows =
+        windows.iter().map(|&(start_s, disturbance)| MeteredWindow { start_s, disturbance }).collect();
+    Metered { whole, disturbed, windows, ..Metered::default() }
+}
+
+/// Gives each subject of `run` the figures of its hold.
+pub(crate) fn attach(run: &mut Run, hold: &Run) {
+    let mut typed = run.clone().into();
+    queuebench_reports::hold::attach(&mut typed, &hold.clone().into());
+    *run = typed.into();
 }

@@ -3,7 +3,6 @@
 use std::any::Any;
 use std::fmt;
 use std::future::poll_fn;
-use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -87,8 +86,7 @@ pub struct Calls {
 /// The handler of a run. Its first failure ends the run.
 #[derive(Clone)]
 pub struct Handler {
-    // A profile holds the handler, and was released as unwind-safe. No call follows a panic.
-    calls: Arc<AssertUnwindSafe<Calls>>,
+    calls: Arc<Calls>,
     failure: Arc<OnceLock<String>>,
     first_error: Arc<OnceLock<String>>,
     handled: Arc<Mutex<Handled>>,
@@ -136,7 +134,7 @@ impl Handled {
 impl Handler {
     pub fn new(calls: Calls) -> Self {
         Self {
-            calls: Arc::new(AssertUnwindSafe(calls)),
+            calls: Arc::new(calls),
             failure: Arc::default(),
             first_error: Arc::default(),
             handled: Arc::default(),
@@ -192,7 +190,7 @@ impl Handler {
 
     /// Makes one attempt. After the stop signal it skips the call, so that the queue drains at once.
     pub(crate) async fn call(&self, job: Job) -> Result<(), String> {
-        let Calls { timeout, threads, stop, .. } = &self.calls.0;
+        let Calls { timeout, threads, stop, .. } = &*self.calls;
         let calls = Arc::clone(&self.calls);
         let origin = job.origin.clone();
         let call = async move {
@@ -231,15 +229,9 @@ pub fn text_of_panic(panic: &(dyn Any + Send)) -> String {
     text.unwrap_or("the value is not text").to_owned()
 }
 
-impl PartialEq for Handler {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.calls, &other.calls)
-    }
-}
-
 impl fmt::Debug for Handler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.calls.0.fmt(f)
+        self.calls.fmt(f)
     }
 }
 

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use queuebench_model::{Delivery, DeliveryVerdict, Promise, Trial, Violation, ViolationKind};
 use queuebench_queue as queue;
-use queuebench_reports::record::{Delivery, DeliveryVerdict, Promise, Trial, Violation, ViolationKind};
 use serde::{Deserialize, Serialize};
 
 mod consumer;
@@ -290,17 +290,7 @@ mod tests {
     #[test]
     fn a_server_that_may_lose_data_may_repeat_a_message_late_but_not_reorder_one() {
         let verdict = |received: &[&[u64]]| {
-            let mut trial = Trial {
-                index: 0,
-                position: 0,
-                phases: Vec::new(),
-                delivery: ledger(&[0, 1], received).judge(PROMISE, 1),
-                resources: Default::default(),
-                faults: Vec::new(),
-                series: Default::default(),
-                backlog: None,
-                deaths: Vec::new(),
-            };
+            let mut trial = Trial::new(ledger(&[0, 1], received).judge(PROMISE, 1));
             assert_eq!(trial.delivery.verdict, DeliveryVerdict::Violated);
             allow_loss(&mut trial);
             trial.delivery.verdict
@@ -479,17 +469,7 @@ mod tests {
                 Ledger { producers: [(0, producer)].into(), consumers: vec![consumer], ..Ledger::default() };
             let delivery = ledger.judge(PROMISE, 1);
             assert_eq!((delivery.reordered, delivery.violations.len()), (2, accused.len()));
-            let trial = Trial {
-                index: 0,
-                position: 0,
-                phases: Vec::new(),
-                delivery,
-                resources: Default::default(),
-                faults: Vec::new(),
-                series: Default::default(),
-                backlog: None,
-                deaths: Vec::new(),
-            };
+            let trial = Trial::new(delivery);
             let evidence = ledger.take_evidence(&trial, 1, || None::<crate::plan::Plan>);
             assert_eq!(Vec::from_iter(evidence.messages.iter().map(|message| message.sequence)), accused);
         }

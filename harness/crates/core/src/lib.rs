@@ -45,10 +45,12 @@ pub mod recorder;
 #[doc(hidden)]
 pub mod runtime;
 #[doc(hidden)]
-pub mod shard_result;
+pub mod shard_output;
 pub mod store;
 pub mod subject;
 #[doc(hidden)]
 pub mod traffic;
 pub mod trial;
 pub mod units;
+#[doc(hidden)]
+pub mod user_code;

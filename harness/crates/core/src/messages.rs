@@ -25,8 +25,7 @@ pub struct Messages {
 }
 
 struct OfRun {
-    // A profile holds this, and was released as unwind-safe. No call follows a panic.
-    make_body: Option<AssertUnwindSafe<MakeBody>>,
+    make_body: Option<MakeBody>,
     /// Only a handler asks for the id of a message that has arrived.
     keeps_ids: bool,
     next_id: AtomicU64,
@@ -54,7 +53,7 @@ impl Messages {
     /// A panic of `make_body` cancels `stop`.
     pub fn new(make_body: Option<MakeBody>, has_handler: bool, stop: CancellationToken) -> Self {
         let run = OfRun {
-            make_body: make_body.map(AssertUnwindSafe),
+            make_body,
             keeps_ids: has_handler,
             next_id: AtomicU64::new(0),
             failure: OnceLock::new(),
@@ -113,7 +112,7 @@ impl Messages {
             ids.entry(producer).or_default().push(id);
         }
         let make_body = self.run.make_body.as_ref().filter(|_| self.failure().is_none())?;
-        match catch_unwind(AssertUnwindSafe(|| make_body.0(id))) {
+        match catch_unwind(AssertUnwindSafe(|| make_body(id))) {
             Ok(body) => Some(body),
             Err(panic) => {
                 let text = text_of_panic(&*panic);
@@ -129,12 +128,6 @@ impl Messages {
         let ids = self.trial.ids.lock().unwrap_or_else(PoisonError::into_inner);
         let id = *ids.get(&message.producer)?.get(usize::try_from(message.sequence).ok()?)?;
         Some(Origin { id, subject: Arc::clone(&self.trial.subject), is_warm_up: self.trial.is_warm_up })
-    }
-}
-
-impl PartialEq for Messages {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.run, &other.run)
     }
 }
 

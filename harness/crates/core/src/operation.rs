@@ -14,20 +14,23 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_reports::record::{Delivery, DeliveryVerdict, Phase, Promise};
+use queuebench_model::{Delivery, DeliveryVerdict, Phase, Promise};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Nanos;
 use crate::event::Event;
 use crate::plan::Plan;
 use crate::runtime::{block_on, on_this_thread};
-use crate::trial::{TrialError, TrialOutcome, TrialSpec};
+use crate::trial::{Measurement, TrialConfig, TrialError};
 
+mod compat;
 mod coordinator;
 #[doc(hidden)]
 pub mod functions;
 mod lanes;
 mod worker;
+
+pub use compat::{OperationOutcome, run};
 
 #[cfg(test)]
 mod tests;
@@ -89,26 +92,16 @@ pub trait Worker: 'static {
 /// The result of one worker of the subject `O`.
 type Leaves<O> = <<O as Operate>::Worker as Worker>::Leaves;
 
-/// The result of a trial: the record so far, and each worker's result.
-#[derive(Debug)]
-pub struct OperationOutcome<L> {
-    /// The record. Its `delivery` has counts but no violations yet: the subject's own check adds those.
-    pub trial: TrialOutcome,
-    /// The workers' results, in the order of the workers.
-    pub leaves: Vec<L>,
-}
-
-/// Runs a trial to its end, or until `stop`: then it is marked partial.
-///
-/// # Errors
-/// When a worker cannot connect. Refused and unanswered operations are results, not errors.
-pub fn run<O: Operate>(
+/// Runs a trial to its end, or until `stop`. Returns it with each worker's result, in the order of the workers. Its
+/// `delivery` has counts but no violations yet: the subject's own check adds those.
+#[doc(hidden)]
+pub fn measure<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
-) -> Result<OperationOutcome<<O::Worker as Worker>::Leaves>, TrialError> {
+) -> Result<(Measurement, Vec<Leaves<O>>), TrialError> {
     block_on(&on_this_thread()?, coordinator::run_phases(subject, plan, spec, stop, events))
 }
 

@@ -15,16 +15,17 @@ use crate::units::{Size, Span};
 mod any_case;
 mod behind;
 pub mod builtin;
+mod compat;
 mod consumer;
 mod document;
 mod error;
+mod extension;
 mod fault;
 mod import;
 mod k6;
 mod keys;
 mod message_ids;
 mod omb;
-mod overtime;
 mod pacing;
 mod payload;
 mod phase;
@@ -38,19 +39,22 @@ mod validate;
 mod workload;
 
 pub(crate) use behind::BehindWatch;
+pub use compat::Fault;
 pub use consumer::{Consumer, Share, Work};
 pub(crate) use consumer::{EventKind, Member};
 pub use error::ProfileError;
 pub(crate) use error::{did_you_mean, with_suggestion};
-pub use fault::{Fault, FaultAction, FaultKind, FaultTarget, ScheduledFault};
+#[doc(hidden)]
+pub use extension::{EndOrder, LoadEnd};
+pub use fault::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 pub use keys::Keys;
 pub use message_ids::MessageIds;
-#[doc(hidden)]
-pub use overtime::{EndOrder, LoadEnd};
 pub use payload::Payload;
 pub(crate) use payload::fitted;
 pub use phase::{Arrivals, Consumers, Model, Phase};
 pub use rate::{RateShape, TracePace};
+#[doc(hidden)]
+pub use table::ProfileSection;
 pub(crate) use trace::Recording;
 pub use trace::{Trace, TraceFormat, TraceRecord, TraceSource};
 pub use user::{Think, User};
@@ -100,18 +104,13 @@ pub struct Profile {
     /// Faults to inject during the load, in any order. An upgrade appears here as a rolling restart;
     /// [`timeline`](Self::timeline) has each fault in full.
     pub faults: Vec<Fault>,
-    /// The full form of those `faults` that [`Fault`] cannot express.
-    full_faults: Vec<ScheduledFault>,
+    /// What `faults` has no room for. Only `compat` reads either field.
+    fault_details: compat::FaultDetails,
     /// Settings of subjects, by name, where they differ from the subject's own defaults. `queuebench run`
     /// takes its subjects from here.
     pub subjects: IndexMap<String, toml::Table>,
     /// The text that the profile was parsed from.
     pub(crate) source: error::Source,
-    /// Set by a load test. It stays in this process.
-    messages: Option<crate::messages::Messages>,
-    /// Likewise.
-    functions: Option<crate::operation::functions::Functions>,
-    pub(crate) load_end: LoadEnd,
 }
 
 /// Room for the stamp's header, with its name and framing.
@@ -153,9 +152,7 @@ impl Profile {
     pub fn warm_up_limit(&self) -> std::time::Duration {
         match self.warm_up {
             Some(span) => span.0,
-            None if (self.trials as usize) < queuebench_reports::statistics::TRIALS_MIN => {
-                std::time::Duration::ZERO
-            }
+            None if (self.trials as usize) < queuebench_model::TRIALS_MIN => std::time::Duration::ZERO,
             None => self.planned_duration().saturating_mul(self.trials).min(WARM_UP_MAX),
         }
     }
@@ -367,21 +364,24 @@ impl Profile {
 
     /// Whether any fault cuts or degrades links between a subject's members.
     pub fn cuts(&self) -> bool {
-        self.faults.iter().any(|fault| fault.kind.of_links().is_some())
+        self.timeline().iter().any(|fault| fault.of_links().is_some())
     }
 
     /// Whether any fault needs the servers' data on a fault-injecting disk.
     pub fn breaks_disks(&self) -> bool {
-        self.faults.iter().any(|fault| fault.kind.of_disk().is_some() || fault.kind.cuts_power())
+        self.timeline().iter().any(|fault| fault.of_disk().is_some() || fault.cuts_power())
     }
 
     /// Whether any fault needs proxies between members. Disconnecting a container from its network can only isolate
     /// that one member.
     #[doc(hidden)]
     pub fn degrades_links(&self) -> bool {
-        self.faults.iter().any(|fault| match fault.kind {
-            FaultKind::Cut => matches!(fault.target, Some(FaultTarget::Minority | FaultTarget::Majority)),
-            other => other.of_links().is_some(),
+        self.timeline().iter().any(|fault| {
+            if fault.is(FaultKind::Cut) {
+                matches!(fault.target, Some(FaultTarget::Minority | FaultTarget::Majority))
+            } else {
+                fault.of_links().is_some()
+            }
         })
     }
 

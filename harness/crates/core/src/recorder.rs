@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use hdrhistogram::Histogram;
-use queuebench_reports::histograms::{HIGHEST_NS, new_histogram};
+use queuebench_model::histograms::{HIGHEST_NS, new_histogram};
 
 use crate::clock::Nanos;
 

@@ -8,6 +8,8 @@ use serde::de::{Deserializer, Error as _};
 use serde::{Deserialize, Serialize, Serializer};
 
 mod abilities;
+mod client;
+mod compat;
 mod composite;
 mod config;
 #[doc(hidden)]
@@ -16,6 +18,7 @@ mod deployment;
 #[doc(hidden)]
 pub mod function;
 mod ids;
+mod keys;
 mod limits;
 mod name;
 mod needs;
@@ -30,6 +33,9 @@ mod queue_trial;
 mod release;
 mod settings;
 
+#[doc(hidden)]
+pub use client::ClientSettings;
+use composite::ChildServers;
 pub use config::SubjectConfig;
 #[doc(hidden)]
 pub use deployment::{Deployment, Part};
@@ -67,49 +73,58 @@ const UNDER_PIPELINE: [(Backend, Backend); 4] = [
     (Backend::Composite, Backend::PipelineComposite),
 ];
 
-/// Static storage for the one-element slices that `Backend::servers` returns.
-static SERVERS: [Server; Server::ALL.len()] = Server::ALL;
-
 /// A kind of subject, parsed from its name by [`FromStr`](std::str::FromStr). Every queue that has a
 /// [`Client`](queuebench_queue::Client) is a backend.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Backend(&'static str);
+pub struct Backend(Kind);
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Kind {
+    /// One of [`Backend::ALL`], or one that a user's program has added.
+    Named(&'static str),
+    /// A composite whose children were named.
+    Composite(ChildServers),
+    /// A command of the user's, on the server that the run starts for it.
+    Program(Option<Server>),
+    /// An async function of a load test.
+    Function,
+}
 
 #[expect(non_upper_case_globals, reason = "these were the variants of an enum")]
 impl Backend {
     /// The in-process queue.
-    pub const Memory: Self = Self("memory");
+    pub const Memory: Self = Self::named("memory");
     /// NATS JetStream.
-    pub const Nats: Self = Self("nats");
+    pub const Nats: Self = Self::named("nats");
     /// Apache Kafka.
-    pub const Kafka: Self = Self("kafka");
+    pub const Kafka: Self = Self::named("kafka");
     /// NATS and Kafka at once.
-    pub const Composite: Self = Self("composite");
+    pub const Composite: Self = Self::named("composite");
     /// Acknowledges at once, to measure the harness's own overhead.
-    pub const Null: Self = Self("null");
+    pub const Null: Self = Self::named("null");
     /// Gateway, ingest service and processor over the in-process queue.
-    pub const PipelineMemory: Self = Self("pipeline-memory");
+    pub const PipelineMemory: Self = Self::named("pipeline-memory");
     /// The pipeline over NATS JetStream.
-    pub const PipelineNats: Self = Self("pipeline-nats");
+    pub const PipelineNats: Self = Self::named("pipeline-nats");
     /// The pipeline over Apache Kafka.
-    pub const PipelineKafka: Self = Self("pipeline-kafka");
+    pub const PipelineKafka: Self = Self::named("pipeline-kafka");
     /// The pipeline over NATS and Kafka at once.
-    pub const PipelineComposite: Self = Self("pipeline-composite");
+    pub const PipelineComposite: Self = Self::named("pipeline-composite");
     /// Our own key-value store, three nodes.
-    pub const Kv: Self = Self("kv");
+    pub const Kv: Self = Self::named("kv");
     /// etcd, three members.
-    pub const Etcd: Self = Self("etcd");
+    pub const Etcd: Self = Self::named("etcd");
     /// Our own coordination cluster.
-    pub const Cluster: Self = Self("cluster");
+    pub const Cluster: Self = Self::named("cluster");
 }
 
 impl Backend {
     /// Every kind, in the order in which they are listed.
     pub const ALL: [Self; QueueConfig::SINGLE.len() + OTHERS.len()] = {
-        let mut all = [Self(""); QueueConfig::SINGLE.len() + OTHERS.len()];
+        let mut all = [Self::named(""); QueueConfig::SINGLE.len() + OTHERS.len()];
         let mut index = 0;
         while index < all.len() {
-            all[index] = Self(if index < LEADING_QUEUES {
+            all[index] = Self::named(if index < LEADING_QUEUES {
                 QueueConfig::SINGLE[index]
             } else if index < LEADING_QUEUES + OTHERS.len() {
                 OTHERS[index - LEADING_QUEUES]
@@ -129,22 +144,29 @@ impl Backend {
 
     /// The name used on the command line, in profiles and in records.
     pub fn name(self) -> &'static str {
-        if self.is_program() {
-            program::NAME
-        } else if self.is_function() {
-            function::NAME
-        } else if self.is_composite() {
-            Self::Composite.0
-        } else {
-            self.0
+        match self.0 {
+            Kind::Named(name) => name,
+            Kind::Composite(_) => Self::Composite.name(),
+            Kind::Program(_) => program::NAME,
+            Kind::Function => function::NAME,
         }
+    }
+
+    const fn named(name: &'static str) -> Self {
+        Self(Kind::Named(name))
+    }
+
+    /// Its entry points, if a user's program has added it.
+    fn custom(self) -> Option<custom::Custom> {
+        let Kind::Named(name) = self.0 else { return None };
+        custom::find(name)
     }
 
     /// Whether it runs inside the trial's process.
     pub fn is_embedded(self) -> bool {
         matches!(self, Self::Memory | Self::Null)
             || self.is_function()
-            || custom::find(self.0).is_some_and(|custom| custom.is_in_process)
+            || self.custom().is_some_and(|custom| custom.is_in_process)
     }
 
     /// Whether it is a key-value store, which takes operations instead of messages.
@@ -155,12 +177,12 @@ impl Backend {
     /// Whether a user's program added it.
     #[doc(hidden)]
     pub fn is_custom(self) -> bool {
-        !Self::ALL.contains(&self) && !self.is_program() && !self.is_composite() && !self.is_function()
+        matches!(self.0, Kind::Named(_)) && !Self::ALL.contains(&self)
     }
 
     /// Whether it is a queue that can be replicated over several servers, or a pipeline over one.
     pub fn has_replicas(self) -> bool {
-        let servers = self.servers();
+        let servers = self.server_kinds();
         !servers.is_empty() && servers.iter().all(|server| server.has_replicas())
     }
 
@@ -181,18 +203,26 @@ impl Backend {
     }
 
     /// The servers that it needs. Empty for a cluster, which starts its own nodes.
-    pub fn servers(self) -> &'static [Server] {
-        match self.of_pipeline().unwrap_or(self) {
-            Self::Composite => &Server::QUEUES,
-            Self::Cluster => &[],
-            named if named.is_composite() => named.servers_of_children().unwrap_or_default(),
-            one => {
-                let name =
-                    one.server_of_program().or_else(|| custom::find(one.0)?.server).unwrap_or(one.name());
-                let server = SERVERS.iter().find(|server| server.name() == name);
-                server.map_or(&[], std::slice::from_ref)
-            }
+    #[doc(hidden)]
+    pub fn server_kinds(&self) -> &[Server] {
+        match &self.0 {
+            Kind::Composite(children) => children.as_slice(),
+            _ => self.fixed_servers(),
         }
+    }
+
+    /// The same for any backend but a composite whose children were named.
+    fn fixed_servers(self) -> &'static [Server] {
+        static SERVERS: [Server; Server::ALL.len()] = Server::ALL;
+        let queue = self.of_pipeline().unwrap_or(self);
+        let name = match queue.0 {
+            _ if queue == Self::Composite => return &Server::QUEUES,
+            _ if queue == Self::Cluster => None,
+            Kind::Named(name) => Some(queue.custom().and_then(|custom| custom.server).unwrap_or(name)),
+            Kind::Program(server) => server.map(Server::name),
+            Kind::Composite(_) | Kind::Function => None,
+        };
+        SERVERS.iter().find(|server| Some(server.name()) == name).map_or(&[], std::slice::from_ref)
     }
 
     /// The pipeline over this queue, or `None` if the pipeline does not support it.
@@ -209,8 +239,11 @@ impl Backend {
 /// The order of [`Backend::ALL`], then a user's own backends by name.
 impl Ord for Backend {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        let key =
-            |backend: &Self| (Self::ALL.iter().take_while(|listed| *listed != backend).count(), backend.0);
+        let key = |backend: &Self| {
+            let place = Self::ALL.iter().take_while(|listed| *listed != backend).count();
+            let servers: Vec<_> = backend.server_kinds().iter().map(|server| server.name()).collect();
+            (place, backend.name(), backend.is_custom(), servers)
+        };
         key(self).cmp(&key(other))
     }
 }
@@ -290,7 +323,7 @@ impl SubjectRequest {
         let mut request = Self { name: name.to_owned(), backend, durability, overrides };
         if backend.is_composite() {
             request
-                .declare_children(chosen)
+                .declare_children(&chosen)
                 .map_err(|error| format!("{}: {}", profile.place_of(name, &error.keys()), error.reason))?;
         }
         Ok(request)

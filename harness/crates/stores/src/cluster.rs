@@ -14,4 +14,7 @@ mod tests;
 
 #[doc(inline)]
 pub use queuebench_harness::cluster::*;
-pub use trial::run;
+#[doc(hidden)]
+pub use trial::measure;
+
+pub use crate::compat::run_cluster as run;

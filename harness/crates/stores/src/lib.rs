@@ -4,6 +4,7 @@
 //! A comparison of queues needs none of this, so `cargo compare-queues` does not build it.
 
 pub mod cluster;
+mod compat;
 pub mod consistency;
 mod rejections;
 pub mod store;

@@ -1,8 +1,8 @@
 //! Why a store or a cluster rejected operations.
 
 use hyper::StatusCode;
+use queuebench_model::Trial;
 use queuebench_queue::ClientErrors;
-use queuebench_reports::record::Trial;
 
 /// How much of a response's body is quoted.
 const QUOTED_BYTES: usize = 200;
@@ -15,6 +15,6 @@ pub(crate) fn quote(status: StatusCode, body: &[u8]) -> String {
 /// Records the trial's rejections under the reason that its workers noted most often.
 pub(crate) fn record<'a>(trial: &mut Trial, of_workers: impl Iterator<Item = &'a ClientErrors>) {
     if let Some(reason) = of_workers.cloned().sum::<ClientErrors>().most_frequent() {
-        trial.set_rejections(&[(reason.to_owned(), trial.delivery.rejected)].into());
+        trial.add_rejections(reason.to_owned(), trial.delivery.rejected);
     }
 }

@@ -22,4 +22,7 @@ mod trial;
 pub use guest::{has_keys, remove_keys};
 #[doc(inline)]
 pub use queuebench_harness::store::*;
-pub use trial::run;
+#[doc(hidden)]
+pub use trial::measure;
+
+pub use crate::compat::run_store as run;

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::BrokerBuilder;
 use crate::load_test::runner::target_folder;
 use crate::load_test::{Error, ErrorKind};
-use crate::profile::{Fault, FaultTarget, Profile};
+use crate::profile::{FaultTarget, Profile, ScheduledFault};
 use crate::program;
 use crate::run::experiment::checks::check_settings;
 use crate::run::experiment::record::{short_id, uuid_seed};
@@ -141,7 +141,8 @@ impl<'a> Keeper<'a> {
         let victims = chosen.context("the broker was dropped")?.with_context(failed)?;
         // In a block, so that the time counts from when the servers are broken.
         let wait = async { timeout(length, self.stop.cancelled()).await };
-        set.apply_fault(fault.kind, &victims, wait, seed).await.with_context(failed)?;
+        let kind = fault.action.basic_kind().context("a broker cannot be upgraded")?;
+        set.apply_fault(kind, &victims, wait, seed).await.with_context(failed)?;
         self.stop.run_until_cancelled(set.until_in_sync()).await.transpose().with_context(failed)?;
         if had_leader {
             let elected = timeout(LEADER_LIMIT, async {
@@ -166,15 +167,20 @@ impl<'a> Keeper<'a> {
     }
 
     /// Why this broker cannot have the fault.
-    async fn obstacle(&self, scenario: Scenario, fault: &Fault, set: ServerSet<'_>) -> Option<String> {
-        if fault.kind.hits_client() {
+    async fn obstacle(
+        &self,
+        scenario: Scenario,
+        fault: &ScheduledFault,
+        set: ServerSet<'_>,
+    ) -> Option<String> {
+        if fault.hits_client() {
             return Some("is for the clients of a load test; your service is yours to stop".to_owned());
         }
         if set.victims(fault) == 0 {
             return Some("needs replicas: give .replicas() to `Broker::builder`".to_owned());
         }
         let mut needed = self.profile.clone();
-        needed.set_timeline(vec![(*fault).into()]);
+        needed.set_timeline(vec![fault.clone()]);
         if needed.cuts() && !self.profile.cuts() || needed.breaks_disks() && !self.profile.breaks_disks() {
             let name = scenario.name();
             return Some(format!(
@@ -199,7 +205,7 @@ fn describe(builder: &BrokerBuilder) -> anyhow::Result<(Profile, SubjectRequest)
     let wrong = |message: String| Error::new(ErrorKind::WrongValue, message);
     let BackendName { name, backend } = builder.name.parse().map_err(wrong)?;
     let mut profile = Profile::load(if backend.is_store() { "kv-steady" } else { "steady" }, |_| ())?;
-    let mut subject = SubjectRequest::new(name, &profile, None).map_err(wrong)?;
+    let mut subject = SubjectRequest::new(&name, &profile, None).map_err(wrong)?;
     let is_broker = subject.parts().len() == 1 && backend != Backend::Kv && !backend.has_own_processes();
     ensure!(is_broker, wrong(format!("{name} is no broker; want a server like nats, postgres or etcd")));
     let replicas = crate::load_test::within(builder.replicas, &(1..=5));

@@ -2,7 +2,9 @@
 
 use std::time::Instant;
 
-use queuebench_reports::record::{Calibration, Run, Subject, Warning};
+use queuebench_model::Subject;
+use queuebench_reports::record::Calibration;
+use queuebench_reports::run::{Run, Warning};
 
 use crate::run::site::cell::{Cell, TrialResult};
 use crate::run::site::trial_process::TrialParams;

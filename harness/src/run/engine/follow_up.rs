@@ -1,19 +1,18 @@
 //! The stages that follow from a point's first answer: the search for headroom, and the hold.
 
+use queuebench_model::{Capacity, HoldResult, Verdict};
 use queuebench_reports::hold::{HOLD_FOLDER, attach};
-use queuebench_reports::objective::{HEADROOM_FOLDER, set_headroom};
-use queuebench_reports::record::{Capacity, HoldResult, Incident, Run, Verdict};
-use queuebench_reports::statistics::{Curve, WarningCode};
+use queuebench_reports::objective::HEADROOM_FOLDER;
+use queuebench_reports::run::{Run, Warning, WarningCode};
+use queuebench_reports::statistics::Curve;
 
 use super::journal::summarized;
 use super::schedule::{Holds, Ladder, Schedule, Searches, lasted};
 use super::{AnySite, ENDED_EARLY, Engine, Part};
 use crate::capacity::round_rate;
 use crate::profile::RateShape;
-use crate::run::experiment::curve;
 use crate::run::experiment::probe::{held_phase, hold_profile};
-use crate::run::experiment::record::warning;
-use crate::run::experiment::{Point, Task};
+use crate::run::experiment::{Point, Task, curve};
 
 /// The shares of a capacity that are held, until one lasts. A limit from short trials is often a little too high.
 const CAPACITY_SHARES: [f64; 4] = [1.0, 0.8, 0.5, 0.25];
@@ -41,7 +40,7 @@ pub(crate) async fn run(
     }
     // From here on the record lacks these holds until they have run, however the run ends.
     for (name, _) in part.point.holds.iter().filter(|(name, _)| names.contains(&name.as_str())) {
-        part.journal.subject(name).set_holds(vec![HoldResult::not_run(ENDED_EARLY)]);
+        part.journal.subject(name).stages.holds = vec![HoldResult::not_run(ENDED_EARLY)];
     }
     part.journal.save()?;
     if is_over {
@@ -56,12 +55,16 @@ pub(crate) async fn run(
     }
     match &mut part.journal.record.capacity {
         Some(search) => search.subjects = found,
-        None => found.iter().for_each(|found| set_headroom(part.journal.subject(&found.subject), found)),
+        None => {
+            for found in found {
+                part.journal.subject(&found.subject).headroom = Some((found.highest_per_s, found.limited_by));
+            }
+        }
     }
     part.journal.save()
 }
 
-/// The subjects whose first stage leaves something to claim.
+/// The subjects that get a hold: those that met the objective, have a capacity, or finished their rounds.
 fn qualified<'r>(point: &Point, so_far: &'r Run) -> Vec<&'r str> {
     match (&point.objective, &so_far.capacity) {
         (Some(objective), _) => objective.met_by(so_far),
@@ -109,8 +112,8 @@ async fn search_headroom(
     let mut schedule = Searches::new(task, Some(objective.rate_per_s));
     let search = stage(engine, part, point, HEADROOM_FOLDER, &mut schedule).await?;
     part.journal.warn(search.subjects.iter().filter_map(|it| {
-        let text = format!("{} broke its promise {}.", it.name, it.incident(Incident::Broken)?);
-        Some(warning(WarningCode::BrokenAboveTheLoad, Some(&it.name), text))
+        let text = format!("{} broke its promise {}.", it.name, it.broken_elsewhere.as_deref()?);
+        Some(Warning::new(WarningCode::BrokenAboveTheLoad, Some(&it.name), text))
     }));
     Ok(search.capacity.into_iter().flat_map(|it| it.subjects).filter(|it| !it.probes.is_empty()).collect())
 }
@@ -141,16 +144,16 @@ async fn hold(
     {
         let highest = found.iter().find(|it| it.subject == subject).and_then(|it| it.highest_per_s);
         let mut rates_per_s = match (&engine.spec.task, &phase.rate) {
-            _ if curve.is_some() => rates_of_curve(&Curve::of(&journal.subject(&subject).curve().steps)),
+            _ if curve.is_some() => rates_of_curve(&Curve::of(&journal.subject(&subject).curve.steps)),
             (Task::Capacity(_), _) => highest.into_iter().flat_map(rates_of_capacity).map(Some).collect(),
             (_, Some(RateShape::Constant(own))) => rates_of_headroom(highest, own.get()).map(Some).collect(),
             _ => vec![None],
         };
         rates_per_s.dedup();
-        if !rates_per_s.is_empty() && journal.subject(&subject).incident(Incident::Broken).is_none() {
+        if !rates_per_s.is_empty() && journal.subject(&subject).broken_elsewhere.as_deref().is_none() {
             ladders.push(Ladder { subject, length, rates_per_s });
         } else {
-            journal.subject(&subject).set_holds(Vec::new());
+            journal.subject(&subject).stages.holds = Vec::new();
         }
     }
     let Some(longest) = ladders.iter().map(|ladder| ladder.length).max() else { return Ok(()) };
@@ -169,21 +172,23 @@ async fn hold(
     attach(&mut part.journal.record, &hold);
     for skipped in &hold.skipped {
         let cause = format!("it was skipped ({})", skipped.reason.lines().next().unwrap_or_default());
-        part.journal.subject(&skipped.subject).set_holds(vec![HoldResult::not_run(&cause)]);
+        part.journal.subject(&skipped.subject).stages.holds = vec![HoldResult::not_run(&cause)];
     }
     for subject in &hold.subjects {
-        let holds = subject.holds();
+        let holds = subject.stages.holds.clone();
         // A first hold that lasts or never began leaves the result of the search as it is.
         let is_lowered =
             holds.first().is_some_and(|it| it.rate_per_s.is_some() && it.verdict != Some(Verdict::Met));
         for found in found.iter_mut().filter(|it| is_lowered && it.subject == subject.name) {
-            ((found.highest_per_s, found.limited_by), found.limit_ci95) = (lasted(&holds), None);
+            let (highest_per_s, limited_by) = lasted(&holds);
+            found.highest_per_s = highest_per_s;
+            found.limited_by = limited_by;
+            found.limit_ci95 = None;
         }
         let whole = part.journal.subject(&subject.name);
-        whole.set_holds(holds);
-        let of_curve = subject.curve().holds;
-        if !of_curve.is_empty() {
-            whole.change_curve(|curve| curve.holds = of_curve);
+        whole.stages.holds = holds;
+        if !subject.curve.holds.is_empty() {
+            whole.curve.holds.clone_from(&subject.curve.holds);
         }
     }
     Ok(())

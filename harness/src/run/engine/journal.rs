@@ -4,21 +4,22 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::Context as _;
+use queuebench_model::histograms::Histograms;
+use queuebench_model::{DeliveryVerdict, Stage, Subject};
 use queuebench_reports::answer::answer;
-use queuebench_reports::conclusion::add_consistency;
+use queuebench_reports::conclusion::{add_consistency, summarize};
 use queuebench_reports::folder::{REPORT_FILE, RunFolder};
 use queuebench_reports::gate::judge_growth;
-use queuebench_reports::histograms::Histograms;
-use queuebench_reports::record::{DeliveryVerdict, Incident, Run, Skipped, Stage, Subject, Warning};
 use queuebench_reports::render;
-use queuebench_reports::statistics::{WarningCode, add_stall_warnings, summarize};
+use queuebench_reports::run::{Run, Skipped, Warning, WarningCode};
+use queuebench_reports::statistics::add_stall_warnings;
 
 use super::RunReport;
 use super::schedule::{Keep, Purpose};
 use crate::admission;
 use crate::clock::{self, Nanos};
 use crate::consistency::Verdict;
-use crate::run::experiment::record::{empty_record, short_id, warning};
+use crate::run::experiment::record::short_id;
 use crate::run::experiment::{Gates, Point, secrets};
 use crate::run::site::cell::{Home, TrialResult};
 use crate::run::site::warm_up::WarmUp;
@@ -53,6 +54,7 @@ impl Journal {
     pub(crate) fn begin(mut record: Run, folder: RunFolder, short_id: String) -> anyhow::Result<Self> {
         let (started_at, started_ns) = (jiff::Timestamp::now(), clock::now());
         record.started_at = started_at.to_string();
+        record.partial = true;
         let mut journal = Self {
             home: Rc::new(Home { id: record.id.clone(), short_id, folder: folder.path().to_owned() }),
             record,
@@ -78,9 +80,10 @@ impl Journal {
             compared: whole.compared.clone(),
             command: point.command.clone(),
             seed: whole.seed,
-            profile: secrets::shown(&point.profile)?,
+            profile: secrets::shown(&point.profile)?.into(),
             environment: whole.environment.clone(),
-            ..empty_record(Path::new(&whole.id).join(parent).join(name).display().to_string())
+            id: Path::new(&whole.id).join(parent).join(name).display().to_string(),
+            ..Run::default()
         };
         let folder = RunFolder::create(&self.folder.path().join(parent), name)?;
         Ok(Self { writes_all: self.writes_all, ..Self::begin(record, folder, short_id(whole.seed))? })
@@ -105,18 +108,20 @@ impl Journal {
         let is_required = |name: &str| required.iter().any(|it| it == name);
         let (Skip::Unable(reason) | Skip::Absent { reason, .. } | Skip::Refused(reason)) = &skip;
         ui.say(&format!("skipping {name}: {reason}"));
-        let (reason, is_missed) = match skip {
-            Skip::Unable(reason) => (format!("{}: {reason}", Skipped::UNABLE), is_required(name)),
+        let not_started = |reason| Skipped { subject: name.to_owned(), reason, is_unable: false };
+        let (skipped, is_missed) = match skip {
+            Skip::Unable(reason) => (Skipped::unable(name, &reason), is_required(name)),
             Skip::Absent { servers, reason } => {
-                (reason, is_required(name) || servers.into_iter().any(is_required))
+                (not_started(reason), is_required(name) || servers.into_iter().any(is_required))
             }
             Skip::Refused(reason) => {
                 self.failures.push(format!("{name} got no load: {reason}"));
-                (reason, false)
+                (not_started(reason), false)
             }
         };
-        let skipped = Skipped { subject: name.to_owned(), reason };
-        self.missing.extend(is_missed.then(|| skipped.clone()));
+        if is_missed {
+            self.missing.push(skipped.clone());
+        }
         self.record.skipped.push(skipped);
     }
 
@@ -125,9 +130,8 @@ impl Journal {
         let finished = match result {
             TrialResult::Failed(_) if keep == Keep::Nothing => return,
             TrialResult::Failed(reason) => {
-                self.subject(name)
-                    .add_incident(Incident::NotVerified, &format!("{purpose} failed: {reason}"));
-                self.subject(name).count_failed_trial();
+                self.subject(name).add_not_verified_elsewhere(&format!("{purpose} failed: {reason}"));
+                self.subject(name).stages.failed_trials += 1;
                 return self.failures.push(format!("{name} {purpose}: {reason}"));
             }
             TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => *finished,
@@ -162,7 +166,7 @@ impl Journal {
         let delivery = &finished.trial().delivery;
         if delivery.verdict == DeliveryVerdict::Violated {
             let how = delivery.violations.join("; ");
-            self.subject(name).add_incident(Incident::Broken, &format!("in {trial}: {how}"));
+            self.subject(name).add_broken_elsewhere(&format!("in {trial}: {how}"));
         }
     }
 
@@ -178,7 +182,7 @@ impl Journal {
             } else {
                 WarningCode::ConsistencyUndecided
             };
-            self.warn([warning(code, Some(name), text)]);
+            self.warn([Warning::new(code, Some(name), text)]);
         }
     }
 
@@ -189,14 +193,17 @@ impl Journal {
             subject.version = result.server_settings.get("version").cloned().unwrap_or_default();
         }
         for (key, value) in result.server_settings {
-            subject.settings.insert(format!("server.{key}"), value.into());
+            subject.quote_server(&key, &value);
         }
-        subject.trials.push(result.record.trial);
+        subject.trials.push(result.trial);
         let policy = admission::explain_loss(subject);
         self.warn(
-            warnings.into_iter().map(|text| warning(WarningCode::Subject, Some(name), text)).chain(policy),
+            warnings
+                .into_iter()
+                .map(|text| Warning::new(WarningCode::Subject, Some(name), text))
+                .chain(policy),
         );
-        let begun_s = clock::seconds(result.record.started_ns.saturating_sub(self.started_ns));
+        let begun_s = clock::seconds(result.started_ns.saturating_sub(self.started_ns));
         for known in [&mut self.histograms, &mut self.unsaved] {
             known.merge_at(begun_s, &histograms).expect("all of a run's histograms have the same range");
         }
@@ -205,8 +212,7 @@ impl Journal {
     /// Ends a stage: its remaining candidates give the figures.
     pub(crate) fn take_candidates(&mut self) {
         for (name, mut finished) in std::mem::take(&mut self.candidates) {
-            finished.result.record.trial.index =
-                self.subject(&name).trials.len().try_into().unwrap_or(u32::MAX);
+            finished.result.trial.index = self.subject(&name).trials.len().try_into().unwrap_or(u32::MAX);
             self.take_figures(&name, finished);
         }
     }
@@ -217,7 +223,7 @@ impl Journal {
         if !self.writes_all {
             return Ok(());
         }
-        self.folder.write_record(&self.record)?;
+        self.folder.write_record(&self.record.encode())?;
         self.folder.append_histograms(&std::mem::take(&mut self.unsaved), self.started_at)?;
         Ok(())
     }
@@ -225,9 +231,10 @@ impl Journal {
     /// Draws the page between trials, where it disturbs none, and returns its headline.
     pub(crate) fn report_provisionally(&self, why: &str, ui: &Ui) -> anyhow::Result<String> {
         let mut run = summarized(&self.record);
-        for warning in run.warnings.iter_mut().filter(|it| it.code == WarningCode::Partial.as_str()) {
+        for warning in run.warnings.iter_mut().filter(|warning| warning.is(WarningCode::Partial)) {
             warning.text = format!("This report is provisional: {why}.");
         }
+        let run = run.into();
         if self.writes_all {
             let path = self.folder.write(REPORT_FILE, render::html(&run, &self.histograms)?.as_bytes())?;
             ui.say(&format!("provisional report: {}", path.display()));
@@ -241,7 +248,7 @@ impl Journal {
         let is_cut = self.record.subjects.iter().any(|subject| subject.cut_short().is_some());
         self.record.partial = has_ended_early || is_cut || !self.failures.is_empty();
         self.warn(
-            self.failures.clone().into_iter().map(|text| warning(WarningCode::TrialFailed, None, text)),
+            self.failures.clone().into_iter().map(|text| Warning::new(WarningCode::TrialFailed, None, text)),
         );
     }
 
@@ -252,7 +259,7 @@ impl Journal {
         summarize(record);
         record.warnings.extend(conditions::of_machine(record, &self.shares_of_others));
         add_stall_warnings(record, &self.histograms);
-        let error = gates.judge(record).err();
+        let error = gates.judge_run(record).err();
         if judges_growth {
             judge_growth(record);
         }
@@ -273,7 +280,8 @@ impl Journal {
 
     /// Gives the folder its final name and draws the report.
     pub(crate) fn finish(self, interrupted: bool) -> anyhow::Result<RunReport> {
-        self.folder.write_record(&self.record)?;
+        let run = self.record.into();
+        self.folder.write_record(&run)?;
         self.folder.write_histograms(&self.histograms, self.started_at)?;
         let _ = std::fs::remove_dir_all(self.folder.path().join("shards"));
         // Rename the folder first: under its partial name, the report would show the run as interrupted.
@@ -281,8 +289,8 @@ impl Journal {
         if self.writes_all {
             render::write_all(&folder).context("drawing the report")?;
         }
-        let Self { record: run, failures, missing, .. } = self;
-        Ok(RunReport { run, folder: folder.path().to_owned(), interrupted, failures, missing })
+        let missing = self.missing.into_iter().map(Into::into).collect();
+        Ok(RunReport { run, folder: folder.path().to_owned(), interrupted, failures: self.failures, missing })
     }
 
     /// Takes over all that a finished part proved or failed at, and returns its record.
@@ -290,31 +298,29 @@ impl Journal {
         // Among parts, the latest means nothing.
         let _ = std::fs::remove_file(part.folder.with_file_name("latest"));
         self.failures.extend(part.failures.iter().map(|failure| format!("{label}: {failure}")));
-        for missing in part.missing {
+        for missing in part.missing.into_iter().map(Skipped::from) {
             if !self.missing.contains(&missing) {
                 self.missing.push(missing);
             }
         }
-        add_consistency(&mut self.record, part.run.verdicts.consistency.as_deref());
+        let run = Run::from(part.run);
+        add_consistency(&mut self.record, run.verdicts.consistency.as_deref());
         for subject in &mut self.record.subjects {
-            let same = part.run.subjects.iter().find(|it| it.name == subject.name);
-            if let Some(later) = same {
-                subject.count_stage(later, &part.folder.file_name().unwrap_or_default().to_string_lossy());
+            let Some(later) = run.subject(&subject.name) else { continue };
+            subject.count_stage(later, &part.folder.file_name().unwrap_or_default().to_string_lossy());
+            if let Some(text) = &later.broken_elsewhere {
+                subject.add_broken_elsewhere(text);
             }
-            for (kind, text) in
-                Incident::ALL.into_iter().filter_map(|kind| Some((kind, same?.incident(kind)?)))
-            {
-                subject.add_incident(kind, text);
+            if let Some(text) = &later.not_verified_elsewhere {
+                subject.add_not_verified_elsewhere(text);
             }
         }
-        part.run
+        run
     }
 
     pub(crate) fn take_warm_up(&mut self, name: &str, warm_up: WarmUp) {
         let WarmUp { took_s, is_settled, is_conclusive, broken } = warm_up;
-        let settings = &mut self.subject(name).settings;
-        settings.insert("harness.warm_up_s".to_owned(), ((took_s * 10.0).round() / 10.0).into());
-        settings.insert("harness.warm_up_settled".to_owned(), is_settled.into());
+        self.subject(name).warm_up = Some(((took_s * 10.0).round() / 10.0, is_settled));
         if let Some(finished) = broken {
             self.subject(name).count_trial(Stage::WarmUp, false, finished.trial());
             self.take_violation(name, "its warm-up", &finished);
@@ -323,7 +329,7 @@ impl Journal {
                 "{name} had not settled after {took_s:.0} s of load, so its first trials may be slower than \
                  the others: a longer warm_up in the profile gives it more time."
             );
-            self.warn([warning(WarningCode::NotWarm, Some(name), text)]);
+            self.warn([Warning::new(WarningCode::NotWarm, Some(name), text)]);
         }
     }
 }

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use queuebench_reports::record::{ProbeKind, Run};
+use queuebench_model::ProbeKind;
+use queuebench_reports::run::Run;
 
 use crate::profile::Profile;
 use crate::run::experiment::probe::per_second;

@@ -1,7 +1,8 @@
 //! Keeps a run comparable with a baseline from before a server flushed by default, as PostgreSQL did not up to 0.1.1.
 
+use queuebench_model::Provisioner;
 use queuebench_queue::Durability;
-use queuebench_reports::record::{self, Provisioner, Run};
+use queuebench_reports::record::{self, Run};
 
 use super::Remarks;
 use super::compare::external_server;
@@ -23,7 +24,7 @@ pub(super) fn keep_durability(
             // No such baseline has a composite with a child that flushes by default.
             || subject.backend.is_composite();
         let flushes_by_default = deployment.durability == Durability::PowerLoss
-            && subject.backend.servers().iter().any(|&server| {
+            && subject.backend.server_kinds().iter().any(|&server| {
                 server.default_durability() == Durability::PowerLoss
                     && external_server(options, server).is_none()
             });

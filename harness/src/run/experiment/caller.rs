@@ -3,6 +3,7 @@
 use queuebench_harness::handler::Handler;
 use queuebench_harness::messages::Messages;
 use queuebench_harness::operation::functions::Functions;
+use queuebench_harness::user_code::UserCode;
 
 use super::Usage;
 use super::resolve::Draft;
@@ -25,6 +26,14 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
+    pub(super) fn user_code(&self) -> UserCode {
+        UserCode {
+            handler: self.handler.clone(),
+            messages: self.messages.clone(),
+            functions: self.functions.clone(),
+        }
+    }
+
     /// Leaves out the subjects that were not chosen, and the gates that are only about them.
     pub(super) fn choose(&self, draft: &mut Draft) {
         let Some(chosen) = &self.chosen else { return };
@@ -39,16 +48,10 @@ impl Caller {
     /// Call it after the last key is set: setting a key drops what TOML cannot hold.
     pub(super) fn apply(&self, profile: &mut Profile) -> Result<(), Usage> {
         if let Some(handler) = &self.handler {
-            profile.set_handler(handler.clone());
-        }
-        if let Some(messages) = &self.messages {
-            profile.set_messages(messages.clone());
+            profile.use_handler(handler);
         }
         if let Some(stamp) = self.stamp {
             profile.set_stamp(stamp);
-        }
-        if let Some(functions) = &self.functions {
-            profile.set_functions(functions.clone());
         }
         if self.max_attempts.is_none() && self.backoff.is_none() {
             return Ok(());

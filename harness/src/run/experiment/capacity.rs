@@ -77,14 +77,15 @@ pub(super) fn search(
     let mut slo = std::mem::take(&mut options.load.slo);
     let gates = options.gates.read(&[])?;
     let mut profile = load_profile(profile_name.unwrap_or("standard"), options, remarks)?;
-    if !profile.faults.is_empty() || !profile.consumer_events().is_empty() {
+    if profile.has_faults() || !profile.consumer_events().is_empty() {
         remarks.say(&format!("note: a search leaves out the faults and events of profile {}", profile.name));
         profile.clear_timeline();
     }
     let own = systems::own_subjects(&profile).filter(|_| backends.is_empty());
+    let usual = or_usual(backends, &Backend::COMPARED);
     let names: Vec<&str> = match &own {
         Some(own) => own.iter().map(String::as_str).collect(),
-        None => or_usual(backends, &Backend::COMPARED).iter().map(|backend| backend.name).collect(),
+        None => usual.iter().map(|backend| backend.name.as_str()).collect(),
     };
     let mut subjects: Vec<SubjectRequest> = Vec::new();
     for &name in &names {

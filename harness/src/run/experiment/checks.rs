@@ -21,7 +21,7 @@ pub(crate) fn check_profile(profile: &Profile, longest: Size, remarks: Remarks<'
         if let Err(error) = settings {
             remarks.warn(&format!("`run` refuses it for the default subjects: {error}"));
         }
-        let any = BackendName::all().filter_map(|it| SubjectRequest::new(it.name, profile, None).ok());
+        let any = BackendName::all().filter_map(|kind| SubjectRequest::new(&kind.name, profile, None).ok());
         return Ok(check_gates(&gates, profile, &any.collect::<Vec<_>>())?);
     }
     check_gates(&gates, profile, &subjects)?;
@@ -75,7 +75,7 @@ pub(crate) fn check_settings(
     is_given: &dyn Fn(Server) -> bool,
     remarks: Remarks<'_>,
 ) -> anyhow::Result<()> {
-    let unable = subjects.iter().map(|it| Some(format!("{}: {}", it.name, it.cannot_run(profile)?)));
+    let unable = subjects.iter().map(|it| Some(format!("{}: {}", it.name, it.obstacle(profile)?)));
     if let Some(reasons) = unable.collect::<Option<Vec<_>>>().filter(|reasons| !reasons.is_empty()) {
         return Err(
             Usage(format!("no subject can run profile {}; {}", profile.name, reasons.join("; "))).into()
@@ -87,7 +87,7 @@ pub(crate) fn check_settings(
         }
         let is_external = |server| Deployment::of(subject).at.is_some() || is_given(server);
         let external: Vec<_> =
-            subject.backend.servers().iter().copied().filter(|server| is_external(*server)).collect();
+            subject.backend.server_kinds().iter().copied().filter(|server| is_external(*server)).collect();
         let asks_for_members =
             subject.overrides.contains_key("replicas") && Deployment::of(subject).replicas > 1;
         if subject.backend.is_store() && asks_for_members && !external.is_empty() {

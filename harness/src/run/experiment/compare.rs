@@ -53,7 +53,7 @@ pub(super) fn operations(
     // The usual default saturates its subject, which may be somebody's service.
     let name = profile.map_or_else(|| options.load.choose_profile(&options.sweep).map(|_| "steady"), Ok)?;
     let profile = load_profile(name, options, remarks)?;
-    let subjects = named.iter().map(|operation| SubjectRequest::of_function(operation.name)).collect();
+    let subjects = named.iter().map(|operation| SubjectRequest::of_function(&operation.name)).collect();
     rounds("operations", subjects, profile, String::new(), options)
 }
 
@@ -79,14 +79,14 @@ fn compare_backends(
     }
     let durability = options.place.durability;
     let mut subjects = Vec::new();
-    for &BackendName { name, backend } in backends {
+    for &BackendName { ref name, backend } in backends {
         check_kind(backend)?;
-        if subjects.iter().any(|s: &SubjectRequest| s.name == name) {
+        if subjects.iter().any(|s: &SubjectRequest| s.name == *name) {
             return Err(Usage(format!("--backends names {name} twice")).into());
         }
         subjects.push(SubjectRequest::new(name, &profile, durability).map_err(Usage)?);
     }
-    let list: Vec<_> = backends.iter().map(|b| b.name).collect();
+    let list: Vec<_> = backends.iter().map(|backend| backend.name.as_str()).collect();
     let mut command = format!("compare {compared} --backends {}", list.join(","));
     // With a named profile, no flag would follow from the others.
     let is_derived =
@@ -137,7 +137,8 @@ pub(super) fn rounds(
 
 /// The servers of these subjects that run already.
 pub(crate) fn given_servers(options: &RunOptions, subjects: &[SubjectRequest]) -> Vec<(Server, External)> {
-    let is_used = |server: &Server| subjects.iter().any(|subject| subject.backend.servers().contains(server));
+    let is_used =
+        |server: &Server| subjects.iter().any(|subject| subject.backend.server_kinds().contains(server));
     Server::ALL
         .into_iter()
         .filter(is_used)
@@ -184,7 +185,7 @@ pub(crate) fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<V
         };
         let known = required.len();
         required.extend(subjects.iter().filter(is_meant).map(|subject| subject.name.clone()));
-        let mut servers = subjects.iter().flat_map(|subject| subject.backend.servers());
+        let mut servers = subjects.iter().flat_map(|subject| subject.backend.server_kinds());
         if servers.any(|server| server.name() == word) {
             required.push(word.to_owned());
         }
@@ -233,7 +234,7 @@ fn check_servers(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<()
     if via != Via::Auto {
         return Err(Usage(format!("--at gives a {first} that runs already, and --via {via} starts one")));
     }
-    let is_idle = |server| !subjects.iter().any(|subject| subject.backend.servers().contains(server));
+    let is_idle = |server| !subjects.iter().any(|subject| subject.backend.server_kinds().contains(server));
     match options.place.servers.iter().find(|(server, _)| is_idle(server)) {
         Some((server, _)) => Err(Usage(format!("--at gives a {server}, which no subject of this run uses"))),
         None => Ok(()),

@@ -90,8 +90,7 @@ pub(super) fn is_wanted(
             let has_own_load =
                 load.rate.is_some() || load.shape.duration.is_some() || load.shape.work.is_some();
             let has_own_length = options.trials.is_some() || options.budget.is_some();
-            let has_own_question =
-                !load.slo.is_empty() || !profile.faults.is_empty() || options.caller.is_some();
+            let has_own_question = !load.slo.is_empty() || profile.has_faults() || options.caller.is_some();
             let is_spread = options.placement.is_remote() || profile.shards > 1;
             let is_chosen = has_own_load || has_own_length || has_own_question || is_spread;
             Ok(options.is_main_job && conflict.is_none() && !is_chosen && !has_foreign)
@@ -145,7 +144,7 @@ impl CurveTask {
 
     /// The phases of a trial that are points of the curve, each with its name and rate. A round can have some too.
     pub(crate) fn steps_of<'p>(&self, profile: &'p Profile) -> Vec<(&'p str, f64)> {
-        let has_events = !profile.faults.is_empty() || !profile.consumer_events().is_empty();
+        let has_events = profile.has_faults() || !profile.consumer_events().is_empty();
         let has_backlog = profile.phases.iter().any(|phase| phase.consumers != Consumers::Running);
         let step = |phase: &'p Phase| {
             let per_s = self.rate_of_like(phase).filter(|per_s| ladder().any(|rung| rung.per_s == *per_s))?;

@@ -73,11 +73,11 @@ pub(crate) fn upgrade_path<'a>(
 
 /// Whether it hits a client or a node that each trial of the subject starts.
 pub(crate) fn hits_own_processes(fault: &ScheduledFault, subject: &SubjectRequest) -> bool {
-    if fault.basic().kind.hits_client() {
+    if fault.hits_client() {
         return Victim::is_possible(subject.backend) || subject.backend.is_program();
     }
     let is_plain = fault.release().is_none() && fault.child.is_none();
-    subject.backend == Backend::Cluster && is_plain && fault.basic().member().is_some()
+    subject.backend == Backend::Cluster && is_plain && fault.member().is_some()
 }
 
 /// Refuses a run that would pass without a fault that it asks for, and an upgrade that cannot be done.
@@ -140,7 +140,7 @@ fn why_spared(fault: &ScheduledFault, subject: &SubjectRequest, is_given: &dyn F
     let targets = targets(subject);
     let children: Vec<_> = targets.iter().filter_map(|target| target.child.as_deref()).collect();
     let is_unknown_child = fault.child.as_deref().is_some_and(|child| !children.contains(&child));
-    if fault.basic().kind.hits_client() {
+    if fault.hits_client() {
         format!("{name} has no client that can run in a process of its own")
     } else if targets.is_empty() {
         format!("{name} has no server that this fault can hit")

@@ -217,7 +217,7 @@ impl<'a> Writer<'a> {
         subject: &SubjectRequest,
         name: String,
     ) -> anyhow::Result<Option<String>> {
-        let Some(&server) = subject.backend.servers().first() else { return Ok(None) };
+        let Some(&server) = subject.backend.server_kinds().first() else { return Ok(None) };
         let Some(file) = Deployment::of(subject).setup.file else { return Ok(None) };
         let original = inputs::identity(&file);
         let setup = ServerSetup { file: Some(file), ..ServerSetup::default() };

@@ -1,7 +1,8 @@
 //! The gates that a finished run must pass.
 
 use queuebench_reports::gate::{self, Gate, GateError, GateResult};
-use queuebench_reports::record::{Environment, Run};
+use queuebench_reports::record::{self, Environment};
+use queuebench_reports::run::Run;
 
 /// Conditions, and the earlier run that some of them compare with.
 #[derive(Clone, Debug, Default)]
@@ -9,7 +10,7 @@ pub struct Gates {
     /// The gates; all must hold.
     pub gates: Vec<Gate>,
     /// The run that `baseline` refers to in the gates.
-    pub baseline: Option<Run>,
+    pub baseline: Option<record::Run>,
 }
 
 impl Gates {
@@ -44,20 +45,20 @@ impl Gates {
     /// # Errors
     /// Lists the differences.
     pub fn check_fit(&self, profile: &serde_json::Value, environment: &Environment) -> Result<(), GateError> {
-        let Some(baseline) = &self.baseline else { return Ok(()) };
+        let Some(baseline) = self.baseline.as_ref().map(Run::decode) else { return Ok(()) };
         let to_come = Run {
-            profile: profile.clone(),
+            profile: profile.clone().into(),
             environment: environment.clone(),
             subjects: Vec::new(),
             ..baseline.clone()
         };
-        self.check_same(&to_come)
+        self.check_same(&to_come, Some(&baseline))
     }
 
-    fn check_same(&self, run: &Run) -> Result<(), GateError> {
+    fn check_same(&self, run: &Run, baseline: Option<&Run>) -> Result<(), GateError> {
         let compares = self.gates.iter().any(Gate::needs_comparable_baseline);
-        let Some(baseline) = self.baseline.as_ref().filter(|_| compares) else { return Ok(()) };
-        match gate::differences(run, baseline) {
+        let Some(baseline) = baseline.filter(|_| compares) else { return Ok(()) };
+        match gate::differences_between(run, baseline) {
             differences if differences.is_empty() => Ok(()),
             differences => Err(GateError::OtherBaseline { differences: differences.join("; ") }),
         }
@@ -69,17 +70,21 @@ impl Gates {
     /// # Errors
     /// When a gate does not apply to this run, for instance because its subject was skipped, or when the baseline does
     /// not match. The run then counts as failed.
-    pub fn judge(&self, run: &mut Run) -> Result<Vec<GateResult>, GateError> {
+    pub fn judge(&self, run: &mut record::Run) -> Result<Vec<GateResult>, GateError> {
+        if self.is_empty() { Ok(Vec::new()) } else { run.judge_with(|run| self.judge_run(run)) }
+    }
+
+    pub(crate) fn judge_run(&self, run: &mut Run) -> Result<Vec<GateResult>, GateError> {
         if self.is_empty() {
             return Ok(Vec::new());
         }
-        if let Some(baseline) = &self.baseline {
+        let baseline = self.baseline.as_ref().map(Run::decode);
+        if let Some(baseline) = &baseline {
             run.compare_pacing(baseline);
         }
         let judged = self
-            .check_same(run)
-            .and_then(|()| gate::evaluate_all(&self.gates, run, self.baseline.as_ref()))
-            .map(|(results, _)| results);
+            .check_same(run, baseline.as_ref())
+            .and_then(|()| gate::results_of_all(&self.gates, run, baseline.as_ref()));
         if let Ok(results) = &judged {
             run.gates.retain(|known| !results.iter().any(|result| result.gate == known.gate));
             run.gates.extend(results.iter().cloned());

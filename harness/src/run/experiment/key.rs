@@ -2,8 +2,8 @@
 
 use toml::{Table, Value};
 
-use crate::profile::{Model, Phase, Profile};
-use crate::subject::{Deployment, Endpoints, SubjectRequest, configure_at};
+use crate::profile::{Model, Phase, Profile, ProfileSection};
+use crate::subject::{Deployment, SubjectRequest};
 
 /// Where a key is set.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,16 +69,21 @@ impl Key {
             ([_, _, ..], Some(at)) => return Ok(key(Place::Subjects(at), &parts[1..])),
             _ => {}
         }
-        for table in [&[][..], &["workload"], &["consumer"]] {
-            if key(Place::Profile, &[table, &parts[..1]].concat()).exists_in(profile) {
+        let tables = [
+            (ProfileSection::Top, &[][..]),
+            (ProfileSection::Workload, &["workload"]),
+            (ProfileSection::Consumer, &["consumer"]),
+        ];
+        for (section, table) in tables {
+            if section.has_key(parts[0]) {
                 return Ok(key(Place::Profile, &[table, &parts].concat()));
             }
         }
-        if key(Place::List("phase", vec![0]), &parts[..1]).exists_in(profile) {
+        if ProfileSection::Phase.has_key(parts[0]) {
             return Ok(key(Place::List("phase", phases_for(parts[0], profile)?), &parts));
         }
         let takers: Vec<usize> =
-            (0..subjects.len()).filter(|at| takes(&subjects[*at], profile, parts[0])).collect();
+            (0..subjects.len()).filter(|at| subjects[*at].has_setting(parts[0])).collect();
         if takers.is_empty() {
             return Err(format!(
                 "`{}` is no key of the profile and no setting of {}; keys are like consumers, payload, rate, work or SUBJECT.SETTING",
@@ -87,11 +92,6 @@ impl Key {
             ));
         }
         Ok(key(Place::Subjects(takers), &parts))
-    }
-
-    /// Asks the profile's own parser, so that no list of keys has to follow it.
-    fn exists_in(&self, profile: &Profile) -> bool {
-        !self.set(&Value::Boolean(true), &mut profile.clone(), &mut []).is_err_and(|error| is_unknown(&error))
     }
 
     /// Whether one of the two would overwrite the other.
@@ -212,28 +212,6 @@ fn phases_for(key: &str, profile: &Profile) -> Result<Vec<usize>, String> {
         return Err(format!("{key} is for {kind} phases, and profile {} measures none", profile.name));
     }
     Ok((0..profile.phases.len()).filter(|at| is_meant(&profile.phases[*at])).collect())
-}
-
-/// Whether a subject has a setting of this name.
-fn takes(subject: &SubjectRequest, profile: &Profile, name: &str) -> bool {
-    match name {
-        "replicas" => subject.backend.takes_replicas(),
-        "image" | "program" => subject.backend.servers().len() == 1,
-        _ if Deployment::SETUP_KEYS.contains(&name) && !subject.backend.is_custom() => {
-            Deployment::takes(subject.backend, name)
-        }
-        _ => {
-            let mut probe = subject.clone();
-            probe.overrides.insert(name.to_owned(), true.into());
-            let nowhere = Endpoints { running: Vec::new(), external: Vec::new() };
-            !configure_at(&probe, profile, &nowhere, "probe")
-                .is_err_and(|error| is_unknown(&error.to_string()))
-        }
-    }
-}
-
-fn is_unknown(error: &str) -> bool {
-    error.contains("unknown field") || error.contains("has no settings")
 }
 
 /// Splits at each `separator` that is outside quotes and brackets.

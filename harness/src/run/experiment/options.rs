@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use queuebench_harness::handler::Handler;
-use queuebench_reports::statistics::AUTO;
+use queuebench_model::AUTO;
 use queuebench_testcontainers::Via;
 
 use super::caller::Caller;

@@ -47,7 +47,7 @@ pub(super) fn compare(
     let durability = options.place.durability;
     let mut subjects: Vec<SubjectRequest> = Vec::new();
     let mut names = Vec::new();
-    for &BackendName { name: word, backend } in backends {
+    for &BackendName { name: ref word, backend } in backends {
         // The word may have more than the queue's name, such as a version.
         let name = word.replacen(backend.name(), over(backend)?.name(), 1);
         if names.contains(&name) {
@@ -67,7 +67,7 @@ pub(super) fn compare(
             subjects.push(subject);
         }
     }
-    let list: Vec<_> = backends.iter().map(|backend| backend.name).collect();
+    let list: Vec<_> = backends.iter().map(|backend| backend.name.as_str()).collect();
     let mut command = format!("compare pipeline --backends {}{flags}", list.join(","));
     if !shape.processors.is_empty() {
         let counts: Vec<_> = shape.processors.iter().map(u16::to_string).collect();

@@ -25,7 +25,7 @@ pub(crate) fn plan(Experiment { spec, axes, points, .. }: &Experiment) -> String
         lines.extend(
             subjects
                 .iter()
-                .filter_map(|it| Some(format!("{} is skipped: {}", it.name, it.cannot_run(profile)?))),
+                .filter_map(|it| Some(format!("{} is skipped: {}", it.name, it.obstacle(profile)?))),
         );
         match &spec.task {
             Task::Rounds => lines.push(timeline(profile, &able(point))),
@@ -57,7 +57,7 @@ fn highest(search: &CapacityTask) -> String {
 }
 
 fn able(point: &Point) -> Vec<&SubjectRequest> {
-    point.subjects.iter().filter(|subject| subject.cannot_run(&point.profile).is_none()).collect()
+    point.subjects.iter().filter(|subject| subject.obstacle(&point.profile).is_none()).collect()
 }
 
 /// The subjects, then phases, faults and events in order of time.

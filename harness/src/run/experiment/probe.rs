@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use queuebench_model::Metric;
 use queuebench_reports::gate::Slo;
-use queuebench_reports::statistics::Metric;
 
 use super::Point;
 use crate::capacity::Bounds;

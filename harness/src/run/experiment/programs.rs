@@ -6,7 +6,7 @@ use indexmap::IndexSet;
 use super::{Experiment, Usage, secrets};
 use crate::profile::Profile;
 use crate::subject::program::ProgramConfig;
-use crate::subject::{Deployment, Endpoints, SubjectRequest, configure_at};
+use crate::subject::{ClientSettings, Deployment, Endpoints, SubjectRequest, configure_at};
 
 /// Lines with all that the subjects run. Control characters are escaped, so a profile cannot hide a part of it.
 pub(crate) fn commands(profile: &Profile, subjects: &[SubjectRequest]) -> Vec<String> {
@@ -50,7 +50,8 @@ fn own_command(profile: &Profile, subject: &SubjectRequest) -> Option<String> {
         return None;
     }
     let config = configure_at(subject, profile, &Endpoints::default(), "probe").ok()?;
-    let ProgramConfig { command, directory, .. } = ProgramConfig::of(&config)?;
+    let ClientSettings::Program(program) = ClientSettings::from_json(&config).ok()? else { return None };
+    let ProgramConfig { command, directory, .. } = *program;
     Some(format!("{} runs {command:?} in {directory:?}", subject.name.escape_debug()))
 }
 
@@ -74,7 +75,7 @@ fn of_server(subject: &SubjectRequest) -> Vec<String> {
 fn configuration(subject: &SubjectRequest) -> Vec<String> {
     let setup = Deployment::of(subject).setup;
     let settings =
-        subject.backend.servers().iter().flat_map(|&server| setup.settings_that_need_consent(server));
+        subject.backend.server_kinds().iter().flat_map(|&server| setup.settings_that_need_consent(server));
     let settings = settings.map(|(key, value)| format!("sets {key} = {:?}", secrets::masked(value)));
     setup
         .file

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use queuebench_model::Metric;
 use queuebench_reports::gate::Slo;
 use queuebench_reports::objective::Objective;
-use queuebench_reports::statistics::Metric;
 
 use super::compare::external_server;
 use super::curve::{self, CurveTask};
@@ -82,7 +82,7 @@ pub(super) fn check_metrics(objective: &[Slo], profile: &Profile) -> Result<(), 
             Metric::WaitingP50 | Metric::WaitingP99 if profile.consumer().is_none() => {
                 "--work or a [consumer] table"
             }
-            Metric::Recovery | Metric::Unavailable if profile.faults.is_empty() => "a fault",
+            Metric::Recovery | Metric::Unavailable if !profile.has_faults() => "a fault",
             _ => continue,
         };
         return Err(Usage(format!("--slo '{slo}': {} is measured only with {need}", slo.metric().title())));
@@ -201,10 +201,7 @@ fn headroom(
     let conflicts = [
         (!options.sweep.is_empty(), "--sweep; sweep the rate instead"),
         (options.placement.is_remote(), "--on; see `capacity --on`"),
-        (
-            !profile.faults.is_empty() || !profile.users.is_empty(),
-            "faults or users, which a search leaves out",
-        ),
+        (profile.has_faults() || !profile.users.is_empty(), "faults or users, which a search leaves out"),
     ];
     if let Some((_, other)) = conflicts.into_iter().find(|(is_given, _)| *is_given) {
         return if asked > Some(1.0) {
@@ -244,7 +241,8 @@ fn headroom(
 
 /// Whether a server of the subject runs already, so that it may be in use by others.
 fn is_foreign(options: &RunOptions, subject: &SubjectRequest) -> bool {
-    let is_given = subject.backend.servers().iter().any(|server| external_server(options, *server).is_some());
+    let is_given =
+        subject.backend.server_kinds().iter().any(|server| external_server(options, *server).is_some());
     let has_address = |subject: &SubjectRequest| Deployment::of(subject).at.is_some();
     is_given
         || subject.backend.finds_own_server()
@@ -280,7 +278,7 @@ fn holds(options: &RunOptions, task: &Task, point: &Point) -> Result<Vec<(String
     let has_own_length = options.trials.is_some() || options.load.shape.duration.is_some();
     let tried = tried.filter(|_| !has_own_length && profile.users.is_empty());
     let hold = |subject: &SubjectRequest| {
-        let cycle = subject.backend.servers().iter().map(|server| server.slow_cycle()).max()?;
+        let cycle = subject.backend.server_kinds().iter().map(|server| server.slow_cycle()).max()?;
         (tried? < cycle && !is_foreign(options, subject)).then(|| (subject.name.clone(), cycle))
     };
     Ok(subjects.iter().filter_map(hold).collect())

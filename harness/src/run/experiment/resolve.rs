@@ -1,8 +1,10 @@
 //! Resolves a request's options and profile into an experiment, once, and checks it.
 
+use queuebench_reports::run::Run;
 use queuebench_reports::sweep::label;
 use toml::Value;
 
+use super::caller::Caller;
 use super::key::{Key, Place};
 use super::options::RunOptions;
 use super::placement::{self, Placement};
@@ -51,7 +53,7 @@ impl Draft {
             profile.set_timeline(scenario::in_profile(&options.faults, &profile));
         }
         if let Some(release) = &options.upgrade_to {
-            if !profile.faults.is_empty() {
+            if profile.has_faults() {
                 // It speaks of the faults that the upgrade replaces.
                 profile.description = None;
             }
@@ -60,8 +62,9 @@ impl Draft {
         for (key, value) in of_faults {
             key.set(value, &mut profile, &mut subjects).map_err(Usage)?;
         }
+        let baseline = self.gates.baseline.as_ref().map(Run::decode).unwrap_or_default();
         for subject in &mut subjects {
-            subject.omit_needless_ids(&self.profile, &profile, self.gates.baseline.as_ref());
+            subject.omit_needless_ids(&self.profile, &profile, &baseline.subjects);
         }
         if let Some(caller) = &options.caller {
             caller.apply(&mut profile)?;
@@ -174,6 +177,7 @@ impl Draft {
             data_dir,
             venue: Venue::Processes,
             notes: Vec::new(),
+            user_code: options.caller.as_ref().map(Caller::user_code).unwrap_or_default(),
         };
         Ok(Resolved { experiment, placement, options: fitted })
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use queuebench_testcontainers::Degradation;
 
-use crate::profile::{Fault, FaultAction, FaultKind, FaultTarget, Model, Profile, ScheduledFault};
+use crate::profile::{FaultAction, FaultKind, FaultTarget, Model, Profile, ScheduledFault};
 use crate::units::Span;
 
 /// What a slow link adds to each packet, and a slow disk to each flush.
@@ -63,7 +63,7 @@ impl Scenario {
     }
 
     /// The fault that begins `at` this time. If it is of a kind that lasts, it is undone after `length`.
-    pub(crate) fn fault(self, at: Duration, length: Duration) -> Fault {
+    pub(crate) fn fault(self, at: Duration, length: Duration) -> ScheduledFault {
         let (kind, target) = match self {
             Self::KillLeader => (FaultKind::Kill, FaultTarget::Leader),
             Self::KillFollower => (FaultKind::Kill, FaultTarget::Follower),
@@ -80,12 +80,10 @@ impl Scenario {
             Self::KillConsumer => (FaultKind::KillConsumer, FaultTarget::All),
             Self::KillProducer => (FaultKind::KillProducer, FaultTarget::All),
         };
-        Fault {
-            at: Span(at),
-            kind,
-            target: (!kind.hits_client()).then_some(target),
-            duration: kind.has_duration().then_some(Span(length)),
-        }
+        let mut fault = ScheduledFault::new(Span(at), FaultAction::Basic(kind));
+        fault.target = (!fault.hits_client()).then_some(target);
+        fault.duration = fault.has_duration().then_some(Span(length));
+        fault
     }
 }
 
@@ -107,7 +105,7 @@ pub(crate) fn in_profile(scenarios: &[Scenario], profile: &Profile) -> Vec<Sched
     let part = length / u32::try_from(scenarios.len().max(1)).unwrap_or(u32::MAX);
     let mut faults = Vec::new();
     for scenario in scenarios {
-        faults.push(scenario.fault(start + part / 4, part / 4).into());
+        faults.push(scenario.fault(start + part / 4, part / 4));
         start += part;
     }
     faults

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use queuebench_reports::statistics::TRIALS_MIN;
+use queuebench_model::TRIALS_MIN;
 use queuebench_testcontainers::{External, Via};
 
 use super::{CapacityTask, Gates};

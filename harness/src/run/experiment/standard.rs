@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use queuebench_reports::statistics::TRIALS_MIN;
+use queuebench_model::TRIALS_MIN;
 
 use super::Gates;
 use crate::profile::{Profile, ProfileError};
@@ -23,7 +23,7 @@ pub(super) fn fit(
     reason: Option<&str>,
 ) -> Result<Option<String>, ProfileError> {
     let (standard, long) = (Profile::load("standard", |_| {})?, Profile::load("long", |_| {})?);
-    if profile.name != standard.name || profile.phases != standard.phases || !profile.faults.is_empty() {
+    if profile.name != standard.name || profile.phases != standard.phases || profile.has_faults() {
         return Ok(None);
     }
     // A server needs its warm-up however short the trials are.
@@ -46,7 +46,9 @@ pub(super) fn reason_for_long_trials(gates: &Gates, has_faults: bool) -> Option<
     match &gates.baseline {
         _ if has_faults => Some("a fault and the recovery need time"),
         // Memory, CPU per message and the highest percentiles depend on the length.
-        Some(baseline) => baseline.has_long_default_trials().then_some("those of the baseline did"),
+        Some(baseline) => queuebench_reports::run::Run::decode(baseline)
+            .has_long_default_trials()
+            .then_some("those of the baseline did"),
         None => gates.gates.iter().any(|gate| gate.is_about_tail()).then_some("a gate is on a p99 or p99.9"),
     }
 }
@@ -67,7 +69,7 @@ mod tests {
     fn gates(gate: &str, baseline: Option<&str>) -> Gates {
         let run = |json| Run {
             profile: serde_json::from_str(json).unwrap(),
-            ..crate::run::experiment::record::empty_record(String::new())
+            ..queuebench_reports::run::Run::default().into()
         };
         Gates { gates: vec![gate.parse().unwrap()], baseline: baseline.map(run) }
     }

@@ -91,8 +91,10 @@ pub(super) fn plan(
 
 /// How many sets of servers these variants of one subject need.
 pub(super) fn deployments<'s>(variants: impl Iterator<Item = &'s SubjectRequest>) -> usize {
-    let all: Vec<_> =
-        variants.filter(|it| !it.backend.servers().is_empty()).map(SubjectRequest::deployments).collect();
+    let all: Vec<_> = variants
+        .filter(|it| !it.backend.server_kinds().is_empty())
+        .map(SubjectRequest::deployments)
+        .collect();
     (0..all.len()).filter(|at| !all[..*at].contains(&all[*at])).count()
 }
 

@@ -1,11 +1,9 @@
 //! Where trials run. It is all that differs between the command line and the library.
 
 use queuebench_harness::messages::Messages;
-use queuebench_reports::record::Warning;
-use queuebench_reports::statistics::WarningCode;
+use queuebench_reports::run::{Warning, WarningCode};
 use queuebench_testcontainers::{External, Server, Via};
 
-use super::record::warning;
 use super::{Experiment, Point, Usage};
 use crate::subject::{Backend, Deployment, SubjectRequest};
 use crate::victim::Victim;
@@ -37,7 +35,7 @@ impl Experiment {
     pub(crate) fn check_without_processes(&self) -> Result<(), Usage> {
         let beside_trials = |Point { profile, subjects, .. }: &Point| {
             let ours = subjects.iter().find(|it| self.starts_own_server(it));
-            let kills_client = profile.faults.iter().any(|fault| fault.kind.hits_client())
+            let kills_client = profile.timeline().into_iter().any(|fault| fault.hits_client())
                 && subjects.iter().any(|it| Victim::is_possible(it.backend));
             ours.map(|it| format!("the subject {}", it.name))
                 .or(kills_client.then(|| "the client that a fault kills".to_owned()))
@@ -63,9 +61,8 @@ impl Experiment {
     /// Makes this the experiment of a library's caller, and notes what the reader of its report should know.
     pub(crate) fn run_for_caller(&mut self, venue: Venue) {
         self.venue = venue;
-        let has_handler = self.points.iter().any(|point| point.profile.handler().is_some());
-        let makes_bodies =
-            self.points.iter().any(|point| point.profile.messages().is_some_and(Messages::makes_bodies));
+        let has_handler = self.user_code.handler.is_some();
+        let makes_bodies = self.user_code.messages.as_ref().is_some_and(Messages::makes_bodies);
         let notes = [
             (
                 option_env!("QUEUEBENCH_UNOPTIMISED").is_some(),
@@ -93,7 +90,7 @@ impl Experiment {
             ),
         ];
         let applies = |(applies, code, text): (bool, _, &str)| -> Option<Warning> {
-            applies.then(|| warning(code, None, text.to_owned()))
+            applies.then(|| Warning::new(code, None, text.to_owned()))
         };
         self.notes = notes.into_iter().filter_map(applies).collect();
     }

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use queuebench_reports::conclusion::Stage;
+use queuebench_model::Stage;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 

@@ -1,7 +1,7 @@
 //! The curve on subjects whose capacity is known.
 
+use queuebench_model::Stage;
 use queuebench_reports::answer::answer;
-use queuebench_reports::conclusion::Stage;
 use serde_json::{Value, json};
 
 use super::Played;

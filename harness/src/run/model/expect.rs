@@ -1,9 +1,9 @@
 //! The right answer to a case. It follows from the truth and from where the mishap struck, and uses none of the judge's
 //! code.
 
+use queuebench_model::{Delivery, Stage, Verdict};
 use queuebench_reports::answer::answer;
-use queuebench_reports::conclusion::{Stage, SubjectConclusion, Verdict};
-use queuebench_reports::record::Delivery;
+use queuebench_reports::conclusion::SubjectConclusion;
 
 use super::case::{Case, FOR_EVER, Gate, Harm, Load, Mode, RATE, RATE_OF_50_MIB, Truth};
 use super::site::Tried;

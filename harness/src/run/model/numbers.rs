@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use queuebench_model::histograms::Histograms;
 use queuebench_reports::export::{self, Format};
-use queuebench_reports::histograms::Histograms;
 use queuebench_reports::terminal;
 use serde_json::Value;
 

@@ -1,10 +1,11 @@
 //! Every output says what the conclusion says.
 
+use queuebench_model::histograms::Histograms;
+use queuebench_model::{Outcome, Verdict};
 use queuebench_reports::answer::answer;
-use queuebench_reports::conclusion::{Conclusion, Verdict};
+use queuebench_reports::conclusion::Conclusion;
 use queuebench_reports::export::{self, Format};
-use queuebench_reports::histograms::Histograms;
-use queuebench_reports::record::{Outcome, Run};
+use queuebench_reports::record::Run;
 use queuebench_reports::sweep::Sweep;
 use queuebench_reports::{stored, terminal};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! What the answer says in some chosen cases.
 
+use queuebench_model::Stage;
 use queuebench_reports::answer::answer;
-use queuebench_reports::conclusion::Stage;
 use queuebench_reports::{stored, terminal};
 
 use super::Played;

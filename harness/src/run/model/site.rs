@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use queuebench_reports::conclusion::Stage;
-use queuebench_reports::record::{
-    self, Calibration, Delivery, Durability, Latency, LoadVerdict, MessageTimes, Provisioner, Run, Subject,
-    Trial, ViolationKind, Warning, Window,
+use queuebench_model::{
+    Delivery, Durability, Fault, FaultKind, Latency, LoadVerdict, MessageTimes, Metered, Provisioner,
+    ServerLimit, Stage, Subject, Trial, Victim, ViolationKind, Window,
 };
+use queuebench_reports::record::{self, Calibration};
+use queuebench_reports::run::{Run, Warning};
 use queuebench_reports::statistics::measure_faults;
 use tokio_util::sync::CancellationToken;
 
 use super::case::{Case, Harm, Mishap, RATE_OF_50_MIB, Truth};
 use crate::clock::nanos;
 use crate::plan::{Schedule, Shard};
-use crate::profile::{Fault, Phase, Profile};
+use crate::profile::{Phase, Profile, ScheduledFault};
 use crate::run::engine::AnySite;
 use crate::run::site::Skip;
 use crate::run::site::cell::{Cell, TrialResult};
@@ -22,8 +23,7 @@ use crate::run::site::trial_process::TrialParams;
 use crate::run::site::warm_up::WarmUp;
 use crate::run::trial::calibrate;
 use crate::run::trial::shards::Finished;
-use crate::shard::ShardResult;
-use crate::trial::ShardRecord;
+use crate::shard::ShardOutput;
 use crate::ui::{TrialBar, Ui};
 
 /// The messages that a mishap harms in one trial.
@@ -94,16 +94,9 @@ impl AnySite for SimulatedSite<'_> {
     async fn prepare(&mut self, _: &[Cell], _: bool) {}
 
     async fn admit(&mut self, cell: &Cell) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
-        let subject = Subject {
-            name: cell.request.name.clone(),
-            backend: cell.request.name.clone(),
-            version: "1".to_owned(),
-            provisioner: Provisioner::Native,
-            durability: Durability::ProcessCrash,
-            settings: record::Settings::new(),
-            trials: Vec::new(),
-            summary: indexmap::IndexMap::new(),
-        };
+        let name = &cell.request.name;
+        let mut subject = Subject::new(name, name, Provisioner::Native, Durability::ProcessCrash);
+        subject.version = "1".to_owned();
         Ok((Ok(subject), Vec::new()))
     }
 
@@ -193,10 +186,10 @@ fn simulate(truth: &Truth, profile: &Profile, harms: &[Harm]) -> Trial {
     (delivery.attempted, delivery.rejected) = (sum(|it| it.sent), sum(|it| it.errors));
     [delivery.acknowledged, delivery.received] = [sum(|it| it.acknowledged); 2];
     // Under a fault it is the durability class that allows the loss.
-    if truth.may_lose && profile.faults.is_empty() {
+    if truth.may_lose && !profile.has_faults() {
         delivery.promise.delivery = "at-most-once".to_owned();
     }
-    match &profile.faults[..] {
+    match &profile.timeline()[..] {
         [] => {}
         [fault] => pause(truth, fault.at.0.as_secs() as usize, &mut trial),
         several => pause_each_message(truth, several, &mut trial),
@@ -243,11 +236,11 @@ fn level(count: u64, us: f64) -> Latency {
     Latency { count, min: us, mean: us, p50: us, p90: us, p95: us, p99: us, p999: us, p9999: us, max: us }
 }
 
-fn summary(truth: &Truth, phase: &Phase, windows: &[Window]) -> record::Phase {
+fn summary(truth: &Truth, phase: &Phase, windows: &[Window]) -> queuebench_model::Phase {
     let sum = |of: fn(&Window) -> u64| windows.iter().map(of).sum::<u64>();
     let (length_s, acknowledged) = (windows.len() as f64, sum(|it| it.acknowledged));
     let response_us = level(acknowledged, truth.round_trip_ms * 1e3);
-    record::Phase {
+    queuebench_model::Phase {
         name: phase.name.clone(),
         model: if phase.rate.is_some() { record::Model::Open } else { record::Model::Closed },
         measured: true,
@@ -271,14 +264,18 @@ fn summary(truth: &Truth, phase: &Phase, windows: &[Window]) -> record::Phase {
             acknowledged,
             windows.iter().filter_map(|it| it.end_to_end_p95_us).fold(0.0, f64::max),
         ),
-        extra: record::Settings::new(),
+        ..Default::default()
     }
+}
+
+fn paused(truth: &Truth, start_s: f64, end_s: f64) -> Fault {
+    let victim = Victim::Servers { names: truth.name.to_owned(), role: None };
+    Fault { kind: FaultKind::Pause, victim, start_s, end_s: Some(end_s) }
 }
 
 /// The server answers nothing for the length of its outage, and then all at once.
 fn pause(truth: &Truth, at: usize, trial: &mut Trial) {
-    let (kind, target, start_s) = ("pause".to_owned(), truth.name.to_owned(), at as f64);
-    trial.faults.push(record::Fault { kind, target, start_s, end_s: Some(start_s + 1.0) });
+    trial.faults.push(paused(truth, at as f64, at as f64 + 1.0));
     let silent = trial.series.windows.iter_mut().skip(at).take(truth.outage_s);
     let waiting: u64 = silent.map(|window| std::mem::take(&mut window.acknowledged)).sum();
     if let Some(after) = trial.series.windows.get_mut(at + truth.outage_s) {
@@ -287,7 +284,7 @@ fn pause(truth: &Truth, at: usize, trial: &mut Trial) {
 }
 
 /// The subject answers nothing while any of the faults lasts. The trial has the time of each message, as a real one does.
-fn pause_each_message(truth: &Truth, faults: &[Fault], trial: &mut Trial) {
+fn pause_each_message(truth: &Truth, faults: &[ScheduledFault], trial: &mut Trial) {
     let periods: Vec<_> =
         faults.iter().map(|fault| fault.at.0..fault.at.0 + fault.duration.unwrap().0).collect();
     let mut times = MessageTimes::default();
@@ -302,13 +299,10 @@ fn pause_each_message(truth: &Truth, faults: &[Fault], trial: &mut Trial) {
         times.acknowledge(nanos(due), nanos(answered));
         times.deliver(nanos(due), nanos(answered));
     }
-    trial.faults.extend(periods.iter().map(|period| record::Fault {
-        kind: "pause".to_owned(),
-        target: truth.name.to_owned(),
-        start_s: period.start.as_secs_f64(),
-        end_s: Some(period.end.as_secs_f64()),
-    }));
-    trial.set_message_times(&times);
+    trial.faults.extend(
+        periods.iter().map(|period| paused(truth, period.start.as_secs_f64(), period.end.as_secs_f64())),
+    );
+    trial.message_times = Some(times);
     measure_faults(trial);
 }
 
@@ -329,7 +323,7 @@ fn strike(truth: &Truth, harm: Harm, trial: &mut Trial) {
             delivery.attempted += HARMED;
             delivery.rejected += HARMED;
             trial.phases[0].errors += HARMED;
-            trial.add_server_limit(record::ServerLimit {
+            trial.add_server_limit(ServerLimit {
                 what: "its limit on memory".to_owned(),
                 setting: Some(SERVER_SETTING.to_owned()),
                 log_lines: vec![SERVER_LOG.to_owned()],
@@ -339,28 +333,31 @@ fn strike(truth: &Truth, harm: Harm, trial: &mut Trial) {
             delivery.attempted += HARMED;
             delivery.unknown += HARMED;
             trial.phases[0].unknown += HARMED;
-            trial.faults[0].kind = "kill".to_owned();
+            trial.faults[0].kind = FaultKind::Kill;
         }
         Harm::Neighbour => {
             for phase in &mut trial.phases {
                 phase.end_to_end_us = level(phase.end_to_end_us.count, 5e6);
-                phase.set_disturbance(record::Disturbance::default(), true, &[]);
+                phase.disturbance = Some(Metered { disturbed: true, ..Metered::default() });
             }
         }
-        Harm::FullMachine => trial.set_cut_short("the machine's disk was nearly full"),
+        Harm::FullMachine => trial.cut_short = Some("the machine's disk was nearly full".to_owned()),
         Harm::Crash | Harm::CtrlC => {}
     }
 }
 
 fn finished(subject: &str, trial: Trial) -> Box<Finished> {
-    let result = ShardResult {
+    let result = ShardOutput {
         shard: Shard::WHOLE,
         trial_id: 0,
         subject: subject.to_owned(),
         promise: None,
         store: None,
         groups: 1,
-        record: ShardRecord { trial, ledger: Default::default(), started_ns: 0, partial: false },
+        trial,
+        ledger: Default::default(),
+        started_ns: 0,
+        partial: false,
         durability: Durability::ProcessCrash,
         server_settings: BTreeMap::new(),
     };

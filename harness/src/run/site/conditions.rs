@@ -1,14 +1,13 @@
 //! Warnings for a subject that runs under other conditions than the reader would assume.
 
-use queuebench_reports::record::{Phase, Run, Trial, Warning};
-use queuebench_reports::statistics::WarningCode;
+use queuebench_model::Trial;
+use queuebench_reports::run::{Run, Warning, WarningCode};
 use queuebench_testcontainers::Cores;
 
 use super::cell::Cell;
 use super::servers::Servers;
 use crate::profile::ScheduledFault;
 use crate::run::experiment::faults;
-use crate::run::experiment::record::warning;
 
 /// A trial was disturbed if other processes used more than this share of all cores.
 const OTHERS_SHARE_MAX: f64 = 0.2;
@@ -16,7 +15,7 @@ const OTHERS_SHARE_MAX: f64 = 0.2;
 /// The share of the cores that other processes used in a trial: the highest of its measured phases.
 pub(crate) fn share_of_others(trial: &Trial) -> Option<f64> {
     let measured = trial.phases.iter().filter(|phase| phase.measured);
-    measured.filter_map(|phase| phase.disturbance()?.foreign_share).reduce(f64::max)
+    measured.filter_map(|phase| phase.disturbance.as_ref()?.whole.foreign_share).reduce(f64::max)
 }
 
 /// The warning about other processes, given their share of the cores in each trial. One disturbed trial in five is
@@ -24,33 +23,33 @@ pub(crate) fn share_of_others(trial: &Trial) -> Option<f64> {
 fn other_processes(shares: &[f64]) -> Option<Warning> {
     let disturbed: Vec<f64> = shares.iter().copied().filter(|share| *share > OTHERS_SHARE_MAX).collect();
     let most = disturbed.iter().copied().reduce(f64::max).filter(|_| disturbed.len() * 5 > shares.len())?;
-    Some(Warning {
-        code: WarningCode::OtherProcesses.to_string(),
-        subject: None,
-        text: format!(
+    Some(Warning::new(
+        WarningCode::OtherProcesses,
+        None,
+        format!(
             "Other processes used up to {:.0} % of the CPU during {} of {} trials: figures are lower, and differ \
              more, than on an idle machine.",
             most * 100.0,
             disturbed.len(),
             shares.len()
         ),
-    })
+    ))
 }
 
 /// Disturbed trials that are left out lower no figure. A capacity search follows all of its trials.
 pub(crate) fn of_machine(run: &Run, shares_of_others: &[f64]) -> Option<Warning> {
     let mut trials = run.subjects.iter().flat_map(|subject| &subject.trials);
-    let leaves_out = trials.any(|trial| trial.phases.iter().any(Phase::is_left_out));
+    let leaves_out = trials.any(|trial| trial.phases.iter().any(|phase| phase.is_left_out));
     other_processes(shares_of_others).filter(|_| !leaves_out || run.capacity.is_some())
 }
 
 pub(crate) fn of(servers: &Servers, cell: &Cell) -> Vec<Warning> {
     let shrunk = servers.breakable(&cell.request).into_iter().filter_map(|set| set.server().shrunk());
-    let shrunk = shrunk.map(|text| warning(WarningCode::Subject, Some(&cell.request.name), text));
+    let shrunk = shrunk.map(|text| Warning::new(WarningCode::Subject, Some(&cell.request.name), text));
     let disk = cell.profile.breaks_disks().then(|| {
         let text = "The servers kept their data on a file system in user space, so that it could be broken. Their \
                     latencies are higher than on the plain disk.";
-        warning(WarningCode::SimulatedDisk, None, text.to_owned())
+        Warning::new(WarningCode::SimulatedDisk, None, text.to_owned())
     });
     faults_left_out(servers, cell)
         .into_iter()
@@ -69,7 +68,7 @@ fn published(servers: &Servers, Cell { request, .. }: &Cell) -> Option<Warning> 
             "{name} was reached through a port that the container engine published. The engine's proxy adds latency and \
              takes CPU, so the figures are worse than those of the server alone."
         );
-        warning(WarningCode::PublishedPorts, Some(name), text)
+        Warning::new(WarningCode::PublishedPorts, Some(name), text)
     })
 }
 
@@ -82,7 +81,7 @@ fn crowded(servers: &Servers, Cell { request, .. }: &Cell) -> Option<Warning> {
             "{name} had all of this machine's cores, so the load ran on them too{replicas}. Lower `cores`, or use a \
              larger machine."
         );
-        warning(WarningCode::TooFewCores, Some(name), text)
+        Warning::new(WarningCode::TooFewCores, Some(name), text)
     })
 }
 
@@ -94,7 +93,7 @@ fn one_shard(Cell { request, profile, .. }: &Cell) -> Option<Warning> {
             "{name} can be loaded from one process only, so it had one shard where {shards} were asked for, \
              each with all of the profile's producers and consumers."
         );
-        warning(WarningCode::OneShardOnly, Some(name), text)
+        Warning::new(WarningCode::OneShardOnly, Some(name), text)
     })
 }
 
@@ -111,7 +110,7 @@ fn faults_left_out(servers: &Servers, Cell { request, profile, .. }: &Cell) -> O
         let text = format!(
             "{name} ran its trials without {left_out} of {all} faults: this run started no server that they target."
         );
-        warning(WarningCode::FaultNotApplied, Some(name), text)
+        Warning::new(WarningCode::FaultNotApplied, Some(name), text)
     })
 }
 

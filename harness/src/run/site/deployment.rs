@@ -1,7 +1,5 @@
 //! Describes for the record what a user chose about a subject's servers, and what the servers made of it.
 
-use queuebench_reports::record;
-
 use super::servers::Servers;
 use crate::run::experiment::secrets;
 use crate::subject::{Deployment, SubjectRequest};
@@ -12,15 +10,15 @@ pub(crate) async fn read_back(
     servers: &Servers,
     request: &SubjectRequest,
     ui: &Ui,
-) -> Result<record::Deployment, String> {
+) -> Result<queuebench_model::Deployment, String> {
     let setup = Deployment::of(request).setup;
-    let mut deployment = record::Deployment {
+    let mut deployment = queuebench_model::Deployment {
         version: setup.version,
         server_settings: setup.settings,
         server_file: setup.file.map(|path| path.display().to_string()),
         cores: setup.cores,
         memory_bytes: setup.memory_bytes,
-        ..record::Deployment::default()
+        ..queuebench_model::Deployment::default()
     };
     if let Some(settings) = request.server_settings().map_err(|error| error.to_string())?
         && let Some(first) = servers.endpoints(request).running.first()

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use queuebench_queue::guest::{RUN_PREFIX, discard};
+use queuebench_reports::run::WarningCode;
 use queuebench_testcontainers::{External, StartOptions};
 use xxhash_rust::xxh3::xxh3_64;
-
-use queuebench_reports::statistics::WarningCode;
 
 use super::Site;
 use super::cell::Cell;
@@ -58,7 +57,7 @@ pub(super) async fn examine(
 /// Removes the queues of a trial whose processes failed, and so may not have done it.
 pub(super) async fn clean_up(site: &Site, request: &SubjectRequest, spec: &ShardSpec, name: &str) {
     let removed = match &site.machines {
-        _ if request.backend.servers().is_empty() => return,
+        _ if request.backend.server_kinds().is_empty() => return,
         Some(machines) => machines.discard(request, spec, name).await,
         None if given_servers(site, request).is_empty() => return,
         None => discard_queues(&spec.config, &spec.profile, spec.trial_id, name).await,
@@ -76,8 +75,10 @@ pub(super) async fn discard_queues(
     name: &str,
 ) -> anyhow::Result<()> {
     #[cfg(feature = "servers")]
-    if config["store"]["prefix"] == name {
-        let store = serde_json::from_value(config["store"].clone())?;
+    if let Ok(crate::subject::ClientSettings::Store { config: store, .. }) =
+        crate::subject::ClientSettings::from_json(config)
+        && store.prefix == name
+    {
         let removed = tokio::task::spawn_blocking(move || crate::store::remove_keys(&store));
         return removed.await?.map_err(anyhow::Error::msg);
     }

@@ -36,10 +36,10 @@ pub(crate) async fn prepare(site: &mut Site, cells: &[Cell], starts_early: bool)
     };
     let loading = async {
         let mut waiting: Vec<_> =
-            cells.iter().filter(|it| starts_early && !it.request.backend.servers().is_empty()).collect();
+            cells.iter().filter(|it| starts_early && !it.request.backend.server_kinds().is_empty()).collect();
         while all_built.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
             let is_built =
-                |it: &&Cell| it.request.backend.servers().iter().all(|it| built.borrow().contains(it));
+                |it: &&Cell| it.request.backend.server_kinds().iter().all(|it| built.borrow().contains(it));
             let Some(cell @ Cell { request, .. }) =
                 waiting.iter().position(is_built).map(|at| waiting.remove(at))
             else {

@@ -83,12 +83,12 @@ pub(super) async fn guard(
     };
     let mut finished = finished.map_err(|failure| failure.context(shortage.clone()))?;
     // A load that had reached its end is whole.
-    if finished.result.record.partial {
-        let trial = &mut finished.result.record.trial;
+    if finished.result.partial {
+        let trial = &mut finished.result.trial;
         if trial.outcome().cause().is_some() {
             trial.set_not_verified(format!("the load ended early, because {shortage}"));
         }
-        trial.set_cut_short(shortage.0);
+        trial.cut_short = Some(shortage.0.to_owned());
     }
     Ok(finished)
 }

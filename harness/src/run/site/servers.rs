@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use queuebench_model::Provisioner;
 use queuebench_queue::Durability;
-use queuebench_reports::record::{Provisioner, Run};
+use queuebench_reports::run::Run;
 use queuebench_testcontainers as containers;
 use tokio_util::sync::CancellationToken;
 
@@ -205,7 +206,7 @@ impl Servers {
             return;
         }
         let stores = requests.iter().filter(|request| request.backend.is_store());
-        for backend in stores.flat_map(|request| request.backend.servers()) {
+        for backend in stores.flat_map(|request| request.backend.server_kinds()) {
             let options = with_own_program(*backend, self.options(*backend));
             let ways = containers::survey(*backend, &options).await;
             let open = |way: &containers::ProvisionerStatus| {

@@ -1,13 +1,13 @@
 //! Describes how the harness has set a subject up: what it is, ids, changed defaults, and a fixed heap.
 
+use queuebench_model::{DurabilityFacts, Setup, Subject};
 use queuebench_queue::{ClientKind, QueueConfig};
-use queuebench_reports::record::{DurabilityFacts, Setup, Subject};
-use serde::Deserialize as _;
 
 use super::cell::Cell;
 use super::servers::Servers;
+use crate::admission::queue_of;
 use crate::profile::{MessageIds, Profile};
-use crate::subject::{Backend, SubjectConfig, SubjectRequest};
+use crate::subject::{Backend, SubjectRequest};
 
 pub(super) fn of(
     servers: &Servers,
@@ -15,7 +15,7 @@ pub(super) fn of(
     config: &serde_json::Value,
 ) -> Setup {
     let servers = servers.endpoints(request).running;
-    let queue = SubjectConfig::deserialize(config).ok().and_then(|config| config.queue());
+    let queue = queue_of(config);
     let of_servers = servers.iter().flat_map(|server| server.changed_defaults());
     let changed: indexmap::IndexSet<_> =
         of_servers.chain(queue.iter().flat_map(|queue| queue.changed_defaults())).collect();

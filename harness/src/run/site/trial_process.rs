@@ -2,15 +2,11 @@
 
 use anyhow::Context as _;
 use queuebench_queue::Durability;
-use queuebench_reports::record;
 use queuebench_testcontainers::{Cores, Provisioner};
 use tokio_util::sync::CancellationToken;
 
 use super::cell::{Cell, Home};
-use super::servers::Servers;
 use super::{Site, guest, reserve};
-use crate::admission::queue_of;
-use crate::cluster::ClusterConfig;
 use crate::plan::mix;
 use crate::profile::Profile;
 use crate::run::trial::full_machine;
@@ -22,8 +18,7 @@ use crate::run::trial::shards::{Finished, TrialContext, run_shards};
 use crate::run::trial::timeline::Timeline;
 use crate::shard::ShardSpec;
 use crate::subject::pipeline::witness;
-use crate::subject::program::ProgramConfig;
-use crate::subject::{Deployment, Endpoints, SubjectConfig, SubjectRequest, configure_at};
+use crate::subject::{ClientSettings, Deployment, SubjectRequest, configure_at};
 use crate::ui::TrialBar;
 use crate::victim::Victim;
 
@@ -70,21 +65,40 @@ async fn run(
     let servers = &site.servers;
     let name = format!("qb-{}-{}-{}", home.short_id, short_name(request), pass.label);
     let mut config = configure_at(request, pass.profile, &servers.endpoints(request), &name)?;
-    let services = services(home, &mut config, &servers.endpoints(request), &name).await?;
-    let nodes = nodes(servers, &mut config, &name, bar).await?;
+    let folder = format!("{}-{}", request.plain_name(), pass.label);
+    let logs = home.folder.join("logs");
+    let mut client = ClientSettings::from_json(&config)?;
+    let mut services = None;
+    let mut nodes = None;
+    let mut queue = name.clone();
+    match &mut client {
+        ClientSettings::Pipeline { config: pipeline, strategy, witnesses } => {
+            let endpoints = servers.endpoints(request);
+            services = Some(Services::start(pipeline, *strategy, &endpoints, &name, &logs).await?);
+            *witnesses = witness::queues(pipeline.queue, &endpoints, &name);
+            config = client.to_json();
+        }
+        ClientSettings::Cluster(cluster) => {
+            bar.remark(&format!("starting {} nodes", cluster.nodes));
+            nodes = Some(Nodes::start(cluster, &name, servers.node_options(&name), servers.needs()).await?);
+            config = client.to_json();
+        }
+        ClientSettings::Program(program) => {
+            program.logs = Some(logs.join(&folder));
+            queue.clone_from(&program.queue);
+            config = client.to_json();
+        }
+        _ => {}
+    }
     let trial_id = trial_id(home, request, &pass.label);
     let mut spec = ShardSpec {
         index: pass.index,
         position: pass.position,
         ..ShardSpec::new(request, config, pass.profile.clone(), site.seed, trial_id)
     };
-    spec.profile.begin_trial(&request.name, pass.is_warm_up);
     if site.machines.is_none() {
         spec.profile.fix_pacing_slack();
     }
-    let folder = format!("{}-{}", request.plain_name(), pass.label);
-    let of_program = ProgramConfig::prepare(&mut spec.config, &home.folder.join("logs").join(&folder));
-    let queue = of_program.as_ref().unwrap_or(&name);
     let scratch = home.folder.join("shards").join(&folder);
     let shards = if request.backend.takes_one_shard() { 1 } else { pass.profile.shards };
     let sets = servers.breakable_children(request);
@@ -94,15 +108,17 @@ async fn run(
     }
     let seed = mix(site.seed, pass.index.into());
     let mut faults = pass.profile.timeline();
-    let timeline = Timeline::new(&faults, sets, nodes.as_ref(), queue, seed).stopped_by(stop);
+    let timeline = Timeline::new(&faults, sets, nodes.as_ref(), &queue, seed).stopped_by(stop);
     // A subject that is spared needs no witness queue and no overtime.
-    faults.retain(|fault| !fault.basic().kind.can_wipe() || timeline.has(fault));
+    faults.retain(|fault| !fault.can_wipe() || timeline.has(fault));
     spec.profile.set_timeline(faults);
     let overtime = Overtime::add_to(&mut spec.profile);
     let mut timeline = timeline.with_calm(overtime.map(|overtime| overtime.calm).unwrap_or_default());
     if Victim::is_possible(request.backend) {
-        timeline
-            .kill_clients(&pass.profile.faults, &Victim::new(spec.config.clone(), trial_id, pass.profile));
+        timeline.kill_clients(
+            &pass.profile.timeline(),
+            &Victim::new(spec.config.clone(), trial_id, pass.profile),
+        );
     }
     let pids = || {
         let mut pids = servers.pids(request);
@@ -126,6 +142,7 @@ async fn run(
         stop,
         remote: remote.as_ref(),
         venue: site.venue,
+        user_code: site.user_code.of_trial(&request.name, pass.is_warm_up),
         cores: Cores::beside(&servers.cores(request)),
     };
     // This machine's disturbance says nothing about shards on others.
@@ -138,22 +155,22 @@ async fn run(
     }
     if let Ok(Finished { result, usage, .. }) = &mut finished {
         if let Some(meter) = meter {
-            meter.finish(&mut result.record.trial, result.record.started_ns);
+            meter.finish(&mut result.trial, result.started_ns);
             if trial_context.cores.is_none() {
-                full_machine::judge(&mut result.record.trial.phases, &spec);
+                full_machine::judge(&mut result.trial.phases, &spec);
             }
         }
-        name_children(&mut result.record.trial, request);
-        usage.fill(&mut result.record.trial, result.record.started_ns);
+        name_children(&mut result.trial, request);
+        usage.fill(&mut result.trial, result.started_ns);
         // A pipeline's client cannot see the queue behind the gateway.
         if services.is_some() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
-            result.durability = record::Durability::NodeLoss;
+            result.durability = queuebench_model::Durability::NodeLoss;
         }
         result.durability = servers.class_with_upgrades(request, pass.profile, result.durability);
         let may_lose = timeline.hits_replicas()
-            && queue_of(&spec.config).is_some_and(|queue| queue.abilities().may_lose_in_failover);
+            && client.into_queue().is_some_and(|queue| queue.abilities().may_lose_in_failover);
         if timeline.exceeds(result.durability) || may_lose {
-            crate::ledger::allow_loss(&mut result.record.trial);
+            crate::ledger::allow_loss(&mut result.trial);
         }
     }
     drop(watched);
@@ -183,12 +200,10 @@ async fn run(
 }
 
 /// The trial knows the children of a composite only by their backends.
-fn name_children(trial: &mut record::Trial, request: &SubjectRequest) {
-    let mut holdings = trial.holdings();
-    for (holding, child) in holdings.iter_mut().zip(request.children()) {
+fn name_children(trial: &mut queuebench_model::Trial, request: &SubjectRequest) {
+    for (holding, child) in trial.holdings.iter_mut().zip(request.children()) {
         holding.child = child.name;
     }
-    trial.set_holdings(&holdings);
 }
 
 /// The subject's processes and those of the run's other servers; `None` if the subject may have more than `known`.
@@ -204,45 +219,11 @@ fn own_servers(
     // A container that a fault restarts has new processes, which do not descend from this one.
     let is_native =
         !running.is_empty() && running.iter().all(|server| server.provisioner() == Provisioner::Native);
-    if is_unseen || !is_native && !profile.faults.is_empty() {
+    if is_unseen || !is_native && profile.has_faults() {
         return None;
     }
     known.extend(site.started.iter().flat_map(|other| site.servers.pids(other)));
     Some(known)
-}
-
-/// Starts the services of a pipeline subject and fills in their addresses; `None` for other subjects.
-async fn services(
-    home: &Home,
-    config: &mut serde_json::Value,
-    endpoints: &Endpoints<'_>,
-    name: &str,
-) -> anyhow::Result<Option<Services>> {
-    // A store's settings do not parse as a queue's.
-    let Ok(SubjectConfig::Pipeline(mut pipeline)) = serde_json::from_value(config.clone()) else {
-        return Ok(None);
-    };
-    let logs = home.folder.join("logs");
-    let services = Services::start(&mut pipeline, endpoints, name, &logs).await?;
-    let queue = pipeline.queue;
-    *config = serde_json::to_value(SubjectConfig::Pipeline(pipeline))?;
-    witness::add_to(config, queue, endpoints, name)?;
-    Ok(Some(services))
-}
-
-/// Starts the nodes of a cluster subject and fills in their endpoints; `None` for other subjects.
-async fn nodes(
-    servers: &Servers,
-    config: &mut serde_json::Value,
-    name: &str,
-    bar: &TrialBar,
-) -> anyhow::Result<Option<Nodes>> {
-    let Some(settings) = config.get("cluster") else { return Ok(None) };
-    let mut cluster: ClusterConfig = serde_json::from_value(settings.clone())?;
-    bar.remark(&format!("starting {} nodes", cluster.nodes));
-    let nodes = Nodes::start(&mut cluster, name, servers.node_options(name), servers.needs()).await?;
-    *config = serde_json::json!({ "cluster": cluster });
-    Ok(Some(nodes))
 }
 
 /// The history of a store's trial stays with the run, for `queuebench verify`.
@@ -272,6 +253,7 @@ fn short_name(request: &SubjectRequest) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::subject::Endpoints;
 
     #[test]
     fn long_subject_names_give_distinct_tables_that_postgres_takes() {

@@ -10,8 +10,8 @@
 
 use std::time::{Duration, Instant};
 
+use queuebench_model::{DeliveryVerdict, Trial};
 use queuebench_queue::with_causes;
-use queuebench_reports::record::{DeliveryVerdict, Trial};
 use queuebench_testcontainers::Server;
 use tokio_util::sync::CancellationToken;
 
@@ -107,7 +107,7 @@ pub(crate) async fn passes(
     enough: &CancellationToken,
 ) -> Option<WarmUp> {
     let (request, WarmUpPlan { limit, is_on_budget }) = (&cell.request, &cell.warm_up);
-    if limit.is_zero() || request.backend.servers().is_empty() || site.stop.is_cancelled() {
+    if limit.is_zero() || request.backend.server_kinds().is_empty() || site.stop.is_cancelled() {
         return None;
     }
     let profile = &warm_up_profile(&cell.profile)?;
@@ -131,7 +131,7 @@ pub(crate) async fn passes(
             broken = Some(Box::new(finished));
             break;
         }
-        if let Some(cause) = trial.cut_short() {
+        if let Some(cause) = trial.cut_short.clone() {
             bar.fail(&cause);
             return None;
         }
@@ -155,7 +155,7 @@ pub(crate) async fn passes(
 
 /// The fewest passes without an improvement that show a subject to be warm. `all` are the subjects of the run.
 fn stable_passes_on_budget(request: &SubjectRequest, all: &[SubjectRequest]) -> u32 {
-    let servers = request.backend.servers();
+    let servers = request.backend.server_kinds();
     let is_plain = |it: &SubjectRequest| it.overrides.keys().all(|key| key == "message_ids");
     let is_warmed_by_another =
         |server: &Server| all.iter().any(|other| other.backend.name() == server.name() && is_plain(other));

@@ -3,8 +3,10 @@
 
 use std::path::Path;
 
-use queuebench_reports::record::{Calibration, Disturbance, Warning};
-use queuebench_reports::statistics::WarningCode;
+use queuebench_harness::user_code::UserCode;
+use queuebench_model::Disturbance;
+use queuebench_reports::record::Calibration;
+use queuebench_reports::run::{Warning, WarningCode};
 use tokio_util::sync::CancellationToken;
 
 use super::meter::Meter;
@@ -13,7 +15,6 @@ use super::shards::{TrialContext, run_shards};
 use super::timeline::Timeline;
 use crate::profile::{MessageIds, Profile};
 use crate::run::experiment::Venue;
-use crate::run::experiment::record::warning;
 use crate::shard::ShardSpec;
 use crate::ui::Ui;
 
@@ -63,7 +64,7 @@ impl Length {
     /// Tells a reader of the record that its `calibration` is a short one.
     pub(crate) fn warning(self) -> Option<Warning> {
         let text = "The calibration is from one short measurement, since this run compares no speed. Its p99 is rough.";
-        (self == Self::Short).then(|| warning(WarningCode::ShortCalibration, None, text.to_owned()))
+        (self == Self::Short).then(|| Warning::new(WarningCode::ShortCalibration, None, text.to_owned()))
     }
 }
 
@@ -179,6 +180,7 @@ async fn measure(
         None => None,
     };
     let trial_context = TrialContext {
+        user_code: UserCode::default(),
         bar: &ui.hidden(),
         pids: &Vec::<i32>::new,
         tasks: None,
@@ -192,14 +194,14 @@ async fn measure(
     let meter =
         machines.is_none().then(|| Meter::start(Some(Vec::new()), spec.profile.window_ns())).transpose()?;
     let finished = run_shards(&spec, 1, &scratch, &trial_context).await?;
-    let mut trial = finished.result.record.trial;
+    let mut trial = finished.result.trial;
     if let Some(meter) = meter {
-        meter.finish(&mut trial, finished.result.record.started_ns);
+        meter.finish(&mut trial, finished.result.started_ns);
     }
     let [_, open, closed] = &trial.phases[..] else {
         return Ok(None);
     };
-    let paced_cpu_us = open.harness_cpu().unwrap_or_default().as_secs_f64() * 1e6;
+    let paced_cpu_us = open.harness_cpu.unwrap_or_default().as_secs_f64() * 1e6;
     let calibration = Calibration {
         offered_per_s: open.offered_per_s.unwrap_or(0.0),
         schedule_lag_p50_us: open.schedule_lag_us.p50,
@@ -207,5 +209,5 @@ async fn measure(
         cpu_us_per_message: paced_cpu_us / open.response_us.count.max(1) as f64,
         closed_per_s: Some(closed.achieved_per_s),
     };
-    Ok(Some((calibration, open.disturbance().unwrap_or_default())))
+    Ok(Some((calibration, open.disturbance.as_ref().map(|metered| metered.whole).unwrap_or_default())))
 }

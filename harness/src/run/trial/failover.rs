@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_reports::record::Failover;
+use queuebench_model::Failover;
 use queuebench_testcontainers::FaultError;
 use tokio::time::{Instant, sleep, sleep_until};
 

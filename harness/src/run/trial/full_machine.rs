@@ -4,7 +4,7 @@
 //!
 //! A full machine is not blamed on the harness in a trial with faults or jobs, or if the server has cores of its own.
 
-use queuebench_reports::record::{Bottleneck, Model, Phase};
+use queuebench_model::{Bottleneck, Model, Phase};
 
 use crate::shard::ShardSpec;
 
@@ -15,7 +15,7 @@ const LARGE_SHARE: f64 = 1.0 / 3.0;
 pub(crate) fn judge(phases: &mut [Phase], spec: &ShardSpec) {
     // The CPU time of an embedded queue and of a user's handler is in our process, but is not ours. And what a fault
     // did must be reported, whatever else happened.
-    if spec.embedded || spec.profile.consumer().is_some() || !spec.profile.faults.is_empty() {
+    if spec.embedded || spec.profile.consumer().is_some() || spec.profile.has_faults() {
         return;
     }
     for phase in phases {
@@ -25,9 +25,9 @@ pub(crate) fn judge(phases: &mut [Phase], spec: &ShardSpec) {
 
 fn judge_phase(phase: &mut Phase) {
     if phase.model == Model::Open
-        && phase.bottleneck().is_none()
+        && phase.bottleneck.is_none()
         && phase.filled_machine()
-        && let Some(cores) = phase.core_use()
+        && let Some(cores) = phase.core_use
         && cores.harness_share >= LARGE_SHARE
     {
         phase.set_bottleneck(Bottleneck::Machine { harness_share: cores.harness_share });
@@ -36,7 +36,7 @@ fn judge_phase(phase: &mut Phase) {
 
 #[cfg(test)]
 mod tests {
-    use queuebench_reports::record::{CoreUse, Disturbance, Latency, LoadVerdict};
+    use queuebench_model::{CoreUse, Disturbance, Latency, LoadVerdict};
 
     use super::*;
 
@@ -48,10 +48,10 @@ mod tests {
             "achieved_per_s": 30e3, "received_per_s": 30e3, "load_verdict": "offered-rate-not-reached",
             "response_us": none, "service_us": none, "schedule_lag_us": none, "end_to_end_us": none,
         });
-        let mut phase: Phase = serde_json::from_value(phase).unwrap();
+        let mut phase = serde_json::from_value::<queuebench_model::compat::Phase>(phase).unwrap().decode();
         let disturbance = Disturbance { foreign_share: Some(foreign_share), ..Disturbance::default() };
-        phase.set_disturbance(disturbance, false, &[]);
-        phase.set_core_use(CoreUse { busy_share, harness_share });
+        phase.disturbance = Some(queuebench_model::Metered { whole: disturbance, ..Default::default() });
+        phase.core_use = Some(CoreUse { busy_share, harness_share });
         judge_phase(&mut phase);
         phase.load_verdict
     }

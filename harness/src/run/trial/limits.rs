@@ -7,7 +7,7 @@ use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use queuebench_reports::record::{Outcome, ServerLimit, Trial};
+use queuebench_model::{Outcome, ServerLimit, Trial};
 use queuebench_testcontainers::{LimitEvidence, ReachedLimit, Running};
 use rustix::process::{Resource, getrlimit};
 
@@ -107,7 +107,7 @@ impl<'a> LimitWatch<'a> {
                 "the server's disk and network bytes are unknown: this user may not read them from /proc";
             finished.warnings.push(text.to_owned());
         }
-        let trial = &mut finished.result.record.trial;
+        let trial = &mut finished.result.trial;
         let evidence = LimitEvidence {
             said: errors_of(trial),
             reported: finished.result.server_settings.clone(),
@@ -223,8 +223,8 @@ impl Watched<'_> {
 
 /// The reasons of rejections and the most frequent error, a line each.
 fn errors_of(trial: &Trial) -> String {
-    let mut lines: Vec<_> = trial.rejections().map(|(reason, _)| reason.to_owned()).collect();
-    lines.extend(trial.client_errors().map(|(_, error)| error));
+    let mut lines: Vec<_> = trial.rejections.iter().map(|(reason, _)| reason.to_owned()).collect();
+    lines.extend(trial.client_errors.clone().map(|(_, error)| error));
     lines.join("\n")
 }
 

@@ -6,7 +6,7 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use queuebench_reports::record::{CoreUse, Disturbance, Model, Pauses, Phase, Trial};
+use queuebench_model::{CoreUse, Disturbance, Metered, MeteredWindow, Model, Phase, Trial};
 use rustix::time::{ClockId, clock_gettime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -122,26 +122,34 @@ impl Readings {
             // A window belongs to the phase that has its middle.
             let end = series.windows.partition_point(|it| it.start_s + series.window_s / 2.0 < phase.end_s);
             let starts = series.windows.iter().take(end).skip(next).map(|window| window.start_s);
-            let windows: Vec<_> =
-                starts.map(|from| (from, self.between(at(from), at(from + series.window_s)))).collect();
+            let window = |start_s: f64| MeteredWindow {
+                start_s,
+                disturbance: self.between(at(start_s), at(start_s + series.window_s)),
+            };
+            let windows = starts.map(window).collect();
             next = end;
             let whole = self.between(at(phase.start_s), at(phase.end_s));
-            let pauses = self.pauses(at(phase.start_s), at(phase.end_s));
+            let [from, to] = [phase.start_s, phase.end_s].map(at);
+            let throttled_share = self.share(from, to, |sample| Some(sample.throttled_s)).unwrap_or_default();
+            let suspended_share = self.share(from, to, |sample| Some(sample.suspended_s)).unwrap_or_default();
             // What a fault did must be reported, whatever else happened.
-            let is_disturbed = trial.faults.is_empty()
-                && (self.exceeds_limits(whole, phase.model) || pauses.suspended_share > 0.0);
-            phase.set_disturbance(whole, is_disturbed, &windows);
-            phase.set_pauses(pauses);
-            if let Some(cores) = self.core_use(phase, at(phase.start_s), at(phase.end_s)) {
-                phase.set_core_use(cores);
-            }
+            let is_disturbed =
+                trial.faults.is_empty() && (self.exceeds_limits(whole, phase.model) || suspended_share > 0.0);
+            phase.disturbance = Some(Metered {
+                whole,
+                disturbed: is_disturbed,
+                throttled_share: Some(throttled_share),
+                suspended_share: Some(suspended_share),
+                windows,
+            });
+            phase.core_use = self.core_use(phase, from, to);
         }
     }
 
     fn core_use(&self, phase: &Phase, from: Nanos, to: Nanos) -> Option<CoreUse> {
         let idle_share = self.idle.share(from, to)?;
         let available_s = clock::seconds(to.saturating_sub(from).max(1)) * self.cores as f64;
-        let harness_share = phase.harness_cpu()?.as_secs_f64() / available_s;
+        let harness_share = phase.harness_cpu?.as_secs_f64() / available_s;
         Some(CoreUse { busy_share: rounded(1.0 - idle_share), harness_share: rounded(harness_share) })
     }
 
@@ -165,13 +173,6 @@ impl Readings {
             foreign_share: self.share(from, to, |sample| sample.foreign_s),
             // A quota may delay the meter's own sleeps too, so a sum could count it twice.
             hiccup_share: hiccups.into_iter().chain(paused).reduce(f64::max),
-        }
-    }
-
-    fn pauses(&self, from: Nanos, to: Nanos) -> Pauses {
-        Pauses {
-            throttled_share: self.share(from, to, |sample| Some(sample.throttled_s)).unwrap_or_default(),
-            suspended_share: self.share(from, to, |sample| Some(sample.suspended_s)).unwrap_or_default(),
         }
     }
 
@@ -220,10 +221,7 @@ mod tests {
         };
         let found = [0, SECOND, 2 * SECOND].map(|from| readings.between(from, from + SECOND));
         assert_eq!(found.map(|it| readings.exceeds_limits(it, Model::Closed)), [false, true, true]);
-        assert_eq!(
-            readings.pauses(SECOND, 2 * SECOND),
-            Pauses { throttled_share: 0.25, suspended_share: 0.0 }
-        );
+        assert_eq!(readings.share(SECOND, 2 * SECOND, |sample| Some(sample.throttled_s)), Some(0.25));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use super::timeline::Cause;
 use crate::plan::mix;
-use crate::profile::{Fault, FaultKind, FaultTarget, ScheduledFault};
+use crate::profile::{FaultKind, FaultTarget, ScheduledFault};
 
 /// How long a cluster may take to report a leader.
 pub(crate) const LEADER_LIMIT: Duration = Duration::from_secs(30);
@@ -35,8 +35,8 @@ impl<'a> ServerSet<'a> {
     }
 
     /// How many of them `fault` hits.
-    pub(crate) fn victims(self, fault: &Fault) -> usize {
-        fault.victims(self.server(), self.members().len())
+    pub(crate) fn victims(self, fault: &ScheduledFault) -> usize {
+        fault.victims(self.server(), self.members().len(), fault.child.as_deref())
     }
 
     /// `child` is their name, if they belong to a child of a composite.
@@ -57,7 +57,12 @@ impl<'a> ServerSet<'a> {
     }
 
     /// Which of them `fault` hits now.
-    pub(crate) async fn choose(self, fault: &Fault, queue: &str, seed: u64) -> Result<Vec<usize>, Cause> {
+    pub(crate) async fn choose(
+        self,
+        fault: &ScheduledFault,
+        queue: &str,
+        seed: u64,
+    ) -> Result<Vec<usize>, Cause> {
         let (count, wanted) = (self.members().len(), self.victims(fault));
         let mut members: Vec<usize> = (0..count).collect();
         match (self, fault.target) {

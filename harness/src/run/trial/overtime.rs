@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_reports::record::Trial;
+use queuebench_model::Trial;
 
 use super::shards::Finished;
 use crate::profile::Profile;
@@ -34,20 +34,18 @@ impl Overtime {
         }
         let calm = (profile.planned_duration() / 4).clamp(CALM_MIN, CALM_MAX);
         let time_limit = time_limit(profile);
-        let last_phase = profile.add_overtime();
+        let last_phase = profile.extend_load();
         Some(Self { last_phase, phases: profile.phases.len(), calm, time_limit })
     }
 
     /// Records how much longer than planned the load was, or that it ended too early.
     pub(crate) fn describe(self, finished: &mut Finished) {
-        let trial = &mut finished.result.record.trial;
-        if let Some(overtime_s) = self.length_s(trial).filter(|length_s| *length_s >= NOTICEABLE_S) {
-            trial.set_overtime_s(overtime_s);
-        }
+        let trial = &mut finished.result.trial;
+        trial.extension_s = self.length_s(trial).filter(|length_s| *length_s >= NOTICEABLE_S);
         let load_end_s = trial.phases.last().map_or(0.0, |phase| phase.end_s);
         let is_outlasted =
             trial.faults.iter().any(|fault| fault.end_s.is_some_and(|end_s| end_s > load_end_s));
-        if is_outlasted && !finished.result.record.partial {
+        if is_outlasted && !finished.result.partial {
             let text = "the load ended before the last member was back: a trace and simulated users cannot go on, and \
                         other loads go on for at most 20 minutes";
             finished.warnings.push(text.to_owned());

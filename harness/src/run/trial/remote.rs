@@ -112,7 +112,7 @@ impl Machines {
         let probe = Request::Probe { target: self.target(request, crate::admission::PROBE), profile };
         match self.unless_stopped(link.ask(probe)).await {
             Ok(Reply::Probed(mut probed)) => {
-                probed.settings.insert("harness.on".to_owned(), self.platform().into());
+                probed.load_platform = Some(self.platform().to_owned());
                 Ok(Ok(*probed))
             }
             Ok(_) => bail!("{} did not answer the probe", link.name()),
@@ -135,7 +135,8 @@ impl Machines {
     }
 
     fn target(&self, request: &SubjectRequest, queue: &str) -> Target {
-        let needed = self.placement.addresses.iter().filter(|(it, _)| request.backend.servers().contains(it));
+        let needed =
+            self.placement.addresses.iter().filter(|(it, _)| request.backend.server_kinds().contains(it));
         let addresses = needed.map(|(server, address)| (server.name().to_owned(), address.clone())).collect();
         Target { request: request.clone(), addresses, queue: queue.to_owned() }
     }

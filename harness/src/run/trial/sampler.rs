@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use procfs::process::{Process, Stat};
 use queuebench_harness::traffic::Traffic;
-use queuebench_reports::record::{Cost, Phase, Trial, Usage};
+use queuebench_model::{Cost, Phase, Trial, Usage};
 use rustix::process::{Resource, getrlimit};
 
 use crate::clock::{self, Nanos};
@@ -180,7 +180,7 @@ impl TrialUsage {
         if self.subject_observed {
             self.fill_subject(trial);
             for phase in &mut trial.phases {
-                phase.set_cost(self.cost(phase, started).unwrap_or_default());
+                phase.cost = self.cost(phase, started).unwrap_or_default();
             }
         }
         #[expect(
@@ -194,7 +194,7 @@ impl TrialUsage {
                 self.at(started + window * length_ns, |it| it.disk_written_bytes.unwrap_or(0) as f64)
             };
             let written = (0..).map_while(|window| Some((by(window + 1)? - by(window)?).max(0.0).round()));
-            trial.set_disk_writes(&written.take(trial.series.windows.len()).collect::<Vec<_>>());
+            trial.disk_writes = written.take(trial.series.windows.len()).collect::<Vec<_>>();
         }
         for (window, index) in trial.series.windows.iter_mut().zip(0_u64..) {
             let from = started + index * length_ns;
@@ -270,8 +270,8 @@ impl TrialUsage {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use queuebench_model::{Series, Window};
     use queuebench_queue::{DeliveryPromise, Durability, Promise};
-    use queuebench_reports::record::{Resources, Series, Window};
 
     use super::*;
     use crate::ledger::Ledger;
@@ -285,15 +285,8 @@ pub(crate) mod tests {
             durability: Durability::Volatile,
         };
         Trial {
-            index: 0,
-            position: 0,
-            phases: Vec::new(),
-            delivery: Ledger::default().judge(promise, 1),
-            resources: Resources::default(),
-            faults: Vec::new(),
             series: Series { window_s: 0.1, windows: vec![Window::default(); windows] },
-            backlog: None,
-            deaths: Vec::new(),
+            ..Trial::new(Ledger::default().judge(promise, 1))
         }
     }
 
@@ -321,19 +314,19 @@ pub(crate) mod tests {
             network_bytes: Some(u64::from(used) * 600_000),
             ..Sample::default()
         };
-        let none = queuebench_reports::record::Latency::default();
+        let none = queuebench_model::Latency::default();
         let phase = serde_json::json!({
             "name": "steady", "model": "open", "measured": true, "start_s": 0.5, "end_s": 3.5, "errors": 0,
             "achieved_per_s": 1_000, "received_per_s": 1_000, "load_verdict": "ok",
             "response_us": none, "service_us": none, "schedule_lag_us": none, "end_to_end_us": none,
         });
         let mut trial = trial(2);
-        trial.phases.push(serde_json::from_value(phase).unwrap());
+        trial.phases.push(serde_json::from_value::<queuebench_model::compat::Phase>(phase).unwrap().into());
         let samples = [(0, 0), (1, 5), (2, 6), (3, 7), (4, 90)].map(sample).into();
         TrialUsage { samples, subject_observed: true }.fill(&mut trial, 0);
         let wanted = Cost { cpu_us: Some(1_000.0), disk_bytes: Some(300.0), network_bytes: Some(600.0) };
-        assert_eq!(trial.phases[0].cost(), wanted);
-        assert_eq!(trial.phases[0].extra["disk_bytes_by_window"], serde_json::json!([150_000.0, 150_000.0]));
+        assert_eq!(trial.phases[0].cost, wanted);
+        assert_eq!(trial.disk_writes, [150_000.0, 150_000.0]);
     }
 
     #[test]

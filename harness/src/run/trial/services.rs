@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use queuebench_model::text::unquoted;
+use queuebench_queue::composite::Strategy;
 use queuebench_testcontainers::{Service, ServiceSpec};
 use tokio::task::JoinHandle;
 
@@ -55,13 +57,17 @@ impl Services {
     /// topics and groups that they create.
     pub(crate) async fn start(
         config: &mut PipelineConfig,
+        strategy: Option<Strategy>,
         endpoints: &Endpoints<'_>,
         name: &str,
         logs: &Path,
     ) -> anyhow::Result<Self> {
         let mut processors = Vec::new();
         for number in 0..config.processors {
-            let env = processor_env(config, endpoints, name)?;
+            let mut env = processor_env(config, endpoints, name)?;
+            if let Some(strategy) = strategy {
+                env.insert("COMPOSITE_STRATEGY".to_owned(), unquoted(&serde_json::json!(strategy)));
+            }
             let label = format!("{name}-processor-{number}");
             // One after another, so that the first creates what the others find.
             processors.push(start("processor", label, env, logs).await?);
@@ -183,7 +189,7 @@ fn processor_env(
         ("QUEUE_SIZE", config.queue_size.to_string()),
         ("SHUTDOWN_DEADLINE_S", "30".to_owned()),
     ]);
-    for &server in config.queue.servers() {
+    for &server in config.queue.server_kinds() {
         let replicas: Vec<_> = endpoints.of(server).collect();
         anyhow::ensure!(!replicas.is_empty(), "no {server} server was started");
         let variables = server.processor_environment(&replicas, name, config.processors);

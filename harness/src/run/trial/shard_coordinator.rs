@@ -50,7 +50,7 @@ impl ShardCoordinator {
         Self {
             phases: profile.phases.len(),
             groups: u64::from(profile.workload.groups),
-            has_faults: !profile.faults.is_empty(),
+            has_faults: profile.has_faults(),
             drain_deadline: profile.drain_deadline.0,
             settling: Duration::ZERO,
             shards: vec![Shard::default(); usize::from(shards)],

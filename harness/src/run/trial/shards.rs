@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use queuebench_reports::histograms::Histograms;
-use queuebench_reports::record;
+use queuebench_harness::user_code::UserCode;
+use queuebench_model::histograms::Histograms;
 use queuebench_testcontainers::Cores;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -23,24 +23,25 @@ use super::thread::ShardThread;
 use super::timeline::Timeline;
 use crate::clock;
 use crate::event::{Event, Order};
+use crate::merge::Merged;
 use crate::plan::Shard;
 use crate::profile::EndOrder;
 use crate::run::experiment::{Venue, time_limit};
-use crate::shard::{self, ShardResult, ShardSpec};
-use crate::subject::program::ProgramConfig;
+use crate::shard::{self, ShardOutput, ShardSpec};
+use crate::subject::ClientSettings;
 use crate::ui::TrialBar;
 
 /// The merged results of a trial's shards.
 pub(crate) struct Finished {
-    pub(crate) result: ShardResult,
+    pub(crate) result: ShardOutput,
     pub(crate) histograms: Histograms,
     pub(crate) usage: TrialUsage,
     pub(crate) warnings: Vec<String>,
 }
 
 impl Finished {
-    pub(crate) fn trial(&self) -> &record::Trial {
-        &self.result.record.trial
+    pub(crate) fn trial(&self) -> &queuebench_model::Trial {
+        &self.result.trial
     }
 }
 
@@ -58,6 +59,7 @@ pub(crate) struct TrialContext<'a> {
     /// Present if the shards run on other machines.
     pub(crate) remote: Option<&'a RemoteTrial>,
     pub(crate) venue: Venue,
+    pub(crate) user_code: UserCode,
     /// The cores of the shards, if the servers have others.
     pub(crate) cores: Option<Cores>,
 }
@@ -87,14 +89,26 @@ pub(crate) async fn run_shards(
     out: &Path,
     trial_context: &TrialContext<'_>,
 ) -> anyhow::Result<Finished> {
-    let &TrialContext { bar, pids, ref tasks, timeline, overtime, stop, remote, venue, ref cores } =
-        trial_context;
+    let &TrialContext {
+        bar,
+        pids,
+        ref tasks,
+        timeline,
+        overtime,
+        stop,
+        remote,
+        venue,
+        ref user_code,
+        ref cores,
+    } = trial_context;
     let (event_sender, mut events) = mpsc::channel::<ShardEvent>(EVENTS_MAX);
     let shard = |index| {
         let (shard, events) = (Shard { index, of }, event_sender.clone());
         match remote {
             Some(remote) => Ok(ShardHandle::Remote(remote.start(shard, out, events))),
-            None if venue == Venue::Threads => ShardThread::start(spec, out, events).map(ShardHandle::Thread),
+            None if venue == Venue::Threads => {
+                ShardThread::start(spec, user_code, out, events).map(ShardHandle::Thread)
+            }
             None => ShardProcess::start(spec, shard, Clock::Shared, out, events).map(ShardHandle::Local),
         }
     };
@@ -126,8 +140,11 @@ pub(crate) async fn run_shards(
     };
     tokio::pin!(play);
     let mut played = timeline.is_empty();
-    let of_program = ProgramConfig::of(&spec.config).map(|program| program.longest_wait());
-    let mut time_limit = time_limit(&spec.profile) + of_program.unwrap_or_default();
+    let of_program = match ClientSettings::from_json(&spec.config) {
+        Ok(ClientSettings::Program(program)) => program.longest_wait(),
+        _ => Duration::ZERO,
+    };
+    let mut time_limit = time_limit(&spec.profile) + of_program;
     let deadline = tokio::time::sleep(time_limit);
     tokio::pin!(deadline);
     let mut stopping = false;
@@ -228,7 +245,7 @@ pub(crate) async fn run_shards(
                     for shard in &mut shards {
                         shard.end_load(&order).await;
                     }
-                    time_limit = overtime.time_limit + of_program.unwrap_or_default();
+                    time_limit = overtime.time_limit + of_program;
                     deadline.as_mut().reset(tokio::time::Instant::now() + time_limit);
                 }
             }
@@ -256,22 +273,24 @@ pub(crate) async fn run_shards(
     }
     let (mut result, histograms) = match &folders[..] {
         // Of several, only the first has started if the trial was interrupted before its load.
-        [folder] => shard::read(folder)?,
+        [folder] => shard::read_output(folder)?,
         folders => {
             warnings.push(
                 "latencies over time are the highest of its shards in each window, an upper bound".to_owned(),
             );
-            crate::merge::merge(folders)?
+            let merged = Merged::of(folders)?;
+            (merged.result, merged.histograms)
         }
     };
-    timeline.describe(&mut result.record.trial);
+    timeline.describe(&mut result.trial);
     let mut finished = Finished { result, histograms, usage: sampler.finish(), warnings };
     if let Some(overtime) = overtime {
         overtime.describe(&mut finished);
     }
     if let Some(remote) = remote {
         // This machine's samples say nothing of the shards, and their clocks nothing of the run.
-        (finished.usage, finished.result.record.started_ns) = (TrialUsage::default(), started_ns);
+        finished.usage = TrialUsage::default();
+        finished.result.started_ns = started_ns;
         remote.complete(&mut finished, &folders).await?;
     }
     Ok(finished)

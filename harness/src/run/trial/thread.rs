@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
+use queuebench_harness::user_code::UserCode;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -24,20 +25,23 @@ pub(super) struct ShardThread {
 impl ShardThread {
     pub(super) fn start(
         spec: &ShardSpec,
+        user_code: &UserCode,
         out: &Path,
         events: mpsc::Sender<ShardEvent>,
     ) -> anyhow::Result<Self> {
         std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let (end, ended) = oneshot::channel();
-        let load_end = spec.profile.load_end().clone();
-        let this = Self { out: out.to_owned(), ended, stop: CancellationToken::new(), load_end };
+        let load_end = LoadEnd::default();
+        let this =
+            Self { out: out.to_owned(), ended, stop: CancellationToken::new(), load_end: load_end.clone() };
         // A trial must not wait for its runner. It has a few events a second, and a time limit.
         let (sender, mut emitted) = mpsc::unbounded_channel();
         let (spec, out, stop) = (spec.clone(), this.out.clone(), this.stop.clone());
+        let user_code = user_code.clone();
         spawn_main_thread("trial", move || {
-            let handler = spec.profile.handler().cloned();
-            let messages = spec.profile.messages().cloned();
-            let coordination = Coordination { has_runner: true, ..Coordination::default() };
+            let UserCode { handler, messages, .. } = user_code.clone();
+            let coordination =
+                Coordination { has_runner: true, user_code, load_end, ..Coordination::default() };
             let emit = |event: &Event| drop(sender.send(event.clone()));
             let run = || shard::run_with(spec, Shard::WHOLE, &out, coordination, &stop, &emit);
             let result = catch_panic(run);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use queuebench_reports::record::{self, Durability, Trial};
+use queuebench_model::{self as model, Durability, Failover, Fault, Trial, Upgrade};
 use queuebench_reports::statistics::measure_faults;
 use queuebench_testcontainers::{Disk, FaultError, Running, StartError};
 use tokio::time::timeout;
@@ -19,7 +19,7 @@ use super::nodes::Nodes;
 use super::upgrade::{Progress, Upgrading};
 use crate::clock::{self, Nanos};
 use crate::plan::mix;
-use crate::profile::{Fault, FaultAction, FaultKind, FaultTarget, ScheduledFault};
+use crate::profile::{FaultKind, FaultTarget, ScheduledFault};
 use crate::ui::TrialBar;
 use crate::victim::Victim;
 
@@ -27,7 +27,7 @@ use crate::victim::Victim;
 #[derive(Default)]
 pub(crate) struct Timeline<'a> {
     targets: Vec<Target<'a>>,
-    client_kills: Vec<(Fault, Victim)>,
+    client_kills: Vec<(ScheduledFault, Victim)>,
     /// The nodes of a coordination cluster, whose reaction to a node failure is observed.
     nodes: Option<&'a Nodes>,
     /// The name of the trial's queue, whose leader a fault may be meant for.
@@ -35,9 +35,9 @@ pub(crate) struct Timeline<'a> {
     seed: u64,
     /// How long the load runs undisturbed after an upgrade, before another begins.
     calm: Duration,
-    done: Mutex<Vec<record::Fault>>,
-    deaths: Mutex<Vec<record::Failover>>,
-    upgrades: Mutex<Vec<record::Upgrade>>,
+    done: Mutex<Vec<Fault>>,
+    deaths: Mutex<Vec<Failover>>,
+    upgrades: Mutex<Vec<Upgrade>>,
     over: CancellationToken,
     /// The run's stop signal. It undoes the faults in progress at once, and no other one begins.
     stop: CancellationToken,
@@ -125,9 +125,9 @@ impl<'a> Timeline<'a> {
     }
 
     /// Adds those of `faults` that hit a client.
-    pub(crate) fn kill_clients(&mut self, faults: &[Fault], victim: &Victim) {
-        let kills = faults.iter().filter(|fault| fault.kind.hits_client());
-        self.client_kills.extend(kills.map(|fault| (*fault, victim.clone())));
+    pub(crate) fn kill_clients(&mut self, faults: &[ScheduledFault], victim: &Victim) {
+        let kills = faults.iter().filter(|fault| fault.hits_client());
+        self.client_kills.extend(kills.map(|fault| (fault.clone(), victim.clone())));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -136,14 +136,11 @@ impl<'a> Timeline<'a> {
 
     /// Whether a fault takes more than a subject of this class promises to survive.
     pub(crate) fn exceeds(&self, durability: Durability) -> bool {
-        self.server_faults().any(|(fault, target)| {
-            let fault = fault.basic();
-            match durability {
-                Durability::Volatile => fault.kind.can_wipe(),
-                Durability::ProcessCrash => fault.kind.cuts_power(),
-                Durability::NodeLoss => fault.kind.cuts_power() && target.set.victims(&fault) > 1,
-                Durability::PowerLoss => false,
-            }
+        self.server_faults().any(|(fault, target)| match durability {
+            Durability::Volatile => fault.can_wipe(),
+            Durability::ProcessCrash => fault.cuts_power(),
+            Durability::NodeLoss => fault.cuts_power() && target.set.victims(fault) > 1,
+            Durability::PowerLoss => false,
         })
     }
 
@@ -162,7 +159,7 @@ impl<'a> Timeline<'a> {
             self.inject(fault, target, origin, bar).await.map_err(failed(fault.at.0))
         });
         let clients = self.client_kills.iter().map(async |(fault, victim)| {
-            self.kill_client(*fault, victim, origin, bar).await.map_err(failed(fault.at.0))
+            self.kill_client(fault, victim, origin, bar).await.map_err(failed(fault.at.0))
         });
         // Wait for all faults before reporting the first failure, so that none is left half done.
         let (servers, clients) = tokio::join!(join_all(servers), join_all(clients));
@@ -180,7 +177,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// The upgrades so far, in order of time.
-    pub(crate) fn upgrades(&self) -> Vec<record::Upgrade> {
+    pub(crate) fn upgrades(&self) -> Vec<Upgrade> {
         let mut upgrades = self.upgrades.lock().clone();
         upgrades.sort_by(|a, b| a.start_s().total_cmp(&b.start_s()));
         upgrades
@@ -194,15 +191,17 @@ impl<'a> Timeline<'a> {
         measure_faults(trial);
         let mut members = self.targets.iter().flat_map(|target| target.set.members());
         if let Some(timeout) = members.find_map(Running::election_timeout) {
-            trial.set_election_timeout_s(timeout.as_secs_f64());
+            for cost in &mut trial.fault_costs {
+                cost.election_timeout_s = Some(timeout.as_secs_f64());
+            }
         }
         trial.deaths = std::mem::take(&mut *self.deaths.lock());
         trial.deaths.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
         // The shard has recorded them with their latencies, unless its load ended first.
-        if trial.upgrades().is_empty() {
-            trial.set_upgrades(&self.upgrades());
+        if trial.upgrades.is_empty() {
+            trial.upgrades = self.upgrades();
         }
-        if let Some(cause) = trial.upgrades().iter().find_map(record::Upgrade::failure) {
+        if let Some(cause) = trial.upgrades.iter().find_map(Upgrade::failure) {
             trial.set_not_verified(cause);
         }
     }
@@ -221,13 +220,13 @@ impl<'a> Timeline<'a> {
             sleep_until(origin + at).await;
             let progress = target.turn.lock().await;
             sleep_until(progress.calm_until).await;
-            (progress, target.set.choose(&fault.basic(), self.queue, seed).await)
+            (progress, target.set.choose(fault, self.queue, seed).await)
         };
         let too_late = Cause::TooLate { kind: fault.action.name(), target: target.set.server().name() };
         let (mut progress, victims) = self.over.run_until_cancelled(due).await.ok_or(too_late)?;
-        match fault.action {
-            FaultAction::Upgrade(_) => self.upgrade(fault, target, &mut progress, origin, bar).await,
-            _ => self.break_servers(fault.basic(), target, &victims?, origin, bar).await,
+        match fault.action.basic_kind() {
+            None => self.upgrade(fault, target, &mut progress, origin, bar).await,
+            Some(kind) => self.break_servers(fault, kind, target, &victims?, origin, bar).await,
         }
     }
 
@@ -241,19 +240,25 @@ impl<'a> Timeline<'a> {
     ) -> Result<(), Cause> {
         let upgrading = Upgrading { name: &target.name, set: target.set, queue: self.queue, origin, bar };
         let Some(release) = upgrading.release_of(fault, &target.faults, progress)? else { return Ok(()) };
-        let kind = if upgrading.is_rollback(&release, progress) { "rollback" } else { "upgrade" };
-        let place = self.begin(kind, &target.name, origin, bar);
+        let kind = if upgrading.is_rollback(&release, progress) {
+            model::FaultKind::Rollback
+        } else {
+            model::FaultKind::Upgrade
+        };
+        let servers = model::Victim::Servers { names: target.name.clone(), role: None };
+        let place = self.begin(kind, servers, origin, bar);
         let changing = upgrading.change_to(release, progress);
         let Some(upgrade) = self.stop.run_until_cancelled(changing).await else { return Ok(()) };
         self.upgrades.lock().push(upgrade?);
         progress.calm_until = clock::now() + clock::nanos(self.calm);
-        self.end(place, &target.name, origin, bar);
+        self.end(place, origin, bar);
         Ok(())
     }
 
     async fn break_servers(
         &self,
-        fault: Fault,
+        fault: &ScheduledFault,
+        kind: FaultKind,
         Target { name: server, set, .. }: &Target<'_>,
         victims: &[usize],
         origin: Nanos,
@@ -261,14 +266,18 @@ impl<'a> Timeline<'a> {
     ) -> Result<(), Cause> {
         let names =
             victims.iter().map(|victim| format!("node-{}", victim + 1)).collect::<Vec<_>>().join(", ");
-        let name = match fault.member().filter(|_| victims.len() < set.members().len()) {
-            None => server.clone(),
-            Some(role) if self.nodes.is_some() => format!("{names} ({})", role.name()),
-            Some(role) => format!("{server} {names} ({})", role.name()),
+        let role = fault.member().filter(|_| victims.len() < set.members().len());
+        let servers = model::Victim::Servers {
+            names: match role {
+                None => server.clone(),
+                Some(_) if self.nodes.is_some() => names.clone(),
+                Some(_) => format!("{server} {names}"),
+            },
+            role: role.map(|role| role.name().to_owned()),
         };
-        let place = self.begin(fault.kind.name(), &name, origin, bar);
+        let place = self.begin(kind.recorded(), servers, origin, bar);
         let wait = fault.duration.map(|span| span.0).unwrap_or_default();
-        match (self.nodes, fault.kind, fault.target) {
+        match (self.nodes, kind, fault.target) {
             (Some(nodes), FaultKind::Kill, Some(role @ (FaultTarget::Leader | FaultTarget::Follower))) => {
                 let is_leader = role == FaultTarget::Leader;
                 let died =
@@ -279,48 +288,50 @@ impl<'a> Timeline<'a> {
                 // In a block, so that the time counts from when the servers are broken.
                 let wait = async { timeout(wait, self.stop.cancelled()).await };
                 let seed = mix(self.seed, clock::nanos(fault.at.0));
-                match set.apply_fault(fault.kind, victims, wait, seed).await {
+                match set.apply_fault(kind, victims, wait, seed).await {
                     Err(Cause::NoEffect(_)) if self.stop.is_cancelled() => {}
                     applied => applied?,
                 }
             }
         }
-        self.end(place, &name, origin, bar);
+        self.end(place, origin, bar);
         Ok(())
     }
 
     async fn kill_client(
         &self,
-        fault: Fault,
+        fault: &ScheduledFault,
         victim: &Victim,
         origin: Nanos,
         bar: &TrialBar,
     ) -> Result<(), Cause> {
+        let Some(kind) = fault.action.basic_kind() else { return Ok(()) };
         let at_work = async {
             sleep_until(origin + clock::nanos(fault.at.0)).await;
-            victim.start(fault.kind).await.map_err(Cause::Victim)
+            victim.start(kind).await.map_err(Cause::Victim)
         };
         let too_late = Cause::Victim(anyhow::anyhow!("the load ended first"));
         let process = self.over.run_until_cancelled(at_work).await.ok_or(too_late)??;
-        let place = self.begin(fault.kind.name(), "client", origin, bar);
+        let place = self.begin(kind.recorded(), model::Victim::Client, origin, bar);
         drop(process);
         self.done.lock()[place].end_s = Some(since_s(origin));
         Ok(())
     }
 
     /// Records that a fault begins now; returns its index in the list of recorded faults.
-    fn begin(&self, kind: &str, target: &str, origin: Nanos, bar: &TrialBar) -> usize {
+    fn begin(&self, kind: model::FaultKind, victim: model::Victim, origin: Nanos, bar: &TrialBar) -> usize {
         let start_s = since_s(origin);
-        bar.announce(&format!("{kind} {target} at {start_s:.1} s"));
+        bar.announce(&format!("{} {victim} at {start_s:.1} s", kind.name()));
         let mut done = self.done.lock();
-        done.push(record::Fault { kind: kind.to_owned(), target: target.to_owned(), start_s, end_s: None });
+        done.push(Fault { kind, victim, start_s, end_s: None });
         done.len() - 1
     }
 
-    fn end(&self, place: usize, target: &str, origin: Nanos, bar: &TrialBar) {
+    fn end(&self, place: usize, origin: Nanos, bar: &TrialBar) {
         let end_s = since_s(origin);
-        self.done.lock()[place].end_s = Some(end_s);
-        bar.announce(&format!("{target} answers again at {end_s:.1} s"));
+        let fault = &mut self.done.lock()[place];
+        fault.end_s = Some(end_s);
+        bar.announce(&format!("{} answers again at {end_s:.1} s", fault.victim));
     }
 }
 

@@ -3,7 +3,7 @@
 //! A member that does not serve on the new release is a result and no failure of the run. It gets its old release back,
 //! as an operator would do, so that the trial can still tell what became of the messages.
 
-use queuebench_reports::record::{EndedServer, Upgrade, UpgradeStep};
+use queuebench_model::{EndedServer, Upgrade, UpgradeStep};
 use queuebench_testcontainers::{FaultError, Release, Running, StartError};
 
 use super::nemesis::ServerSet;

@@ -98,6 +98,6 @@ fn a_rejection_that_never_reached_rabbitmq_is_repeated() {
         }
     });
     let lines = "consumer = { always_fail = '100%', max_attempts = 1 }\n[subjects.rabbitmq]";
-    let figures = run("10/s", 1, lines, &at, 0).0.subjects[0].trials[0].phases[0].consumers().unwrap();
+    let figures = run("10/s", 1, lines, &at, 0).0.subjects[0].trials[0].phases[0].decode().consumers.unwrap();
     assert!(figures.duplicates > 0 && figures.dead_lettered == 10, "{figures:?}");
 }

@@ -46,7 +46,7 @@ fn every_variant_delays_retries_and_dead_letters() {
     let (run, _) = run(consumer);
     for subject in &run.subjects {
         let (name, phase) = (&subject.name, &subject.trials[0].phases[0]);
-        let figures = phase.consumers().unwrap();
+        let figures = phase.decode().consumers.unwrap();
         assert_eq!((figures.early, figures.done + figures.dead_lettered), (Some(0), 100), "{name}");
         assert!(figures.dead_lettered > 0 && phase.end_to_end_us.p90 > 699_000.0, "{name}: {figures:?}");
     }

@@ -31,11 +31,6 @@ pub fn rounded(value: f64, decimals: i32) -> String {
     grouped(&format!("{value:.places$}", places = usize::try_from(decimals.max(0)).unwrap_or(0)))
 }
 
-/// Formats an integer with thousands separators.
-pub fn count(value: u64) -> String {
-    grouped(&value.to_string())
-}
-
 /// Rounds to an integer and formats it with thousands separators.
 pub fn whole(value: f64) -> String {
     grouped(&format!("{value:.0}"))

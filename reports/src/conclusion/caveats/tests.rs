@@ -1,11 +1,14 @@
+use queuebench_model::{Bottleneck, Durability, LoadVerdict};
+
 use super::*;
 use crate::{
-    conclusion::{objective::Objective, summarize},
+    conclusion::objective::Objective,
     export::{self, Format},
-    facts::Bottleneck,
     histograms::Histograms,
-    record::{Durability, LoadVerdict, Run, Subject, Warning},
-    sample, terminal,
+    record::{Run, Subject, Warning},
+    sample,
+    statistics::summarize,
+    terminal,
     words::answer::sentences,
 };
 
@@ -112,7 +115,7 @@ fn a_limit_of_the_harness_cannot_undo_an_objective_that_is_met() {
             rate_per_s: 2e3,
             worker_limit_per_s: None,
         };
-        run.subjects.iter_mut().for_each(|subject| objective.describe(subject));
+        run.subjects.iter_mut().for_each(|subject| subject.edit(|subject| objective.describe(subject)));
         run.subjects[1]
             .trials
             .iter_mut()
@@ -128,7 +131,7 @@ fn subjects_share_a_caveat_only_if_the_same_remedy_helps() {
         trial.phases[3].load_verdict = LoadVerdict::GeneratorLimited;
     }
     for trial in run.subjects[2..].iter_mut().flat_map(|subject| &mut subject.trials) {
-        trial.phases[3].set_bottleneck(Bottleneck::Linger { linger_ms: 5.0 });
+        trial.phases[3].edit(|phase| phase.set_bottleneck(Bottleneck::Linger { linger_ms: 5.0 }));
     }
     assert_eq!(titles(&mut run).len(), 2);
     assert!(

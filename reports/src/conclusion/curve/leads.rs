@@ -185,15 +185,12 @@ impl Duel {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::RateStep;
     use rand::SeedableRng as _;
     use rand_pcg::Pcg64;
 
     use super::*;
-    use crate::{
-        facts::{RateStep, Run},
-        sample,
-        statistics::Curve,
-    };
+    use crate::{run::Run, sample, statistics::Curve};
 
     const RATES: [f64; 8] = [2e3, 5e3, 1e4, 2e4, 3e4, 4e4, 5e4, 1e5];
 

@@ -1,9 +1,11 @@
 //! Finds the speeds that do not last: a subject that falls behind its load, and a figure that drifts.
 
+use queuebench_model::{Quantity, Stage};
+
 use crate::{
     conclusion::finding::{Detail, Finding, FindingKind},
-    facts::{Quantity, Run, Stage},
-    statistics::{Metric, trends},
+    run::Run,
+    statistics::{self, Metric, trends},
 };
 
 /// One for each subject and phase.
@@ -14,7 +16,7 @@ pub(super) fn fell_behind(run: &Run) -> Vec<Finding> {
     }
     let mut all = Vec::new();
     for phase in run.measured_phases() {
-        for subject in run.subjects.iter().filter(|subject| subject.fell_behind(&phase)) {
+        for subject in run.subjects.iter().filter(|subject| statistics::fell_behind(subject, &phase)) {
             all.push(Finding {
                 stage: Some(Stage::Rounds),
                 metric: Some(Metric::Throughput.key().to_owned()),
@@ -59,14 +61,15 @@ fn key(quantity: Quantity) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::LoadVerdict;
+
     use super::*;
     use crate::{
-        conclusion::{Conclusion, summarize},
-        record::{self, LoadVerdict},
-        sample,
+        conclusion::Conclusion,
+        record, sample,
         statistics::{
-            attach,
             drift::tests::{long_run, sawtooth},
+            summarize,
         },
     };
 
@@ -95,7 +98,7 @@ mod tests {
     fn each_figure_that_drifts_is_a_finding() {
         let (mut run, _) = sample::run();
         assert_eq!(sentences(&run, FindingKind::Drift), [""; 0]);
-        attach(&mut run, &long_run(75, sawtooth));
+        sample::attach(&mut run, &long_run(75, sawtooth));
         let found = sentences(&run, FindingKind::Drift);
         assert_eq!(found.len(), 3);
         assert_eq!(found[2], "nats drifts in the hold: its memory rises from 110 to 980 MiB within 75 s.");

@@ -1,12 +1,17 @@
+use queuebench_model::{
+    ConsumerFigures, Delivery, DeliveryVerdict, EndedServer, Evidence, Fate, LoadVerdict, ProgramFigures,
+    Stretch, ViolationKind, Witness,
+};
 use serde_json::json;
 
 use super::*;
 use crate::{
     answer::answer,
-    conclusion::{Conclusion, Ending, gate::Gate, objective::Objective, summarize},
-    facts::{ConsumerFigures, EndedServer, Evidence, Fate, ProgramFigures, Stretch, ViolationKind, Witness},
-    record::{Delivery, DeliveryVerdict, LoadVerdict, Run, Subject, Trial, Warning},
-    sample, terminal,
+    conclusion::{Conclusion, Ending, gate::Gate, objective::Objective},
+    record::{Run, Subject, Trial},
+    sample,
+    statistics::summarize,
+    terminal,
 };
 
 /// nats alone, after `change`.
@@ -67,11 +72,11 @@ fn a_loss_is_counted_over_all_stages() {
         ledger.acknowledged = 200;
         ledger.lost = 5;
         ledger.verdict = DeliveryVerdict::Violated;
-        let mut hold = run.subjects[0].with_only(run.subjects[0].trials[0].clone());
+        let mut hold = run.subjects[0].decode();
         let mut held = hold.trials[0].clone();
         held.delivery.lost = 37;
         hold.count_trial(Stage::Holds, false, &held);
-        run.subjects[0].count_stage(&hold, "hold");
+        run.subjects[0].edit(|subject| subject.count_stage(&hold, "hold"));
     });
     let finding = &Conclusion::of(&run, &[]).findings[0];
     assert_eq!((finding.count(), finding.out_of(), finding.stage()), (Some(42), Some(400), None));
@@ -86,12 +91,14 @@ fn a_server_that_kept_nothing_has_not_lost_none() {
         let trial = trial(run);
         let delivery = Delivery { acknowledged: 30, lost: 12, ..trial.delivery.clone() };
         trial.faults.push(sample::fault("kill", "nats", 14.0, 15.0));
-        trial.set_witness(&Witness {
-            delivery,
-            not_verified: None,
-            is_apart: true,
-            before_fault: 12,
-            violation_kinds: Vec::new(),
+        trial.edit(|trial| {
+            trial.witness = Some(Witness {
+                delivery,
+                not_verified: None,
+                is_apart: true,
+                before_fault: 12,
+                violation_kinds: Vec::new(),
+            })
         });
     });
     let summary = terminal::summary_within(&run, None, 400);
@@ -131,7 +138,7 @@ fn only_a_kill_excuses_requests_without_an_answer_and_only_a_few() {
         [("kill", 3, Verdict::Met), ("cut", 3, Verdict::Missed), ("kill", 8_000, Verdict::Missed)]
     {
         let run = nats(1, |run| {
-            objective.describe(&mut run.subjects[0]);
+            run.subjects[0].edit(|subject| objective.describe(subject));
             trial(run).faults.push(sample::fault(fault, "nats", 5.0, 6.0));
             trial(run).phases[1].unknown = unknown;
         });
@@ -195,7 +202,7 @@ fn a_value_that_does_not_decode_is_named_and_is_not_zero() {
 #[test]
 fn a_crash_test_without_a_crash_does_not_pass() {
     let run = nats(1, |run| {
-        run.warnings.push(Warning::new(WarningCode::FaultNotApplied, Some("nats"), String::new()))
+        run.warnings.push(sample::warning(WarningCode::FaultNotApplied, Some("nats"), String::new()))
     });
     assert_eq!(kinds(&run), [FindingKind::NoFaultInjected]);
     assert!(!Conclusion::of(&run, &[]).passed());
@@ -206,11 +213,10 @@ fn a_log_is_quoted_in_whole_lines() {
     let line = format!("fatal: {}", "no room ".repeat(18));
     let run = nats(1, |run| {
         let last_lines = vec!["starting".to_owned(), line.clone()];
-        trial(run).set_ended_servers(&[EndedServer {
-            name: "nats".to_owned(),
-            how: "status 1".to_owned(),
-            last_lines,
-        }]);
+        trial(run).edit(|trial| {
+            trial.ended_servers =
+                vec![EndedServer { name: "nats".to_owned(), how: "status 1".to_owned(), last_lines }]
+        });
     });
     let summary = terminal::summary(&run, None);
     assert!(summary.contains(&format!("logs/nats.log ends with:\n  | starting\n  | {line}\n")), "{summary}");
@@ -218,7 +224,7 @@ fn a_log_is_quoted_in_whole_lines() {
 
 #[test]
 fn restarts_of_a_consumer_are_told_and_can_be_gated() {
-    let mut run = nats(1, |run| trial(run).set_consumer_restarts(2));
+    let mut run = nats(1, |run| trial(run).edit(|trial| trial.consumer_restarts = 2.clone()));
     assert!(answer(&run).headline.starts_with("A consumer of nats ended 2 times and was started again"));
     judge("nats.delivery.consumer_restarts == 0", &mut run, None);
     assert_eq!(kinds(&run), [FindingKind::ConsumerRestarts, FindingKind::GateFailed]);
@@ -234,7 +240,7 @@ fn the_answer_tells_what_each_child_of_a_composite_holds() {
     };
     let with = |kafka: Holding, alone| {
         let redis = Holding { alone, ..child("redis", 2_000) };
-        nats(1, |run| trial(run).set_holdings(&[redis, kafka]))
+        nats(1, |run| trial(run).edit(|trial| trial.holdings = vec![redis, kafka]))
     };
     let agreeing = kinds(&with(child("kafka", 2_000), 0));
     assert!(
@@ -264,19 +270,23 @@ fn each_count_is_said_once() {
         let trial = &mut subject.trials[0];
         trial.delivery.rejected = rejected;
         trial.delivery.unknown = 1;
-        trial.set_rejections(&[("OOM".to_owned(), rejected)].into());
+        trial.edit(|trial| trial.rejections = vec![("OOM".to_owned(), rejected)]);
     }
     let trial = &mut run.subjects[1].trials[0];
     trial.faults.push(sample::fault("kill", "nats", 14.0, 15.0));
     trial.delivery.lost = 774;
     trial.delivery.duplicated = 775;
-    trial.add_violation(ViolationKind::Lost, "774 acknowledged messages were never received".to_owned());
+    trial.edit(|trial| {
+        trial.add_violation(ViolationKind::Lost, "774 acknowledged messages were never received".to_owned())
+    });
     let stretches = vec![Stretch { fate: Fate::Lost, count: 774, time_s: Some([13.0, 14.0]) }];
-    trial.add_evidence(Evidence { stretches, ..Evidence::default() });
-    trial.set_program(&ProgramFigures { done_twice: Some(0), ..ProgramFigures::default() });
-    trial.phases[1].set_consumers(&ConsumerFigures {
-        retry_method: Some("nak".to_owned()),
-        ..ConsumerFigures::default()
+    trial.edit(|trial| trial.add_evidence(Evidence { stretches, ..Evidence::default() }));
+    trial.edit(|trial| {
+        trial.program = Some(ProgramFigures { done_twice: Some(0), ..ProgramFigures::default() })
+    });
+    trial.phases[1].edit(|phase| {
+        phase.consumers =
+            Some(ConsumerFigures { retry_method: Some("nak".to_owned()), ..ConsumerFigures::default() })
     });
     summarize(&mut run);
 
@@ -297,7 +307,7 @@ fn each_count_is_said_once() {
 #[test]
 fn the_log_of_a_failed_trial_is_quoted_in_a_few_whole_lines_too() {
     let log: String = (1..=20).map(|number| format!("\n  | line {number} {}", "of it ".repeat(20))).collect();
-    let failure = Warning::new(WarningCode::TrialFailed, None, format!("nats trial 2: it ended{log}"));
+    let failure = sample::warning(WarningCode::TrialFailed, None, format!("nats trial 2: it ended{log}"));
     let summary = terminal::summary(&nats(1, |run| run.warnings.push(failure)), None);
     assert!(summary.contains("it ended. Look for the cause"), "{summary}");
     assert!(

@@ -1,11 +1,12 @@
 //! Compares a run with a baseline: whether the two are comparable, and what their ratio shows.
 
+use queuebench_model::{Provisioner, Subject};
 use serde_json::{Value, json};
 
 use super::Operator;
 use crate::{
-    facts::{Run, Subject, durability},
-    record::{self, AgainstBaseline, Environment, Provisioner},
+    record::{self, AgainstBaseline, Environment},
+    run::{Run, durability},
     text::plural,
 };
 
@@ -39,11 +40,10 @@ const DEFAULT_PHASES: [(&str, &str, &str); 4] = [
     ("saturation", "1s", "4s"),
 ];
 
-impl record::Run {
+impl Run {
     /// Whether it ran the default load in long trials.
-    #[doc(hidden)]
     pub fn has_long_default_trials(&self) -> bool {
-        shortened(&self.profile).is_some()
+        shortened(&self.profile.as_written).is_some()
     }
 }
 
@@ -73,8 +73,11 @@ impl AgainstBaseline {
 /// Lists the differences that make a run incomparable with a baseline: load, machine, or a subject's durability class.
 /// A value that one of the records lacks is not a difference.
 pub fn differences(run: &record::Run, baseline: &record::Run) -> Vec<String> {
-    let run = Run::decode(run);
-    let baseline = Run::decode(baseline);
+    differences_between(&Run::decode(run), &Run::decode(baseline))
+}
+
+/// The same for typed runs.
+pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
     let mut found = Vec::new();
     if !is_same_load(&run.profile.as_written, &baseline.profile.as_written) {
         found.push(format!(
@@ -110,11 +113,11 @@ pub fn differences(run: &record::Run, baseline: &record::Run) -> Vec<String> {
 /// the settings of such a server count too.
 fn is_as_durable(before: &Subject, now: &Subject) -> bool {
     const DECIDING: [&[&str]; 2] = [
-        &["server.fsync", "server.synchronous_commit", "server.synchronous_standby_names"],
-        &["server.appendonly", "server.appendfsync", "server.no-appendfsync-on-rewrite"],
+        &["fsync", "synchronous_commit", "synchronous_standby_names"],
+        &["appendonly", "appendfsync", "no-appendfsync-on-rewrite"],
     ];
     let is_same =
-        |key: &&str| before.settings.get(*key).is_some_and(|value| now.settings.get(*key) == Some(value));
+        |key: &&str| before.server_setting(key).is_some_and(|value| now.server_setting(key) == Some(value));
     before.durability == now.durability
         || before.provisioner == Provisioner::External && DECIDING.iter().any(|keys| keys.iter().all(is_same))
 }

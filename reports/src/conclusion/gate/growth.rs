@@ -3,9 +3,11 @@
 //! This is the detector of drift with stricter limits, and with levels that span a third of the load. Whatever a service
 //! fills once (pools, buffers, allocator caches) is full by then. Only the last level counts: what came back is no leak.
 
+use queuebench_model::{Trial, Window};
+
 use crate::{
-    facts::{Run, Trial},
-    record::{self, GateResult, Window},
+    record::GateResult,
+    run::Run,
     statistics::{Levels, median, step_ranges},
 };
 
@@ -45,8 +47,8 @@ static KINDS: [Kind; 3] = [
 ];
 
 /// Adds a gate result for each subject and resource. A resource that could not be observed fails its gate.
-pub fn judge_growth(run: &mut record::Run) {
-    for subject in &Run::decode(run).subjects {
+pub fn judge_growth(run: &mut Run) {
+    for subject in &run.subjects {
         for kind in &KINDS {
             // The worst of all trials.
             let growths = subject.trials.iter().map(|trial| growth(trial, kind));

@@ -1,17 +1,13 @@
 //! The value that a gate judges, and how well it is known.
 
-use super::Total;
-use crate::{
-    facts::{Ledger, Stage, Subject},
-    statistics::{Metric, by_round, is_lower_bound, median, unsent_share},
-};
+use queuebench_model::{Stage, Subject, condition::LedgerCount};
 
-/// A subject of the run or of its baseline.
-pub(super) type Measured<'f> = (&'f Subject, &'f Ledger);
+use super::total;
+use crate::statistics::{Metric, by_round, is_lower_bound, median, unsent_share};
 
 /// Whether a trial failed or ended early, so that every count is only a lower bound.
-fn lacks_trials(subject: &Subject, ledger: &Ledger) -> bool {
-    ledger.failed_trials > 0 || subject.cut_short().is_some()
+fn lacks_trials(subject: &Subject) -> bool {
+    subject.stages.failed_trials > 0 || subject.cut_short().is_some()
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -23,33 +19,36 @@ pub(super) struct Reading {
 
 impl Reading {
     /// A count of the ledger, over all stages; `None` if the subject was not measured.
-    pub(super) fn of_ledger((subject, ledger): Measured<'_>, key: &str, total: Total) -> Option<Self> {
+    pub(super) fn of_ledger(subject: &Subject, count: LedgerCount) -> Option<Self> {
         subject.trials.first()?;
-        let is_unread =
-            || ledger.not_verified_elsewhere.is_some() || subject.trials.iter().any(|it| it.lacks_messages);
-        let is_open = match key {
+        let is_unread = || {
+            subject.not_verified_elsewhere.is_some() || subject.trials.iter().any(|it| it.lacks_messages())
+        };
+        let is_open = match count {
             // These are known whatever the consumers get.
-            "rejected" | "unknown" | "consumer_restarts" => false,
-            "lost" => is_unread() || ledger.trials.iter().any(|trial| trial.outcome.cause().is_some()),
+            LedgerCount::Rejected | LedgerCount::Unknown | LedgerCount::ConsumerRestarts => false,
+            LedgerCount::Lost => {
+                is_unread() || subject.trials.iter().any(|trial| trial.outcome().cause().is_some())
+            }
             _ => is_unread(),
         };
-        Some(Self { value: total(ledger) as f64, is_lower_bound: is_open || lacks_trials(subject, ledger) })
+        Some(Self { value: total(subject, count) as f64, is_lower_bound: is_open || lacks_trials(subject) })
     }
 
     /// The errors of the worst trial, the hold included. A median would hide those of a single trial.
-    pub(super) fn of_errors((subject, ledger): Measured<'_>, phase: &str, metric: Metric) -> Option<Self> {
-        let counts = ledger.stages.iter().any(|it| it.stage == Stage::Holds && !it.overload);
+    pub(super) fn of_errors(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
+        let counts = subject.ledgers().iter().any(|it| it.stage == Stage::Holds && !it.overload);
         let held = subject
             .hold
             .as_ref()
             .filter(|hold| counts && hold.trend.phase == phase)
             .and_then(|it| it.figure(metric));
         let value = by_round(subject, phase, metric).into_values().chain(held).reduce(f64::max)?;
-        Some(Self { value, is_lower_bound: lacks_trials(subject, ledger) })
+        Some(Self { value, is_lower_bound: lacks_trials(subject) })
     }
 
     /// The median over the rounds; `None` unless most of them ran to their end.
-    pub(super) fn of_phase((subject, _): Measured<'_>, phase: &str, metric: Metric) -> Option<Self> {
+    pub(super) fn of_phase(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
         let trials = || subject.counted(phase).map(|(trial, _)| trial);
         let is_half = |count: usize| count * 2 >= trials().count().max(1);
         if is_half(trials().filter(|trial| trial.cut_short.is_some()).count()) {
@@ -61,7 +60,7 @@ impl Reading {
         let lacks_unsent =
             (ends_at_consumer || metric.is_response_time()) && unsent_share(subject, phase).is_some();
         let lacks_undelivered =
-            ends_at_consumer && is_half(trials().filter(|trial| trial.lacks_messages).count());
+            ends_at_consumer && is_half(trials().filter(|trial| trial.lacks_messages()).count());
         let lacks_slowest = lacks_unsent || lacks_undelivered;
         // The summary in a stored record lacks the metrics that came with later releases.
         let of_trials = || median(&Vec::from_iter(by_round(subject, phase, metric).into_values()));

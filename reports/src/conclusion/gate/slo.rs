@@ -2,9 +2,13 @@
 
 use std::{fmt, str::FromStr};
 
-use super::{Operator, ParseGateError, parse};
+use queuebench_model::{
+    Provisioner,
+    condition::{self, Operator, ParseGateError},
+};
+
 use crate::{
-    record::{self, Provisioner},
+    record,
     statistics::{Metric, Scale, Unit},
 };
 
@@ -18,9 +22,9 @@ pub struct Slo {
 }
 
 impl Slo {
-    pub(super) fn new(text: &str, metric: Metric, operator: Operator, limit: f64) -> Self {
+    fn new(text: &str, metric: Metric, operator: Operator, limit: f64) -> Self {
         // The text has the metric's full key however it was typed, so that every output says what is judged.
-        let name = text.split(parse::SIGNS).next().unwrap_or_default().trim_end();
+        let name = text.split(condition::SIGNS).next().unwrap_or_default().trim_end();
         Self { text: text.replacen(name, metric.key(), 1), metric, operator, limit }
     }
 
@@ -91,7 +95,8 @@ impl FromStr for Slo {
     type Err = ParseGateError;
 
     fn from_str(text: &str) -> Result<Self, ParseGateError> {
-        parse::slo(text)
+        let (metric, operator, limit) = condition::slo(text)?;
+        Ok(Self::new(text.trim(), metric, operator, limit))
     }
 }
 

@@ -1,8 +1,7 @@
 use pretty_assertions::assert_eq;
 
 use super::*;
-use crate::record::Run;
-use crate::sample;
+use crate::{record::Run, sample};
 
 fn holds(text: &str) -> bool {
     let (run, _) = sample::run();
@@ -34,7 +33,7 @@ fn the_error_share_includes_unknown_outcomes() {
         let phase = trial.phases.iter_mut().find(|phase| phase.name == "steady-2k").unwrap();
         (phase.errors, phase.unknown, phase.response_us.count) = (1, 2, 97);
     }
-    crate::conclusion::summarize(&mut run);
+    crate::statistics::summarize(&mut run);
     let holds = |text: &str| text.parse::<Gate>().unwrap().evaluate(&run, None).unwrap()[0].holds;
     assert!(holds("kafka.steady-2k.error_share == 3%"));
     assert!(!holds("kafka.steady-2k.error_share < 0.03"));
@@ -55,7 +54,7 @@ fn a_star_means_every_subject_or_phase() {
 fn errors_in_one_trial_are_not_hidden_by_other_trials() {
     let (mut run, _) = sample::raw(3);
     run.subjects[1].trials[1].phases[2].errors = 5_000;
-    crate::conclusion::summarize(&mut run);
+    crate::statistics::summarize(&mut run);
     let phase = run.subjects[1].trials[1].phases[2].name.clone();
     let gate: Gate = format!("*.{phase}.errors == 0").parse().unwrap();
     assert!(gate.evaluate(&run, None).unwrap().iter().any(|result| !result.holds));
@@ -77,7 +76,7 @@ fn slower(times: f64, trials: u32) -> Run {
     for trial in &mut run.subjects[1].trials {
         trial.phases[1].response_us.p95 *= times;
     }
-    crate::conclusion::summarize(&mut run);
+    crate::statistics::summarize(&mut run);
     run
 }
 
@@ -290,7 +289,7 @@ fn gates_and_objectives_take_what_people_type() {
     }
     assert_eq!("p99 < 100ms".parse::<Slo>().unwrap().words(), "end to end p99 < 100ms");
     for metric in Metric::all() {
-        assert_eq!(spelling::metric(metric.key()), Ok(metric));
+        assert_eq!(queuebench_model::spelling::metric(metric.key()), Ok(metric));
     }
 }
 

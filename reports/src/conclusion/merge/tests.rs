@@ -1,8 +1,8 @@
 use pretty_assertions::assert_eq;
+use queuebench_model::{DeliveryVerdict, Holding, Latency, LoadVerdict};
 
-use super::*;
-use crate::record::DeliveryVerdict;
-use crate::sample;
+use super::{Histograms, Key, Kind, MergeError, WINDOW_BOUND, merge};
+use crate::{record::Run, sample, statistics::summarize};
 
 /// `n` identical shards, each a copy of the whole sample.
 fn shards(n: usize) -> Vec<(Run, Histograms)> {
@@ -149,20 +149,23 @@ fn shards_of_different_runs_are_refused_with_the_field_that_differs() {
 
 #[test]
 fn a_window_keeps_the_highest_storage_sample_of_any_shard() {
-    let mut window = Window::default();
-    for (stored_bytes, dead_rows) in [(Some(900), Some(5)), (Some(800), Some(7)), (None, None)] {
-        merge_window(&mut window, &Window { stored_bytes, dead_rows, ..Window::default() });
+    let mut three = shards(3);
+    for ((run, _), sample) in three.iter_mut().zip([(Some(900), Some(5)), (Some(800), Some(7)), (None, None)])
+    {
+        let window = &mut run.subjects[1].trials[0].series.windows[0];
+        (window.stored_bytes, window.dead_rows) = sample;
     }
+    let window = merge(three).unwrap().0.subjects[1].trials[0].series.windows[0];
     assert_eq!((window.stored_bytes, window.dead_rows), (Some(900), Some(7)));
 }
 
 #[test]
 fn what_a_child_holds_is_summed_over_the_shards() {
-    let mut trial = sample::raw(1).0.subjects.remove(3).trials.remove(0);
+    let mut trial = sample::raw(1).0.subjects.remove(3).trials[0].decode();
     let mut other = trial.clone();
     let child = |holds, missing| Holding { child: "redis".to_owned(), holds, missing, ..Holding::default() };
-    trial.set_holdings(&[child(90, 10)]);
-    other.set_holdings(&[child(100, 0)]);
-    merge_trial(&mut trial, other);
-    assert_eq!(trial.holdings(), [child(190, 10)]);
+    trial.holdings = vec![child(90, 10)];
+    other.holdings = vec![child(100, 0)];
+    trial.absorb(other);
+    assert_eq!(trial.holdings, [child(190, 10)]);
 }

@@ -3,15 +3,15 @@
 //! In every measured open phase the median over the trials decides, as it does for a gate. A subject must also carry the
 //! whole load and keep its promise.
 
+use queuebench_model::{
+    HoldResult, Model, Phase, Subject, Trial, growth_of_backlog, recovery::may_hide_outage,
+};
+
 use super::{Assessment, Miss, Objective, Verdict, phases_of};
 use crate::{
-    conclusion::{consumers, gate::Slo},
-    facts::{Counted, HoldResult, Ledger, Phase, Run, Subject, Trial, TrialLedger, WarningCode},
-    record::Model,
-    statistics::{
-        Metric, Scale, Unit, by_round, failed_shares, growth_of_backlog, is_limited, is_lower_bound,
-        may_hide_outage,
-    },
+    conclusion::{consumers, gate::Slo, how_cut},
+    run::{Counted, Run, WarningCode},
+    statistics::{Metric, Scale, Unit, by_round, failed_shares, is_limited, is_lower_bound},
     text::{rate, span},
 };
 
@@ -36,20 +36,14 @@ impl Objective {
     }
 
     /// The verdict of the short trials. If they met the objective, the last hold decides.
-    pub(super) fn verdict(
-        &self,
-        run: &Run,
-        subject: &Subject,
-        ledger: &Ledger,
-        phases: &[String],
-    ) -> Assessment {
-        let short = self.verdict_of_trials(run, subject, ledger, phases);
+    pub(super) fn verdict(&self, run: &Run, subject: &Subject, phases: &[String]) -> Assessment {
+        let short = self.verdict_of_trials(run, subject, phases);
         // A hold that missed has shown enough, even if its delivery is not verified.
         let decides = |last: &HoldResult| {
             short.verdict == Verdict::Met
                 || (short.verdict, last.verdict) == (Verdict::NotJudged, Some(Verdict::Missed))
         };
-        let Some(last) = subject.holds.last().cloned().filter(decides) else {
+        let Some(last) = subject.stages.holds.last().cloned().filter(decides) else {
             return short;
         };
         let (verdict, length) = (last.verdict.unwrap_or(Verdict::Met), span(last.length_s));
@@ -58,7 +52,7 @@ impl Objective {
             Verdict::CutShort => {
                 return Assessment::of(
                     verdict,
-                    format!("it passed short trials, but its {}", last.how_cut()),
+                    format!("it passed short trials, but its {}", how_cut(&last)),
                 );
             }
             // Only 0.1.2 ended on such a hold, when it was interrupted.
@@ -79,14 +73,8 @@ impl Objective {
         }
     }
 
-    pub(super) fn verdict_of_trials(
-        &self,
-        run: &Run,
-        subject: &Subject,
-        ledger: &Ledger,
-        phases: &[String],
-    ) -> Assessment {
-        if let Some((verdict, reason)) = self.verdict_before_figures(run, subject, ledger) {
+    pub(super) fn verdict_of_trials(&self, run: &Run, subject: &Subject, phases: &[String]) -> Assessment {
+        if let Some((verdict, reason)) = self.verdict_before_figures(run, subject) {
             return Assessment::of(verdict, reason);
         }
         let (mut reasons, mut miss) = (Vec::new(), None);
@@ -138,21 +126,15 @@ impl Objective {
         Assessment { verdict, reasons, miss: miss.unwrap_or_default() }
     }
 
-    fn verdict_before_figures(
-        &self,
-        run: &Run,
-        subject: &Subject,
-        ledger: &Ledger,
-    ) -> Option<(Verdict, String)> {
+    fn verdict_before_figures(&self, run: &Run, subject: &Subject) -> Option<(Verdict, String)> {
         let is_spared = run.has_warning(WarningCode::FaultNotApplied, subject);
         let planned = run.profile.phases.len();
         let is_cut_short = run.partial && subject.trials.iter().all(|trial| trial.phases.len() < planned);
         // A trial that is cut short does not wait for the messages on their way.
-        let has_lost =
-            |(trial, ledger): (&Trial, &TrialLedger)| ledger.delivery.lost > 0 && trial.cut_short.is_none();
+        let has_lost = |trial: &Trial| trial.delivery.lost > 0 && trial.cut_short.is_none();
         Some(if subject.broke_promise() {
-            (Verdict::Missed, format!("it broke its {}", run.counted.promise()))
-        } else if subject.trials.iter().zip(&ledger.trials).any(has_lost) {
+            (Verdict::Missed, format!("it broke its {}", run.counted().promise()))
+        } else if subject.trials.iter().any(has_lost) {
             (Verdict::Missed, "it lost acknowledged messages, as its settings allow".to_owned())
         } else if is_cut_short || !subject.summary.contains_key(&self.phase) {
             let has_failed = subject.trials.is_empty() && subject.not_verified().is_some();
@@ -203,7 +185,7 @@ impl Objective {
         let may_queue = run.rate_varies(phase)
             && self.conditions.iter().any(|condition| condition.metric().is_end_to_end());
         let groups = run.profile.consumer_groups;
-        if run.counted == Counted::Messages
+        if run.counted() == Counted::Messages
             && run.consumes_in(phase)
             && !may_queue
             && in_most_trials(subject, phase, |trial, it| growth_of_backlog(trial, it, groups).is_some())

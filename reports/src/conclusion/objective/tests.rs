@@ -1,9 +1,12 @@
+use queuebench_model::{Capacity, CapacityLimit, ConsumerFigures, DeliveryVerdict, HoldResult, LoadVerdict};
+
 use super::*;
 use crate::{
     answer::answer,
-    conclusion::{Concluded, summarize},
-    facts::{ConsumerFigures, HoldResult},
-    record::{Capacity, CapacityLimit, DeliveryVerdict, LoadVerdict, Run, Trial},
+    conclusion::Concluded,
+    record::{self, Run, Trial},
+    sample,
+    statistics::summarize,
 };
 
 /// nats with a p99 of 10 ms, and kafka with the same until `change`. Phase 1 is judged.
@@ -15,10 +18,10 @@ fn run(change: impl Fn(&mut Trial)) -> Run {
         rate_per_s: 2_000.0,
         worker_limit_per_s: None,
     };
-    let (mut run, _) = crate::sample::raw(3);
+    let (mut run, _) = sample::raw(3);
     run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));
     for subject in &mut run.subjects {
-        objective.describe(subject);
+        subject.edit(|subject| objective.describe(subject));
         for trial in &mut subject.trials {
             trial.phases[1].end_to_end_us.p99 = 1e4;
             trial.phases[2].measured = false;
@@ -64,19 +67,21 @@ fn the_wait_for_a_worker_is_explained() {
     let waiting = |trial: &mut Trial| {
         let phase = &mut trial.phases[1];
         phase.end_to_end_us.p99 = 2e5;
-        phase.set_consumers(&ConsumerFigures {
-            waiting_us: phase.end_to_end_us,
-            busy: vec![Some(0.4), Some(0.8)],
-            planned_work_s: 1.0,
-            concurrency: 1,
-            prefetch: 10,
-            ..ConsumerFigures::default()
+        phase.edit(|phase| {
+            phase.consumers = Some(ConsumerFigures {
+                waiting_us: phase.end_to_end_us,
+                busy: vec![Some(0.4), Some(0.8)],
+                planned_work_s: 1.0,
+                concurrency: 1,
+                prefetch: 10,
+                ..ConsumerFigures::default()
+            })
         });
     };
     assert_kafka(Verdict::Missed, "busy 60 % of the time", waiting);
     assert_kafka(Verdict::Missed, "80 %, and a message waits for its partition's consumer", |trial| {
         waiting(trial);
-        trial.phases[1].set_unassigned(0, 2);
+        trial.phases[1].edit(|phase| phase.unassigned = Some((0, 2)));
     });
 }
 
@@ -103,7 +108,7 @@ fn a_limit_on_the_outage_that_is_finer_than_the_load_is_not_judged() {
     {
         let mut run = run(|trial| {
             let start_s = trial.phases[1].start_s + 1.0;
-            trial.faults.push(crate::sample::fault("restart", "kafka", start_s, start_s + 0.1));
+            trial.faults.push(sample::fault("restart", "kafka", start_s, start_s + 0.1));
         });
         let objective = Objective {
             conditions: vec![condition.parse().unwrap()],
@@ -111,7 +116,7 @@ fn a_limit_on_the_outage_that_is_finer_than_the_load_is_not_judged() {
             rate_per_s: 2_000.0,
             worker_limit_per_s: None,
         };
-        run.subjects.iter_mut().for_each(|subject| objective.describe(subject));
+        run.subjects.iter_mut().for_each(|subject| subject.edit(|subject| objective.describe(subject)));
         summarize(&mut run);
         assert_eq!(verdict_of_kafka(&run), wanted, "{condition}");
     }
@@ -143,7 +148,7 @@ fn headroom_is_a_lower_bound_unless_the_objective_ended_the_search() {
             limited_by,
             probes: Vec::new(),
         };
-        set_headroom(&mut run.subjects[0], &found);
+        run.subjects[0].edit(|subject| subject.headroom = Some((found.highest_per_s, found.limited_by)));
         assert_eq!(crate::words::summary_table::of(&Concluded::of(&run)).rows[0][3].0, shown);
     }
 }
@@ -163,7 +168,7 @@ fn verdict_of_kafka(run: &Run) -> Verdict {
 #[test]
 fn a_subject_that_was_spared_the_fault_is_not_judged() {
     let mut run = run(|_| ());
-    let (code, subject) = (crate::facts::WarningCode::FaultNotApplied.to_string(), Some("kafka".to_owned()));
+    let (code, subject) = (crate::run::WarningCode::FaultNotApplied.to_string(), Some("kafka".to_owned()));
     run.warnings.push(record::Warning { code, subject, text: String::new() });
     assert_eq!(verdict_of_kafka(&run), Verdict::NotJudged);
 }
@@ -176,7 +181,8 @@ fn only_its_own_disturbed_trials_excuse_a_subject_and_never_from_arithmetic() {
         let mut run = run(|trial| trial.phases[1].end_to_end_us.p99 = 2e5);
         run.subjects[0].settings.insert("objective.worker_limit_per_s".to_owned(), workers.into());
         for trial in &mut run.subjects[disturbed].trials {
-            trial.phases[1].set_disturbance(Default::default(), true, &[]);
+            trial.phases[1]
+                .edit(|phase| phase.disturbance = Some(sample::metered(Default::default(), true, &[])));
         }
         summarize(&mut run);
         assert_eq!(verdict_of_kafka(&run), wanted);
@@ -200,7 +206,8 @@ fn what_fails_its_hold_is_not_claimed() {
         (Verdict::Missed, "kafka misses the objective: it passed short trials, but not a hold of 90 s."),
     ] {
         let mut run = run(|_| ());
-        run.subjects[1].set_holds(vec![hold(4e3, Verdict::Missed), hold(2e3, last)]);
+        run.subjects[1]
+            .edit(|subject| subject.stages.holds = vec![hold(4e3, Verdict::Missed), hold(2e3, last)]);
         assert_eq!(verdict_of_kafka(&run), last);
         assert_eq!(answer(&run).headline.contains("in its hold (slow)"), last == Verdict::Missed);
         let details = answer(&run).details.join(" ");

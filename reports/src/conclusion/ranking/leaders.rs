@@ -1,7 +1,7 @@
 //! Who leads a ranking, as values that can be followed from one point of a sweep to the next.
 
 use super::{Entry, Group, Ranker, standing::Standing};
-use crate::{facts::Run, statistics::Metric};
+use crate::{run::Run, statistics::Metric};
 
 /// The result of one ranking.
 #[derive(Clone, Debug, PartialEq, Eq)]

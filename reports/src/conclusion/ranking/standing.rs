@@ -1,7 +1,7 @@
 //! The result of a ranking: who stands where in each group of equals.
 
 use super::{Entry, Group, Ranker, Unranked};
-use crate::{conclusion::Conditions, facts::Run, statistics::Metric};
+use crate::{conclusion::Conditions, run::Run, statistics::Metric};
 
 /// All subjects by one metric in one phase.
 pub(crate) struct Ranking<'r> {

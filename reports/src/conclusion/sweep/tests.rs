@@ -1,10 +1,7 @@
+use queuebench_model::{DeliveryVerdict, Durability, LoadVerdict, Setup};
+
 use super::*;
-use crate::{
-    conclusion::summarize,
-    export::Format,
-    facts::Setup,
-    record::{DeliveryVerdict, Durability, LoadVerdict, Run},
-};
+use crate::{export::Format, record::Run, statistics::summarize};
 
 /// nats and kafka in a closed phase, with these delivered rates.
 fn run(rates: [f64; 2]) -> Run {
@@ -68,7 +65,7 @@ fn the_answer_says_where_the_winner_changes_and_where_a_rate_levels_off() {
 #[test]
 fn every_summary_names_the_settings_behind_a_lead() {
     let setup = Setup { changed_defaults: vec!["linger.ms=1".to_owned()], ..Setup::default() };
-    let sweep = changed(&crossing(), |_, run| run.subjects[1].set_setup(setup.clone()));
+    let sweep = changed(&crossing(), |_, run| run.subjects[1].edit(|subject| subject.setup = setup.clone()));
     for text in [sweep.markdown(), sweep.terminal("index.html".as_ref(), 200)] {
         assert!(text.contains("kafka at its first point: not flushed"), "{text}");
         assert!(text.contains("not default: linger.ms=1"), "{text}");
@@ -158,7 +155,7 @@ fn the_worst_point_gives_the_verdict() {
     let (mut whole, kept, mut other) = (run([1.0; 2]), run([1.0; 2]), run([1.0; 2]));
     for verdict in [None, Some(DeliveryVerdict::Violated), Some(DeliveryVerdict::Kept)] {
         other.verdicts.delivery = verdict;
-        sum_verdicts(&mut whole, &[&kept, &other]);
+        whole.judge_with(|whole| sum_verdicts(whole, &[&kept.clone().into(), &other.clone().into()]));
         assert_eq!(whole.verdicts.delivery, verdict);
     }
 }
@@ -174,7 +171,8 @@ fn the_page_includes_every_point_and_links_to_no_other_file() {
 fn a_sweep_of_one_subjects_setting_gives_its_change() {
     let key = "kafka.server_settings.num.io.threads";
     let sweep = sweep(&[(key, "1,4")], &[[100.0, 200.0], [100.0, 300.0]]);
-    let sweep = changed(&sweep, |_, run| set_ignored_keys(&mut run.subjects[0], &[key]));
+    let sweep =
+        changed(&sweep, |_, run| run.subjects[0].edit(|subject| subject.ignored_keys = vec![key.to_owned()]));
     assert_eq!(
         sweep.answer().headline,
         "From kafka with num.io.threads = 1 to 4: throughput 50 % higher (49 to 51 %), from 200/s to 300/s with 256 in \

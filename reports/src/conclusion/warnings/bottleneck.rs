@@ -1,7 +1,8 @@
 //! Says which part of the harness limited a subject, and what to raise.
 
+use queuebench_model::{Bottleneck, Subject};
+
 use crate::{
-    facts::{Bottleneck, Subject},
     statistics::{is_limited, measured_as},
     text::capitalized,
 };
@@ -34,8 +35,10 @@ pub(super) fn explain(subject: &Subject, phase: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::conclusion::summarize;
-    use crate::record::{ComparisonVerdict, Run};
+    use crate::{
+        record::{ComparisonVerdict, Run},
+        statistics::summarize,
+    };
 
     fn nats_against_kafka(run: &Run, metric: &str) -> Option<ComparisonVerdict> {
         let mut all = run.comparisons.iter().filter(|it| it.a == "nats" && it.b == "kafka");
@@ -49,7 +52,7 @@ mod tests {
             let (mut run, _) = crate::sample::raw(3);
             for trial in &mut run.subjects[2].trials {
                 trial.phases[3].achieved_per_s = of_kafka;
-                trial.phases[3].set_bottleneck(Bottleneck::Linger { linger_ms: 5.0 });
+                trial.phases[3].edit(|phase| phase.set_bottleneck(Bottleneck::Linger { linger_ms: 5.0 }));
             }
             summarize(&mut run);
             assert_eq!(nats_against_kafka(&run, "throughput_per_s"), Some(wanted));
@@ -63,7 +66,7 @@ mod tests {
         let (mut run, _) = crate::sample::raw(3);
         summarize(&mut run);
         assert!(nats_against_kafka(&run, "rss_peak_bytes").is_some());
-        run.subjects[1].set_shared_server(&["composite"]);
+        run.subjects[1].edit(|subject| subject.shares_server_with = vec!["composite".to_owned()]);
         summarize(&mut run);
         assert_eq!(nats_against_kafka(&run, "rss_peak_bytes"), None);
     }

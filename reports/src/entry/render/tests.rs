@@ -1,13 +1,10 @@
 use std::collections::BTreeSet;
 
 use pretty_assertions::assert_eq;
+use queuebench_model::{Backlog, Capacity, CapacityLimit, CapacitySearch, Failover, Probe, ProbeKind};
 
 use super::*;
-use crate::{
-    conclusion::summarize,
-    record::{Backlog, Capacity, CapacityLimit, CapacitySearch, Failover, Probe, ProbeKind, Run},
-    sample,
-};
+use crate::{record::Run, sample, statistics::summarize};
 
 /// Every value of an attribute, in order.
 fn attributes<'a>(html: &'a str, name: &str) -> Vec<&'a str> {

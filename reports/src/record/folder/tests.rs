@@ -116,7 +116,7 @@ fn the_counts_of_a_run_of_0_1_2_include_its_hold() {
     let (mut run, _) = sample::raw(1);
     let mut hold = run.clone();
     hold.subjects[0].trials[0].delivery.lost = 250;
-    crate::statistics::attach(&mut run, &hold);
+    sample::attach(&mut run, &hold);
     let folder = RunFolder::create(root.path(), &id()).unwrap().finish().unwrap();
     folder.write_record(&run).unwrap();
     let lost_with = |hold: &[u8]| {
@@ -124,7 +124,7 @@ fn the_counts_of_a_run_of_0_1_2_include_its_hold() {
         let run = folder.record().unwrap();
         (
             crate::conclusion::Conclusion::of(&run, &[]).subjects[0].counts.lost,
-            crate::facts::Facts::decode(&run).ledgers[0].failed_trials > 0,
+            run.subjects[0].decode().stages.failed_trials > 0,
         )
     };
     assert_eq!(lost_with(&serde_json::to_vec(&hold).unwrap()), (250, false));

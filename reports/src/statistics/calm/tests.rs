@@ -1,14 +1,13 @@
+use queuebench_model::{DeliveryVerdict, LoadVerdict, Provisioner};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
 use super::*;
 use crate::{
-    conclusion::summarize,
-    facts,
     histograms::{Histograms, Key, Kind, Span, new_histogram},
-    record::{ComparisonVerdict, DeliveryVerdict, LoadVerdict, Provisioner, Run, Subject, Trial},
+    record::{ComparisonVerdict, Run, Subject, Trial},
     sample::{self, normal},
-    statistics::{Metric, Rule, add_stall_warnings, comparison, is_decided},
+    statistics::{Metric, Rule, add_stall_warnings, comparison, is_decided, summarize},
 };
 
 const PHASE: &str = "steady-2k";
@@ -27,11 +26,10 @@ fn blank() -> (Run, Trial) {
 fn add(subject: &mut Subject, mut trial: Trial, p95_us: f64, is_disturbed: bool) {
     trial.index = subject.trials.len().try_into().unwrap();
     let foreign_share = Some(if is_disturbed { 0.6 } else { 0.0 });
-    trial.phases[0].set_disturbance(
-        Disturbance { foreign_share, ..Disturbance::default() },
-        is_disturbed,
-        &[],
-    );
+    trial.phases[0].edit(|phase| {
+        phase.disturbance =
+            Some(sample::metered(Disturbance { foreign_share, ..Disturbance::default() }, is_disturbed, &[]))
+    });
     trial.phases[0].end_to_end_us.p95 = p95_us;
     subject.trials.push(trial);
 }
@@ -56,7 +54,7 @@ fn run_of(trials: [&str; 2]) -> Run {
 /// Each subject's median, and the number of trials behind it.
 fn figures(run: &Run) -> [(f64, u32); 2] {
     [0, 1].map(|at| {
-        facts::Run::decode(run).subjects[at]
+        crate::run::Run::decode(run).subjects[at]
             .figure(PHASE, Metric::EndToEndP95)
             .map(|it| (it.median, it.trials))
             .unwrap()
@@ -106,7 +104,7 @@ fn loss_and_errors_count_in_a_disturbed_trial_but_falling_behind_does_not() {
     let gate: crate::conclusion::gate::Gate = "nats.steady-2k.errors == 0".parse().unwrap();
     assert!(!gate.evaluate(&run, None).unwrap()[0].holds);
     assert!(
-        !facts::Run::decode(&run).subjects[0].fell_behind(PHASE)
+        !crate::statistics::fell_behind(&run.subjects[0].decode(), PHASE)
             && warnings(&run, "offered-rate-not-reached").is_empty()
     );
 }
@@ -124,7 +122,7 @@ fn bursts_are_left_out_on_a_machine_that_is_never_quite_calm() {
     let mut run = run_of(["...DDD", "...DDD"]);
     let slight = Disturbance { stolen_share: Some(0.08), ..Disturbance::default() };
     for trial in run.subjects.iter_mut().flat_map(|subject| &mut subject.trials[..3]) {
-        trial.phases[0].set_disturbance(slight, true, &[]);
+        trial.phases[0].edit(|phase| phase.disturbance = Some(sample::metered(slight, true, &[])));
     }
     summarize(&mut run);
     assert_eq!(figures(&run), [(500.0, 3); 2]);
@@ -141,21 +139,21 @@ fn load_before_calm_trials_is_no_busy_machine() {
 
 #[test]
 fn disturbed_trials_are_repeated_a_bounded_number_of_times() {
-    assert_eq!(short_of_calm_trials(&run_of(["S..", ".d."]), 3), [1]);
-    assert_eq!(short_of_calm_trials(&run_of(["DDDDDDDD", "DDDDDDDDD"]), 3), [0]);
+    assert_eq!(short_of_calm_trials(&run_of(["S..", ".d."]).into(), 3), [1]);
+    assert_eq!(short_of_calm_trials(&run_of(["DDDDDDDD", "DDDDDDDDD"]).into(), 3), [0]);
 }
 
 #[test]
 fn an_unlucky_subject_is_behind_unless_all_are() {
-    assert_eq!(behind_in_calm_trials(&run_of(["S.D..", ".dD.d"])), [1]);
-    assert!(behind_in_calm_trials(&run_of(["DD.", "D.D"])).is_empty());
+    assert_eq!(behind_in_calm_trials(&run_of(["S.D..", ".dD.d"]).into()), [1]);
+    assert!(behind_in_calm_trials(&run_of(["DD.", "D.D"]).into()).is_empty());
 }
 
 #[test]
 fn an_embedded_subject_leaves_the_time_to_the_servers() {
     let mut run = run_of(["...", "..."]);
     run.subjects[0].provisioner = Provisioner::Embedded;
-    assert_eq!(short_of_calm_trials(&run, 6), [1]);
+    assert_eq!(short_of_calm_trials(&run.clone().into(), 6), [1]);
 }
 
 #[test]
@@ -171,7 +169,7 @@ fn a_stall_in_one_calm_trial_of_six_is_a_caveat() {
         }
     }
     run.warnings.clear();
-    add_stall_warnings(&mut run, &histograms);
+    run.judge_with(|run| add_stall_warnings(run, &histograms));
     assert!(caveats(&run).starts_with("nats was far slower") && !caveats(&run).contains("kafka"));
 }
 
@@ -181,9 +179,9 @@ const RUNS: u64 = 1_000;
 /// `busy` of the trials, in bursts, and makes them about ten times slower. The meter sees a share `seen` of those.
 fn differences(ratio: f64, busy: f64, seen: f64) -> u64 {
     let (empty, _) = blank();
-    let empty = facts::Run::decode(&empty);
+    let empty = crate::run::Run::decode(&empty);
     // A calm trial, and a disturbed one.
-    let trials = facts::Run::decode(&run_of([".D", ""])).subjects.remove(0).trials;
+    let trials = crate::run::Run::decode(&run_of([".D", ""])).subjects.remove(0).trials;
     let differs = |seed: &u64| {
         let (mut rng, mut run) = (Pcg64::seed_from_u64(*seed), empty.clone());
         let (mut is_hit, mut verdict) = (rng.random_bool(busy), None);
@@ -203,7 +201,7 @@ fn differences(ratio: f64, busy: f64, seen: f64) -> u64 {
             let (a, b) = (&run.subjects[0], &run.subjects[1]);
             let pair = comparison::compare(Rule::Sequential, a, b, PHASE, Metric::EndToEndP95).unwrap();
             verdict = Some(pair.verdict);
-            if is_decided(pair.ci95, pair.verdict) && short_of_calm(&run, 6).is_empty() {
+            if is_decided(pair.ci95, pair.verdict) && short_of_calm_trials(&run, 6).is_empty() {
                 break;
             }
         }

@@ -1,15 +1,14 @@
 #![expect(clippy::cast_possible_truncation, reason = "small invented figures")]
 
+use queuebench_model::Disturbance;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
 use super::*;
 use crate::{
-    conclusion::summarize,
-    facts::{self, Disturbance},
     record::{Run, Trial},
     sample,
-    statistics::{Metric, attach},
+    statistics::{Metric, summarize},
 };
 
 /// A run of nats alone with one closed phase. `shape` gives rate, p95 in ms and memory in MiB at each second.
@@ -54,7 +53,7 @@ fn level(_: f64) -> [f64; 3] {
 }
 
 fn drifts(run: &Run) -> Vec<Drift> {
-    trends(&facts::Run::decode(run))
+    trends(&crate::run::Run::decode(run))
         .iter()
         .flat_map(|it| &it.subjects)
         .flat_map(|(_, trend)| trend.drifts().to_vec())
@@ -85,7 +84,7 @@ fn noisy(length_s: u32, memory_s: f64, shape: fn(f64) -> [f64; 3]) -> Vec<Vec<Dr
                 memory * (1.0 + 0.04 * slow[2] + 0.3 * (at_s / cycle_s).fract()),
             ]
         });
-        run.subjects[0].trials[0].set_disk_writes(&written);
+        run.subjects[0].trials[0].edit(|trial| trial.disk_writes = written.clone());
         drifts(&run)
     };
     (0..200).map(trial).collect()
@@ -130,7 +129,7 @@ fn a_warming_server_and_a_filling_disk_drift() {
     let mut run = long_run(60, |at_s| [10_000.0 + 500.0 * at_s.min(30.0), 20.0, 200.0]);
     let trial = &mut run.subjects[0].trials[0];
     trial.series.windows.iter_mut().zip(0..).for_each(|(window, at)| window.stored_bytes = Some(at << 20));
-    trial.set_disk_writes(&(0..120).map(|at| f64::from(at) * MIB).collect::<Vec<_>>());
+    trial.edit(|trial| trial.disk_writes = (0..120).map(|at| f64::from(at) * MIB).collect::<Vec<_>>());
     let found: Vec<_> = drifts(&run).iter().map(|it| (it.quantity, it.is_worse())).collect();
     assert_eq!(found, [(Quantity::Rate, false), (Quantity::Stored, true), (Quantity::DiskWrites, true)]);
 }
@@ -147,7 +146,8 @@ fn a_change_with_another_cause_is_no_drift() {
         |run| {
             let busy = Disturbance { foreign_share: Some(0.5), ..Disturbance::default() };
             let windows: Vec<_> = (30..60).map(|at_s| (f64::from(at_s), busy)).collect();
-            run.subjects[0].trials[0].phases[0].set_disturbance(busy, true, &windows);
+            run.subjects[0].trials[0].phases[0]
+                .edit(|phase| phase.disturbance = Some(sample::metered(busy, true, &windows)));
         },
         // Chance: another trial is level.
         |run| run.subjects[0].trials.append(&mut long_run(60, level).subjects[0].trials),
@@ -161,13 +161,13 @@ fn a_change_with_another_cause_is_no_drift() {
 
 #[test]
 fn a_stored_run_keeps_the_last_trial_of_its_hold() {
-    let hold = |run: &Run, at| facts::Run::decode(run).subjects.remove(at).hold;
+    let hold = |run: &Run, at| crate::run::Run::decode(run).subjects.remove(at).hold;
     let (mut run, _) = sample::run();
     let mut held = long_run(10, level);
-    attach(&mut run, &held);
+    sample::attach(&mut run, &held);
     assert_eq!(hold(&run, 1).unwrap().trend.drift, None, "too short to tell");
     held.subjects[0].trials.append(&mut long_run(75, sawtooth).subjects[0].trials);
-    attach(&mut run, &held);
+    sample::attach(&mut run, &held);
     let run: Run = serde_json::from_str(&serde_json::to_string(&run).unwrap()).unwrap();
     assert_eq!(hold(&run, 1).unwrap().figure(Metric::RssPeak), Some(994.0 * MIB));
     assert_eq!((drifts(&run).len(), hold(&run, 2)), (3, None));

@@ -1,7 +1,7 @@
 //! A server in simulated time, whose script gives the truth.
 
 use super::*;
-use crate::sample;
+use crate::{record, sample};
 
 const MS: u64 = 1_000_000;
 /// The end of the open phases of the sample.
@@ -57,16 +57,18 @@ pub(crate) fn play(
         sample::fault(kind, "nats", seconds(from * MS), seconds(to * MS))
     };
     trial.faults = faults.iter().map(fault).collect();
-    trial.set_message_times(&merged);
-    measure_faults(trial);
+    trial.edit(|trial| {
+        trial.message_times = Some(merged);
+        measure_faults(trial);
+    });
 }
 
 /// At 500 messages a second.
 fn costs(faults: &[(&str, [u64; 2])], server: &dyn Fn(u64) -> Fate) -> Vec<FaultCost> {
     let trial = &mut sample::raw(1).0.subjects[1].trials[0];
     play(trial, 2, faults, server);
-    assert!(trial.take_message_times().is_none(), "the record keeps only the costs");
-    trial.fault_costs()
+    assert!(trial.decode().message_times.is_none(), "the record keeps only the costs");
+    trial.decode().fault_costs
 }
 
 #[track_caller]
@@ -184,7 +186,7 @@ fn an_outage_without_an_end_is_a_lower_bound() {
 fn the_resolution_is_the_spacing_of_the_messages() {
     let trial = &mut sample::raw(1).0.subjects[1].trials[0];
     play(trial, 200, &[("pause", [5_010, 5_150])], &frozen(&[[5_010, 5_150]]));
-    let cost = &trial.fault_costs()[0];
+    let cost = &trial.decode().fault_costs[0];
     assert_eq!((cost.outage_s(), cost.hit.total()), (0.0, 0));
     assert_near(cost.resolution_s, 200);
 }

@@ -1,5 +1,6 @@
 //! Rate, latency, memory and disk over a hold or a long phase.
 
+use queuebench_model::Quantity;
 use queuebench_outputs::{
     axis::{Axis, Tick, latency_tick, rate_tick, trimmed},
     chart::{Chart, Line, Timeline},
@@ -7,11 +8,10 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
-    facts::Quantity,
     statistics::{Scale, Trends, Unit, load_of, throughput_phase, trends},
     text::{bounds, capitalized, distinct, significant},
     views::chart::{Section, section},
-    words::answer::drifts,
+    words::answer::{drift::quantity_title, drifts},
 };
 
 impl Sections<'_> {
@@ -50,7 +50,8 @@ impl Sections<'_> {
         let end_s = bounds(trends.subjects.iter().map(|(_, trend)| trend.length_s)).1;
         let mut timeline = Timeline::new(lines.collect(), end_s, tick);
         let first = &trends.subjects[0].1;
-        let mut title = format!("{}{unit} {}", capitalized(quantity.title(first.end_to_end)), trends.place());
+        let mut title =
+            format!("{}{unit} {}", capitalized(quantity_title(quantity, first.end_to_end)), trends.place());
         let rates: Vec<_> = trends.subjects.iter().map(|(subject, _)| trends.at_rate(subject)).collect();
         let load = match distinct(&rates)[..] {
             [""] => load_of(self.run, &first.phase),

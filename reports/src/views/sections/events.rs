@@ -1,5 +1,6 @@
 //! The timeline of a run with faults, consumer events or a backlog.
 
+use queuebench_model::{Fate, Phase, Quantity, Subject, Trial, Window};
 use queuebench_outputs::{
     axis::{Axis, count_tick, latency_tick, rate_tick},
     chart::{Band, Ink, Marks, Timeline},
@@ -7,13 +8,12 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
-    facts::{Counted, Fate, Phase, Quantity, Subject, Trial},
-    record::Window,
+    run::Counted,
     sort::sort_by,
     statistics::{Scale, Unit},
     text::{and, bounds, capitalized, count, whole},
     views::chart::{Section, section, window_line},
-    words::answer::{describe_fault, where_messages_lie},
+    words::answer::{describe_fault, drift::quantity_title, where_messages_lie},
 };
 
 /// The burst after an outage would flatten the rest, so the axis ends at this multiple of the highest mean rate.
@@ -37,7 +37,7 @@ impl Sections<'_> {
         bands.iter().find(|band| band.ink == Ink::Fault)?;
         let phases = || shown.iter().flat_map(|(_, trial)| &trial.phases);
         let end_to_end =
-            self.run.counted == Counted::Messages && phases().any(|phase| phase.end_to_end_us.count > 0);
+            self.run.counted() == Counted::Messages && phases().any(|phase| phase.end_to_end_us.count > 0);
         let timeline = |tick, figure: &dyn Fn(&Window, f64) -> Option<f64>| {
             let lines = shown.iter().map(|(subject, trial)| {
                 let (window_s, end_s) = (trial.series.window_s, end_of(trial));
@@ -61,8 +61,8 @@ impl Sections<'_> {
         let usual = bounds(phases().flat_map(rates)).1;
         let is_cut = !has_backlog && rate.peak() > RATE_AXIS * usual;
         rate.axis = Axis::linear(0.0, 1.05 * if is_cut { RATE_AXIS * usual } else { rate.peak() });
-        let title =
-            capitalized(Quantity::Rate.title(end_to_end)) + if is_cut { ", peaks cut off" } else { "" };
+        let title = capitalized(quantity_title(Quantity::Rate, end_to_end))
+            + if is_cut { ", peaks cut off" } else { "" };
         let first = rate.chart("chart-events-rate", &title, &|per_s| Scale::alone(Unit::PerSecond, per_s));
         let second = if has_backlog {
             let mut waiting = timeline(count_tick, &|window, _| Some(window.backlog? as f64));
@@ -72,7 +72,7 @@ impl Sections<'_> {
             let p95 = timeline(latency_tick, &|window, _| {
                 if end_to_end { window.end_to_end_p95_us } else { window.response_p95_us }
             });
-            let title = capitalized(Quantity::Latency.title(end_to_end)) + &self.with_work();
+            let title = capitalized(quantity_title(Quantity::Latency, end_to_end)) + &self.with_work();
             p95.chart("chart-events-p95", &title, &|us| Scale::alone(Unit::Microseconds, us))
         };
         let text = "Each subject's trial with the median p95. A coloured band is an event, until it was over for the first subject. Grey is before or after the measured load.";
@@ -89,7 +89,7 @@ impl Sections<'_> {
             for fault in &trial.faults {
                 let end_s = fault.until_s();
                 let same = faults.iter_mut().find(|(known, kind, _)| {
-                    *kind == fault.name && (known.start_s - fault.start_s).abs() < SAME_WITHIN_S
+                    *kind == fault.name() && (known.start_s - fault.start_s).abs() < SAME_WITHIN_S
                 });
                 if let Some((known, _, names)) = same {
                     known.end_s = known.end_s.min(end_s);
@@ -98,7 +98,7 @@ impl Sections<'_> {
                 } else {
                     faults.push((
                         Band::new(fault.start_s, end_s, &describe_fault(subject, fault), Ink::Fault),
-                        &fault.name,
+                        fault.name(),
                         vec![&subject.name],
                     ));
                 }
@@ -131,7 +131,11 @@ impl Sections<'_> {
         let load_end_s = |trial: &Trial| {
             let last = trial.phases.last()?;
             // A rolling fault prolongs the load.
-            Some(if trial.overtime_s.is_some() { last.end_s } else { last.start_s + self.run.length_s(last) })
+            Some(if trial.extension_s.is_some() {
+                last.end_s
+            } else {
+                last.start_s + self.run.length_s(last)
+            })
         };
         let load_s = bounds(shown.iter().filter_map(|(_, trial)| load_end_s(trial))).1;
         let end_s = bounds(shown.iter().map(|(_, trial)| end_of(trial))).1;

@@ -1,5 +1,6 @@
 //! Node failures in a cluster: time to detect them, to agree on the new assignment, and to rejoin.
 
+use queuebench_model::{Failover, Subject};
 use queuebench_outputs::{
     axis::{Axis, Tick, count_tick, latency_tick},
     chart::{Chart, Dots, Estimate, Plot, Table},
@@ -7,8 +8,6 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
-    facts::Subject,
-    record::Failover,
     statistics::{FailoverFigure, failover_median, failovers},
     text::{count, or_dash, significant},
     views::chart::{Section, section},

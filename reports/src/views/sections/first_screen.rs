@@ -1,5 +1,6 @@
 //! Chooses the charts of the first screen by what the run was asked.
 
+use queuebench_model::{Interval, Subject};
 use queuebench_outputs::{
     axis::Axis,
     chart::{Chart, Dots, Plot, Width},
@@ -8,14 +9,12 @@ use queuebench_outputs::{
 use super::Sections;
 use crate::{
     conclusion::Objective,
-    facts::Subject,
-    record::Interval,
     statistics::{
         Metric, Scale, Unit, column_scale, is_limited, latency_metric, latency_phase, load_of, rate_metric,
         throughput_phase, trends,
     },
-    text::{capitalized, or_dash},
-    views::chart::{Section, section, tick_of, with_direction},
+    text::{at_rate, capitalized, or_dash},
+    views::chart::{Section, extent, section, tick_of, with_direction},
     words::{answer::noun, hold},
 };
 
@@ -134,7 +133,7 @@ impl Sections<'_> {
             let alike =
                 all.iter().filter(|other| other.limit == limit && other.metric.unit() == metric.unit());
             let values =
-                alike.flat_map(|other| other.intervals.iter().flatten()).flat_map(|figure| figure.values());
+                alike.flat_map(|other| other.intervals.iter().flatten()).flat_map(|figure| extent(*figure));
             let written =
                 |limit| if factor == 1.0 { tick(limit) } else { Scale::alone(metric.unit(), limit) };
             let dots = Dots {
@@ -148,7 +147,7 @@ impl Sections<'_> {
             let noun = if metric == Metric::Received {
                 noun(metric).to_owned()
             } else {
-                self.run.counted.metric(metric)
+                self.run.counted().metric(metric)
             };
             let title = format!("{} {}", capitalized(&noun), figures.load);
             let caption = if limit.is_some() { title.clone() } else { with_direction(&title, metric) };
@@ -166,7 +165,7 @@ impl Figures {
     fn text(&self, at: usize, subject: &Subject) -> String {
         let figure = self.intervals[at].map(|interval| self.scale.labelled(&interval));
         match (figure, &subject.hold) {
-            (Some(figure), Some(hold)) if self.is_held => figure + &hold.at_rate(),
+            (Some(figure), Some(hold)) if self.is_held => figure + &at_rate(hold.offered_per_s),
             (Some(figure), _) if self.are_limited[at] && self.metric.unit() == Unit::PerSecond => {
                 format!("≥ {figure}")
             }

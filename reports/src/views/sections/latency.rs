@@ -1,6 +1,7 @@
 //! Latency in depth: by percentile, by part, by rate.
 
 use hdrhistogram::Histogram;
+use queuebench_model::Subject;
 use queuebench_outputs::{
     axis::{Axis, percent_tick},
     chart::{Chart, Curve, Part, Parts, Plot, Width},
@@ -8,8 +9,8 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
-    facts::{Counted, Subject},
     histograms::Kind,
+    run::Counted,
     statistics::{Metric, Scale, Unit, headline_phase, latency_metric, latency_phase, load_of, pooled},
     text::{and, count, millis, or_dash, significant},
     views::chart::{Section, section},
@@ -41,7 +42,7 @@ impl Sections<'_> {
             &format!(
                 "All counted trials together: the share of {} on the horizontal axis took at most the time on the \
                  vertical axis. Each step to the right is ten times rarer. Lower is better.",
-                self.run.counted.many()
+                self.run.counted().many()
             ),
             "one",
             large,
@@ -73,7 +74,7 @@ impl Sections<'_> {
         let id = format!("chart-percentiles-{index}");
         let description = "One curve per subject on an axis where each step to the right is ten times rarer.";
         let levels = [0.5, 0.75, 0.9, 0.95, 0.99, 0.999, 0.9999, 0.99999];
-        let mut head = vec!["Subject".to_owned(), self.run.counted.title().to_owned()];
+        let mut head = vec!["Subject".to_owned(), self.run.counted().title().to_owned()];
         head.extend(levels.iter().map(|level| format!("{} ms", percent_tick(*level))));
         head.push("max ms".to_owned());
         let rows = merged.iter().map(|(subject, histogram)| {
@@ -94,7 +95,7 @@ impl Sections<'_> {
         let phase = latency_phase(self.run)?;
         let mut kinds =
             vec![("response", Kind::Response), ("service", Kind::Service), ("lag", Kind::ScheduleLag)];
-        let explained = if self.run.counted == Counted::Messages {
+        let explained = if self.run.counted() == Counted::Messages {
             kinds.push(("end to end", Kind::EndToEnd));
             "Response = due to acknowledged; service = sent to acknowledged; lag = due to sent, the harness's own \
              share; end to end = due to received by the consumer."

@@ -1,5 +1,6 @@
 //! What happened over time: small multiples of latency, cores and backlog.
 
+use queuebench_model::{Fault, Phase, Subject, Trial, Window};
 use queuebench_outputs::{
     axis::{Axis, Tick, count_tick, latency_tick, trimmed},
     chart::{Band, Chart, Ink, Line, Panel, Plot},
@@ -7,8 +8,6 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
-    facts::{Fault, Phase, Subject, Trial},
-    record::Window,
     sort::sort_by,
     statistics::{Metric, latency_metric, latency_phase},
     text::{or_dash, plural, significant},
@@ -241,7 +240,7 @@ impl Sections<'_> {
                 if phase.measured { Ink::Grid } else { Ink::Phase },
             )
         };
-        let fault = |fault: &Fault| Band::new(fault.start_s, fault.until_s(), &fault.name, Ink::Fault);
+        let fault = |fault: &Fault| Band::new(fault.start_s, fault.until_s(), fault.name(), Ink::Fault);
         let head: Vec<_> =
             ["From s"].into_iter().chain(theme.columns.iter().map(|(name, _)| *name)).collect();
         let mut charts = Vec::new();
@@ -285,7 +284,8 @@ fn band_words(trial: &Trial) -> String {
     let phase = |phase: &Phase| {
         format!("{} from {} to {} s", phase.name, trimmed(phase.start_s), trimmed(phase.end_s))
     };
-    let fault = |fault: &Fault| format!("{} of {} at {} s", fault.name, fault.target, trimmed(fault.start_s));
+    let fault =
+        |fault: &Fault| format!("{} of {} at {} s", fault.name(), fault.victim, trimmed(fault.start_s));
     let all: Vec<_> = trial.phases.iter().map(phase).chain(trial.faults.iter().map(fault)).collect();
     format!("Phases: {}.", all.join("; "))
 }

@@ -1,11 +1,10 @@
 //! Latency against rate: over phases that differ in their load alone, and within a phase whose rate changes.
 
+use queuebench_model::{Model, Subject};
 use queuebench_outputs::chart::{Chart, Curve, Plot, Width};
 
 use super::Sections;
 use crate::{
-    facts::Subject,
-    record::Model,
     sort::sort_by,
     statistics::{Metric, latency_metric, rate_metric},
     text::{millis, rate},
@@ -136,7 +135,7 @@ impl Sections<'_> {
         Some(
             chart
                 .with_caption(caption)
-                .with_data(&["Subject", &format!("{}/s", self.run.counted.title()), "p95 ms"], rows),
+                .with_data(&["Subject", &format!("{}/s", self.run.counted().title()), "p95 ms"], rows),
         )
     }
 }

@@ -1,10 +1,10 @@
 //! The tables of working consumers.
 
+use queuebench_model::Subject;
 use queuebench_outputs::chart::Table;
 
 use crate::{
     conclusion::{Concluded, ConsumerJobs},
-    facts::Subject,
     statistics::Metric,
     text::{count, in_millis, or_dash, rate, rounded},
 };

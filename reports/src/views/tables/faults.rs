@@ -1,11 +1,12 @@
 //! The effect of each fault on each subject.
 
+use queuebench_model::{Fault, Trial, recovery::recovery_after};
 use queuebench_outputs::chart::Table;
 
 use crate::{
     conclusion::{Concluded, ReadCount},
-    facts::{Counted, Fault, Trial},
-    statistics::{drained_s, median, p95s, recovered_s, recovery_after, windows},
+    run::Counted,
+    statistics::{drained_s, median, p95s, recovered_s, windows},
     text::{capitalized, count, millis, or_dash},
     words::{answer::describe_fault, fault_cost},
 };
@@ -78,7 +79,7 @@ pub(crate) fn faults(run: &Concluded) -> Option<Table> {
 /// The table of a record before 0.1.5.
 fn estimates(run: &Concluded) -> Option<Table> {
     let mut table = with_all_columns(run)?;
-    if run.counted == Counted::Operations {
+    if run.counted() == Counted::Operations {
         while let Some(at) = table.head.iter().position(|heading| OF_QUEUES.contains(&heading.as_str())) {
             for row in table.rows.iter_mut().chain([&mut table.head]) {
                 row.remove(at);

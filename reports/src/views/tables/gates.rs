@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::State;
 use crate::{
     conclusion::gate::{GateOutcome, GateResult},
-    facts::Run,
+    run::Run,
     text::ratio,
 };
 

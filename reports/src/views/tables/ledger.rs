@@ -1,12 +1,13 @@
 //! Tables of message or operation outcomes, and of backlogs.
 
+use queuebench_model::Outcome;
 use queuebench_outputs::chart::Table;
 use serde::Serialize;
 
 use super::{Name, State, name, promise};
 use crate::{
     conclusion::{Concluded, ReadCount, groups},
-    facts::{Counted, Outcome, Run},
+    run::{Counted, Run},
     text::{count, significant},
     views::palette::Palette,
     words::summary_table::delivery,
@@ -58,7 +59,7 @@ fn fields(run: &Concluded) -> Vec<Field> {
         (true, ("Stray", |d| d.stray)),
         (occurs(|d| d.resurrected), ("Resurrected", |d| d.resurrected)),
     ];
-    let all = if run.counted == Counted::Operations { &of_operations[..] } else { &of_messages };
+    let all = if run.counted() == Counted::Operations { &of_operations[..] } else { &of_messages };
     all.iter().filter(|(applies, _)| *applies).map(|(_, field)| *field).collect()
 }
 

@@ -1,12 +1,13 @@
 //! Subjects in pairs, paired by round.
 
+use queuebench_model::Subject;
 use serde::Serialize;
 
 use super::{Heading, Name, State, name, short_load};
 use crate::{
     conclusion::is_fair,
-    facts::{Run, Subject},
     record::ComparisonVerdict,
+    run::Run,
     statistics::{Metric, Rule},
     text::{capitalized, ratio},
     views::palette::Palette,
@@ -54,7 +55,7 @@ pub(crate) fn pairs(run: &Run, palette: &Palette) -> Pairs {
     let heads = columns
         .iter()
         .map(|(metric, phase)| Heading {
-            title: capitalized(run.counted.heading(*metric)),
+            title: capitalized(run.counted().heading(*metric)),
             unit: match metric {
                 Metric::CpuPerMessage => "whole trial".to_owned(),
                 _ => short_load(run, phase),

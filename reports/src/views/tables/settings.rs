@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::{Name, name};
 use crate::{
-    facts::{Run, WarningCode},
+    run::{Run, WarningCode},
     statistics::{Scale, Unit},
     text::{plural, significant, unquoted},
     views::palette::Palette,
@@ -32,6 +32,7 @@ pub(crate) fn settings(run: &Run, palette: &Palette) -> Vec<Settings> {
         .map(|subject| Settings {
             subject: name(subject, palette),
             rows: subject
+                .recorded
                 .settings
                 .iter()
                 .map(|(key, value)| Setting {
@@ -93,7 +94,7 @@ pub(crate) fn harness_overhead(run: &Run) -> Vec<(String, String)> {
         ),
         ("Schedule lag p50".to_owned(), us(own.schedule_lag_p50_us)),
         ("Schedule lag p99".to_owned(), us(own.schedule_lag_p99_us)),
-        ("CPU".to_owned(), format!("{} per {paced}{}", us(own.cpu_us_per_message), run.counted.one())),
+        ("CPU".to_owned(), format!("{} per {paced}{}", us(own.cpu_us_per_message), run.counted().one())),
     ];
     if run.warnings.iter().any(|warning| warning.is(WarningCode::ShortCalibration)) {
         facts.insert(0, ("Measured".to_owned(), "briefly, so the p99 is rough".to_owned()));

@@ -1,12 +1,12 @@
 //! Every trial, phase by phase.
 
 use indexmap::IndexMap;
+use queuebench_model::{LoadVerdict, Model};
 use serde::Serialize;
 
 use super::{Name, name, row_id};
 use crate::{
-    facts::{Counted, Run},
-    record::{LoadVerdict, Model},
+    run::{Counted, Run},
     text::{count, millis, or_dash, rate},
     views::palette::Palette,
 };
@@ -95,7 +95,7 @@ pub(crate) fn trials(run: &Run, palette: &Palette) -> Trials {
     ]
     .map(str::to_owned)
     .to_vec();
-    if run.counted == Counted::Operations {
+    if run.counted() == Counted::Operations {
         // Operations have no consumer.
         for column in [END_TO_END, RECEIVED] {
             head.remove(column);

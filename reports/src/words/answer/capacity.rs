@@ -1,10 +1,11 @@
 //! The answer of a capacity search.
 
+use queuebench_model::{Capacity, CapacityLimit, CapacitySearch};
+
 use super::{Sentences, stages::open_capacity};
 use crate::{
     conclusion::{Group, gate::Slo, groups},
-    facts::{Run, highest_held, is_unfinished, rate_unit},
-    record::{Capacity, CapacityLimit, CapacitySearch},
+    run::{Run, highest_held, is_unfinished, rate_unit},
     sort::sort_by,
     text::{and, rate},
     words::objective::hold,
@@ -56,7 +57,7 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Sentences {
         sentences.push("Nothing was measured.".to_owned());
     }
     let was_held =
-        |capacity: &Capacity| run.subject(&capacity.subject).is_some_and(|it| !it.holds.is_empty());
+        |capacity: &Capacity| run.subject(&capacity.subject).is_some_and(|it| !it.stages.holds.is_empty());
     let claimed = search.subjects.iter().filter(|it| it.highest_per_s.is_some() || was_held(it));
     let claimed: Vec<_> = claimed.filter_map(|it| run.subject(&it.subject)).collect();
     let mut details = hold::sentences(run, &claimed, &run.measured_phases().pop().unwrap_or_default());

@@ -1,11 +1,11 @@
 //! Says what a reader must know about leader-only acknowledgements and share groups.
 
-use crate::facts::Run;
+use crate::run::{Run, Tuning};
 
 pub(super) fn sentences(run: &Run) -> Vec<String> {
     let mut all = Vec::new();
     for subject in &run.subjects {
-        let (name, tuning) = (&subject.name, &subject.tuning);
+        let (name, tuning) = (&subject.name, &Tuning::of(subject));
         if tuning.queue.is_leader_only {
             let loss = if tuning.replicas > Some(1) {
                 ", and a change of leader may lose acknowledged ones"

@@ -1,9 +1,11 @@
 //! Says how each variant of a backend differs from the first one.
 
+use queuebench_model::Subject;
+
 use super::Line;
 use crate::{
     conclusion::Concluded,
-    facts::{Run, Subject},
+    run::Run,
     statistics::Metric,
     text::distinct,
     words::{

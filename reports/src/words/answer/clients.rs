@@ -1,13 +1,15 @@
 //! Names the subjects that used a stock client library, and compares their CPU cost with the tuned client's.
 
+use queuebench_model::Subject;
+
 use crate::{
-    facts::{Run, Subject},
+    run::{Run, Tuning},
     statistics::median,
     text::significant,
 };
 
 pub(super) fn sentences(run: &Run) -> Vec<String> {
-    let is_stock = |subject: &&Subject| subject.tuning.is_stock();
+    let is_stock = |subject: &&Subject| Tuning::of(subject).is_stock();
     let sentence = |stock: &Subject| {
         let tuned = run.subjects.iter().find(|other| is_same_queue(other, stock) && !is_stock(other));
         let cost = || {
@@ -23,7 +25,7 @@ pub(super) fn sentences(run: &Run) -> Vec<String> {
 
 /// Whether a difference in cost can be put down to the clients.
 fn is_same_queue(a: &Subject, b: &Subject) -> bool {
-    a.backend == b.backend && a.tuning.queue == b.tuning.queue
+    a.backend == b.backend && Tuning::of(a).queue == Tuning::of(b).queue
 }
 
 fn client_cpu(subject: &Subject) -> Option<String> {

@@ -1,11 +1,12 @@
 //! Says what limited working consumers, what became of failed messages, and what the timeline did.
 
 use indexmap::IndexMap;
+use queuebench_model::Subject;
 
 use super::faults;
 use crate::{
     conclusion::{Concluded, LimitedJobs, SubjectConclusion, consumer_limit, consumer_limit_in},
-    facts::{Run, Subject},
+    run::Run,
     statistics::{Metric, consumers_fell_behind, headline_phase, load_of, median, ranking_metrics},
     text::{and, capitalized, count, in_millis, rate, rounded, span},
 };
@@ -176,23 +177,23 @@ fn order(run: &Concluded) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::{ConsumerFigures, ConsumerPeriod, Latency};
+
     use super::*;
-    use crate::{
-        facts::{ConsumerFigures, ConsumerPeriod},
-        record::Latency,
-    };
 
     #[test]
     fn the_subject_that_the_timeline_hurt_most_comes_first() {
         let (mut run, _) = crate::sample::raw(1);
         for (subject, p99) in run.subjects.iter_mut().zip([1e3, 2e3, 3e6]) {
             let trial = &mut subject.trials[0];
-            trial.set_consumer_periods(&[ConsumerPeriod {
-                what: "at first".to_owned(),
-                start_s: 0.0,
-                end_to_end_us: Latency { p99, ..trial.phases[1].end_to_end_us },
-                longest_pause_us: 0.0,
-            }]);
+            trial.edit(|trial| {
+                trial.consumer_periods = vec![ConsumerPeriod {
+                    what: "at first".to_owned(),
+                    start_s: 0.0,
+                    end_to_end_us: Latency { p99, ..trial.phases[1].end_to_end_us },
+                    longest_pause_us: 0.0,
+                }]
+            });
         }
         assert!(
             findings(&Concluded::of(&run))[0].starts_with("kafka: p99 until done"),
@@ -205,7 +206,7 @@ mod tests {
     fn messages_that_the_client_stranded_are_put_down_to_it() {
         let (mut run, _) = crate::sample::raw(1);
         let figures = ConsumerFigures { stranded_s: Some(30.0), ..ConsumerFigures::default() };
-        run.subjects[1].trials[0].phases[1].set_consumers(&figures);
+        run.subjects[1].trials[0].phases[1].edit(|phase| phase.consumers = Some(figures.clone()));
         let wanted = "The client of nats cannot return the messages on their way to a consumer that leaves, so they \
                       waited 30 s.";
         assert_eq!(findings(&Concluded::of(&run)), [wanted]);

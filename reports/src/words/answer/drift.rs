@@ -1,46 +1,44 @@
 //! Says what drifted in a hold or a long phase.
 
+use queuebench_model::{Drift, Quantity, Subject, Trend};
+
 use crate::{
-    facts::{Drift, Quantity, Run, Subject, Trend},
+    run::Run,
     statistics::{Scale, Trends, trends},
-    text::{and, capitalized, significant, span, with_unit},
+    text::{and, at_rate, capitalized, significant, span, with_unit},
 };
 
-impl Quantity {
-    pub(crate) fn title(self, end_to_end: bool) -> &'static str {
-        match (self, end_to_end) {
-            (Self::Rate, true) => "delivered rate",
-            (Self::Rate, false) => "rate",
-            (Self::Latency, true) => "end-to-end p95",
-            (Self::Latency, false) => "response p95",
-            (Self::Memory, _) => "memory",
-            (Self::Stored, _) => "size on disk",
-            (Self::DiskWrites, _) => "disk write rate",
-        }
+pub(crate) fn quantity_title(quantity: Quantity, end_to_end: bool) -> &'static str {
+    match (quantity, end_to_end) {
+        (Quantity::Rate, true) => "delivered rate",
+        (Quantity::Rate, false) => "rate",
+        (Quantity::Latency, true) => "end-to-end p95",
+        (Quantity::Latency, false) => "response p95",
+        (Quantity::Memory, _) => "memory",
+        (Quantity::Stored, _) => "size on disk",
+        (Quantity::DiskWrites, _) => "disk write rate",
     }
 }
 
-impl Drift {
-    /// Like `memory rises from 99 to 990 MiB within a minute`. One trial supports no more than two digits.
-    pub(crate) fn words(&self, end_to_end: bool) -> String {
-        let scale = Scale::of(self.quantity.unit(), [self.from, self.to]);
-        let number = |value: f64| significant(value / scale.factor, 2);
-        let per_s = if self.quantity == Quantity::DiskWrites { "/s" } else { "" };
-        let figure = |value| with_unit(&number(value), scale.word) + per_s;
-        format!(
-            "{} {} from {} to {} within {}{}",
-            self.quantity.title(end_to_end),
-            if self.to < self.from { "falls" } else { "rises" },
-            number(self.from),
-            figure(self.to),
-            if self.within_s.round() == 60.0 { "a minute".to_owned() } else { span(self.within_s) },
-            match self.back_to {
-                Some(level) => format!(", then returns to {}", figure(level)),
-                None if self.levels_off => ", then levels off".to_owned(),
-                None => String::new(),
-            }
-        )
-    }
+/// Like `memory rises from 99 to 990 MiB within a minute`. One trial supports no more than two digits.
+pub(crate) fn drift_words(drift: &Drift, end_to_end: bool) -> String {
+    let scale = Scale::of(drift.quantity.unit(), [drift.from, drift.to]);
+    let number = |value: f64| significant(value / scale.factor, 2);
+    let per_s = if drift.quantity == Quantity::DiskWrites { "/s" } else { "" };
+    let figure = |value| with_unit(&number(value), scale.word) + per_s;
+    format!(
+        "{} {} from {} to {} within {}{}",
+        quantity_title(drift.quantity, end_to_end),
+        if drift.to < drift.from { "falls" } else { "rises" },
+        number(drift.from),
+        figure(drift.to),
+        if drift.within_s.round() == 60.0 { "a minute".to_owned() } else { span(drift.within_s) },
+        match drift.back_to {
+            Some(level) => format!(", then returns to {}", figure(level)),
+            None if drift.levels_off => ", then levels off".to_owned(),
+            None => String::new(),
+        }
+    )
 }
 
 impl Trends<'_> {
@@ -54,7 +52,12 @@ impl Trends<'_> {
 
     /// The rate of a subject's hold, which need not be that of the rounds.
     pub(crate) fn at_rate(&self, subject: &Subject) -> String {
-        subject.hold.as_ref().filter(|_| self.is_hold).map(|hold| hold.at_rate()).unwrap_or_default()
+        subject
+            .hold
+            .as_ref()
+            .filter(|_| self.is_hold)
+            .map(|hold| at_rate(hold.offered_per_s))
+            .unwrap_or_default()
     }
 
     /// A sentence for each subject that drifted, and one for the others that were judged.
@@ -64,7 +67,7 @@ impl Trends<'_> {
         let mut level = Vec::new();
         for (subject, trend) in self.subjects.iter().filter(|(_, trend)| trend.drift.is_some()) {
             let clauses: Vec<String> =
-                trend.drifts().iter().map(|drift| drift.words(trend.end_to_end)).collect();
+                trend.drifts().iter().map(|drift| drift_words(drift, trend.end_to_end)).collect();
             if clauses.is_empty() {
                 level.push(subject.name.as_str());
             } else {
@@ -109,7 +112,7 @@ pub(super) fn headline(run: &Run) -> Option<String> {
         Some(format!(
             "Under a lasting load{at_rate}, {}'s {}{others}.",
             subject.name,
-            drift.words(trend.end_to_end)
+            drift_words(drift, trend.end_to_end)
         ))
     })
 }

@@ -1,9 +1,8 @@
 //! Says what went wrong with single messages and with the clients.
 
-use crate::{
-    facts::{Run, Subject},
-    text::count,
-};
+use queuebench_model::Subject;
+
+use crate::{run::Run, text::count};
 
 mod messages;
 
@@ -25,7 +24,7 @@ pub(crate) fn where_messages_lie(subject: &Subject) -> Option<String> {
 
 /// Points to the evidence of a warm-up, probe or hold whose trial is not in this record.
 fn file_of_stages(subject: &Subject) -> Option<String> {
-    let (fate, file) = subject.evidence_of_stages.as_ref()?;
+    let (fate, file) = subject.stages.evidence.as_ref()?;
     let is_named = subject
         .trials
         .iter()
@@ -51,9 +50,10 @@ mod tests {
     use super::*;
     use crate::{
         answer::answer,
-        conclusion::{gate::Gate, summarize},
+        conclusion::gate::Gate,
         record::{Run, Warning},
         sample,
+        statistics::summarize,
     };
 
     fn changed(change: impl FnOnce(&mut Run)) -> Run {
@@ -98,9 +98,11 @@ mod tests {
     #[test]
     fn client_errors_are_quoted_when_they_repeat() {
         let details = |errors| {
-            answer(&changed(|run| run.subjects[1].trials[0].set_client_errors(errors, "no")))
-                .details
-                .join(" ")
+            answer(&changed(|run| {
+                run.subjects[1].trials[0].edit(|trial| trial.client_errors = Some((errors, "no".to_owned())))
+            }))
+            .details
+            .join(" ")
         };
         assert!(details(1_200).contains("The client of nats met 1,200 errors, most often: no."));
         assert!(!details(1).contains("The client of"));
@@ -111,7 +113,7 @@ mod tests {
         let run = changed(|run| {
             let trial = &mut run.subjects[1].trials[0];
             trial.delivery.rejected = 9;
-            trial.set_rejections(&[("OOM".to_owned(), 7), ("READONLY".to_owned(), 2)].into());
+            trial.edit(|trial| trial.rejections = vec![("OOM".to_owned(), 7), ("READONLY".to_owned(), 2)]);
         });
         let headline = answer(&run).headline;
         assert!(
@@ -123,20 +125,22 @@ mod tests {
 
     #[test]
     fn the_evidence_of_a_hold_is_named_with_its_folder() {
-        use crate::facts::{Evidence, Fate, Stage, Stretch};
+        use queuebench_model::{Evidence, Fate, Stage, Stretch};
         let run = changed(|run| {
             let (mut hold, mut trial) = (run.subjects[1].clone(), run.subjects[1].trials[0].clone());
             let stretches = vec![Stretch { fate: Fate::Lost, count: 1, time_s: None }];
-            trial.add_evidence(Evidence {
-                stretches,
-                file: Some("evidence/a.jsonl".to_owned()),
-                ..Evidence::default()
+            trial.edit(|trial| {
+                trial.add_evidence(Evidence {
+                    stretches,
+                    file: Some("evidence/a.jsonl".to_owned()),
+                    ..Evidence::default()
+                })
             });
-            hold.count_trial(Stage::Holds, false, &trial);
-            run.subjects[1].count_stage(&hold, "hold");
+            hold.edit(|hold| hold.count_trial(Stage::Holds, false, &trial.decode()));
+            run.subjects[1].edit(|subject| subject.count_stage(&hold.decode(), "hold"));
         });
         assert_eq!(
-            findings(&crate::facts::Run::decode(&run)),
+            findings(&crate::run::Run::decode(&run)),
             ["For lost messages of nats, see hold/evidence/a.jsonl."]
         );
     }

@@ -1,7 +1,9 @@
 //! Describes in one sentence how a cluster handled node failures.
 
+use queuebench_model::Subject;
+
 use crate::{
-    facts::{Run, Subject},
+    run::{Run, Tuning},
     statistics::{FailoverFigure, failover_median, failovers},
     text::{plural, significant},
 };
@@ -34,7 +36,7 @@ pub(super) fn sentence(run: &Run, subject: &Subject) -> Option<String> {
         text.push_str(&format!("; in {undecided} the others did not agree before the node was back"));
     }
     text.push('.');
-    if let Some(ms) = subject.tuning.health_interval_ms {
+    if let Some(ms) = Tuning::of(subject).health_interval_ms {
         text.push_str(&format!(" These times follow from health checks every {ms} ms."));
     }
     Some(text)

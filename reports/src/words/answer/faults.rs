@@ -1,14 +1,15 @@
 //! Describes the effect of faults on each subject.
 
 use indexmap::IndexMap;
+use queuebench_model::{Fault, FaultKind, Subject, Trial, recovery::FaultRecovery};
 
 use crate::{
     conclusion::{
         Concluded, DeliveryState, Detail, FindingKind,
         faults::{Unrecovered, awaited_restart, in_half, recoveries},
     },
-    facts::{Counted, Fault, FaultKind, Subject, Trial},
-    statistics::{FaultRecovery, Metric, median, ranking_metrics},
+    run::Counted,
+    statistics::{Metric, median, ranking_metrics},
     text::{and, count, distinct, plural},
     words::fault_cost::{self, MIN_OUTAGE_S},
 };
@@ -129,13 +130,13 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
         return None;
     }
     let after = recoveries(subject);
-    let only_clients = subject.faults().all(|fault| fault.hit_client);
+    let only_clients = subject.faults().all(|fault| fault.hit_client());
     // The `program` module says what a kill did to its jobs.
     if only_clients && hit.iter().all(|trial| trial.program.is_some()) {
         return None;
     }
     // The first lines have the outages of upgrades.
-    if subject.faults().all(|fault| fault.kind == FaultKind::Upgrade) {
+    if subject.faults().all(|fault| fault.is_upgrade()) {
         let trials =
             if hit.len() > 1 { format!(" in {}", plural(hit.len(), "trial")) } else { String::new() };
         let faults = and(&distinct(&descriptions));
@@ -167,7 +168,7 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
     if is_estimated && !after.is_empty() {
         text.push_str(" These times are estimates from the record's windows.");
     }
-    if in_half(&after, |it| it.outlasts_phase) && !hit.iter().any(|trial| trial.lost_server_or_queue) {
+    if in_half(&after, |it| it.outlasts_phase) && !hit.iter().any(|trial| trial.lost_server_or_queue()) {
         text.push_str(" A longer --duration may show its recovery.");
     }
     Some(text)
@@ -175,7 +176,7 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
 
 /// Describes a fault, like `killed`, `leader killed`, or `kafka paused` for a composite.
 pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
-    let noun = fault.name.replace('-', " ");
+    let noun = fault.name().replace('-', " ");
     let verb = match fault.kind {
         FaultKind::KillConsumer => return "a consumer killed".to_owned(),
         FaultKind::KillProducer => return "a producer killed".to_owned(),
@@ -187,17 +188,17 @@ pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
         FaultKind::CutOneWay => "cut off one way",
         _ => &noun,
     };
-    match fault.role {
+    match fault.role() {
         Some(role) if verb == noun => format!("{noun} of the {role}"),
         Some(role) => format!("{role} {verb}"),
-        None if fault.target == subject.name || fault.target == subject.backend => verb.to_owned(),
-        None => format!("{} {verb}", fault.target),
+        None if [&subject.name, &subject.backend].contains(&&fault.victim.to_string()) => verb.to_owned(),
+        None => format!("{} {verb}", fault.victim),
     }
 }
 
 /// Describes the slowest delivery of all trials.
 fn longest_delay(trials: &[&Trial]) -> Option<String> {
-    if trials.iter().any(|trial| trial.lacks_messages) {
+    if trials.iter().any(|trial| trial.lacks_messages()) {
         return Some("some deliveries had not come when the trial ended".to_owned());
     }
     let phases = trials.iter().flat_map(|trial| &trial.phases);
@@ -297,7 +298,7 @@ fn delivery_counts(run: &Concluded, subject: &Subject) -> Vec<String> {
         DeliveryState::NoneLost => parts.push("none lost".to_owned()),
         _ => {}
     }
-    if run.counted == Counted::Messages {
+    if run.counted() == Counted::Messages {
         for (messages, label) in
             [(concluded.in_trials.duplicated, "duplicated"), (concluded.in_trials.reordered, "reordered")]
         {

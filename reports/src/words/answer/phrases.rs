@@ -1,7 +1,7 @@
 //! The words for each metric that subjects are ranked by.
 
 use crate::{
-    facts::Counted,
+    run::Counted,
     statistics::{Direction, Metric},
     text::capitalized,
 };

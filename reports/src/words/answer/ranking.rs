@@ -2,10 +2,12 @@
 
 use std::cmp::Reverse;
 
+use queuebench_model::Subject;
+
 use super::{Line, phrases};
 use crate::{
     conclusion::{Entry, Ranking, Rivals, Standing, Unranked},
-    facts::{Run, Subject},
+    run::Run,
     sort::sort_by,
     statistics::{Direction, Metric, brief_load, column_scale, fault_set, load_of},
     text::{and, capitalized, significant},
@@ -89,7 +91,7 @@ impl Question<'_> {
     }
 
     fn words(&self, has_rivals: bool) -> String {
-        let question = phrases::question(self.metric, self.run.counted, has_rivals);
+        let question = phrases::question(self.metric, self.run.counted(), has_rivals);
         format!("{question} {}", brief_load(self.run, self.phase))
     }
 
@@ -100,7 +102,7 @@ impl Question<'_> {
         let percent = significant((share * 100.0).min(99.9), 3);
         Line {
             result: format!("not known for {}", entry.name()),
-            rest: format!(" ({percent} % of the {} were never sent)", self.run.counted.many()),
+            rest: format!(" ({percent} % of the {} were never sent)", self.run.counted().many()),
             ..Line::default()
         }
     }

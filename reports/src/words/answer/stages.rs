@@ -1,10 +1,12 @@
 //! Says what the figures of the rounds leave out: a load that was cut short, and the counts of probes and holds.
 
+use queuebench_model::{Capacity, Stage, Subject, Verdict};
+
 use crate::{
-    conclusion::Concluded,
-    facts::{Run, Stage, Subject, Verdict, highest_held},
-    record::Capacity,
-    text::{capitalized, count, rate},
+    conclusion::{Concluded, how_cut},
+    run::{Run, highest_held},
+    text::{at_rate, capitalized, count, rate},
+    words::findings::in_stage,
 };
 
 pub(super) fn headline(run: &Concluded) -> Vec<String> {
@@ -13,12 +15,12 @@ pub(super) fn headline(run: &Concluded) -> Vec<String> {
 
 /// A sentence for each stage after the rounds that delivered messages more than once.
 pub(super) fn findings(run: &Concluded) -> Vec<String> {
-    let things = run.counted.many();
+    let things = run.counted().many();
     let mut all = Vec::new();
     for subject in &run.conclusion().subjects {
         let later = subject.stages.iter().filter(|stage| stage.stage != Stage::Rounds);
         for stage in later.filter(|stage| stage.counts.duplicated > 0) {
-            let place = capitalized(stage.stage.place());
+            let place = capitalized(in_stage(stage.stage));
             let rate = if stage.overload { ", at a rate that failed" } else { "" };
             let share = format!("{} of {}", count(stage.counts.duplicated), count(stage.counts.acknowledged));
             all.push(format!("{place}{rate}, {} duplicated {share} {things}.", subject.name));
@@ -35,7 +37,7 @@ fn cut(run: &Concluded, subject: &Subject) -> Option<String> {
         return None;
     }
     Some(match subject.cut_hold().filter(|_| subject.cut_round().is_none()) {
-        Some(hold) => format!("{name} was cut short: its {}.", hold.how_cut()),
+        Some(hold) => format!("{name} was cut short: its {}.", how_cut(hold)),
         None => format!("{name} was cut short, because {cause}."),
     })
 }
@@ -43,11 +45,11 @@ fn cut(run: &Concluded, subject: &Subject) -> Option<String> {
 /// Why a search has neither a rate nor a miss for a subject, if that is so.
 pub(super) fn open_capacity(run: &Run, found: &Capacity) -> Option<String> {
     let (name, subject) = (&found.subject, run.subject(&found.subject)?);
-    let (verdict, why) = subject.open_search.clone().or_else(|| {
-        let hold = subject.holds.last().filter(|hold| hold.verdict > Some(Verdict::Missed))?;
+    let (verdict, why) = subject.stages.open_search.clone().or_else(|| {
+        let hold = subject.stages.holds.last().filter(|hold| hold.verdict > Some(Verdict::Missed))?;
         let end = match hold.verdict? {
-            Verdict::CutShort => hold.how_cut(),
-            _ => format!("hold{} proves nothing; {}", hold.at_rate(), hold.reasons.join("; ")),
+            Verdict::CutShort => how_cut(hold),
+            _ => format!("hold{} proves nothing; {}", at_rate(hold.rate_per_s), hold.reasons.join("; ")),
         };
         let brief = found.highest_per_s.or_else(|| highest_held(found));
         let brief =

@@ -2,14 +2,14 @@ use std::fmt::Write as _;
 
 use pretty_assertions::assert_eq;
 use proptest::prelude::*;
+use queuebench_model::{DeliveryVerdict, Durability, LoadVerdict, Provisioner};
 
 use super::*;
 use crate::{
     answer::{answer, imprecise, undecided},
-    conclusion::summarize,
-    record::{ComparisonVerdict, DeliveryVerdict, Durability, LoadVerdict, Provisioner, Run, Subject},
+    record::{ComparisonVerdict, Run, Subject},
     sample,
-    statistics::Metric,
+    statistics::{Metric, summarize},
 };
 
 /// The sample run with the given p95 per round in the headline's phase.
@@ -330,13 +330,13 @@ fn a_subject_without_its_queue_is_not_called_slow() {
     let (mut run, _) = sample::raw(3);
     let trial = &mut run.subjects[1].trials[0];
     trial.phases[2].load_verdict = LoadVerdict::OfferedRateNotReached;
-    trial.set_queue_gone("stream not found");
+    trial.edit(|trial| trial.queue_gone = Some("stream not found".to_owned()));
     summarize(&mut run);
     let said = format!("{:?} {:?}", answer(&run), run.warnings);
     assert!(said.contains("nats came back without its queue"), "{said}");
     assert!(!said.contains("did not keep up") && !said.contains("fell behind"), "{said}");
     let nats = &Concluded::of(&run).subjects[1];
-    assert!(!nats.fell_behind(&nats.trials[0].phases[2].name), "the page's table would flag it");
+    assert!(!statistics::fell_behind(nats, &nats.trials[0].phases[2].name), "the page's table would flag it");
 }
 
 #[test]
@@ -452,7 +452,7 @@ proptest! {
         }
         for comparison in run.comparisons.iter().filter(|c| c.verdict == ComparisonVerdict::NotEnoughData) {
             let lower = run.subject(if comparison.ratio < 1.0 { &comparison.a } else { &comparison.b }).unwrap();
-            prop_assert!(comparison.ci95.is_none() || crate::statistics::is_limited(lower, &comparison.phase));
+            prop_assert!(comparison.ci95.is_none() || statistics::is_limited(lower, &comparison.phase));
         }
     }
 }

@@ -1,15 +1,16 @@
 use pretty_assertions::assert_eq;
+use queuebench_model::{DeliveryVerdict, Deployment, Durability, LoadVerdict, Setup};
 use serde_json::json;
 
 use super::*;
 use crate::{
     answer::answer,
     change::since,
-    conclusion::{Concluded, summarize},
-    facts::{Deployment, Setup},
+    conclusion::Concluded,
     histograms::Histograms,
-    record::{DeliveryVerdict, Durability, LoadVerdict, Run, Subject},
+    record::{Run, Subject},
     sample,
+    statistics::summarize,
     words::{answer::sentences, variants::label},
 };
 
@@ -91,7 +92,7 @@ fn a_label_names_only_what_differs() {
             ["default memory", "memory = 512 MiB"],
         ),
     ] {
-        let run = two(SLOWER, |it| it.set_deployment(&asked));
+        let run = two(SLOWER, |it| it.edit(|subject| subject.deployment = asked.clone()));
         let run = Concluded::of(&run);
         assert_eq!([0, 1].map(|at| label(&run, &run.subjects[at]).unwrap()), wanted);
     }
@@ -105,11 +106,14 @@ fn a_label_names_only_what_differs() {
 fn a_setting_that_we_tuned_or_a_file_set_is_not_called_default() {
     let appendfsync = |value: &str| [("appendfsync".to_owned(), value.to_owned())].into();
     let asked = Deployment { server_settings: appendfsync("always"), ..Deployment::default() };
-    let mut run = two(SLOWER, |subject| subject.set_deployment(&asked));
-    run.subjects[0]
-        .set_setup(Setup { changed_defaults: vec!["appendfsync=no".to_owned()], ..Setup::default() });
+    let mut run = two(SLOWER, |subject| subject.edit(|subject| subject.deployment = asked.clone()));
+    run.subjects[0].edit(|subject| {
+        subject.setup = Setup { changed_defaults: vec!["appendfsync=no".to_owned()], ..Setup::default() }
+    });
     assert_says(&run, "From nats with appendfsync = no to always: ");
-    run.subjects[0].set_deployment(&Deployment { applied: appendfsync("everysec"), ..Deployment::default() });
+    run.subjects[0].edit(|subject| {
+        subject.deployment = Deployment { applied: appendfsync("everysec"), ..Deployment::default() }
+    });
     assert_says(&run, "From nats with appendfsync = everysec to always: ");
 }
 

@@ -1,9 +1,10 @@
 //! A subject's highest rate, as the tables of a capacity search show it.
 
+use queuebench_model::{Capacity, CapacityLimit, Subject, Verdict};
+
 use crate::{
-    conclusion::Concluded,
-    facts::{Subject, Verdict, highest_held, is_unfinished},
-    record::{Capacity, CapacityLimit},
+    conclusion::{Concluded, verdict_label},
+    run::{highest_held, is_unfinished},
     text::rate,
 };
 
@@ -31,7 +32,7 @@ impl CapacityCell {
         }
         let (value, flag) = match conclusion.verdict {
             Some(open @ (Verdict::NotJudged | Verdict::CutShort)) => {
-                (open.label(), found.filter(|it| is_unfinished(it)).map(|_| "the search did not end"))
+                (verdict_label(open), found.filter(|it| is_unfinished(it)).map(|_| "the search did not end"))
             }
             _ => ("none", found.map(why_none)),
         };

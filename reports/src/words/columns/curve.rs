@@ -1,9 +1,9 @@
 //! The columns of the answer in a run with a curve.
 
+use queuebench_model::{Model, StepLimit, Subject};
+
 use crate::{
     conclusion::{Concluded, Curves, SubjectCurve},
-    facts::{StepLimit, Subject},
-    record::Model,
     statistics::{Scale, Unit, column_scale, is_limited, megabytes_per_s, rate_metric, throughput_phase},
     text::{rate, span},
 };

@@ -1,8 +1,9 @@
 //! The columns with the CPU and memory of users' programs. The usual columns have those of their servers.
 
+use queuebench_model::{Subject, Usage};
+
 use crate::{
-    facts::{Run, Subject},
-    record::Usage,
+    run::Run,
     statistics::{Scale, Unit, median},
 };
 

@@ -1,13 +1,16 @@
 //! Whether an objective, its headroom or a capacity lasted through a long trial.
 
+use queuebench_model::{HoldResult, Phase, Subject, Verdict};
+
 use crate::{
-    facts::{HoldResult, Phase, Run, Subject, Verdict},
-    text::{and, span},
+    conclusion::how_cut,
+    run::Run,
+    text::{and, at_rate, span},
 };
 
 /// The hold that met the objective.
 pub(crate) fn held(subject: &Subject) -> Option<&HoldResult> {
-    subject.holds.last().filter(|hold| hold.verdict == Some(Verdict::Met))
+    subject.stages.holds.last().filter(|hold| hold.verdict == Some(Verdict::Met))
 }
 
 /// Says for how long `subjects` met the objective, and which of their rates did not last. `phase` is that of their
@@ -15,16 +18,18 @@ pub(crate) fn held(subject: &Subject) -> Option<&HoldResult> {
 pub(crate) fn sentences(run: &Run, subjects: &[&Subject], phase: &str) -> Vec<String> {
     let (mut lasted, mut brief, mut fell) = (Vec::new(), Vec::new(), Vec::new());
     for subject in subjects {
-        let (name, all) = (&subject.name, &subject.holds);
-        lasted.extend(held(subject).map(|it| format!("{name} for {}{}", span(it.length_s), it.at_rate())));
+        let (name, all) = (&subject.name, &subject.stages.holds);
+        lasted.extend(
+            held(subject).map(|it| format!("{name} for {}{}", span(it.length_s), at_rate(it.rate_per_s))),
+        );
         brief.extend(all.is_empty().then_some(name.as_str()));
         fell.extend(all.first().and_then(|hold| {
-            let (at_rate, reasons) = (hold.at_rate(), hold.reasons.join("; "));
+            let (at_rate, reasons) = (at_rate(hold.rate_per_s), hold.reasons.join("; "));
             let but = match hold.verdict? {
                 Verdict::Missed => format!("not for {}: {reasons}", span(hold.length_s)),
                 Verdict::NotJudged => format!("its hold could not be judged: {reasons}"),
                 // The headline has the last hold that was cut short.
-                Verdict::CutShort if all.len() > 1 => format!("its {}", hold.how_cut()),
+                Verdict::CutShort if all.len() > 1 => format!("its {}", how_cut(hold)),
                 Verdict::CutShort | Verdict::Met => return None,
             };
             Some(format!("{name} met it{at_rate} in short trials, but {but}."))

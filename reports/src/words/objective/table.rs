@@ -1,12 +1,13 @@
 //! The one table of a run with an objective: verdicts, the judged figures, headroom, and what servers and clients cost.
 
+use queuebench_model::{Subject, Verdict};
 use queuebench_outputs::summary::SummaryTable;
 
 use crate::{
-    conclusion::{Concluded, Judgement, Objective},
-    facts::{Subject, Verdict},
+    conclusion::{Concluded, Judgement, Objective, verdict_label},
+    run::AckPromise,
     statistics::{Metric, Scale, Unit, column_scale, median},
-    text::{or_dash, significant, span},
+    text::{at_rate, or_dash, significant, span},
     words::{columns::ProgramColumn, hold, summary_table::delivery},
 };
 
@@ -47,7 +48,7 @@ impl Objective {
 
     fn row(&self, run: &Concluded, subject: &Subject, judgement: &Judgement) -> Vec<Cell> {
         let plain = |text: String| (text, String::new());
-        let verdict = judgement.verdict.label();
+        let verdict = verdict_label(judgement.verdict);
         let held = |metric: Metric| Some(Scale::alone(metric.unit(), subject.hold.as_ref()?.figure(metric)?));
         let lasted = super::hold::held(subject).filter(|_| judgement.verdict == Verdict::Met);
         let lasted = lasted.map(|hold| format!("held {}", span(hold.length_s)));
@@ -63,8 +64,9 @@ impl Objective {
                 Some(format!("in {phase}"))
             };
             row.push((or_dash(figure.map(|figure| scale.labelled(&figure))), below.unwrap_or_default()));
-            let rate =
-                held(metric).and(subject.hold.as_ref()).map(|hold| hold.at_rate().trim_start().to_owned());
+            let rate = held(metric)
+                .and(subject.hold.as_ref())
+                .map(|hold| at_rate(hold.offered_per_s).trim_start().to_owned());
             row.extend(hold::held(run).map(|_| (or_dash(held(metric)), rate.unwrap_or_default())));
         }
         let (usage, bytes) = (self.usage(subject), |bytes| Scale::alone(Unit::Bytes, bytes));
@@ -75,7 +77,7 @@ impl Objective {
             None if is_embedded => Some("with clients".to_owned()),
             None => held(Metric::RssPeak)
                 .zip(subject.hold.as_ref())
-                .map(|(peak, hold)| format!("{peak} held{}", hold.at_rate())),
+                .map(|(peak, hold)| format!("{peak} held{}", at_rate(hold.offered_per_s))),
         };
         row.extend([
             self.headroom_cell(subject, judgement),
@@ -91,7 +93,7 @@ impl Objective {
         row.push(plain(if subject.is_function() {
             delivery(run, subject).to_string()
         } else {
-            subject.promise.brief()
+            AckPromise::of(subject).brief()
         }));
         row
     }

@@ -1,11 +1,12 @@
 //! In a sweep of a subject's setting, says how each later value differs from the first.
 
+use queuebench_model::Subject;
+
 use crate::{
     conclusion::{
         SubjectConclusion,
         sweep::{Measure, Point, Slice, Sweep},
     },
-    facts::Subject,
     statistics::Direction,
     words::{answer::Line, change::Pair},
 };

@@ -1,5 +1,6 @@
 //! The summary and the tables of a sweep.
 
+use queuebench_model::Subject;
 use queuebench_outputs::summary::{Note, Summary, SummaryTable, Weight};
 
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
         Caveat, DeliveryState,
         sweep::{Measure, Point, Sweep},
     },
-    facts::{Subject, WarningCode},
+    run::WarningCode,
     statistics::Scale,
     text::{capitalized, or_dash},
     words::{

@@ -46,6 +46,8 @@ mod tests;
 pub use config::CompositeConfig;
 pub use delivery::CompositeDelivery;
 pub use publisher::CompositePublisher;
+#[doc(hidden)]
+pub use strategy::MAX_CHILDREN;
 pub use strategy::{ChildOutcomes, ChildSet, Strategy};
 pub use subscriber::CompositeSubscriber;
 

@@ -65,6 +65,18 @@ macro_rules! configurations {
                 None
             }
 
+            /// The keys in the settings of a single backend, its options included. Empty for another name.
+            #[doc(hidden)]
+            pub fn keys(backend: &str) -> Vec<&'static str> {
+                if backend == <Memory<Message> as Client>::NAME {
+                    return keys_of::<Memory<Message>>();
+                }
+                $($(#[cfg($gate)])? if backend == <$client as Client>::NAME {
+                    return keys_of::<$client>();
+                })+
+                Vec::new()
+            }
+
             /// Adds the credentials to a backend's JSON settings.
             pub fn admit(backend: &str, settings: &mut Value, credentials: &Credentials) {
                 if backend == <Memory<Message> as Client>::NAME {
@@ -136,6 +148,10 @@ macro_rules! configurations {
 }
 
 with_clients!(configurations);
+
+fn keys_of<C: Client>() -> Vec<&'static str> {
+    [crate::fields::of::<C::Config>().unwrap_or_default(), C::OPTIONS].concat()
+}
 
 /// Carries the options past a backend's choice of client.
 struct PassingOptions<'a, V>(V, &'a Options);

@@ -78,6 +78,8 @@ mod delivery;
 pub mod driver;
 mod error;
 #[doc(hidden)]
+pub mod fields;
+#[doc(hidden)]
 #[allow(
     dead_code,
     unused_variables,

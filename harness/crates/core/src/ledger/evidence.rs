@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use queuebench_reports::record::{DeliveryEvidence, Doubt, Evidence, Fate, MessageEvidence, Stretch, Trial};
+use queuebench_model::{DeliveryEvidence, Doubt, Evidence, Fate, MessageEvidence, Stretch, Trial};
 
 use super::trail::{ConsumerTrail, ProducerTrail, Receipt};
 use super::{ConsumerLedger, Ledger, SeqSet, Unusual};
@@ -46,7 +46,7 @@ impl Ledger {
         let counts = &trial.delivery;
         let reordered = if counts.promise.ordered_per_key { counts.reordered } else { 0 };
         let is_clean =
-            counts.lost + counts.duplicated + counts.corrupted + reordered + trial.not_received() == 0;
+            counts.lost + counts.duplicated + counts.corrupted + reordered + trial.not_received == 0;
         let evidence = if is_clean {
             Evidence::default()
         } else {
@@ -127,12 +127,12 @@ impl<'a> Inquiry<'a> {
 
     /// `None` if they were only on their way when the trial was interrupted.
     fn fate_of_missing(&self, trial: &Trial, missing: u64) -> Option<Fate> {
-        match trial.not_received() {
+        match trial.not_received {
             0 => Some(Fate::Lost),
             _ if self.ledger.stopped => None,
             open => {
-                let held = trial.program().map_or(open, |program| program.held(open));
-                let are_held = held == missing && matches!(trial.doubt(), Some(Doubt::Unsettled(_)));
+                let held = trial.program.map_or(open, |program| program.held(open));
+                let are_held = held == missing && matches!(trial.doubt.clone(), Some(Doubt::Unsettled(_)));
                 Some(if are_held { Fate::Held } else { Fate::Missing })
             }
         }

@@ -4,15 +4,15 @@
 //! missing than the idle queue holds, the others are lost. A job that a worker started and never ended may still be
 //! running, so it is neither held nor lost.
 
+use queuebench_model::{Delivery, Doubt, ProgramFigures, Trial, ViolationKind};
 use queuebench_queue::{DeliveryPromise, Promise};
-use queuebench_reports::record::{Delivery, Doubt, ProgramFigures, Trial, ViolationKind};
 
 use super::LOST;
 
 /// Corrects a judged trial. The queue may also hold finished jobs, so the loss is a lower bound.
 pub(super) fn separate(trial: &mut Trial, promise: Promise) {
-    let (Some(program), Some(Doubt::Unsettled(why))) = (trial.program(), trial.doubt()) else { return };
-    let missing = trial.delivery.lost + trial.not_received();
+    let (Some(program), Some(Doubt::Unsettled(why))) = (trial.program, trial.doubt.clone()) else { return };
+    let missing = trial.delivery.lost + trial.not_received;
     let counted = program.final_depth.filter(|_| !program.cannot_count_held);
     let lost = counted.map_or(0, |held| missing.saturating_sub(held + program.unended));
     trial.delivery.lost = missing - lost;
@@ -20,11 +20,11 @@ pub(super) fn separate(trial: &mut Trial, promise: Promise) {
     trial.delivery.lost = lost;
     if counted == Some(0) && program.unended == 0 {
         // Only the depth after the end of the workers can have shown this.
-        trial.set_doubt(&Doubt::Unsettled("the queue was empty once the workers had ended".to_owned()));
+        trial.doubt = Some(Doubt::Unsettled("the queue was empty once the workers had ended".to_owned()));
         trial.reset_delivery(Delivery { drain_deadline_passed: false, ..trial.delivery.clone() });
     } else {
         let why = whereabouts(&program, missing - lost).unwrap_or(why);
-        trial.set_doubt(&Doubt::Unsettled(why.clone()));
+        trial.doubt = Some(Doubt::Unsettled(why.clone()));
         trial.set_not_verified(why);
     }
     if lost > 0 && promise.delivery != DeliveryPromise::AtMostOnce {

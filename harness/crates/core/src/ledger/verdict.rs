@@ -1,22 +1,24 @@
 //! Decides whether the missing messages of a trial are lost, or only not received.
 
+use queuebench_model::{Delivery, Doubt, Trial, Witness};
 use queuebench_queue::{DeliveryPromise, Promise};
-use queuebench_reports::record::{Delivery, Doubt, Trial, Witness};
 
 use super::Ledger;
 
 impl Ledger {
     /// Gives `trial` its counts and its [outcome](Trial::outcome). Unlike [`judge`](Self::judge), it counts a message as
     /// lost only if a working reader saw the end of the queue without it.
-    pub fn judge_trial(&self, trial: &mut Trial, promise: Promise, groups: u16) {
-        let doubt = trial.doubt();
+    #[doc(hidden)]
+    pub fn give_verdict(&self, trial: &mut Trial, promise: Promise, groups: u16) {
+        let doubt = trial.doubt.clone();
         let unfinished = self.why_unfinished(trial, groups);
         self.give_counts(trial, promise, groups, unfinished.is_none());
         let missing = trial.delivery.lost;
         let is_owed = missing > 0 && promise.delivery != DeliveryPromise::AtMostOnce;
         // A server that obeys its delivery limit breaks no promise.
         let limit = trial
-            .delivery_limit()
+            .delivery_limit
+            .clone()
             .filter(|it| is_owed && it.may_be_used_up.is_none_or(|most| missing <= most));
         if limit.is_some() {
             self.give_counts(trial, promise, groups, false);
@@ -35,7 +37,7 @@ impl Ledger {
                 trial.set_not_verified(why);
             }
             _ if trial.delivery.acknowledged == 0 => trial.set_not_verified("nothing was acknowledged"),
-            _ if missing == 0 && trial.queue_gone().is_some() => {
+            _ if missing == 0 && trial.queue_gone.clone().is_some() => {
                 trial.set_not_verified(
                     "its queue was gone after the fault, but consumers already had every message",
                 );
@@ -43,7 +45,7 @@ impl Ledger {
             _ => {}
         }
         super::held::separate(trial, promise);
-        if let Some(witness) = trial.witness() {
+        if let Some(witness) = trial.witness.clone() {
             take_witness(trial, witness);
         }
     }
@@ -57,7 +59,7 @@ impl Ledger {
 
     /// Why more messages may still come; `None` if the consumers saw the end of the queue.
     fn why_unfinished(&self, trial: &Trial, groups: u16) -> Option<String> {
-        match trial.doubt() {
+        match trial.doubt.clone() {
             Some(Doubt::Unreadable(error)) => {
                 Some(format!("the queue could not be read at the end: {error}"))
             }
@@ -70,12 +72,12 @@ impl Ledger {
                 Some("the trial was interrupted".to_owned())
             }
             None if self.drain_deadline_passed => Some("the drain_deadline passed".to_owned()),
-            None if trial.queue_gone().is_some() => None,
+            None if trial.queue_gone.clone().is_some() => None,
             None => {
                 let has_read = self.consumers.iter().any(|consumer| {
                     self.producers.keys().filter_map(|id| consumer.seen_of(*id)).any(|seen| !seen.is_empty())
                 });
-                let (_, error) = trial.client_errors().filter(|_| !has_read)?;
+                let (_, error) = trial.client_errors.clone().filter(|_| !has_read)?;
                 Some(format!("the client never read a message: {error}"))
             }
         }

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::worker::{self, LiveCounters, WorkerHandle, WorkerSpec, WorkerThread};
-use super::{Leaves, Operate, OperationOutcome};
+use super::{Leaves, Operate};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
@@ -16,7 +16,7 @@ use crate::recorder::{Progress, WindowClock};
 use crate::trial::parts::{
     self, Collected, Halt, LEAD_NS, OwnUsage, PhaseMark, PhaseOrder, ThreadTimes, all_answered, with_progress,
 };
-use crate::trial::{TrialError, TrialSpec};
+use crate::trial::{Measurement, TrialConfig, TrialError};
 
 /// The workers without their threads, so that the code of a phase is compiled once for all subjects.
 struct WorkerPool {
@@ -51,10 +51,10 @@ impl WorkerPool {
 pub(super) async fn run_phases<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
-) -> Result<OperationOutcome<Leaves<O>>, TrialError> {
+) -> Result<(Measurement, Vec<Leaves<O>>), TrialError> {
     let profile = &spec.profile;
     let window_ns = profile.window_ns();
     let windows = WindowClock::of(profile);
@@ -68,7 +68,7 @@ pub(super) async fn run_phases<O: Operate>(
     let mut failure = None;
     let mut behind = BehindWatch::new(profile);
     for index in 0..profile.phases.len() {
-        if stop.is_cancelled() || profile.skips_phase(index) {
+        if stop.is_cancelled() || spec.skips_phase(index) {
             break;
         }
         match phase(&pool, index, origin, plan, spec, stop, events).await {
@@ -115,13 +115,13 @@ pub(super) async fn run_phases<O: Operate>(
     // There are no consumer groups.
     let judge = |_: &crate::ledger::Ledger, phases: &[_]| super::counts(phases, attempted);
     let trial = parts::assemble(collected, plan, spec, 0, &judge, events)?;
-    Ok(OperationOutcome { trial, leaves })
+    Ok((trial, leaves))
 }
 
 async fn spawn<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     windows: &WindowClock,
 ) -> Result<(WorkerPool, Vec<WorkerThread<Leaves<O>>>), TrialError> {
     let of = spec.profile.workload.producers;
@@ -147,7 +147,7 @@ async fn phase(
     index: usize,
     origin: Nanos,
     plan: &Plan,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
 ) -> Result<PhaseMark, TrialError> {

@@ -17,18 +17,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use futures_util::future::LocalBoxFuture;
-use queuebench_reports::record::{LoadVerdict, Phase, Promise, Trial};
+use queuebench_model::{LoadVerdict, Phase, Promise, Trial};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use super::{Operate, Operation, OperationOutcome, OperationStatus, Worker};
+use super::{Operate, Operation, OperationStatus, Worker};
 use crate::clock::{self, Nanos};
 use crate::event::Event;
 use crate::handler::text_of_panic;
 use crate::plan::Plan;
 use crate::profile::Profile;
 use crate::runtime::spawn_thread;
-use crate::trial::{TrialOutcome, TrialSpec};
+use crate::trial::{Measurement, TrialConfig};
 
 /// The promise of delivery in the record of a function's trial.
 pub const NO_PROMISE: &str = "none";
@@ -47,8 +47,7 @@ pub type Function = Box<dyn Fn(u64) -> LocalBoxFuture<'static, Result<(), String
 
 /// The functions of a run. The first panic of one ends the run.
 #[derive(Clone)]
-// A profile holds this, and was released as unwind-safe. No call follows a panic.
-pub struct Functions(Arc<AssertUnwindSafe<OfRun>>);
+pub struct Functions(Arc<OfRun>);
 
 struct OfRun {
     by_subject: Vec<(String, Function)>,
@@ -75,7 +74,7 @@ impl Functions {
             next_number: AtomicU64::new(0),
             failure: OnceLock::new(),
         };
-        Self(Arc::new(AssertUnwindSafe(run)))
+        Self(Arc::new(run))
     }
 
     /// Why a function ended the run.
@@ -94,10 +93,10 @@ impl Functions {
     pub fn run(
         &self,
         plan: &Arc<Plan>,
-        spec: &TrialSpec,
+        spec: &TrialConfig,
         stop: &CancellationToken,
         emit: &dyn Fn(&Event),
-    ) -> anyhow::Result<TrialOutcome> {
+    ) -> anyhow::Result<Measurement> {
         let index = self.0.by_subject.iter().position(|(name, _)| *name == spec.subject);
         let subject = Arc::new(Subject {
             functions: self.clone(),
@@ -112,7 +111,9 @@ impl Functions {
             let plan = Arc::clone(plan);
             let spec = spec.clone();
             let stop = stop.clone();
-            Box::new(move || super::run(&subject, &plan, &spec, &stop, &mut |event| drop(sender.send(event))))
+            Box::new(move || {
+                super::measure(&subject, &plan, &spec, &stop, &mut |event| drop(sender.send(event)))
+            })
         })?;
         let mut stopped_at = None;
         loop {
@@ -134,8 +135,7 @@ impl Functions {
         if self.0.stop.is_cancelled() {
             bail!("{}", self.failure().unwrap_or("the load test was dropped"));
         }
-        let OperationOutcome { trial: mut outcome, leaves } =
-            thread.join().ok().context("the thread of the calls panicked")??;
+        let (mut outcome, leaves) = thread.join().ok().context("the thread of the calls panicked")??;
         describe(&mut outcome.trial, &leaves, &spec.profile);
         Ok(outcome)
     }
@@ -280,7 +280,7 @@ fn describe(trial: &mut Trial, tallies: &[Tally], profile: &Profile) {
     for (text, count) in tallies.iter().flat_map(|tally| &tally.errors) {
         count_error(&mut errors, text.clone(), *count);
     }
-    trial.set_rejections(&errors);
+    trial.rejections = errors.into_iter().collect();
     for (index, phase) in trial.phases.iter_mut().enumerate() {
         let calls: Vec<Calls> = tallies.iter().map(|tally| tally.calls[index]).collect();
         end_before_stragglers(phase, &calls, profile.phases[index].duration.0);
@@ -310,7 +310,7 @@ fn end_before_stragglers(phase: &mut Phase, workers: &[Calls], planned: Duration
     }
     phase.achieved_per_s = per_s;
     phase.end_s = phase.start_s + phase.response_us.count as f64 / per_s;
-    let has_its_rate = !Phase::falls_short(phase.offered_per_s, per_s) && !phase.extra.contains_key("unsent");
+    let has_its_rate = !Phase::falls_short(phase.offered_per_s, per_s) && phase.unsent == 0;
     if phase.load_verdict == LoadVerdict::OfferedRateNotReached && has_its_rate {
         phase.load_verdict = LoadVerdict::Ok;
     }
@@ -322,12 +322,6 @@ fn has_held_up(polls: Polls, phase: &Phase) -> bool {
     let lag_s = phase.schedule_lag_us.p99 / 1e6;
     let explains_lag = lag_s > 0.0 && clock::seconds(polls.longest) * 2.0 >= lag_s;
     explains_lag || clock::seconds(polls.total) * 2.0 >= phase.end_s - phase.start_s
-}
-
-impl PartialEq for Functions {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
 }
 
 impl fmt::Debug for Functions {

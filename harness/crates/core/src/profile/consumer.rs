@@ -6,8 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Profile;
 use crate::handler::Handler;
-use crate::messages::Messages;
-use crate::operation::functions::Functions;
 use crate::units::Span;
 
 mod event;
@@ -44,9 +42,9 @@ pub struct Consumer {
     pub delay: Span,
     #[serde(rename = "event", skip_serializing_if = "Vec::is_empty")]
     pub(crate) events: Vec<ConsumerEvent>,
-    /// Takes the place of `work`. It stays in this process.
+    /// Whether a load test's handler may make dead letters.
     #[serde(skip)]
-    pub(crate) handler: Option<Handler>,
+    pub(crate) has_failing_handler: bool,
 }
 
 impl Default for Consumer {
@@ -61,7 +59,7 @@ impl Default for Consumer {
             backoff: Span(Duration::ZERO),
             delay: Span(Duration::ZERO),
             events: Vec::new(),
-            handler: None,
+            has_failing_handler: false,
         }
     }
 }
@@ -80,9 +78,7 @@ impl Consumer {
     }
 
     pub(crate) fn fails(&self) -> bool {
-        self.fail.get() > 0.0
-            || self.always_fail.get() > 0.0
-            || self.handler.as_ref().is_some_and(Handler::allows_dead_letters)
+        self.fail.get() > 0.0 || self.always_fail.get() > 0.0 || self.has_failing_handler
     }
 
     pub(crate) fn has_event(&self, kind: EventKind) -> bool {
@@ -101,51 +97,12 @@ impl Profile {
         self.consumer = consumer;
     }
 
+    /// Leaves `consumer.work` to a user's function.
     #[doc(hidden)]
-    pub fn handler(&self) -> Option<&Handler> {
-        self.consumer()?.handler.as_ref()
-    }
-
-    /// Replaces `consumer.work` by a user's function.
-    #[doc(hidden)]
-    pub fn set_handler(&mut self, handler: Handler) {
+    pub fn use_handler(&mut self, handler: &Handler) {
         let consumer = self.consumer.get_or_insert_default();
-        (consumer.work, consumer.handler) = (Consumer::default().work, Some(handler));
-    }
-
-    #[doc(hidden)]
-    pub fn messages(&self) -> Option<&Messages> {
-        self.messages.as_ref()
-    }
-
-    /// Lets a load test number the messages, and make their bodies.
-    #[doc(hidden)]
-    pub fn set_messages(&mut self, messages: Messages) {
-        self.messages = Some(messages);
-    }
-
-    #[doc(hidden)]
-    pub fn functions(&self) -> Option<&Functions> {
-        self.functions.as_ref()
-    }
-
-    /// Gives the trials the operations of a load test.
-    #[doc(hidden)]
-    pub fn set_functions(&mut self, functions: Functions) {
-        self.functions = Some(functions);
-    }
-
-    /// Tells the jobs of a load test which trial they belong to.
-    #[doc(hidden)]
-    pub fn begin_trial(&mut self, subject: &str, is_warm_up: bool) {
-        self.messages = self.messages.as_ref().map(|messages| messages.of_trial(subject, is_warm_up));
-    }
-
-    /// Why one of a load test's functions ended the run.
-    #[doc(hidden)]
-    pub fn failure_of_caller(&self) -> Option<&str> {
-        let of_messages = self.messages().and_then(Messages::failure);
-        of_messages.or_else(|| self.handler()?.failure()).or_else(|| self.functions()?.failure())
+        consumer.work = Consumer::default().work;
+        consumer.has_failing_handler = handler.allows_dead_letters();
     }
 
     /// The most messages a second that the workers at the start can finish; `None` if work takes no time.

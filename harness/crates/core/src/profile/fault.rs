@@ -1,31 +1,13 @@
 //! Faults that are injected while the load runs.
 
-use std::fmt;
-
 use queuebench_testcontainers::{Degradation, DiskFault, LinkFault, Server};
 use serde::de::{Deserializer, Error as _};
 use serde::{Deserialize, Serialize, Serializer};
-
-use crate::units::Span;
 
 mod scheduled;
 mod table;
 
 pub use scheduled::{FaultAction, ScheduledFault};
-
-/// A fault on the timeline of every trial whose subject has such a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "table::FaultTable", into = "table::FaultTable")]
-pub struct Fault {
-    /// When it starts, counted from the start of the load, warm-up included.
-    pub at: Span,
-    /// The kind of fault.
-    pub kind: FaultKind,
-    /// The server that it hits. Defaults to all of the subject's servers.
-    pub target: Option<FaultTarget>,
-    /// How long until it is undone.
-    pub duration: Option<Span>,
-}
 
 /// What a fault does to a server or a client. Serde reads and writes only the variant's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +68,29 @@ impl FaultKind {
         }
     }
 
+    /// The kind that a trial records.
+    #[doc(hidden)]
+    pub fn recorded(self) -> queuebench_model::FaultKind {
+        use queuebench_model::FaultKind as Recorded;
+        match self {
+            Self::Kill => Recorded::Kill,
+            Self::Pause => Recorded::Pause,
+            Self::Restart => Recorded::Restart,
+            Self::Cut => Recorded::Cut,
+            Self::RollingRestart => Recorded::RollingRestart,
+            Self::CutOneWay => Recorded::CutOneWay,
+            Self::SlowLink(_) => Recorded::SlowLink,
+            Self::SlowDisk(_) => Recorded::SlowDisk,
+            Self::StalledDisk => Recorded::StalledDisk,
+            Self::FullDisk => Recorded::FullDisk,
+            Self::FailingDisk => Recorded::FailingDisk,
+            Self::PowerCut => Recorded::PowerCut,
+            Self::TornPowerCut => Recorded::TornPowerCut,
+            Self::KillConsumer => Recorded::KillConsumer,
+            Self::KillProducer => Recorded::KillProducer,
+        }
+    }
+
     #[doc(hidden)]
     pub fn of_links(self) -> Option<LinkFault> {
         match self {
@@ -112,24 +117,9 @@ impl FaultKind {
         matches!(self, Self::PowerCut | Self::TornPowerCut)
     }
 
-    /// Whether a server ends and starts again, and so may come back without its data.
-    #[doc(hidden)]
-    pub fn can_wipe(self) -> bool {
-        self.cuts_power()
-            || matches!(self, Self::Kill | Self::Restart | Self::RollingRestart)
-            || matches!(self, Self::StalledDisk | Self::FullDisk | Self::FailingDisk)
-    }
-
     #[doc(hidden)]
     pub fn hits_client(self) -> bool {
         matches!(self, Self::KillConsumer | Self::KillProducer)
-    }
-
-    /// A restart takes as long as the server does, and a killed client stays dead. Other faults last as long as the
-    /// profile says.
-    #[doc(hidden)]
-    pub fn has_duration(self) -> bool {
-        !matches!(self, Self::Restart | Self::RollingRestart) && !self.hits_client()
     }
 }
 
@@ -194,51 +184,5 @@ impl<'de> Deserialize<'de> for FaultTarget {
             let known = all.map(|target| format!("`{}`", target.name())).collect::<Vec<_>>().join(", ");
             D::Error::custom(format!("unknown variant `{word}`, expected one of {known}"))
         })
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.kind.hits_client() {
-            return f.write_str(self.kind.name());
-        }
-        write!(f, "{} {}", self.kind.name(), self.target.unwrap_or(FaultTarget::All).name())?;
-        self.duration.map_or(Ok(()), |duration| write!(f, " for {duration}"))
-    }
-}
-
-impl Fault {
-    /// Whether it hits this server, regardless of which member leads.
-    pub fn hits(&self, server: Server) -> bool {
-        self.member().is_none() && self.victims(server, if server.has_members() { 3 } else { 1 }) > 0
-    }
-
-    /// How many of `count` such servers it hits. A single server counts as the leader and has no links.
-    #[doc(hidden)]
-    pub fn victims(&self, server: Server, count: usize) -> usize {
-        match self.target.unwrap_or(FaultTarget::All) {
-            _ if self.kind.hits_client() || count == 1 && self.kind.of_links().is_some() => 0,
-            FaultTarget::Server(named) if named != server => 0,
-            FaultTarget::Server(_) | FaultTarget::All => count,
-            FaultTarget::Leader | FaultTarget::Random => 1,
-            FaultTarget::Follower => usize::from(count > 1),
-            FaultTarget::Minority => (count - 1) / 2,
-            FaultTarget::Majority => count / 2 + 1,
-        }
-    }
-
-    /// The member role that it targets, if it targets one.
-    pub fn member(&self) -> Option<FaultTarget> {
-        self.target.filter(|target| !matches!(target, FaultTarget::Server(_)))
-    }
-
-    /// Whether both faults could be active on the same server at the same time.
-    fn overlaps(&self, other: &Self) -> bool {
-        let end = |fault: &Self| fault.at.0 + fault.duration.map(|d| d.0).unwrap_or_default();
-        // Faults on members may never overlap: the leader after the first fault is unknown, and each fault is measured
-        // separately.
-        let members = self.member().is_some() || other.member().is_some();
-        let same = self.target.is_none() || other.target.is_none() || self.target == other.target || members;
-        same && self.at.0 <= end(other) && other.at.0 <= end(self)
     }
 }

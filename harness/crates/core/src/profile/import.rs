@@ -49,12 +49,9 @@ pub(super) fn profile(name: &str, description: String, workload: Workload) -> Pr
         gates: Vec::new(),
         users: Vec::new(),
         faults: Vec::new(),
-        full_faults: Vec::new(),
+        fault_details: super::compat::FaultDetails::default(),
         subjects: IndexMap::new(),
         source: super::error::Source::default(),
-        messages: None,
-        functions: None,
-        load_end: super::LoadEnd::default(),
     }
 }
 

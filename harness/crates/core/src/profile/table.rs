@@ -1,12 +1,14 @@
 //! The TOML form of a profile. It is a type of its own because the key `fault` fills two fields of [`Profile`].
 
 use indexmap::IndexMap;
+use queuebench_queue::fields;
 use serde::{Deserialize, Serialize};
 
+use super::compat::FaultDetails;
 use super::workload::WorkloadTable;
 use super::{
-    Consumer, LoadEnd, Phase, Profile, ScheduledFault, User, any_case, default_budget,
-    default_drain_deadline, default_trials, default_window, error, one_shard, trials,
+    Consumer, Phase, Profile, ScheduledFault, User, any_case, default_budget, default_drain_deadline,
+    default_trials, default_window, error, one_shard, trials,
 };
 use crate::clock::Pacing;
 use crate::units::Span;
@@ -74,12 +76,9 @@ impl From<ProfileTable> for Profile {
             gates: table.gates,
             users: table.user,
             faults: Vec::new(),
-            full_faults: Vec::new(),
+            fault_details: FaultDetails::default(),
             subjects: table.subjects,
             source: error::Source::default(),
-            messages: None,
-            functions: None,
-            load_end: LoadEnd::default(),
         };
         profile.set_timeline(table.fault);
         profile
@@ -109,5 +108,28 @@ impl From<Profile> for ProfileTable {
             user: profile.users,
             subjects: profile.subjects,
         }
+    }
+}
+
+/// A table of a profile.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub enum ProfileSection {
+    Top,
+    Workload,
+    Consumer,
+    Phase,
+}
+
+impl ProfileSection {
+    /// Whether its parser takes this key.
+    pub fn has_key(self, key: &str) -> bool {
+        let keys = match self {
+            Self::Top => fields::of::<ProfileTable>(),
+            Self::Workload => fields::of::<WorkloadTable>(),
+            Self::Consumer => fields::of::<Consumer>(),
+            Self::Phase => fields::of::<Phase>(),
+        };
+        keys.is_some_and(|keys| keys.contains(&key))
     }
 }

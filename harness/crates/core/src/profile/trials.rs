@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use queuebench_model::AUTO;
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserializer, Serializer};
 
 use super::Profile;
-use queuebench_reports::statistics::AUTO;
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands a reference")]
 pub(super) fn serialize<S: Serializer>(trials: &u32, serializer: S) -> Result<S::Ok, S::Error> {

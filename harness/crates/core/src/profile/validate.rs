@@ -1,6 +1,6 @@
 //! Validates a profile beyond its syntax. Reads no files.
 
-use queuebench_reports::gate::Gate;
+use queuebench_model::condition;
 
 use super::{Arrivals, Consumers, FaultKind, Keys, Model, Payload, Phase, Profile, RateShape};
 use crate::envelope;
@@ -58,7 +58,7 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
     check((1..=64).contains(&profile.shards), &["shards"], "must be 1 to 64");
     let slack_ok = profile.pacing_slack.is_none_or(|span| span.0 <= super::pacing::SLACK_MAX);
     check(slack_ok, &["pacing_slack"], "must be at most 10ms, since every latency includes it");
-    let can_stop = profile.shards == 1 && profile.faults.is_empty();
+    let can_stop = profile.shards == 1 && !profile.has_faults();
     check(can_stop || !profile.stop_when_behind, &["stop_when_behind"], "needs a single shard and no faults");
     check(profile.window.0.as_millis() >= 50, &["window"], "must be at least 50ms");
     check((1..=3_600).contains(&profile.drain_deadline.0.as_secs()), &["drain_deadline"], "must be 1s to 1h");
@@ -192,19 +192,19 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
     super::user::rules(profile, &mut check);
     super::consumer::rules(profile, &mut check);
     for (index, gate) in profile.gates.iter().enumerate() {
-        if let Err(error) = gate.parse::<Gate>() {
+        if let Err(error) = condition::gate(gate) {
             check(false, &["gates", &index.to_string()], &format!("is not a valid gate: {error}"));
         }
     }
     let plain_names = profile.subjects.keys().all(|name| !name.contains(char::is_control));
     check(plain_names, &["subjects"], "must have names without control characters");
-    check(profile.faults.len() <= 64, &["fault"], "may occur at most 64 times");
     let timeline = profile.timeline();
-    for (index, fault) in profile.faults.iter().enumerate() {
+    check(timeline.len() <= 64, &["fault"], "may occur at most 64 times");
+    for (index, fault) in timeline.iter().enumerate() {
         let place = index.to_string();
         let at = |key: &'static str| ["fault", place.as_str(), key];
         let duration = fault.duration.map(|span| span.0);
-        match fault.kind.has_duration() {
+        match fault.has_duration() {
             false => check(
                 duration.is_none(),
                 &at("duration"),
@@ -217,7 +217,7 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
             ),
         }
         check(
-            fault.kind != FaultKind::Cut || fault.target.is_none() || fault.member().is_some(),
+            !fault.is(FaultKind::Cut) || fault.target.is_none() || fault.member().is_some(),
             &at("target"),
             "of a cut is leader or follower: only a member of a store or a cluster can be cut off from others",
         );
@@ -227,7 +227,7 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
             &format!("and duration must end before the load does ({})", Span(profile.planned_duration())),
         );
         check(
-            timeline[..index].iter().all(|earlier| !earlier.overlaps(&timeline[index])),
+            timeline[..index].iter().all(|earlier| !earlier.overlaps(fault)),
             &at("at"),
             "must not overlap another fault on the same server",
         );

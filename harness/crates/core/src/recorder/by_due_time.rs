@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_reports::record::MessageTimes;
+use queuebench_model::MessageTimes;
 
 use super::windows::{WindowClock, WindowSeries, counts_at};
 use crate::clock::Nanos;

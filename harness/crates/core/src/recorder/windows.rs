@@ -33,7 +33,7 @@ impl WindowClock {
     /// The windows of a trial with this profile.
     pub(crate) fn of(profile: &Profile) -> Self {
         let detail = if profile.has_rolling_fault() { Detail::TimesAndLatencies } else { Detail::Times };
-        Self { by_due_time: (!profile.faults.is_empty()).then_some(detail), ..Self::new(profile.window_ns()) }
+        Self { by_due_time: (profile.has_faults()).then_some(detail), ..Self::new(profile.window_ns()) }
     }
 
     pub(super) fn since_origin(&self, at: Nanos) -> Nanos {

@@ -1,12 +1,8 @@
 //! Holds what a profile asks of its consumers against what a subject's backend states, before its server starts.
 
-use std::collections::BTreeSet;
-
-use parking_lot::Mutex;
 use queuebench_queue::Abilities;
-use serde::Deserialize as _;
 
-use super::{Endpoints, SubjectConfig, SubjectRequest, configure_at, custom};
+use super::{ClientSettings, Endpoints, SubjectRequest, configure_at};
 use crate::profile::{EventKind, Profile};
 
 impl SubjectRequest {
@@ -18,20 +14,18 @@ impl SubjectRequest {
 
     fn stated(&self, profile: &Profile) -> Option<Abilities> {
         let config = configure_at(self, profile, &Endpoints::default(), "probe").ok()?;
-        if let Some(custom) = custom::of_config(&config) {
-            return (custom.abilities)(&config[custom.name]);
-        }
-        Some(SubjectConfig::deserialize(&config).ok()?.abilities())
+        ClientSettings::from_json(&config).ok()?.abilities()
     }
 
     /// Why this subject cannot do what the profile asks of its consumers; `None` if it can.
-    pub fn cannot_run(&self, profile: &Profile) -> Option<&'static str> {
+    #[doc(hidden)]
+    pub fn obstacle(&self, profile: &Profile) -> Option<String> {
         if self.backend.is_program() {
-            return super::program::cannot_run(self, profile);
+            return super::program::cannot_run(self, profile).map(str::to_owned);
         }
         let consumer = profile.consumer()?;
         if self.backend.takes_operations() || self.backend.has_own_processes() {
-            return Some("[consumer] is for queues, and it is not one");
+            return Some("[consumer] is for queues, and it is not one".to_owned());
         }
         // A wrong setting is an error, and must not hide behind a skipped subject.
         let can = self.stated(profile)?;
@@ -62,19 +56,10 @@ impl SubjectRequest {
                 "its promise does not cover consumers that join or leave during a load",
             ),
         ];
-        obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason)).or_else(|| {
+        obstacles.into_iter().find_map(|(applies, reason)| applies.then(|| reason.to_owned())).or_else(|| {
             let limit =
                 can.delivery_limit.filter(|it| consumer.fails() && it.most < consumer.max_attempts)?;
-            Some(intern(format!("`consumer.max_attempts` is above its delivery limit, {limit}")))
+            Some(format!("`consumer.max_attempts` is above its delivery limit, {limit}"))
         })
     }
-}
-
-/// The released `cannot_run` returns static text. Each distinct reason is kept once, and limits are below 100.
-fn intern(reason: String) -> &'static str {
-    static KNOWN: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-    let mut known = KNOWN.lock();
-    let reason = known.get(reason.as_str()).copied().unwrap_or_else(|| reason.leak());
-    known.insert(reason);
-    reason
 }

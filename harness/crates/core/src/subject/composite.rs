@@ -3,48 +3,46 @@
 //! The word `redis+kafka` and a table `children` name them; a plain `composite` has NATS and Kafka. The key `children`
 //! of the request holds them in one form, so that a run's folder can repeat the subject.
 
-use std::collections::BTreeMap;
-
-use parking_lot::Mutex;
+use queuebench_queue::composite::MAX_CHILDREN;
 use queuebench_queue::{CompositeConfig, QueueConfig};
 use queuebench_testcontainers::Server;
 use serde_json::json;
 use toml::{Table, Value};
 
 use super::overrides::Source;
-use super::{Backend, BackendName, Deployment, Endpoints, SettingsError, SubjectRequest};
+use super::{Backend, BackendName, Deployment, Endpoints, Kind, SettingsError, SubjectRequest};
 
 const CHILDREN: &str = "children";
 const BACKEND: &str = "backend";
-/// How the identity of a composite with named children begins. The names of their servers follow.
-const PREFIX: &str = "composite:";
 
-/// The servers of each such identity. A [`Backend`] is a static name, so each combination stays in memory once.
-static SERVERS: Mutex<BTreeMap<&'static str, &'static [Server]>> = Mutex::new(BTreeMap::new());
+/// The server of each child that has one. A [`Backend`] is `Copy`, so the list has a fixed size.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct ChildServers {
+    servers: [Server; MAX_CHILDREN],
+    count: usize,
+}
+
+impl ChildServers {
+    pub(super) fn as_slice(&self) -> &[Server] {
+        &self.servers[..self.count]
+    }
+}
 
 impl Backend {
     /// Whether it writes to several queues, be they the usual two or others.
     #[doc(hidden)]
     pub fn is_composite(self) -> bool {
-        self == Self::Composite || self.0.starts_with(PREFIX)
+        self == Self::Composite || matches!(self.0, Kind::Composite(_))
     }
 
+    /// [`configure`] refuses a composite with more children than the list has room for.
     pub(super) fn composite_of(children: impl Iterator<Item = Self>) -> Self {
-        let servers: Vec<Server> = children.flat_map(Self::servers).copied().collect();
-        let names: Vec<_> = servers.iter().map(|server| server.name()).collect();
-        let identity = format!("{PREFIX}{}", names.join("+"));
-        let mut known = SERVERS.lock();
-        if let Some((identity, _)) = known.get_key_value(identity.as_str()) {
-            return Self(identity);
+        let mut list = ChildServers { servers: [Server::Nats; MAX_CHILDREN], count: 0 };
+        for server in children.flat_map(Self::fixed_servers).take(MAX_CHILDREN) {
+            list.servers[list.count] = *server;
+            list.count += 1;
         }
-        let identity = identity.leak();
-        known.insert(identity, servers.leak());
-        Self(identity)
-    }
-
-    /// `None` unless it is a composite with named children.
-    pub(super) fn servers_of_children(self) -> Option<&'static [Server]> {
-        SERVERS.lock().get(self.0).copied()
+        Self(Kind::Composite(list))
     }
 
     pub(super) fn check_as_child(self) -> Result<(), String> {
@@ -104,7 +102,7 @@ impl SubjectRequest {
 
     /// Writes the children of `word` into the settings, checks all children, and notes their servers in the backend.
     /// An error has the keys that lead to its cause.
-    pub(super) fn declare_children(&mut self, word: BackendName) -> Result<(), ChildError> {
+    pub(super) fn declare_children(&mut self, word: &BackendName) -> Result<(), ChildError> {
         if word.backend != Backend::Composite {
             let declared = children_of_word(word);
             if self.overrides.insert(CHILDREN.to_owned(), declared.into()).is_some() {
@@ -180,7 +178,7 @@ impl ChildError {
 }
 
 /// The table `children` for a word like `kafka@3.9.1+kafka`. A second child of the same word is numbered.
-fn children_of_word(word: BackendName) -> Table {
+fn children_of_word(word: &BackendName) -> Table {
     let mut children = Table::new();
     for part in word.name.split('+') {
         let mut name = part.to_owned();
@@ -252,10 +250,10 @@ fn divide<'a>(endpoints: &Endpoints<'a>, children: &[SubjectRequest]) -> Vec<End
     let mut left = endpoints.running.clone();
     let mut divided = Vec::new();
     for (index, child) in children.iter().enumerate() {
-        let kind = child.backend.servers();
+        let kind = child.backend.server_kinds();
         let deployment = Deployment::of(child);
         let first = left.iter().find(|server| kind.contains(&server.backend()));
-        let is_last_of_kind = children[index + 1..].iter().all(|later| later.backend.servers() != kind);
+        let is_last_of_kind = children[index + 1..].iter().all(|later| later.backend.server_kinds() != kind);
         let count = match first {
             _ if is_last_of_kind => usize::MAX,
             // One address leads to all members of a server that runs already.
@@ -277,7 +275,7 @@ fn check_apart(
 ) -> Result<(), SettingsError> {
     let mut given = Vec::new();
     for (child, endpoints) in children.iter().zip(endpoints).filter(|(_, endpoints)| endpoints.has_given()) {
-        let place = (child.backend.servers(), Deployment::of(child).at);
+        let place = (child.backend.server_kinds(), Deployment::of(child).at);
         if given.contains(&place) {
             let server = endpoints.external.first().map_or(child.backend.name(), |server| server.name());
             return Err(
@@ -327,7 +325,7 @@ mod tests {
                 (request.backend.name(), names(&request)),
                 ("composite", children.map(String::from).into())
             );
-            let kinds: Vec<_> = request.backend.servers().iter().map(|server| server.name()).collect();
+            let kinds: Vec<_> = request.backend.server_kinds().iter().map(|server| server.name()).collect();
             assert_eq!(kinds.join(" "), servers);
         }
     }

@@ -5,7 +5,7 @@
 
 use parking_lot::Mutex;
 use queuebench_queue::client::{Client, QueueSpec};
-use queuebench_queue::{Abilities, Options};
+use queuebench_queue::{Abilities, Options, fields};
 use queuebench_testcontainers::Server;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -24,6 +24,7 @@ pub struct Custom {
     pub(super) server: Option<&'static str>,
     pub(super) is_in_process: bool,
     pub(super) configure: fn(Source<'_>, &QueueSpec<'_>) -> Result<Value, SettingsError>,
+    pub(super) keys: fn() -> Option<&'static [&'static str]>,
     pub(super) abilities: fn(&Value) -> Option<Abilities>,
     pub(super) run: fn(&Value, Opening<'_, QueueTrial<'_>>) -> anyhow::Result<PassResult>,
 }
@@ -41,6 +42,7 @@ impl Custom {
                 let (settings, config) = source.read_over_with_json::<C::Config>(defaults)?;
                 C::check(&config).map(|()| settings).map_err(|error| source.refuse_setting(error))
             },
+            keys: fields::of::<C::Config>,
             abilities: |settings| Some(C::abilities(&C::Config::deserialize(settings).ok()?, Options::NONE)),
             run: |settings, opening| Ok(C::choose(&C::Config::deserialize(settings)?, opening)?),
         }
@@ -81,9 +83,4 @@ pub fn all() -> Vec<Custom> {
 
 pub(crate) fn find(name: &str) -> Option<Custom> {
     all().into_iter().find(|custom| custom.name == name)
-}
-
-/// The custom backend whose settings `config` holds.
-pub fn of_config(config: &Value) -> Option<Custom> {
-    find(config.as_object()?.keys().next()?)
 }

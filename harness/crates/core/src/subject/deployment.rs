@@ -19,7 +19,8 @@ impl Backend {
     /// Whether `replicas` sets the number of its servers: a queue's replicas, or a store's members.
     #[doc(hidden)]
     pub fn takes_replicas(self) -> bool {
-        let of_a_child = self.is_composite() && self.servers().iter().any(|server| server.has_replicas());
+        let of_a_child =
+            self.is_composite() && self.server_kinds().iter().any(|server| server.has_replicas());
         self.has_replicas() || self.is_store() || of_a_child
     }
 }
@@ -50,7 +51,7 @@ impl SubjectRequest {
         let requests = if is_child { self.children() } else { vec![self.clone()] };
         let mut parts: Vec<Part> = Vec::new();
         for request in requests {
-            for &server in request.backend.servers() {
+            for &server in request.backend.server_kinds() {
                 let mut deployment = Deployment::of(&request);
                 while parts.iter().any(|part| part.server == server && part.deployment == deployment) {
                     deployment.twin += 1;
@@ -115,7 +116,7 @@ impl Deployment {
         };
         // Stores always flush.
         if !request.backend.is_store() {
-            let of_servers = request.backend.servers().iter().map(|server| server.default_durability());
+            let of_servers = request.backend.server_kinds().iter().map(|server| server.default_durability());
             this.durability = asked.unwrap_or(of_servers.fold(this.usual_durability(), Durability::max));
         }
         this
@@ -142,11 +143,11 @@ impl Deployment {
                 _ if backend.is_composite() => {
                     "needs a subject with one kind of server: give it in the table of a child".to_owned()
                 }
-                _ if backend.servers().len() != 1 => {
+                _ if backend.server_kinds().len() != 1 => {
                     format!("needs a subject with one kind of server, which {backend} is not")
                 }
                 ("at", _) => {
-                    let server = backend.servers()[0];
+                    let server = backend.server_kinds()[0];
                     let given = value.as_str().and_then(|address| External::at_for(server, address));
                     let Some(Err(reason)) = given.map(|given| given.check(server)) else { continue };
                     reason

@@ -1,13 +1,13 @@
 //! The backend `operation`: an async function of a load test. No flag or profile can name it.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::overrides::Source;
-use super::{Backend, BackendName, SettingsError, SubjectRequest};
+use super::{Backend, BackendName, ClientSettings, Kind, SettingsError, SubjectRequest};
 
-/// What users see. A backend of their own may have this name, so ours is stored under another.
+/// A user's own backend may have this name too.
 pub(super) const NAME: &str = "operation";
-const FUNCTION: Backend = Backend("operation/");
+const FUNCTION: Backend = Backend(Kind::Function);
 
 #[doc(hidden)]
 impl Backend {
@@ -25,7 +25,7 @@ impl Backend {
 impl BackendName {
     /// The operation of this name.
     pub fn of_function(name: &str) -> Self {
-        Self { name: super::name::intern(name.to_owned()), backend: FUNCTION }
+        Self { name: name.to_owned(), backend: FUNCTION }
     }
 }
 
@@ -37,11 +37,6 @@ impl SubjectRequest {
     }
 }
 
-/// Whether `config` holds the settings of an operation.
-pub fn is_function(config: &Value) -> bool {
-    config.get(FUNCTION.0).is_some()
-}
-
 pub(super) fn configure(source: Source<'_>) -> Result<Value, SettingsError> {
     if let Some(key) = source.request.overrides.keys().next() {
         return Err(source.refuse_key(&[key], "an operation has no settings"));
@@ -51,5 +46,5 @@ pub(super) fn configure(source: Source<'_>) -> Result<Value, SettingsError> {
             source.refuse(format!("phase `{}` has the `operation` of a store; leave it out", phase.name))
         );
     }
-    Ok(json!({ FUNCTION.0: {} }))
+    Ok(ClientSettings::Function.to_json())
 }

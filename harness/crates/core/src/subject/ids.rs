@@ -1,11 +1,10 @@
 //! Decides whether a subject's messages carry ids.
 
-use queuebench_reports::record::Run;
-use serde::Deserialize as _;
+use queuebench_model::Subject;
 use serde_json::Value;
 
 use super::overrides::Source;
-use super::{Backend, SettingsError, SubjectConfig, SubjectRequest, custom};
+use super::{Backend, ClientSettings, SettingsError, SubjectRequest};
 use crate::profile::{MessageIds, Profile};
 
 /// The key in `[subjects.NAME]`.
@@ -20,21 +19,19 @@ impl SubjectRequest {
         if self.backend.is_composite() {
             return Some(MessageIds::Unique);
         }
-        let deduplicates = custom::of_config(config).is_some_and(|custom| custom.knows_ids)
-            || SubjectConfig::deserialize(config).is_ok_and(|config| config.knows_ids());
+        let deduplicates = ClientSettings::from_json(config).is_ok_and(|client| client.knows_ids());
         self.own_ids().or(profile.workload.message_ids).or(deduplicates.then_some(MessageIds::Unique))
     }
 
     /// Turns ids off for a plain NATS under a built-in profile without faults: no other broker pays for them. `named`
     /// is the profile that the user named, and `load` is what the flags made of it. A baseline with ids keeps them on.
     #[doc(hidden)]
-    pub fn omit_needless_ids(&mut self, named: &Profile, load: &Profile, baseline: Option<&Run>) {
-        // A record without the key is from a release that always sent ids by default.
-        let had_ids = baseline.iter().flat_map(|run| &run.subjects).any(|before| {
-            before.name == self.name && before.settings.get(MESSAGE_IDS).is_none_or(|ids| ids != "none")
-        });
+    pub fn omit_needless_ids(&mut self, named: &Profile, load: &Profile, baseline: &[Subject]) {
+        // A baseline that does not tell is from a release that always sent ids by default.
+        let had_ids =
+            baseline.iter().any(|before| before.name == self.name && before.setup.has_ids != Some(false));
         let is_default = named.source.is_built_in() && load.workload.message_ids.is_none();
-        if self.backend == Backend::Nats && is_default && load.faults.is_empty() && !had_ids {
+        if self.backend == Backend::Nats && is_default && !load.has_faults() && !had_ids {
             self.overrides.entry(MESSAGE_IDS).or_insert("none".into());
         }
     }
@@ -64,29 +61,28 @@ pub(super) fn refuse_any(source: Source<'_>) -> Result<(), SettingsError> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::{Durability, Provisioner};
+
     use super::*;
     use crate::profile::builtin;
 
     #[test]
     fn only_a_plain_nats_under_a_calm_built_in_profile_goes_without_ids() {
-        let has_none = |name, profile: &Profile, baseline: Option<&Run>| {
+        let has_none = |name, profile: &Profile, baseline: &[Subject]| {
             let mut subject = SubjectRequest::new(name, profile, None).unwrap();
             subject.omit_needless_ids(profile, profile, baseline);
             subject.own_ids() == Some(MessageIds::None)
         };
         let [standard, failover] = ["standard", "failover"].map(|name| Profile::load(name, |_| ()).unwrap());
         let copy = Profile::parse(builtin::text("standard").unwrap(), "standard.toml").unwrap();
-        assert!(has_none("nats", &standard, None));
+        assert!(has_none("nats", &standard, &[]));
         for (name, profile) in [("composite", &standard), ("nats", &failover), ("nats", &copy)] {
-            assert!(!has_none(name, profile, None), "{name} in {}", profile.name);
+            assert!(!has_none(name, profile, &[]), "{name} in {}", profile.name);
         }
 
-        let released = include_str!("../../../../../reports/tests/data/queuebench.run-1/result.json");
-        let mut baseline: Run = serde_json::from_str(released).unwrap();
-        baseline.subjects.truncate(1);
-        baseline.subjects[0].name = "nats".to_owned();
-        assert!(!has_none("nats", &standard, Some(&baseline)));
-        baseline.subjects[0].settings.insert(MESSAGE_IDS.to_owned(), "none".into());
-        assert!(has_none("nats", &standard, Some(&baseline)));
+        let mut baseline = [Subject::new("nats", "nats", Provisioner::Native, Durability::ProcessCrash)];
+        assert!(!has_none("nats", &standard, &baseline));
+        baseline[0].setup.has_ids = Some(false);
+        assert!(has_none("nats", &standard, &baseline));
     }
 }

@@ -17,7 +17,7 @@ const REQUEST_OVERHEAD_BYTES: usize = 1024;
 pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Server) -> bool) -> Option<usize> {
     let of_ours = |server, limit| (!is_given(server)).then_some(limit);
     if backend.is_store() {
-        return of_ours(*backend.servers().first()?, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES);
+        return of_ours(*backend.server_kinds().first()?, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES);
     }
     match SubjectConfig::deserialize(config).ok()? {
         SubjectConfig::Pipeline(_) => Some(PipelinePublisher::MAX_PAYLOAD_BYTES),

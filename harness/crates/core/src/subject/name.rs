@@ -1,28 +1,26 @@
 //! Reads the words that make a subject without a profile: each backend's name, its other spellings and its presets,
 //! with or without a version, and several of those joined by `+`.
 
-use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use parking_lot::Mutex;
 use queuebench_queue::names::{self, Meaning};
 
 use super::{Backend, SubjectRequest, custom, release};
 use crate::profile::{Profile, did_you_mean};
 
 /// A word of `--backends`, or the value of a subject's `backend`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct BackendName {
     /// Like `nats`, `pgmq`, `nats@2.11.3` or `redis+kafka`.
-    pub name: &'static str,
+    pub name: String,
     pub backend: Backend,
 }
 
 impl Backend {
     /// The built-in backends, and those that this program added.
     pub(super) fn known() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain(custom::all().into_iter().map(|custom| Self(custom.name)))
+        Self::ALL.into_iter().chain(custom::all().into_iter().map(|custom| Self::named(custom.name)))
     }
 }
 
@@ -30,12 +28,13 @@ impl BackendName {
     /// Every backend, and then every preset. So a user's own backend may have a preset's name.
     pub fn all() -> impl Iterator<Item = Self> {
         let presets = names::all().filter(|(_, meaning, _)| matches!(meaning, Meaning::Preset { .. }));
-        Backend::known()
-            .map(Self::from)
-            .chain(presets.map(|(name, _, backend)| Self { name, backend: Backend(backend) }))
+        Backend::known().map(Self::from).chain(
+            presets
+                .map(|(name, _, backend)| Self { name: name.to_owned(), backend: Backend::named(backend) }),
+        )
     }
 
-    pub fn version(self) -> Option<&'static str> {
+    pub fn version(&self) -> Option<&str> {
         if self.name == self.backend.name() || self.backend.is_composite() {
             return None;
         }
@@ -43,16 +42,16 @@ impl BackendName {
         Some(version)
     }
 
-    pub fn without_version(self) -> Self {
+    pub fn without_version(&self) -> Self {
         let length = self.name.len() - self.version().map_or(0, |version| version.len() + 1);
-        Self { name: &self.name[..length], ..self }
+        Self { name: self.name[..length].to_owned(), backend: self.backend }
     }
 
     /// The same kind of subject on this version of its server.
-    pub fn with_version(self, version: &str) -> Result<Self, String> {
+    pub fn with_version(&self, version: &str) -> Result<Self, String> {
         let version = release::without_v(version);
         release::check_version(self, version)?;
-        Ok(Self { name: intern(format!("{}@{version}", self.without_version().name)), ..self })
+        Ok(Self { name: format!("{}@{version}", self.without_version().name), backend: self.backend })
     }
 
     /// Reads a word like `redis+kafka`.
@@ -61,13 +60,13 @@ impl BackendName {
         for child in &children {
             child.backend.check_as_child()?;
         }
-        let names: Vec<_> = children.iter().map(|child| child.name).collect();
+        let names: Vec<_> = children.iter().map(|child| child.name.as_str()).collect();
         let backend = Backend::composite_of(children.iter().map(|child| child.backend));
-        Ok(Self { name: intern(names.join("+")), backend })
+        Ok(Self { name: names.join("+"), backend })
     }
 
     /// Adds the preset and the version that the word stands for. Fails if `settings` has another version.
-    pub(super) fn add_settings(self, settings: &mut toml::Table) -> Result<(), String> {
+    pub(super) fn add_settings(&self, settings: &mut toml::Table) -> Result<(), String> {
         if let Some((key, value)) = self.preset() {
             settings.entry(key).or_insert(value.into());
         }
@@ -81,7 +80,7 @@ impl BackendName {
     }
 
     /// The key and value of the setting that the name stands for.
-    pub(super) fn preset(self) -> Option<(&'static str, &'static str)> {
+    pub(super) fn preset(&self) -> Option<(&'static str, &'static str)> {
         match names::all().find(|&(name, _, backend)| {
             name == self.without_version().name && backend == self.backend.name()
         })? {
@@ -91,7 +90,7 @@ impl BackendName {
     }
 
     /// Whether the subject is of this kind, or a pipeline over it.
-    pub fn covers(self, subject: &SubjectRequest) -> bool {
+    pub fn covers(&self, subject: &SubjectRequest) -> bool {
         if self.backend.is_composite() && self.backend != Backend::Composite {
             return subject.backend == self.backend;
         }
@@ -104,7 +103,7 @@ impl BackendName {
 
 impl From<Backend> for BackendName {
     fn from(backend: Backend) -> Self {
-        Self { name: backend.name(), backend }
+        Self { name: backend.name().to_owned(), backend }
     }
 }
 
@@ -132,21 +131,12 @@ impl FromStr for BackendName {
     }
 }
 
-/// Names are static, so each one that a user has written stays in memory once.
-pub(super) fn intern(name: String) -> &'static str {
-    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-    let mut known = NAMES.lock();
-    let name = known.get(name.as_str()).copied().unwrap_or_else(|| name.leak());
-    known.insert(name);
-    name
-}
-
 /// The exact name goes first, since a user's own backend may be called `pg`.
 fn find(word: &str, known: &[BackendName]) -> Result<BackendName, String> {
     let spellings = [word.to_owned(), word.to_ascii_lowercase(), names::canonical(word)];
-    let found = spellings.iter().find_map(|spelling| known.iter().find(|it| it.name == spelling));
-    found.copied().ok_or_else(|| {
-        let known: Vec<_> = known.iter().map(|it| it.name).collect();
+    let found = spellings.iter().find_map(|spelling| known.iter().find(|known| known.name == *spelling));
+    found.cloned().ok_or_else(|| {
+        let known: Vec<_> = known.iter().map(|known| known.name.as_str()).collect();
         format!(
             "`{word}` is not a backend{}; the backends are {}",
             hint(&spellings[2], &known),
@@ -162,7 +152,7 @@ fn hint(word: &str, known: &[&str]) -> String {
         }
         _ if word == "all" => {
             let queues = queuebench_queue::QueueConfig::SINGLE.iter().copied();
-            let brokers: Vec<_> = queues.filter(|name| !Backend(name).is_embedded()).collect();
+            let brokers: Vec<_> = queues.filter(|name| !Backend::named(name).is_embedded()).collect();
             format!(" (for all brokers, list them: {})", brokers.join(","))
         }
         _ => did_you_mean(word, known.iter().copied()),

@@ -45,14 +45,14 @@ impl SubjectRequest {
     /// The extensions that its servers must have. Each is named after the kind of subject that uses it.
     #[doc(hidden)]
     pub fn server_extensions(&self) -> Vec<&'static str> {
-        let kinds = BackendName::all().filter(|kind| kind.covers(self)).map(|kind| kind.name);
-        kinds.filter(|name| Extension::ALL.iter().any(|extension| extension.name == *name)).collect()
+        let is_used = |name: &&str| BackendName::all().any(|kind| kind.name == *name && kind.covers(self));
+        Extension::ALL.iter().map(|extension| extension.name).filter(is_used).collect()
     }
 }
 
 /// Raises the default of a client's own limit to the longest message.
 pub(super) fn fit_payload_limit(request: &SubjectRequest, profile: &Profile, config: &mut Value) {
-    for server in request.backend.servers() {
+    for server in request.backend.server_kinds() {
         if let Some(limit) = config.get_mut(server.name()).and_then(|it| it.get_mut("max_payload_bytes"))
             && let Some(usual) = limit.as_u64()
         {

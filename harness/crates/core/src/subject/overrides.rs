@@ -6,8 +6,7 @@ use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::ids::MESSAGE_IDS;
-use super::{Deployment, SettingsError, SubjectConfig, SubjectRequest};
+use super::{SettingsError, SubjectConfig, SubjectRequest};
 use crate::profile::{Profile, with_suggestion};
 
 /// The subject and profile that the overrides come from, to locate errors.
@@ -90,9 +89,7 @@ impl Source<'_> {
         self.request
             .overrides
             .iter()
-            .filter(|(key, _)| *key != MESSAGE_IDS && !Deployment::KEYS.contains(&key.as_str()))
-            .filter(|(key, _)| !super::deployment::setup::is_key(self.request.backend, key))
-            .filter(|(key, _)| !super::release::is_key(self.request.backend, key))
+            .filter(|(key, _)| !self.request.is_key_of_harness(key))
             .filter(|(key, _)| !self.request.is_key_of_children(key))
     }
 

@@ -4,14 +4,15 @@
 
 use std::sync::Arc;
 
+use queuebench_model::{Doubt, Outcome, Trial};
 use queuebench_queue::{ClientErrors, QueueError};
-use queuebench_reports::record::{Doubt, Outcome, Trial};
 
 use super::custom;
 use crate::envelope::HEADER_NAME;
 use crate::ledger::Ledger;
 use crate::profile::Profile;
-use crate::trial::{Topic, TrialOutcome};
+use crate::trial::{Measurement, Topic, TrialConfig};
+use crate::user_code::UserCode;
 
 /// A function that failed so often in a row, until the trial ended, has not recovered.
 const FINAL_FAILURES_MIN: u64 = 10;
@@ -19,11 +20,11 @@ const FINAL_FAILURES_MIN: u64 = 10;
 const FINAL_FAILURES_PART: u64 = 100;
 
 /// Fails if a driver has panicked. In a load test that ends the whole run, also from a warm-up.
-pub(super) fn check_panics(topics: &[Arc<dyn Topic>], profile: &Profile) -> Result<(), QueueError> {
+pub(super) fn check_panics(topics: &[Arc<dyn Topic>], code: &UserCode) -> Result<(), QueueError> {
     for topic in topics {
         if let Some(panic) = topic.client_errors().panic() {
             let backend = topic.backend();
-            if let Some(messages) = profile.messages() {
+            if let Some(messages) = &code.messages {
                 messages.fail(format!("{backend}: {panic}"));
             }
             return Err(QueueError::Failed { backend, reason: panic.to_owned() });
@@ -49,14 +50,15 @@ pub(super) fn check_headers(
 }
 
 /// Withdraws the verdict of a trial in which the user's code mostly failed or stayed broken, and tells a handler's test of lost jobs.
-pub(super) fn judge(outcome: &mut TrialOutcome, loaded: &[Arc<dyn Topic>], profile: &Profile) {
-    if let Some((handler, messages)) = profile.handler().zip(profile.messages()) {
+pub(super) fn judge(outcome: &mut Measurement, loaded: &[Arc<dyn Topic>], spec: &TrialConfig) {
+    let TrialConfig { profile, user_code: code, .. } = spec;
+    if let Some((handler, messages)) = code.handler.as_ref().zip(code.messages.as_ref()) {
         handler.note_undelivered(messages.undelivered(&outcome.ledger));
     }
     let trial = &mut outcome.trial;
     let is_users_client = custom::find(loaded[0].backend()).is_some();
-    let mut cause = only_dead_letters(trial, profile);
-    if is_users_client && profile.faults.is_empty() {
+    let mut cause = only_dead_letters(trial, code);
+    if is_users_client && !profile.has_faults() {
         let errors = loaded.iter().map(|topic| topic.client_errors()).sum();
         cause = failing_client(trial, &errors)
             .or_else(|| broken_client(&outcome.ledger, trial, &errors))
@@ -64,7 +66,7 @@ pub(super) fn judge(outcome: &mut TrialOutcome, loaded: &[Arc<dyn Topic>], profi
     }
     if let Some(cause) = cause.filter(|_| trial.outcome() == Outcome::Kept) {
         // A merge of shards judges the trial again, and keeps only the doubt.
-        trial.set_doubt(&Doubt::Unsettled(cause.clone()));
+        trial.doubt = Some(Doubt::Unsettled(cause.clone()));
         trial.set_not_verified(cause);
     }
 }
@@ -102,10 +104,10 @@ fn broken_client(ledger: &Ledger, trial: &Trial, errors: &ClientErrors) -> Optio
         .then(|| format!("`Driver::ack` failed for the last {failures} messages: {error}"))
 }
 
-fn only_dead_letters(trial: &Trial, profile: &Profile) -> Option<String> {
-    let error = profile.handler()?.first_error()?;
+fn only_dead_letters(trial: &Trial, code: &UserCode) -> Option<String> {
+    let error = code.handler.as_ref()?.first_error()?;
     let measured =
-        || trial.phases.iter().filter(|phase| phase.measured).filter_map(|phase| phase.consumers());
+        || trial.phases.iter().filter(|phase| phase.measured).filter_map(|phase| phase.consumers.as_ref());
     let has_failed_all =
         measured().any(|jobs| jobs.dead_lettered > 0) && measured().all(|jobs| jobs.done == 0);
     has_failed_all.then(|| format!("the handler finished no job of the measured load: {error}"))

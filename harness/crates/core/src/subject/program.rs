@@ -11,17 +11,17 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use queuebench_model::{Fault, ProgramFigures, Trial};
 use queuebench_queue::{
     ClientErrors, Completions, Depth, DepthError, Promise, Queue, QueueError, Statistics, SubscribeOptions,
 };
-use queuebench_reports::record::{Fault, ProgramFigures, Trial};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::null::Null;
 use crate::clock::{self, Nanos};
 use crate::profile::FaultKind;
-use crate::trial::{TrialSpec, witness};
+use crate::trial::{TrialConfig, witness};
 
 mod backend;
 mod config;
@@ -110,7 +110,7 @@ impl Program {
     /// Opens the queues of a trial: that of its load, and then any witness's.
     pub(super) async fn open_all(
         config: &ProgramConfig,
-        trial: &TrialSpec,
+        trial: &TrialConfig,
         has_witness: bool,
         failure: &Failure,
     ) -> Result<Vec<Arc<Self>>, String> {
@@ -118,17 +118,18 @@ impl Program {
         if has_witness {
             let logs = config.logs.as_ref().map(|folder| folder.join("witness"));
             let config = ProgramConfig { queue: format!("{}_w", config.queue), logs, ..config.clone() };
-            let trial = TrialSpec { profile: Arc::new(witness::profile(&trial.profile, 1)), ..trial.clone() };
+            let trial =
+                TrialConfig { profile: Arc::new(witness::profile(&trial.profile, 1)), ..trial.clone() };
             all.push(Arc::new(Self::open(config, &trial, failure).await?));
         }
         Ok(all)
     }
 
     /// Starts the producers. The first is ready before any other process starts, so it can create the queue.
-    async fn open(config: ProgramConfig, trial: &TrialSpec, failure: &Failure) -> Result<Self, String> {
+    async fn open(config: ProgramConfig, trial: &TrialConfig, failure: &Failure) -> Result<Self, String> {
         let profile = &trial.profile;
         let launcher = Launcher::new(config, profile)?;
-        let kills = profile.faults.iter().filter(|fault| fault.kind == FaultKind::KillConsumer);
+        let kills = profile.timeline().into_iter().filter(|fault| fault.is(FaultKind::KillConsumer));
         let mut kills_due: Vec<_> = kills.map(|fault| fault.at.0).collect();
         kills_due.sort_by(|a, b| b.cmp(a));
         let activity = Arc::new(Mutex::new(Activity { kills_due, ..Activity::default() }));
@@ -177,7 +178,7 @@ impl Program {
     pub(crate) fn describe(&self, trial: &mut Trial) {
         let mut activity = self.activity.lock();
         let exact = activity.depth.filter(|(_, asked)| activity.changed + clock::nanos(IDLE) <= *asked);
-        trial.set_program(&ProgramFigures {
+        trial.program = Some(ProgramFigures {
             usage: self.launcher.sampler.usage(trial.delivery.acknowledged),
             final_depth: exact.map(|(depth, _)| depth),
             unended: activity.jobs.unended(),

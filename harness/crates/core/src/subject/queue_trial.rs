@@ -16,10 +16,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::custom::Custom;
 use super::program::{Failure, Program, ProgramConfig};
-use super::{Opening, SettingsError, SubjectConfig, Task, own_code, with_queues};
+use super::{ClientSettings, Opening, SettingsError, SubjectConfig, Task, own_code, with_queues};
 use crate::event::{Event, Order};
 use crate::plan::Plan;
-use crate::trial::{self, Topic, TrialError, TrialOutcome, TrialSpec, witness};
+use crate::trial::{self, Measurement, Topic, TrialConfig, TrialError, witness};
 
 /// How long reading the settings, closing and removing may take each.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ pub struct QueueTrial<'a> {
     /// Present if the shards are on several machines.
     pub clocks: Option<Arc<trial::ShardClocks>>,
     pub stop: &'a CancellationToken,
-    pub spec: TrialSpec,
+    pub spec: TrialConfig,
     pub emit: &'a dyn Fn(&Event),
 }
 
@@ -47,7 +47,7 @@ impl std::fmt::Debug for QueueTrial<'_> {
 type Settings = std::collections::BTreeMap<String, String>;
 
 /// The outcome, what the queue promised, and the settings quoted from its server.
-pub(super) type PassResult = Result<(TrialOutcome, queue::Promise, Settings), TrialError>;
+pub(super) type PassResult = Result<(Measurement, queue::Promise, Settings), TrialError>;
 
 impl Task for QueueTrial<'_> {
     type Output = PassResult;
@@ -82,8 +82,24 @@ impl QueueTrial<'_> {
         Builder::new_multi_thread().worker_threads(1).thread_name("queue").enable_all().build()
     }
 
+    /// Opens the subject's queues and runs the trial.
+    pub fn over_client(self, client: ClientSettings) -> anyhow::Result<PassResult> {
+        match client {
+            ClientSettings::Null => Ok(self.over_built_in(&SubjectConfig::Null)?),
+            ClientSettings::Queue(queue) => Ok(self.over_built_in(&queue.into())?),
+            ClientSettings::Pipeline { config, witnesses, .. } => {
+                Ok(self.over_pipeline(&SubjectConfig::Pipeline(config), witnesses)?)
+            }
+            ClientSettings::Custom(custom, settings) => self.over_custom(custom, &settings),
+            ClientSettings::Program(program) => self.over_program(&program),
+            ClientSettings::Function | ClientSettings::Store { .. } | ClientSettings::Cluster(_) => {
+                anyhow::bail!("{} takes operations, and has no queue", self.spec.subject)
+            }
+        }
+    }
+
     /// Opens the queues of a built-in backend and runs the trial.
-    pub fn over_built_in(self, config: &SubjectConfig) -> Result<PassResult, SettingsError> {
+    fn over_built_in(self, config: &SubjectConfig) -> Result<PassResult, SettingsError> {
         let has_witness = self.needs_witness() && config.queue().is_some();
         let of_shard = config.queue().filter(|_| self.spec.shard.index > 0).map(|mut queue| {
             queue.distinguish(&format!("shard-{}", self.spec.shard.index));
@@ -94,7 +110,7 @@ impl QueueTrial<'_> {
     }
 
     /// Opens a pipeline, and the `witnesses` on its brokers if a fault can wipe those. Then runs the trial.
-    pub fn over_pipeline(
+    fn over_pipeline(
         self,
         config: &SubjectConfig,
         witnesses: Vec<QueueConfig>,
@@ -102,7 +118,7 @@ impl QueueTrial<'_> {
         let subject = &self.spec.subject;
         let mut topics = with_queues(subject, config, self.topics(false), self.runtime, Erase)?;
         // The processors also read while the profile's consumers are absent.
-        if self.can_have_witness() && self.spec.profile.faults.iter().any(|fault| fault.kind.can_wipe()) {
+        if self.can_have_witness() && self.spec.profile.timeline().into_iter().any(|fault| fault.can_wipe()) {
             for queue in witnesses {
                 topics.extend(with_queues(subject, &queue.into(), 0..1, self.runtime, Erase)?);
             }
@@ -111,7 +127,7 @@ impl QueueTrial<'_> {
     }
 
     /// Opens the queues of a user's backend and runs the trial.
-    pub fn over_custom(self, custom: Custom, settings: &Value) -> anyhow::Result<PassResult> {
+    fn over_custom(self, custom: Custom, settings: &Value) -> anyhow::Result<PassResult> {
         (custom.run)(
             settings,
             Opening { topics: self.topics(self.needs_witness()), runtime: self.runtime, task: self },
@@ -119,7 +135,7 @@ impl QueueTrial<'_> {
     }
 
     /// Starts a user's program and runs the trial.
-    pub fn over_program(self, config: &ProgramConfig) -> anyhow::Result<PassResult> {
+    fn over_program(self, config: &ProgramConfig) -> anyhow::Result<PassResult> {
         let failure = Failure::new(self.stop);
         // Only a power cut depends on how the program stores its jobs. Otherwise its workers need not see the witness's.
         let has_own_witness = self.needs_witness() && witness::meets_power_cut(&self.spec.profile);
@@ -153,7 +169,7 @@ impl QueueTrial<'_> {
         let emit = self.emit;
         let stop = self.stop.child_token();
         let mut on_event = |event: Event| {
-            if own_code::check_panics(topics, &self.spec.profile).is_err() {
+            if own_code::check_panics(topics, &self.spec.user_code).is_err() {
                 stop.cancel();
             }
             emit(&event);
@@ -191,10 +207,10 @@ impl QueueTrial<'_> {
             }
             Err(_) => Settings::new(),
         };
-        own_code::check_panics(topics, &self.spec.profile)?;
+        own_code::check_panics(topics, &self.spec.user_code)?;
         let mut outcome = outcome?;
         own_code::check_headers(&outcome.trial, loaded[0].backend(), &self.spec.profile)?;
-        own_code::judge(&mut outcome, loaded, &self.spec.profile);
+        own_code::judge(&mut outcome, loaded, &self.spec);
         Ok((outcome, topics[0].promise(), settings))
     }
 }

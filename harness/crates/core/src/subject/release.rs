@@ -12,14 +12,14 @@ pub(super) const VERSION: &str = "version";
 const SERVER: &str = "server";
 
 fn fork_called(backend: Backend, word: &str) -> Option<&'static str> {
-    backend.servers().first()?.fork(word)
+    backend.server_kinds().first()?.fork(word)
 }
 
 /// Whether this key chooses a fork, and is no setting of the client.
 pub(super) fn is_key(backend: Backend, key: &str) -> bool {
     key == SERVER
         && Backend::ALL.contains(&backend)
-        && backend.servers().iter().any(|it| it.forks().count() > 0)
+        && backend.server_kinds().iter().any(|it| it.forks().count() > 0)
 }
 
 /// The fork that the run starts for the subject. With `at`, it starts none.
@@ -29,8 +29,8 @@ pub(super) fn fork(SubjectRequest { backend, overrides, .. }: &SubjectRequest) -
 
 impl BackendName {
     /// The release that the word asks for.
-    pub fn setup(self) -> ServerSetup {
-        let fork = fork_called(self.backend, self.without_version().name);
+    pub fn setup(&self) -> ServerSetup {
+        let fork = fork_called(self.backend, &self.without_version().name);
         ServerSetup { version: self.version().map(str::to_owned), fork, ..ServerSetup::default() }
     }
 }
@@ -42,17 +42,20 @@ pub(super) fn without_v(version: &str) -> &str {
 }
 
 /// Checks the version in a word of `--backends`.
-pub(super) fn check_version(name: BackendName, version: &str) -> Result<(), String> {
+pub(super) fn check_version(name: &BackendName, version: &str) -> Result<(), String> {
     if !Deployment::takes(name.backend, VERSION) {
         return Err(format!("a version needs a subject with one broker or etcd, which {} is not", name.name));
     }
-    ServerSetup { version: Some(version.to_owned()), ..name.setup() }.check_release(name.backend.servers()[0])
+    ServerSetup { version: Some(version.to_owned()), ..name.setup() }
+        .check_release(name.backend.server_kinds()[0])
 }
 
 /// `is_given` says that the subject's server runs already.
 pub(super) fn check(source: Source<'_>, is_given: bool) -> Result<(), SettingsError> {
     let SubjectRequest { name, backend, overrides, .. } = source.request;
-    let (&[server], setup) = (backend.servers(), Deployment::of(source.request).setup) else { return Ok(()) };
+    let (&[server], setup) = (backend.server_kinds(), Deployment::of(source.request).setup) else {
+        return Ok(());
+    };
     if let Some(value) = overrides.get(SERVER).filter(|_| is_key(*backend, SERVER)) {
         let known: Vec<_> =
             [server.name()].into_iter().chain(server.forks()).map(str::to_lowercase).collect();
@@ -65,7 +68,8 @@ pub(super) fn check(source: Source<'_>, is_given: bool) -> Result<(), SettingsEr
             )));
         }
     }
-    let in_name = name.parse().ok().and_then(BackendName::version);
+    let word: Option<BackendName> = name.parse().ok();
+    let in_name = word.as_ref().and_then(BackendName::version);
     let checked = match (in_name, &setup.version) {
         // `--processors` adds an ending such as `-x2` to the name.
         (Some(named), Some(version)) if !format!("{named}-").starts_with(&format!("{version}-")) => {
@@ -80,8 +84,8 @@ pub(super) fn check(source: Source<'_>, is_given: bool) -> Result<(), SettingsEr
 /// the clients of compared releases are alike. The keys that chose the other server stay behind.
 pub(super) fn inherited_table(word: &str, profile: &Profile) -> Option<Table> {
     let plain = word.parse::<BackendName>().ok()?.without_version();
-    let original = fork_called(plain.backend, plain.name).map(|_| plain.backend.name());
-    let parents = Some(plain.name).filter(|_| word.contains('@')).into_iter().chain(original);
+    let original = fork_called(plain.backend, &plain.name).map(|_| plain.backend.name());
+    let parents = Some(plain.name.as_str()).filter(|_| word.contains('@')).into_iter().chain(original);
     let mut tables = parents.filter_map(|parent| {
         let table = name::table_of(parent, profile)?;
         table.get("backend").is_none_or(|it| it.as_str() == Some(parent)).then(|| table.clone())

@@ -4,12 +4,12 @@ use queuebench_queue::client::QueueSpec;
 use queuebench_queue::guest::{self, Choices};
 use queuebench_queue::{Durability, QueueConfig};
 use queuebench_testcontainers::{Running, Server};
-use serde::Deserialize as _;
 use serde_json::Value;
 
+use super::keys::STRATEGY;
 use super::overrides::Source;
 use super::pipeline::PipelineConfig;
-use super::{Backend, Deployment, SettingsError, SubjectConfig, SubjectRequest};
+use super::{Backend, ClientSettings, Deployment, SettingsError, SubjectConfig, SubjectRequest};
 use crate::cluster::{ClusterConfig, ClusterOperation};
 use crate::profile::{Keys, Profile};
 use crate::store::{StoreConfig, StoreOperation};
@@ -93,8 +93,8 @@ pub fn configure_at(
 /// A user's own client gets the header and must pass it on.
 fn check_stamp(source: Source<'_>, config: &Value) -> Result<(), SettingsError> {
     let backend = source.request.backend;
-    let has_headers =
-        || SubjectConfig::deserialize(config).is_ok_and(|config| config.abilities().has_headers);
+    let abilities = || ClientSettings::from_json(config).ok()?.abilities();
+    let has_headers = || abilities().is_some_and(|abilities| abilities.has_headers);
     if source.profile.stamp().is_in_body() || backend.is_custom() || has_headers() {
         return Ok(());
     }
@@ -147,10 +147,10 @@ pub(super) fn configure_from(
         replicas: deployment.replicas,
     };
     if let Some(custom) = super::custom::find(request.backend.name()) {
-        let started = request.backend.servers().first().map(|server| endpoints.addresses(*server));
+        let started = request.backend.server_kinds().first().map(|server| endpoints.addresses(*server));
         let spec =
             QueueSpec { address: started.as_deref().filter(|it| !it.is_empty()).or(spec.address), ..spec };
-        return Ok(serde_json::json!({ custom.name: (custom.configure)(source, &spec)? }));
+        return Ok(ClientSettings::Custom(custom, (custom.configure)(source, &spec)?).to_json());
     }
     let base = match request.backend {
         Backend::Null => SubjectConfig::Null,
@@ -185,7 +185,7 @@ pub(super) fn configure_from(
 /// Fits each backend's defaults to the load, and to the settings that the user named.
 fn complete(Source { request, profile, .. }: Source<'_>, endpoints: &Endpoints<'_>, value: &mut Value) {
     let delays = profile.consumer().is_some_and(|consumer| !consumer.delay.0.is_zero());
-    for &server in request.backend.servers() {
+    for &server in request.backend.server_kinds() {
         let mut named: Vec<_> = request.overrides.keys().map(String::as_str).collect();
         named.extend(request.durability.map(|_| "durability"));
         let is_given = endpoints.external.contains(&server)
@@ -202,7 +202,7 @@ fn complete(Source { request, profile, .. }: Source<'_>, endpoints: &Endpoints<'
 
 /// The default settings of a single-backend queue, or `None` if `backend` is not one.
 fn queue(backend: Backend, endpoints: &Endpoints<'_>, spec: QueueSpec<'_>) -> Option<QueueConfig> {
-    let server = backend.servers().first().copied();
+    let server = backend.server_kinds().first().copied();
     let running: Vec<_> = server.into_iter().flat_map(|server| endpoints.of(server)).collect();
     let monitoring = match running.first() {
         Some(running) => running.monitoring_url(),
@@ -232,10 +232,12 @@ fn pipeline(source: Source<'_>, queue: Backend) -> Result<Value, SettingsError> 
     let config = serde_json::to_value(PipelineConfig::over(queue)).map_err(|e| source.refuse(e))?;
     let config: PipelineConfig = source.read_over(config)?;
     config.validate().map_err(|e| source.refuse(e))?;
-    serde_json::to_value(SubjectConfig::Pipeline(config)).map_err(|e| source.refuse(e))
+    let strategy = request.overrides.get(STRATEGY).cloned().map(toml::Value::try_into).transpose();
+    let strategy = strategy.map_err(|error| source.refuse_key(&[STRATEGY], error.message()))?;
+    Ok(ClientSettings::Pipeline { config, strategy, witnesses: Vec::new() }.to_json())
 }
 
-/// The settings of a store, as JSON that [`StoreConfig`] reads, under the key `store`.
+/// The settings of a store.
 fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Result<Value, SettingsError> {
     let Source { request, profile, .. } = source;
     if request.durability.is_some_and(|wanted| wanted != Durability::PowerLoss) {
@@ -256,14 +258,11 @@ fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Resu
         "prefix": name,
     });
     let typed: StoreConfig = source.read_over(store)?;
-    let mut config = serde_json::json!({ "store": typed });
-    if members.iter().any(|member| member.external_access().is_some()) {
-        config["given"] = true.into();
-    }
-    Ok(config)
+    let is_external = members.iter().any(|member| member.external_access().is_some());
+    Ok(ClientSettings::Store { config: typed, is_external }.to_json())
 }
 
-/// The settings of a cluster, as JSON that [`ClusterConfig`] reads, under the key `cluster`. The nodes' addresses are
+/// The settings of a cluster. The nodes' addresses are
 /// filled in when they run.
 fn configure_cluster(source: Source<'_>, name: &str) -> Result<Value, SettingsError> {
     let Source { request, profile, .. } = source;
@@ -275,7 +274,7 @@ fn configure_cluster(source: Source<'_>, name: &str) -> Result<Value, SettingsEr
     if profile.workload.keys == Keys::None {
         return Err(source.refuse("a cluster needs keys in the profile's workload"));
     }
-    if profile.faults.iter().any(|fault| fault.target.is_none()) {
+    if profile.timeline().into_iter().any(|fault| fault.target.is_none()) {
         return Err(source.refuse("a fault must name the node: `target` is follower or leader"));
     }
     for phase in &profile.phases {
@@ -287,5 +286,5 @@ fn configure_cluster(source: Source<'_>, name: &str) -> Result<Value, SettingsEr
     }
     let typed: ClusterConfig = source.read_over(serde_json::json!({ "prefix": name }))?;
     typed.validate().map_err(|e| source.refuse(e))?;
-    Ok(serde_json::json!({ "cluster": typed }))
+    Ok(ClientSettings::Cluster(typed).to_json())
 }

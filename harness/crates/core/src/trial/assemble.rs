@@ -2,22 +2,23 @@
 
 use std::time::Duration;
 
+use hdrhistogram::Histogram;
+use queuebench_model::histograms::{Histograms, Key, Kind, Span, new_histogram};
+use queuebench_model::{
+    Backlog, Bottleneck, Delivery, Latency, LoadVerdict, MessageTimes, Model, PacingFacts, Phase, Resources,
+    Series, Trial, Window,
+};
+
 use super::consumer::ConsumerResult;
 use super::producer::ProducerResult;
 use super::usage::OwnUsage;
-use super::{TrialError, TrialOutcome, TrialSpec};
+use super::{Measurement, TrialConfig, TrialError};
 use crate::clock::{self, Nanos, Pacing, seconds};
 use crate::event::Event;
 use crate::ledger::Ledger;
 use crate::plan::Plan;
 use crate::profile;
 use crate::recorder::{WindowSeries, Windows};
-use hdrhistogram::Histogram;
-use queuebench_reports::histograms::{Histograms, Key, Kind, Span, new_histogram};
-use queuebench_reports::record::{
-    Backlog, Bottleneck, Delivery, Latency, LoadVerdict, MessageTimes, Model, PacingFacts, Phase, Resources,
-    Series, Settings, Trial, Window,
-};
 
 /// The p99 schedule lag above which the harness, not the subject, may have limited a phase. The pacing
 /// slack comes on top.
@@ -57,9 +58,9 @@ pub(crate) struct Collected {
 }
 
 /// A phase waits for the answers of the one before. So a fault at the end of a phase stops the load, and hits fewer messages.
-fn warn_of_held_up_phases(marks: &[PhaseMark], spec: &TrialSpec, events: &mut dyn FnMut(Event)) {
+fn warn_of_held_up_phases(marks: &[PhaseMark], spec: &TrialConfig, events: &mut dyn FnMut(Event)) {
     const HELD_UP_S: f64 = 0.5;
-    if spec.profile.faults.is_empty() {
+    if !spec.profile.has_faults() {
         return;
     }
     for (before, phase) in marks.iter().take(marks.len().saturating_sub(1)).zip(&spec.profile.phases[1..]) {
@@ -79,11 +80,11 @@ fn warn_of_held_up_phases(marks: &[PhaseMark], spec: &TrialSpec, events: &mut dy
 pub(crate) fn assemble(
     mut collected: Collected,
     plan: &Plan,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     groups: u16,
     judge: &dyn Fn(&Ledger, &[Phase]) -> Delivery,
     events: &mut dyn FnMut(Event),
-) -> Result<TrialOutcome, TrialError> {
+) -> Result<Measurement, TrialError> {
     let mut acknowledged = WindowSeries::new();
     collected.producers.iter_mut().for_each(|producer| producer.ack.windows.drain_into(&mut acknowledged));
     let mut histograms = Histograms::default();
@@ -92,11 +93,11 @@ pub(crate) fn assemble(
         let merged = Merged::of(&collected, index, &acknowledged);
         let mut phase = merged.phase(mark, index, collected.origin, plan, spec);
         super::bottleneck::judge_thread(&mut phase, mark.saturated_thread, groups);
-        phase.set_harness_cpu(Duration::try_from_secs_f64(mark.own_cpu_s).unwrap_or_default());
+        phase.harness_cpu = Some(Duration::try_from_secs_f64(mark.own_cpu_s).unwrap_or_default());
         // Simulated users keep their own time.
         if phase.model == Model::Open && spec.profile.users.is_empty() {
             let spins = spec.profile.pacing == Pacing::Spin;
-            phase.set_pacing(PacingFacts::new(spins, spec.profile.pacing_slack()));
+            phase.pacing = Some(PacingFacts::new(spins, spec.profile.pacing_slack()));
         }
         let span = Span { start_s: phase.start_s, length_s: phase.end_s - phase.start_s };
         for (kind, histogram) in [
@@ -142,20 +143,18 @@ pub(crate) fn assemble(
         index: spec.index,
         position: spec.position,
         phases,
-        delivery,
         resources: Resources { harness, ..Resources::default() },
-        faults: Vec::new(),
         series: series(collected.window_ns, u64::from(groups), &sent, &acknowledged, &received),
         backlog: collected.backlog,
-        deaths: Vec::new(),
+        ..Trial::new(delivery)
     };
-    if let Some(order) = spec.profile.load_end.order() {
+    if let Some(order) = spec.load_end.order() {
         super::upgrade::add(&mut trial, &order.upgrades, &by_due_time.responses, &by_due_time.deliveries);
     }
-    if !spec.profile.faults.is_empty() {
-        trial.set_message_times(&by_due_time.times);
+    if spec.profile.has_faults() {
+        trial.message_times = Some(by_due_time.times);
     }
-    Ok(TrialOutcome { trial, histograms, ledger, started_ns: collected.origin, partial: collected.partial })
+    Ok(Measurement { trial, histograms, ledger, started_ns: collected.origin, partial: collected.partial })
 }
 
 /// What all threads recorded by due time. It is empty in a trial without faults.
@@ -166,7 +165,7 @@ struct AllByDueTime {
 }
 
 impl AllByDueTime {
-    fn take(collected: &mut Collected, spec: &TrialSpec, groups: u16) -> Self {
+    fn take(collected: &mut Collected, spec: &TrialConfig, groups: u16) -> Self {
         let mut times = MessageTimes::default();
         times.groups = groups;
         for (mark, phase) in collected.marks.iter().zip(&spec.profile.phases) {
@@ -233,7 +232,7 @@ impl Merged {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "counts of messages are exact below 2^53")]
-    fn phase(&self, mark: &PhaseMark, index: usize, origin: Nanos, plan: &Plan, spec: &TrialSpec) -> Phase {
+    fn phase(&self, mark: &PhaseMark, index: usize, origin: Nanos, plan: &Plan, spec: &TrialConfig) -> Phase {
         let written = &spec.profile.phases[index];
         let plan = &plan.phases[index];
         // A phase ends when its plan does, or when its last message was sent or acknowledged, if later. So a slow
@@ -254,12 +253,6 @@ impl Merged {
         let offered_per_s = due.map(|due| due as f64 / offered.as_secs_f64().max(1e-9));
         let owed = if offered < written.duration.0 { offered.saturating_sub(STOP_MARGIN) } else { offered };
         let unsent = plan.schedule.as_ref().map_or(0, |it| it.slots_within(owed).saturating_sub(self.sent));
-        let mut extra = Settings::new();
-        for (name, count) in [("unsent", unsent), ("blocked", self.blocked)] {
-            if count > 0 {
-                extra.insert(name.to_owned(), count.into());
-            }
-        }
         Phase {
             name: written.name.clone(),
             model: match written.model {
@@ -293,7 +286,9 @@ impl Merged {
             service_us: Latency::from_nanoseconds(&self.service),
             schedule_lag_us: Latency::from_nanoseconds(&self.lag),
             end_to_end_us: Latency::from_nanoseconds(&self.end_to_end),
-            extra,
+            unsent,
+            blocked: self.blocked,
+            ..Phase::default()
         }
     }
 
@@ -304,7 +299,7 @@ impl Merged {
         offered: Option<f64>,
         achieved: f64,
         own_cores: f64,
-        spec: &TrialSpec,
+        spec: &TrialConfig,
     ) -> LoadVerdict {
         let late = offered.is_some()
             && self.blocked == 0

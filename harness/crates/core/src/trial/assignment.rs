@@ -7,13 +7,13 @@ use queuebench_queue::Assignment;
 use tokio::time::{sleep, timeout};
 
 use super::drain::QUEUE_POLL_INTERVAL;
-use super::{Topic, TrialSpec, subscription};
+use super::{Topic, TrialConfig, subscription};
 use crate::profile::{Consumers, Profile};
 
 /// A cooperative rebalance takes two rounds, each up to a heartbeat of three seconds.
 const BALANCE_LIMIT: Duration = Duration::from_secs(15);
 
-fn of_groups(queues: &[Arc<dyn Topic>], trial: &TrialSpec) -> Vec<Assignment> {
+fn of_groups(queues: &[Arc<dyn Topic>], trial: &TrialConfig) -> Vec<Assignment> {
     queues.iter().take(trial.profile.workload.topics.into()).flat_map(|topic| topic.assignments()).collect()
 }
 
@@ -32,7 +32,7 @@ fn is_balanced(Assignment { partitions, members }: &Assignment) -> bool {
 /// Between its two rounds, nobody reads the partitions that move. That wait would count as the server's latency.
 pub(super) async fn until_balanced(
     queues: &[Arc<dyn Topic>],
-    trial: &TrialSpec,
+    trial: &TrialConfig,
     is_coordinated: bool,
 ) -> bool {
     // The others start only once the first is ready, so they wait for it and not it for them.
@@ -51,7 +51,7 @@ pub(super) async fn until_balanced(
 }
 
 /// Only the server sees the members of other shards, of a stock client and of a composite's child.
-async fn until_stable_at_servers(queues: &[Arc<dyn Topic>], trial: &TrialSpec, members: usize) {
+async fn until_stable_at_servers(queues: &[Arc<dyn Topic>], trial: &TrialConfig, members: usize) {
     let workload = &trial.profile.workload;
     let is_stable = |found: &Assignment| found.members.len() >= members && is_balanced(found);
     for (topic, queue) in (0..workload.topics).zip(queues) {
@@ -71,7 +71,7 @@ fn first_members(profile: &Profile) -> usize {
 }
 
 /// How many consumers have no partition, and how many there are; `None` if the backend assigns none.
-pub(super) fn unassigned(queues: &[Arc<dyn Topic>], trial: &TrialSpec) -> Option<(usize, usize)> {
+pub(super) fn unassigned(queues: &[Arc<dyn Topic>], trial: &TrialConfig) -> Option<(usize, usize)> {
     let members: Vec<_> = of_groups(queues, trial).into_iter().flat_map(|group| group.members).collect();
     (!members.is_empty()).then(|| (members.iter().filter(|own| **own == 0).count(), members.len()))
 }

@@ -10,9 +10,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use procfs::process::{Process, Task};
-use queuebench_reports::record::{Bottleneck, Model, Phase};
+use queuebench_model::{Bottleneck, Model, Phase};
 
-use super::TrialSpec;
+use super::TrialConfig;
 use crate::clock::{self, Nanos, Pacing};
 use crate::profile::Profile;
 
@@ -46,7 +46,7 @@ pub(crate) struct ThreadTimes {
 impl ThreadTimes {
     /// Leaves out the threads whose work is what the trial measures: an embedded queue, and consumers with jobs. Also
     /// leaves out threads that spin between the slots of the phase, since they are always busy.
-    pub(crate) fn of_phase(spec: &TrialSpec, index: usize) -> Self {
+    pub(crate) fn of_phase(spec: &TrialConfig, index: usize) -> Self {
         let has_jobs = spec.profile.consumer().is_some();
         let spins = spec.profile.pacing == Pacing::Spin && spec.profile.phases[index].rate.is_some();
         Self::of(|name| {
@@ -99,7 +99,7 @@ pub(super) fn judge_thread(phase: &mut Phase, saturated: Option<Bottleneck>, gro
 
 /// Blames the window in the phases of a queue whose client waits `linger` for a batch.
 pub(super) fn judge_windows(phases: &mut [Phase], linger: Duration, profile: &Profile) {
-    let are_alike = profile.faults.is_empty() && profile.phases.iter().all(|phase| phase.payload.is_none());
+    let are_alike = !profile.has_faults() && profile.phases.iter().all(|phase| phase.payload.is_none());
     for at in 0..phases.len() {
         if let Some(window) = window(&phases[at], linger, if are_alike { phases } else { &[] }) {
             phases[at].set_bottleneck(window);
@@ -108,7 +108,7 @@ pub(super) fn judge_windows(phases: &mut [Phase], linger: Duration, profile: &Pr
 }
 
 fn window(phase: &Phase, linger: Duration, others: &[Phase]) -> Option<Bottleneck> {
-    if !is_held_back(phase) || phase.bottleneck().is_some() || phase.errors + phase.unknown > 0 {
+    if !is_held_back(phase) || phase.bottleneck.is_some() || phase.errors + phase.unknown > 0 {
         return None;
     }
     // By Little's law, a message stays this long in a full window.
@@ -125,7 +125,7 @@ fn window(phase: &Phase, linger: Duration, others: &[Phase]) -> Option<Bottlenec
 
 #[cfg(test)]
 mod tests {
-    use queuebench_reports::record::{Latency, LoadVerdict};
+    use queuebench_model::{Latency, LoadVerdict};
 
     use super::*;
 
@@ -136,7 +136,7 @@ mod tests {
             "achieved_per_s": per_s, "received_per_s": per_s, "load_verdict": "ok", "in_flight": 500,
             "response_us": none, "service_us": none, "schedule_lag_us": none, "end_to_end_us": none,
         });
-        serde_json::from_value(phase).unwrap()
+        serde_json::from_value::<queuebench_model::compat::Phase>(phase).unwrap().into()
     }
 
     fn open(per_s: f64, p50: f64) -> Phase {

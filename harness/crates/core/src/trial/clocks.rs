@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
-use queuebench_reports::histograms::{Histograms, Key, Kind, RangeError, Span, new_histogram};
-use queuebench_reports::record::Trial;
+use queuebench_model::Trial;
+use queuebench_model::histograms::{Histograms, Key, Kind, RangeError, Span, new_histogram};
 
 use crate::clock::Nanos;
 use crate::envelope::Envelope;

@@ -14,12 +14,11 @@ use super::clocks::ConsumerClock;
 use super::jobs::{Jobs, program, worker};
 use super::phase::ReplySender;
 use super::resubscribe::Resubscriber;
-use super::{Topic, TrialError, TrialSpec};
-use crate::clock;
+use super::{Topic, TrialConfig, TrialError};
 use crate::envelope::{Envelope, Received};
 use crate::ledger::{ConsumerLedger, Unusual};
 use crate::recorder::{Progress, ReceiveRecorder};
-use crate::runtime;
+use crate::{clock, runtime};
 
 /// The most deliveries taken at once; a consumer does not wait for a batch to fill.
 const BATCH: usize = 512;
@@ -69,7 +68,7 @@ pub(super) struct ConsumerSpec {
 /// Starts a consumer, which reports on `ready` when it has subscribed.
 pub(super) fn start(
     topic: Arc<dyn Topic>,
-    trial: TrialSpec,
+    trial: TrialConfig,
     spec: ConsumerSpec,
     jobs: Option<Arc<Jobs>>,
     ready: ReplySender,
@@ -102,7 +101,7 @@ pub fn subscription(trial_id: u64, topic: u16, group: u16) -> SubscribeOptions {
 
 /// All that a consumer's thread needs beside its queue.
 pub(crate) struct ConsumerTask {
-    pub(super) trial: TrialSpec,
+    pub(super) trial: TrialConfig,
     pub(super) spec: ConsumerSpec,
     pub(super) received: Arc<Progress>,
     pub(super) ready: ReplySender,
@@ -134,7 +133,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         }
     }
     let subscribe = || queue.subscriber(options.clone());
-    let subscribed = if absent && !trial.profile.faults.is_empty() {
+    let subscribed = if absent && trial.profile.has_faults() {
         match stop.run_until_cancelled(Box::pin(resubscriber.subscribe(subscribe))).await {
             Some(subscribed) => subscribed,
             None => return Ok(ConsumerResult { ledger, recorder, failed_acks: 0 }),
@@ -153,7 +152,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
     let _ = ready.map(|ready| ready.send(Ok(())));
     let mut batch = Vec::with_capacity(BATCH);
     // Tracking positions costs time and memory, and a log should change only after a fault.
-    let follows_log = !trial.profile.faults.is_empty();
+    let follows_log = trial.profile.has_faults();
     let stamp = trial.profile.stamp();
     let mut failed_acks = 0;
     let mut since_yield = 0;

@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use queuebench_model::Backlog;
 use queuebench_queue::{ClientErrors, Storage};
-use queuebench_reports::record::Backlog;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::assemble::{self, Collected, PhaseMark};
-use super::assignment;
 use super::barrier::Barrier;
 use super::bottleneck::{self, ThreadTimes};
 use super::consumer::PREFETCH;
@@ -20,7 +19,7 @@ use super::holdings::Holdings;
 use super::phase::{LEAD_NS, PhaseOrder, with_progress};
 use super::usage::OwnUsage;
 use super::workers::WorkerPool;
-use super::{ShardClocks, Topic, TrialError, TrialOutcome, TrialSpec};
+use super::{Measurement, ShardClocks, Topic, TrialConfig, TrialError, assignment};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Order, Snapshot};
 use crate::ledger::Ledger;
@@ -38,7 +37,7 @@ const BRIEF_DRAIN: Duration = Duration::from_secs(2);
 struct Coordinator<'a> {
     topics: &'a [Arc<dyn Topic>],
     plan: &'a Arc<Plan>,
-    spec: &'a TrialSpec,
+    spec: &'a TrialConfig,
     stop: &'a CancellationToken,
     clocks: Option<&'a Arc<ShardClocks>>,
 }
@@ -47,12 +46,12 @@ struct Coordinator<'a> {
 pub(crate) fn run_erased(
     topics: &[Arc<dyn Topic>],
     plan: &Arc<Plan>,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     stop: &CancellationToken,
     orders: Option<mpsc::Receiver<Order>>,
     clocks: Option<&Arc<ShardClocks>>,
     events: &mut dyn FnMut(Event),
-) -> Result<TrialOutcome, TrialError> {
+) -> Result<Measurement, TrialError> {
     assert_eq!(
         topics.len(),
         usize::from(spec.profile.queues()),
@@ -97,7 +96,7 @@ impl Coordinator<'_> {
         &self,
         mut barrier: Barrier,
         events: &mut dyn FnMut(Event),
-    ) -> Result<TrialOutcome, TrialError> {
+    ) -> Result<Measurement, TrialError> {
         let profile = &self.spec.profile;
         let window_ns = profile.window_ns();
         let windows = WindowClock::of(profile);
@@ -130,7 +129,7 @@ impl Coordinator<'_> {
                     ordered_start.unwrap_or_else(|| clock::now() + LEAD_NS)
                 }
             };
-            if self.stop.is_cancelled() || profile.skips_phase(index) {
+            if self.stop.is_cancelled() || self.spec.skips_phase(index) {
                 break;
             }
             match self.phase(&pool, index, (origin, start), &mut backlog, events).await {
@@ -228,10 +227,10 @@ impl Coordinator<'_> {
             bottleneck::judge_windows(&mut outcome.trial.phases, self.topics[0].abilities().linger, profile);
         }
         if let Some(limit) = super::delivery_limit::effect(&*self.topics[0], jobs.as_deref(), profile) {
-            outcome.trial.set_delivery_limit(&limit);
+            outcome.trial.delivery_limit = Some(limit);
         }
         if let Some(holdings) = holdings {
-            outcome.trial.set_holdings(&holdings.count(self.topics));
+            outcome.trial.holdings = holdings.count(self.topics);
         }
         if let Some(jobs) = jobs {
             jobs.describe(&mut outcome.trial);
@@ -241,21 +240,15 @@ impl Coordinator<'_> {
         }
         for (phase, counts) in outcome.trial.phases.iter_mut().zip(unassigned) {
             if let Some((idle, all)) = counts {
-                phase.set_unassigned(idle, all);
+                phase.unassigned = Some((idle as u64, all as u64));
             }
         }
-        if let Some(doubt) = &doubt {
-            outcome.trial.set_doubt(doubt);
-        }
-        if let Some(answer) = &gone {
-            outcome.trial.set_queue_gone(answer);
-        }
-        outcome.trial.set_rejections(&outcome.ledger.rejections(&errors));
-        outcome.trial.set_consumer_restarts(errors.consumer_restarts());
-        if let Some(error) = errors.most_frequent() {
-            outcome.trial.set_client_errors(errors.count(), error);
-        }
-        outcome.ledger.judge_trial(&mut outcome.trial, promise, groups);
+        outcome.trial.doubt = doubt;
+        outcome.trial.queue_gone = gone;
+        outcome.trial.rejections = outcome.ledger.rejections(&errors).into_iter().collect();
+        outcome.trial.consumer_restarts = errors.consumer_restarts();
+        outcome.trial.client_errors = errors.most_frequent().map(|error| (errors.count(), error.to_owned()));
+        outcome.ledger.give_verdict(&mut outcome.trial, promise, groups);
         super::evidence::add(&mut outcome, self.plan, self.spec, self.topics[0].program());
         Ok(outcome)
     }
@@ -324,7 +317,7 @@ impl Coordinator<'_> {
         };
         let parity = with_progress(work, || pool.totals(origin), &pool.halt, self.stop, events).await?;
         if was_full {
-            let doubt = if profile.faults.is_empty() { "" } else { ", unless a fault held the producers up" };
+            let doubt = if !profile.has_faults() { "" } else { ", unless a fault held the producers up" };
             let name = &phase.name;
             let text = format!(
                 "phase {name}: the queue was full and took no more until consumers received again; it needs room for \

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use queuebench_model::Doubt;
 use queuebench_queue::{ClientErrors, Depth, DepthError};
-use queuebench_reports::record::Doubt;
 use tokio::time::{sleep, timeout};
 
 use super::Topic;
@@ -43,7 +43,7 @@ struct Gone {
 
 impl<'a> Drain<'a> {
     pub(super) fn new(topics: &'a [Arc<dyn Topic>], pool: &'a WorkerPool, profile: &Profile) -> Self {
-        let had_server_fault = profile.faults.iter().any(|fault| !fault.kind.hits_client());
+        let had_server_fault = profile.timeline().into_iter().any(|fault| !fault.hits_client());
         Self { topics, pool, empty_since: None, is_exhausted: false, had_server_fault, gone: None }
     }
 
@@ -126,8 +126,8 @@ impl<'a> Drain<'a> {
     /// Whether deliveries may have gone astray, so that the server holds them until its ack wait ends.
     fn may_redeliver(&self, profile: &Profile) -> bool {
         let were_present = profile.phases.iter().any(|phase| phase.consumers != Consumers::Absent);
-        let was_disturbed = !profile.faults.is_empty() || client_errors(self.topics).count() > 0;
-        were_present && was_disturbed || profile.faults.iter().any(|fault| fault.kind.hits_client())
+        let was_disturbed = profile.has_faults() || client_errors(self.topics).count() > 0;
+        were_present && was_disturbed || profile.timeline().into_iter().any(|fault| fault.hits_client())
     }
 
     fn arrival(&self) -> Arrival {

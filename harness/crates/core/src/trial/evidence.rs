@@ -1,15 +1,15 @@
 //! Adds the evidence about single messages to a trial that has ended.
 
-use queuebench_reports::record::{DeliveryEvidence, MessageEvidence};
+use queuebench_model::{DeliveryEvidence, MessageEvidence};
 
-use super::{TrialOutcome, TrialSpec};
+use super::{Measurement, TrialConfig};
 use crate::clock::{self, Nanos};
 use crate::plan::Plan;
 use crate::subject::program::{History, Program};
 
 /// One shard of several keeps what it noted, since only the merged ledger shows which messages are missing.
-pub(super) fn add(outcome: &mut TrialOutcome, plan: &Plan, spec: &TrialSpec, program: Option<&Program>) {
-    let TrialOutcome { trial, ledger, started_ns, .. } = outcome;
+pub(super) fn add(outcome: &mut Measurement, plan: &Plan, spec: &TrialConfig, program: Option<&Program>) {
+    let Measurement { trial, ledger, started_ns, .. } = outcome;
     ledger.shift(-clock::seconds(*started_ns));
     if spec.shard.of > 1 {
         return;

@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use queuebench_model::Holding;
 use queuebench_queue::composite::{ChildSet, CopyWatcher};
 use queuebench_queue::message::MessageId;
 use queuebench_queue::{ClientErrors, DepthError, Queue, RejectReason};
-use queuebench_reports::record::Holding;
 use tokio::time::{sleep, timeout};
 
 use super::arrival::RECOVERY;
 use super::drain::QUEUE_POLL_INTERVAL;
-use super::{Topic, TrialSpec};
+use super::{Topic, TrialConfig};
 use crate::envelope::read_message_id;
 use crate::ledger::SeqSet;
 
@@ -94,7 +94,7 @@ impl CopyWatcher for Holdings {
 
 impl Holdings {
     /// Begins to watch the queues; `None` unless they are composites. Call it before they have clients.
-    pub(super) fn watch(topics: &[Arc<dyn Topic>], trial: &TrialSpec) -> Option<Arc<Self>> {
+    pub(super) fn watch(topics: &[Arc<dyn Topic>], trial: &TrialConfig) -> Option<Arc<Self>> {
         let names = topics.first()?.composite()?.children();
         let children = names.map(|name| Child { name: name.to_owned(), ..Child::default() }).collect();
         let holdings = Arc::new(Self { trial_id: trial.trial_id, children });

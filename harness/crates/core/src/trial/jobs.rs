@@ -11,14 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
+use queuebench_model::{Latency, Trial};
 use queuebench_queue::message::Message;
 use queuebench_queue::{Abilities, QueueError};
-use queuebench_reports::record::{Latency, Trial};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::consumer::{ConsumerResult, RETRY_PAUSE};
-use super::{Topic, TrialSpec};
+use super::{Topic, TrialConfig};
 use crate::clock::{self, Nanos};
 use crate::plan::Plan;
 use crate::profile::{Consumer, EventKind, Member, Model};
@@ -31,6 +31,7 @@ mod restarts;
 mod tally;
 pub(super) mod worker;
 
+use crate::handler::Handler;
 use client::Sink;
 use tally::Tally;
 pub(crate) use tally::first_work;
@@ -38,6 +39,7 @@ pub(crate) use tally::first_work;
 /// What the working consumers of a trial share.
 pub(super) struct Jobs {
     settings: Consumer,
+    handler: Option<Handler>,
     /// The consumers of each group.
     pub(super) members: Vec<Member>,
     abilities: Abilities,
@@ -58,7 +60,7 @@ impl Jobs {
     pub(super) fn prepare(
         queues: &[Arc<dyn Topic>],
         plan: &Plan,
-        trial: &TrialSpec,
+        trial: &TrialConfig,
     ) -> Result<Option<Arc<Self>>, QueueError> {
         let profile = &trial.profile;
         // A program's workers report jobs even if those take no time.
@@ -71,10 +73,8 @@ impl Jobs {
         }
         let (topics, dead_letters) = queues.split_at(profile.workload.topics.into());
         // After a fault, RabbitMQ may hold a dead letter for minutes where no depth shows it. It would count as lost.
-        let address = dead_letters
-            .first()
-            .filter(|_| profile.faults.is_empty())
-            .and_then(|it| it.dead_letter_address());
+        let address =
+            dead_letters.first().filter(|_| !profile.has_faults()).and_then(|it| it.dead_letter_address());
         let server_moves_dead_letters =
             address.is_some_and(|to| topics.iter().all(|topic| topic.send_dead_letters_to(to)));
         for topic in topics {
@@ -90,7 +90,8 @@ impl Jobs {
             settings: settings.clone(),
             members,
             abilities,
-            keys: if settings.handler.is_some() { plan.keys.clone() } else { Vec::new() },
+            handler: trial.user_code.handler.clone(),
+            keys: if trial.user_code.handler.is_some() { plan.keys.clone() } else { Vec::new() },
             server_moves_dead_letters,
             dead_letters: OnceLock::new(),
             origin: watch::Sender::new(None),
@@ -189,11 +190,11 @@ impl Jobs {
             let mut figures = counted.figures();
             figures.busy = busy.collect();
             figures.least_time_s = (self.settings.delay.0 + self.settings.work.mean()).as_secs_f64();
-            if self.settings.handler.is_some() {
+            if self.handler.is_some() {
                 figures.least_time_s += figures.work_s / (figures.deliveries - figures.cleared).max(1) as f64;
             }
             (figures.concurrency, figures.prefetch) = (self.settings.concurrency, self.settings.prefetch());
-            let retries = self.settings.fails() || self.settings.handler.is_some() && figures.retries > 0;
+            let retries = self.settings.fails() || self.handler.is_some() && figures.retries > 0;
             figures.retry_method = self.abilities.retry.filter(|_| retries).map(str::to_owned);
             figures.server_moved_dead_letters = self.server_moves_dead_letters;
             // Each group of each topic has the limit to itself.
@@ -206,9 +207,9 @@ impl Jobs {
             let strands =
                 self.abilities.strands_on_leave.filter(|_| self.settings.has_event(EventKind::Leave));
             figures.stranded_s = strands.and_then(|wait| stranded_s(wait, &figures.waiting_us));
-            phase.set_consumers(&figures);
+            phase.consumers = Some(figures);
         }
-        trial.set_consumer_periods(&tally.periods());
+        trial.consumer_periods = tally.periods();
     }
 }
 

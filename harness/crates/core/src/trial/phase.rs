@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::{SETTLE_DEADLINE, TrialError, TrialSpec};
+use super::{SETTLE_DEADLINE, TrialConfig, TrialError};
 use crate::clock::{self, Nanos, Pacing, SLICE_NS};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
@@ -60,7 +60,7 @@ impl PhaseOrder {
         start: Nanos,
         of: u16,
         plan: &Plan,
-        spec: &TrialSpec,
+        spec: &TrialConfig,
         halt: &Halt,
     ) -> Self {
         let part = &plan.phases[index];
@@ -75,7 +75,7 @@ impl PhaseOrder {
             pacing: spec.profile.pacing,
             slack_ns: clock::nanos(spec.profile.pacing_slack()),
             halt: halt.clone(),
-            load_end: (index + 1 == plan.phases.len()).then(|| spec.profile.load_end.clone()),
+            load_end: (index + 1 == plan.phases.len()).then(|| spec.load_end.clone()),
         }
     }
 
@@ -105,11 +105,11 @@ impl PhaseOrder {
     pub(crate) async fn until_done(&self, answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
         tokio::select! {
             done = self.until_sent(answers, who) => done,
-            never = self.end_overtime() => never,
+            never = self.end_extension() => never,
         }
     }
 
-    async fn end_overtime(&self) -> ! {
+    async fn end_extension(&self) -> ! {
         if let Some(load_end) = &self.load_end {
             let at_least = load_end.last_phase().await;
             let elapsed = Duration::from_nanos(clock::now().saturating_sub(self.start));

@@ -11,12 +11,11 @@ use tokio::sync::mpsc;
 use super::pacer::Pacer;
 use super::phase::{Inbox, Orders, PhaseOrder, ReplySender};
 use super::sender::{BATCH_MAX, ScheduledSend, Sender, Settlement};
-use super::{SETTLE_DEADLINE, Topic, TrialError, TrialSpec, users};
-use crate::clock;
+use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError, users};
 use crate::ledger::ProducerLedger;
 use crate::plan::{Plan, Schedule};
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
-use crate::runtime;
+use crate::{clock, runtime};
 
 /// A producer's results.
 #[derive(Debug)]
@@ -51,7 +50,7 @@ pub(super) struct ProducerSpec {
 pub(super) fn start(
     topic: Arc<dyn Topic>,
     plan: Arc<Plan>,
-    trial: TrialSpec,
+    trial: TrialConfig,
     spec: ProducerSpec,
     ready: ReplySender,
 ) -> std::io::Result<ProducerHandle> {
@@ -81,7 +80,7 @@ pub(super) fn start(
 /// All that a producer's thread needs beside its queue.
 pub(crate) struct ProducerTask {
     plan: Arc<Plan>,
-    trial: TrialSpec,
+    trial: TrialConfig,
     spec: ProducerSpec,
     settlement: Arc<Settlement>,
     sent: Arc<Progress>,

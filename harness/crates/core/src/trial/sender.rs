@@ -196,7 +196,7 @@ impl<P: Publisher> Sender<P> {
         sent: Arc<Progress>,
         plan: Arc<Plan>,
         recorder: SendRecorder,
-        spec: &super::TrialSpec,
+        spec: &super::TrialConfig,
     ) -> Self {
         Self {
             id,
@@ -208,7 +208,7 @@ impl<P: Publisher> Sender<P> {
             plan,
             trial_id: spec.trial_id,
             message_ids: spec.message_ids,
-            messages: spec.profile.messages().cloned(),
+            messages: spec.user_code.messages.clone(),
             stamp: spec.profile.stamp(),
             sequence: 0,
             ids: Blocks::default(),

@@ -1,11 +1,18 @@
 //! Trials over the null subject, which check the harness's own accounting.
 
+use std::sync::Arc;
+
+use queuebench_model::LoadVerdict;
+use queuebench_queue::Queue;
 use queuebench_queue::memory::{FullPolicy, Memory, MemoryConfig};
 use queuebench_queue::message::Message;
-use queuebench_reports::record::LoadVerdict;
+use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::event::Event;
 use crate::ledger::{Ledger, ProducerLedger};
+use crate::plan::{Plan, Shard};
+use crate::profile::{MessageIds, Profile};
 use crate::recorder::{AckRecorder, SendRecorder, WindowClock, Windows};
 use crate::subject::null::Null;
 
@@ -288,14 +295,14 @@ fn a_generator_that_skips_is_caught_with_the_exact_count() {
             after: parts::OwnUsage::default(),
         };
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(Null::default().promise(), 0);
-        parts::assemble(collected, &plan, &spec, 0, &judge, &mut |_| {}).unwrap().trial
+        parts::assemble(collected, &plan, &spec.clone().into(), 0, &judge, &mut |_| {}).unwrap().trial
     };
     let honest = outcome_without(&[]);
-    assert_eq!(honest.phases[0].extra.get("unsent"), None);
+    assert_eq!(honest.phases[0].unsent, 0);
     assert_eq!(honest.phases[0].load_verdict, LoadVerdict::Ok);
     // Three of a thousand: far too few to show in the rate.
     let liar = outcome_without(&[0, 499, 500]);
-    assert_eq!(liar.phases[0].extra["unsent"], 3);
+    assert_eq!(liar.phases[0].unsent, 3);
     assert_eq!(liar.phases[0].load_verdict, LoadVerdict::OfferedRateNotReached);
     assert_eq!(liar.delivery.lost, 0, "what was never sent is not lost");
 }

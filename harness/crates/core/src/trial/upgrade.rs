@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use queuebench_reports::record::{Phase, Trial, Upgrade, UpgradeLatency};
+use queuebench_model::{Phase, Trial, Upgrade, UpgradeLatency};
 
 use crate::recorder::{WindowSeries, window_histogram};
 
@@ -24,7 +24,7 @@ pub(super) fn add(
         upgrade.response_p95_us = latency(responses, &periods);
         upgrade.end_to_end_p95_us = latency(deliveries, &periods);
     }
-    trial.set_upgrades(&measured);
+    trial.upgrades = measured;
 }
 
 /// The windows before, during and after an upgrade. The first and the last stay within a phase, since another phase

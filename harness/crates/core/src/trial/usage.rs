@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use procfs::process::Process;
-use queuebench_reports::record::Usage;
+use queuebench_model::Usage;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::traffic::Traffic;

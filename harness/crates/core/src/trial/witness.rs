@@ -6,16 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_reports::record::{Trial, Witness};
+use queuebench_model::{Trial, Witness};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::{Topic, TrialError, TrialOutcome, TrialSpec, run_erased};
+use super::{Measurement, Topic, TrialConfig, TrialError, run_erased};
 use crate::event::{Event, Order};
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
-use crate::profile::{Consumers, EndOrder, Fault, Profile};
+use crate::profile::{Consumers, EndOrder, LoadEnd, Profile, ScheduledFault};
 use crate::units::Span;
+use crate::user_code::UserCode;
 
 /// One message every 5 ms finds a server that flushes even a little late.
 const POWER_CUT_RATE_PER_S: u64 = 200;
@@ -27,29 +28,29 @@ const MESSAGES_MAX: u64 = 50_000;
 /// Whether a server starts again after consumers have subscribed. An upgrade may last until they do.
 pub(crate) fn is_needed(profile: &Profile) -> bool {
     let has_upgrade = profile.timeline().iter().any(|fault| fault.release().is_some());
-    has_upgrade || faults_while_read(profile).any(|fault| fault.kind.can_wipe())
+    has_upgrade || faults_while_read(profile).any(|fault| fault.can_wipe())
 }
 
 /// Whether the witness must find out what a server has not flushed.
 pub(crate) fn meets_power_cut(profile: &Profile) -> bool {
-    faults_while_read(profile).any(|fault| fault.kind.cuts_power())
+    faults_while_read(profile).any(|fault| fault.cuts_power())
 }
 
-fn faults_while_read(profile: &Profile) -> impl Iterator<Item = &Fault> {
+fn faults_while_read(profile: &Profile) -> impl Iterator<Item = ScheduledFault> {
     let absent = profile.phases.iter().take_while(|phase| phase.consumers == Consumers::Absent);
     let unread: Duration = absent.map(|phase| phase.duration.0).sum();
-    profile.faults.iter().filter(move |fault| fault.at.0 >= unread)
+    profile.timeline().into_iter().filter(move |fault| fault.at.0 >= unread)
 }
 
 /// Runs `load` on `loaded` with a witness in `queues` beside it, and judges both as one trial.
 pub(crate) fn run_beside(
     queues: &[Arc<dyn Topic>],
     loaded: &dyn Topic,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
-    load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<TrialOutcome, TrialError>,
-) -> Result<TrialOutcome, TrialError> {
+    load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<Measurement, TrialError>,
+) -> Result<Measurement, TrialError> {
     let workload = &spec.profile.workload;
     let has_power_cut = meets_power_cut(&spec.profile);
     // In a power cut its messages have always counted as the trial's own. That needs a queue of the subject's kind.
@@ -58,13 +59,15 @@ pub(crate) fn run_beside(
     let rate = (MESSAGES_MAX / spec.profile.planned_duration().as_secs().max(1)).clamp(1, highest_rate);
     let mut own_profile = profile(&spec.profile, rate);
     own_profile.workload.topics = queues.len().try_into().unwrap_or(u16::MAX);
-    let own = TrialSpec {
+    let own = TrialConfig {
         profile: Arc::new(own_profile),
         shard: Shard::WHOLE,
         first_topic: spec.first_topic + spec.profile.queues(),
+        user_code: UserCode::default(),
+        load_end: LoadEnd::default(),
         ..spec.clone()
     };
-    let load_end = own.profile.load_end.clone();
+    let load_end = own.load_end.clone();
     let stop = stop.child_token();
     let (begin, orders) = mpsc::channel(1);
     let (ready, is_ready) = oneshot::channel();
@@ -89,7 +92,7 @@ pub(crate) fn run_beside(
             if let Event::Draining { .. } = event
                 && spec.profile.has_rolling_fault()
             {
-                // Its overtime ends with that of the load.
+                // Its extension ends with that of the load.
                 load_end.announce(EndOrder { last_phase: Duration::ZERO, upgrades: Vec::new() });
             }
             events(event);
@@ -116,28 +119,21 @@ pub(crate) fn run_beside(
         );
         events(Event::Warning { text });
     }
-    if let Some(mut evidence) = witness.evidence() {
+    if let Some(mut evidence) = witness.evidence.clone() {
         evidence.messages.iter_mut().for_each(|message| message.witness = true);
         outcome.trial.add_evidence(evidence);
     }
-    let mut holdings = outcome.trial.holdings();
-    for (holding, of_witness) in holdings.iter_mut().zip(witness.holdings()) {
+    for (holding, of_witness) in outcome.trial.holdings.iter_mut().zip(&witness.holdings) {
         if of_witness.is_read_to_end {
             holding.lost_of_witness = of_witness.missing;
         }
     }
-    outcome.trial.set_holdings(&holdings);
     let not_verified = witness.outcome().cause().map(str::to_owned);
     let before_fault = acknowledged_before_fault(&witness, &spec.profile);
     let violation_kinds = witness.violations().iter().map(|violation| violation.kind).collect();
-    outcome.trial.set_witness(&Witness {
-        delivery: witness.delivery,
-        not_verified,
-        is_apart,
-        before_fault,
-        violation_kinds,
-    });
-    outcome.ledger.judge_trial(
+    outcome.trial.witness =
+        Some(Witness { delivery: witness.delivery, not_verified, is_apart, before_fault, violation_kinds });
+    outcome.ledger.give_verdict(
         &mut outcome.trial,
         Ledger::promise_to(workload.has_keys(), loaded.promise()),
         workload.groups,
@@ -147,7 +143,7 @@ pub(crate) fn run_beside(
 
 /// A lower bound: it counts whole windows, and a fault may come later than planned.
 fn acknowledged_before_fault(witness: &Trial, load: &Profile) -> u64 {
-    let first = load.faults.iter().filter(|fault| fault.kind.can_wipe()).map(|fault| fault.at.0).min();
+    let first = load.timeline().into_iter().filter(|fault| fault.can_wipe()).map(|fault| fault.at.0).min();
     let first_s = first.unwrap_or_default().as_secs_f64();
     let windows = witness.series.windows.iter();
     windows
@@ -164,6 +160,6 @@ pub(crate) fn profile(load: &Profile, rate: u64) -> Profile {
     let mut profile = Profile::parse(&text, "witness").expect("the text is a profile at any rate");
     profile.phases[0].duration = Span(load.planned_duration());
     profile.drain_deadline = load.drain_deadline;
-    profile.faults = load.faults.iter().copied().filter(|fault| !fault.kind.hits_client()).collect();
+    profile.set_timeline(load.timeline().into_iter().filter(|fault| !fault.hits_client()).collect());
     profile
 }

@@ -18,7 +18,7 @@ use super::jobs::Jobs;
 use super::phase::{Halt, PhaseOrder, ReplyReceiver, all_answered};
 use super::producer::{self, ProducerHandle, ProducerResult, ProducerSpec};
 use super::resubscribe::Resubscriber;
-use super::{SETTLE_DEADLINE, Topic, TrialError, TrialSpec};
+use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
 use crate::event::Snapshot;
 use crate::ledger::ConsumerLedger;
@@ -54,7 +54,7 @@ impl WorkerPool {
     pub(super) async fn spawn(
         topics: &[Arc<dyn Topic>],
         plan: &Arc<Plan>,
-        trial: &TrialSpec,
+        trial: &TrialConfig,
         windows: &WindowClock,
         clocks: Option<&Arc<ShardClocks>>,
     ) -> Result<Self, TrialError> {
@@ -77,7 +77,7 @@ impl WorkerPool {
             last_received: Arc::new(AtomicU64::new(clock::now())),
             subscription_errors: Arc::default(),
             groups: u64::from(workload.groups),
-            has_faults: !trial.profile.faults.is_empty(),
+            has_faults: trial.profile.has_faults(),
             jobs: Jobs::prepare(topics, plan, trial)?,
         };
         let mut ready = Vec::new();
@@ -300,7 +300,7 @@ impl WorkerPool {
 }
 
 /// What the evidence calls a consumer. It counts from 1.
-fn consumer_name(trial: &TrialSpec, topic: u16, group: u16, index: u16) -> String {
+fn consumer_name(trial: &TrialConfig, topic: u16, group: u16, index: u16) -> String {
     let workload = &trial.profile.workload;
     if topic == workload.topics {
         return "the reader of the dead letters".to_owned();

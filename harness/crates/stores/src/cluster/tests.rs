@@ -10,7 +10,7 @@ use queuebench_harness::event::Event;
 use queuebench_harness::plan::{Plan, Shard};
 use queuebench_harness::profile::{MessageIds, Profile};
 use queuebench_harness::trial::TrialSpec;
-use queuebench_reports::record::{DeliveryVerdict, Trial};
+use queuebench_model::{DeliveryVerdict, Trial};
 use queuebench_system::cluster::placement::partition_of;
 use tokio_util::sync::CancellationToken;
 
@@ -154,7 +154,7 @@ fn trial(lies: &[Lie]) -> (Trial, Vec<String>) {
         }
     };
     let outcome = super::run(&config, &plan, &spec, &CancellationToken::new(), &mut hear);
-    (outcome.expect("a trial").trial, warnings)
+    (outcome.expect("a trial").trial.into(), warnings)
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn a_correct_cluster_has_no_findings() {
 #[test]
 fn rejections_have_the_words_of_the_node() {
     let (trial, _) = trial(&[Lie::RefusedWrite]);
-    assert_eq!(Vec::from_iter(trial.rejections()), [("503 Service Unavailable: no leader", 5)]);
+    assert_eq!(trial.rejections, [("503 Service Unavailable: no leader".to_owned(), 5)]);
 }
 
 #[test]

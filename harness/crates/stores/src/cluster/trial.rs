@@ -7,8 +7,8 @@ use queuebench_harness::event::Event;
 use queuebench_harness::operation;
 use queuebench_harness::plan::Plan;
 use queuebench_harness::runtime::{block_on_local, on_this_thread};
-use queuebench_harness::trial::{TrialOutcome, TrialSpec};
-use queuebench_reports::record::ViolationKind;
+use queuebench_harness::trial::{Measurement, TrialConfig};
+use queuebench_model::ViolationKind;
 use tokio_util::sync::CancellationToken;
 
 use super::check::{KeysOnNode, held};
@@ -23,13 +23,13 @@ const NAMED_MAX: usize = 3;
 ///
 /// # Errors
 /// When the profile names an unknown operation, or the load cannot be run.
-pub fn run(
+pub fn measure(
     config: &ClusterConfig,
     plan: &Arc<Plan>,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
-) -> anyhow::Result<TrialOutcome> {
+) -> anyhow::Result<Measurement> {
     let phases = &spec.profile.phases;
     let operations = phases
         .iter()
@@ -37,8 +37,7 @@ pub fn run(
         .collect::<Result<Vec<_>, _>>()
         .map_err(anyhow::Error::msg)?;
     let cluster = Arc::new(Cluster { config: config.clone(), plan: Arc::clone(plan), operations });
-    let outcome = operation::run(&cluster, plan, spec, stop, events)?;
-    let (mut trial, leaves) = (outcome.trial, outcome.leaves);
+    let (mut trial, leaves) = operation::measure(&cluster, plan, spec, stop, events)?;
     rejections::record(&mut trial.trial, leaves.iter().map(|left| &left.rejections));
 
     let written: Vec<Written> = leaves.iter().flat_map(|left| left.written.iter().cloned()).collect();

@@ -10,8 +10,8 @@ use queuebench_harness::event::Event;
 use queuebench_harness::operation;
 use queuebench_harness::plan::Plan;
 use queuebench_harness::runtime::{block_on_local, on_this_thread};
-use queuebench_harness::trial::{TrialOutcome, TrialSpec};
-use queuebench_reports::record::{DeliveryVerdict, ViolationKind};
+use queuebench_harness::trial::{Measurement, TrialConfig};
+use queuebench_model::{DeliveryVerdict, ViolationKind};
 use tokio_util::sync::CancellationToken;
 
 use super::client::Client;
@@ -31,14 +31,14 @@ const FILL_MAX: usize = 100_000;
 ///
 /// # Errors
 /// When the store cannot be used at all.
-pub fn run(
+pub fn measure(
     config: &StoreConfig,
     plan: &Arc<Plan>,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     out: &Path,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
-) -> anyhow::Result<(TrialOutcome, StoreResult)> {
+) -> anyhow::Result<(Measurement, StoreResult)> {
     match config.api {
         Api::Kv => with_client::<HttpClient>(config, plan, spec, out, stop, events),
         Api::Etcd => with_client::<EtcdClient>(config, plan, spec, out, stop, events),
@@ -48,11 +48,11 @@ pub fn run(
 fn with_client<C: Client>(
     config: &StoreConfig,
     plan: &Arc<Plan>,
-    spec: &TrialSpec,
+    spec: &TrialConfig,
     out: &Path,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
-) -> anyhow::Result<(TrialOutcome, StoreResult)> {
+) -> anyhow::Result<(Measurement, StoreResult)> {
     let phases = &spec.profile.phases;
     let operations = phases
         .iter()
@@ -76,12 +76,13 @@ fn with_client<C: Client>(
         operations,
         client: PhantomData,
     });
-    let outcome = operation::run(&store, plan, spec, stop, events)?;
-    let (mut trial, leaves) = (outcome.trial, outcome.leaves);
+    let (mut trial, leaves) = operation::measure(&store, plan, spec, stop, events)?;
     rejections::record(&mut trial.trial, leaves.iter().map(|left| &left.rejections));
 
     let new_leaders = leaves.iter().flat_map(|left| &left.new_leaders);
-    trial.trial.add_new_leaders(new_leaders.map(|at| at.saturating_sub(trial.started_ns)).collect());
+    if let Some(times) = &mut trial.trial.message_times {
+        times.new_leaders.extend(new_leaders.map(|at| at.saturating_sub(trial.started_ns)));
+    }
 
     let mut findings = Vec::new();
     let written: BTreeSet<u32> =
@@ -137,7 +138,7 @@ fn with_client<C: Client>(
     Ok((trial, result))
 }
 
-fn judge(trial: &mut TrialOutcome, verdict: Verdict, lost: u64, findings: &[String]) {
+fn judge(trial: &mut Measurement, verdict: Verdict, lost: u64, findings: &[String]) {
     let delivery = &mut trial.trial.delivery;
     delivery.promise.delivery = "linearizable".to_owned();
     delivery.lost = lost;

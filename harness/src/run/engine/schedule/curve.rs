@@ -6,8 +6,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use queuebench_reports::record::{RateStep, Run, Stage, StepLimit, Subject, Trial};
-use queuebench_reports::statistics::{Curve, CurvePoint, TRIALS_MIN};
+use queuebench_model::{RateStep, Stage, StepLimit, Subject, TRIALS_MIN, Trial};
+use queuebench_reports::run::Run;
+use queuebench_reports::statistics::{Curve, CurvePoint, rate_step};
 
 use super::{Keep, Purpose, Rounds, Schedule, Step, Turn};
 use crate::profile::Profile;
@@ -96,7 +97,7 @@ impl Climbs {
         if self.climbers[at].has_ended {
             return None;
         }
-        let curve_of = |subject: &Subject| Curve::of(&subject.curve().steps);
+        let curve_of = |subject: &Subject| Curve::of(&subject.curve.steps);
         let all: Vec<Curve> = record.subjects.iter().map(curve_of).collect();
         let own = curve_of(record.subjects.iter().find(|subject| subject.name == request.name)?);
         let mut rates_per_s = lacking(&own, &all, self.task.first_per_s);
@@ -181,10 +182,10 @@ impl Climbs {
         let mut steps = measured_steps(&self.task, cell, &turn.profile, trial);
         let has_failures = trial.delivery.rejected + trial.delivery.unknown > 0;
         let is_overload =
-            has_failures || trial.cut_short().is_some() || steps.iter().any(|step| !step.kept_up);
+            has_failures || trial.cut_short.clone().is_some() || steps.iter().any(|step| !step.kept_up);
         subject.count_trial(Stage::Curve, is_overload, trial);
         let doubt = trial.outcome().cause().map(str::to_owned).filter(|_| !is_overload);
-        if let Some(cause) = trial.cut_short() {
+        if let Some(cause) = trial.cut_short.clone() {
             climber.end(subject, cause);
         } else if !trial.delivery.violations.is_empty() {
             climber.end(subject, "it broke its promise".to_owned());
@@ -196,7 +197,7 @@ impl Climbs {
         } else if climber.climbs >= CLIMBS_MAX {
             climber.end(subject, format!("its end moved for {CLIMBS_MAX} trials"));
         }
-        subject.change_curve(|curve| curve.steps.extend(&steps));
+        subject.curve.steps.extend(&steps);
         Some(line(&steps))
     }
 }
@@ -211,7 +212,7 @@ impl Climber {
 
     fn end(&mut self, subject: &mut Subject, cause: String) {
         self.has_ended = true;
-        subject.change_curve(|curve| curve.ended_early = Some(cause));
+        subject.curve.ended_early = Some(cause);
     }
 }
 
@@ -260,7 +261,7 @@ impl Schedule for Climbs {
         match result {
             TrialResult::Whole(finished) if finished.trial().outcome().cause().is_none() => {
                 let steps = measured_steps(&self.task, cell, &turn.profile, finished.trial());
-                subject.change_curve(|curve| curve.steps.extend(steps));
+                subject.curve.steps.extend(steps);
             }
             // The run reports that already, and climbs would fare no better.
             _ => self.climbers[turn.cell].fail(subject, "its trials gave no sound result".to_owned()),
@@ -306,7 +307,8 @@ fn lacking(own: &Curve, all: &[Curve], first_per_s: f64) -> Vec<f64> {
 
 /// The whole steps of a trial.
 fn measured_steps(task: &CurveTask, cell: &Cell, profile: &Profile, trial: &Trial) -> Vec<RateStep> {
-    let whole = &trial.phases[..trial.phases.len().saturating_sub(usize::from(trial.cut_short().is_some()))];
+    let whole =
+        &trial.phases[..trial.phases.len().saturating_sub(usize::from(trial.cut_short.clone().is_some()))];
     let step = |(name, per_s): (&str, f64)| {
         judge(cell, profile, trial, whole.iter().position(|phase| phase.name == name)?, per_s)
     };
@@ -322,7 +324,7 @@ pub(super) fn judge(
     offered_per_s: f64,
 ) -> Option<RateStep> {
     let groups = cell.has_consumers().then_some(profile.workload.groups.into());
-    let mut step = RateStep { offered_per_s, ..RateStep::of(trial, trial.phases.get(index)?, groups)? };
+    let mut step = RateStep { offered_per_s, ..rate_step(trial, trial.phases.get(index)?, groups)? };
     let worker_limit_per_s = profile.worker_limit_per_s().unwrap_or(f64::INFINITY);
     // A short step cannot show a backlog that grows by a few percent, but arithmetic does.
     step.kept_up &= offered_per_s <= worker_limit_per_s;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use queuebench_reports::gate::Slo;
-use queuebench_reports::objective::{Assessment, Verdict};
-use queuebench_reports::record::{
-    Capacity, CapacityLimit, CapacitySearch, HoldResult, Incident, Probe, ProbeKind, RateStep, Run, Stage,
-    Subject,
+use queuebench_model::{
+    Capacity, CapacityLimit, CapacitySearch, HoldResult, Probe, ProbeKind, RateStep, Stage, Subject, Verdict,
 };
+use queuebench_reports::gate::Slo;
+use queuebench_reports::objective::Assessment;
+use queuebench_reports::run::Run;
 
 use super::probe::{self, Judged};
 use super::{Keep, Purpose, Schedule, Step, Turn, curve};
@@ -87,7 +87,7 @@ impl Schedule for Holds {
             }
         };
         // A trial that ended before its first phase has no place for the cause.
-        let cut = trial.cut_short().or_else(|| is_interrupted.then(|| INTERRUPTED.to_owned()));
+        let cut = trial.cut_short.clone().or_else(|| is_interrupted.then(|| INTERRUPTED.to_owned()));
         if let (Some(phase), Some(plan)) =
             (trial.phases.iter().rfind(|it| it.measured), turn.profile.phases.last())
         {
@@ -108,7 +108,7 @@ impl Schedule for Holds {
             if is_overload && trial.delivery.violations.is_empty() {
                 ladder.rates_per_s = rates;
             }
-            subject.change_curve(|curve| curve.holds.push(RateStep { length_s: hold.length_s, ..step }));
+            subject.curve.holds.push(RateStep { length_s: hold.length_s, ..step });
             told = Some(curve::line(&[step]));
         } else if !self.slo.is_empty() && !trial.phases.is_empty() {
             let step = (hold.rate_per_s.unwrap_or_default(), ProbeKind::Confirmation);
@@ -131,7 +131,7 @@ impl Schedule for Holds {
             .cause()
             .filter(|_| ladder.rates_per_s.is_empty() && cut.is_none() && !(self.checks_curve && is_overload))
         {
-            subject.add_incident(Incident::NotVerified, &format!("in its hold, {cause}"));
+            subject.add_not_verified_elsewhere(&format!("in its hold, {cause}"));
         }
         (Keep::InPlaceOfCandidates, told)
     }
@@ -145,7 +145,7 @@ impl Schedule for Holds {
             if !ladder.rates_per_s.is_empty() {
                 add(subject, HoldResult::not_run(ENDED_EARLY));
             }
-            let (highest_per_s, limited_by) = lasted(&subject.holds());
+            let (highest_per_s, limited_by) = lasted(&subject.stages.holds.clone());
             let (subject, probes) = (subject.name.clone(), probes.clone());
             subjects.push(Capacity { subject, highest_per_s, limit_ci95: None, limited_by, probes });
         }
@@ -163,7 +163,7 @@ impl Schedule for Holds {
 }
 
 fn add(subject: &mut Subject, hold: HoldResult) {
-    subject.set_holds([subject.holds(), vec![hold]].concat());
+    subject.stages.holds = [subject.stages.holds.clone(), vec![hold]].concat();
 }
 
 /// The rate that lasted through its hold, and why it is no higher.

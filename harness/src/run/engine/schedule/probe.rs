@@ -1,11 +1,11 @@
 //! The verdict of a single trial at a chosen rate.
 
+use queuebench_model::{LoadVerdict, Probe, ProbeKind, Trial, Verdict};
 use queuebench_reports::gate::Slo;
-use queuebench_reports::objective::{Assessment, Objective, Verdict};
-use queuebench_reports::record::{LoadVerdict, Probe, ProbeKind, Run, Trial};
+use queuebench_reports::objective::{Assessment, Objective};
+use queuebench_reports::run::Run;
 
 use crate::profile::Profile;
-use crate::run::experiment::record::empty_record;
 use crate::run::site::cell::Cell;
 
 /// A probe or a hold, judged.
@@ -32,9 +32,9 @@ pub(super) fn judge(
     let run = Run {
         partial: false,
         compared: if cell.has_consumers() { "queues" } else { "kv" }.to_owned(),
-        profile: serde_json::json!(profile),
+        profile: serde_json::json!(profile).into(),
         subjects: subject.map(|subject| subject.with_only(trial.clone())).collect(),
-        ..empty_record(String::new())
+        ..Run::default()
     };
     let worker_limit_per_s = profile.worker_limit_per_s();
     let finding =

@@ -17,15 +17,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use queuebench_reports::answer::{Undecided, far_apart, imprecise, undecided};
-use queuebench_reports::record::Run;
-
-use queuebench_reports::statistics::{TRIALS_MIN, WarningCode, behind_in_calm_trials, short_of_calm_trials};
+use queuebench_model::TRIALS_MIN;
+use queuebench_reports::answer::Undecided;
+use queuebench_reports::conclusion::undecided::{far_apart, imprecise, undecided};
+use queuebench_reports::run::{Run, Warning, WarningCode};
+use queuebench_reports::statistics::{behind_in_calm_trials, short_of_calm_trials};
 
 use super::{Extent, Purpose, Schedule, Step, Turn};
 use crate::profile::Profile;
 use crate::run::engine::journal::summarized;
-use crate::run::experiment::record::warning;
 use crate::run::site::cell::Cell;
 use crate::units::Span;
 
@@ -167,7 +167,7 @@ impl Schedule for Rounds {
                  decide them.",
                 self.budget
             );
-            warning(WarningCode::BudgetSpent, None, text)
+            Warning::new(WarningCode::BudgetSpent, None, text)
         }));
     }
 }

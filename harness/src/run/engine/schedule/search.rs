@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use queuebench_reports::objective;
-use queuebench_reports::record::{Capacity, CapacitySearch, LoadVerdict, Probe, ProbeKind, Run, Stage};
-use queuebench_reports::statistics::Metric;
+use queuebench_model as model;
+use queuebench_model::{Capacity, CapacitySearch, LoadVerdict, Metric, Probe, ProbeKind, Stage};
+use queuebench_reports::run::Run;
 
 use super::probe::{self, Judged};
 use super::{Keep, Purpose, Schedule, Step, Turn};
@@ -99,11 +99,10 @@ impl Schedule for Searches {
                     probe::judge(&self.task.slo, cell, &turn.profile, step, finished.trial(), record);
                 let (trial, recorded) = (finished.trial(), &mut record.subjects[turn.cell]);
                 recorded.count_trial(Stage::Probes, !probe.holds, trial);
-                let why = trial.cut_short().or_else(|| probe.reason.clone());
+                let why = trial.cut_short.clone().or_else(|| probe.reason.clone());
                 let keep = subject.take(probe, finding.verdict);
-                let is_open =
-                    finding.verdict > objective::Verdict::Missed && subject.search.found().0.is_none();
-                recorded.set_open_search(why.filter(|_| is_open).map(|why| (finding.verdict, why)));
+                let is_open = finding.verdict > model::Verdict::Missed && subject.search.found().0.is_none();
+                recorded.stages.open_search = why.filter(|_| is_open).map(|why| (finding.verdict, why));
                 (keep, Some(line))
             }
             (TrialResult::Failed(_), _) => {
@@ -134,7 +133,7 @@ impl Schedule for Searches {
 }
 
 impl SubjectSearch {
-    fn take(&mut self, probe: Probe, verdict: objective::Verdict) -> Keep {
+    fn take(&mut self, probe: Probe, verdict: model::Verdict) -> Keep {
         let (rate, confirms) = (probe.offered_per_s, |probe: &Probe| probe.kind == ProbeKind::Confirmation);
         let has_held = self.probes.iter().any(|earlier| earlier.holds);
         // A search that is interrupted reports the highest rate that held.
@@ -154,7 +153,7 @@ impl SubjectSearch {
         self.search.tell(match probe.load_verdict {
             _ if probe.holds => Verdict::Held,
             LoadVerdict::GeneratorLimited => Verdict::HarnessLimited,
-            _ if verdict == objective::Verdict::Missed => Verdict::Broke,
+            _ if verdict == model::Verdict::Missed => Verdict::Broke,
             // The subject may well carry this rate.
             _ => Verdict::HarnessLimited,
         });

@@ -2,7 +2,6 @@ use super::*;
 use crate::capacity::{Bounds, Search, Verdict};
 use crate::run::experiment::CapacityTask;
 use crate::run::experiment::probe::hold_profile;
-use crate::run::experiment::record::empty_record;
 use crate::run::site::warm_up::WarmUpPlan;
 use crate::subject::SubjectRequest;
 
@@ -28,7 +27,7 @@ fn cells(points: &[usize]) -> Vec<Cell> {
 
 /// The trials of a schedule, all of which fail, and what it keeps of each.
 fn turns(schedule: &mut dyn Schedule, cells: &[Cell]) -> Vec<(Turn, Keep)> {
-    let (mut record, mut all) = (empty_record(String::new()), Vec::new());
+    let (mut record, mut all) = (Run::default(), Vec::new());
     schedule.begin(cells, Duration::ZERO);
     while let Some(step) = schedule.next(cells, &[&record], Duration::ZERO) {
         if let Step::Try(turn) = step {
@@ -59,7 +58,7 @@ fn probes_and_holds_send_the_messages_of_their_phase() {
     let own = &cells[0].profile.phases[0];
     for profile in [&probes[0].0.profile, &hold_profile(&cells[0].profile, own, None, step * 60)] {
         profile.check().unwrap();
-        assert!(profile.faults.is_empty());
+        assert!(!profile.has_faults());
         assert!(profile.phases.iter().all(|phase| (&phase.payload, phase.keys) == (&own.payload, own.keys)));
     }
 }

@@ -23,6 +23,7 @@ impl Subjects {
         let config = self.configure(target, profile).await?;
         let versions: Vec<_> = self.0[&target.request.name].iter().map(Running::version).collect();
         Ok(Probed {
+            load_platform: None,
             version: (!versions.is_empty()).then(|| versions.join(" + ")),
             settings: visible_settings(&config),
             admission: admit(&config, &target.request, profile, true).await,

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use queuebench_reports::record::{Run, Warning};
-use queuebench_reports::statistics::WarningCode;
+use queuebench_reports::run::{Run, Warning, WarningCode};
 use queuebench_testcontainers::Storage;
 
 const LACKS_TOOL: &str = "skipped for lack of a tool: micromamba alone is enough";
@@ -46,16 +45,17 @@ impl Facts {
         let mut warnings = Vec::from_iter(self.describe_data(run));
         for (subject, failure) in &self.replaced {
             let text = format!("{subject} ran as a native server, because its container failed: {failure}");
-            warnings.push(warning(WarningCode::ContainerFailed, Some(subject), text));
+            warnings.push(Warning::new(WarningCode::ContainerFailed, Some(subject), text));
         }
         let skipped = run.skipped.iter().map(|skipped| &skipped.subject);
         let (without_tool, others): (Vec<_>, Vec<_>) =
             skipped.partition(|subject| self.without_tool.contains(*subject));
         if let [first, rest @ ..] = &without_tool[..] {
             let names = without_tool.iter().map(|subject| subject.as_str()).collect::<Vec<_>>().join(", ");
-            let (verb, subject) = if rest.is_empty() { ("was", Some(*first)) } else { ("were", None) };
+            let (verb, subject) =
+                if rest.is_empty() { ("was", Some(first.as_str())) } else { ("were", None) };
             let text = format!("{names} {verb} {LACKS_TOOL}");
-            warnings.push(warning(WarningCode::Skipped, subject, text));
+            warnings.push(Warning::new(WarningCode::Skipped, subject, text));
         }
         for subject in others {
             let failed = self.failed.get(subject);
@@ -63,7 +63,7 @@ impl Facts {
                 run.command.split([' ', ',', '=', '\'']).any(|word| word.eq_ignore_ascii_case(subject));
             if failed.is_some() || is_named {
                 let log = failed.and_then(Option::as_deref).unwrap_or(run_log);
-                warnings.push(warning(
+                warnings.push(Warning::new(
                     WarningCode::Skipped,
                     Some(subject),
                     format!("{subject} was skipped: see {}", finished(log).display()),
@@ -87,7 +87,7 @@ impl Facts {
         let memory = storage.as_ref().filter(|storage| storage.is_memory);
         for subject in run.subjects.iter_mut().filter(|subject| self.with_data.contains(&subject.name)) {
             if let Some(flush) = flush {
-                subject.set_flush_time(*flush);
+                subject.flush_time_us = Some((flush.as_secs_f64() * 1e7).round() / 10.0);
             }
             if memory.is_some() {
                 subject.set_data_in_memory();
@@ -99,7 +99,7 @@ impl Facts {
             memory?.filesystem,
             folder.display()
         );
-        Some(warning(WarningCode::DataInMemory, None, text))
+        Some(Warning::new(WarningCode::DataInMemory, None, text))
     }
 }
 
@@ -109,15 +109,13 @@ pub(super) fn name_shared(run: &mut Run, users: &[&BTreeSet<String>]) {
         let together = users.iter().copied().filter(|names| names.contains(&subject.name)).flatten();
         let others: BTreeSet<_> = together.map(String::as_str).filter(|name| *name != subject.name).collect();
         if !others.is_empty() {
-            let warning = subject.set_shared_server(&Vec::from_iter(others));
-            run.warnings.retain(|known| known.code != warning.code || known.subject != warning.subject);
+            subject.shares_server_with = others.into_iter().map(str::to_owned).collect();
+            let warning = Warning::of_shared_server(subject);
+            run.warnings
+                .retain(|known| !known.is(WarningCode::MemoryShared) || known.subject != warning.subject);
             run.warnings.push(warning);
         }
     }
-}
-
-fn warning(code: WarningCode, subject: Option<&String>, text: String) -> Warning {
-    Warning { code: code.to_string(), subject: subject.cloned(), text }
 }
 
 /// Where a file of the run's folder is once the run has ended.

@@ -1,14 +1,12 @@
 //! Gets the releases that a profile's upgrades lead to, before any server gets load, and tells what they change.
 
 use queuebench_queue::Durability;
-use queuebench_reports::record::{self, Warning};
-use queuebench_reports::statistics::WarningCode;
+use queuebench_reports::run::{Warning, WarningCode};
 use queuebench_testcontainers::{self as containers, Provisioner, Release, Via};
 
 use super::Servers;
 use crate::profile::Profile;
 use crate::run::experiment::faults::{self, Target, upgrade_path};
-use crate::run::experiment::record::warning;
 use crate::run::site::Skip;
 use crate::run::site::cell::Cell;
 use crate::subject::SubjectRequest;
@@ -94,7 +92,7 @@ impl Servers {
                 ));
             }
         }
-        texts.into_iter().map(|text| warning(WarningCode::Subject, Some(&request.name), text)).collect()
+        texts.into_iter().map(|text| Warning::new(WarningCode::Subject, Some(&request.name), text)).collect()
     }
 
     /// The weaker of the class that the client found at the start, and that of the releases after it. A composite's
@@ -103,13 +101,15 @@ impl Servers {
         &self,
         request: &SubjectRequest,
         profile: &Profile,
-        found: record::Durability,
-    ) -> record::Durability {
+        found: queuebench_model::Durability,
+    ) -> queuebench_model::Durability {
         let upgraded = self.upgraded(request, profile);
         let own = upgraded.iter().filter(|(target, ..)| target.child.is_none());
         match own.filter_map(|(target, _, path)| target.weakened_class(path)).min() {
-            Some(Durability::Volatile) => record::Durability::Volatile,
-            Some(_) if found == record::Durability::PowerLoss => record::Durability::ProcessCrash,
+            Some(Durability::Volatile) => queuebench_model::Durability::Volatile,
+            Some(_) if found == queuebench_model::Durability::PowerLoss => {
+                queuebench_model::Durability::ProcessCrash
+            }
             _ => found,
         }
     }

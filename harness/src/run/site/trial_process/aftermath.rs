@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use queuebench_reports::record::EndedServer;
+use queuebench_model::EndedServer;
 use queuebench_testcontainers::{Ending, Running};
 
 use crate::plan::{Plan, Shard};
@@ -28,11 +28,11 @@ pub(super) async fn name_ended(
     let Some(first) = ended.first() else { return finished };
     let mut finished =
         finished.map_err(|failure| failure.context(format!("{first} ({})", first.last_words())))?;
-    let trial = &mut finished.result.record.trial;
-    trial.set_ended_servers(&ended);
+    let trial = &mut finished.result.trial;
     if let Some(cause) = trial.outcome().cause() {
         trial.set_not_verified(format!("{first}; {cause}"));
     }
+    trial.ended_servers = ended;
     Ok(finished)
 }
 
@@ -48,7 +48,7 @@ pub(super) fn keep_evidence(finished: &mut Finished, spec: &ShardSpec, shards: u
     if shards > 1 {
         evidence::add_of_shards(result, || Plan::new(&spec.profile, spec.seed, Shard::WHOLE).ok());
     }
-    let since_start = Duration::from_nanos(clock::now().saturating_sub(result.record.started_ns));
+    let since_start = Duration::from_nanos(clock::now().saturating_sub(result.started_ns));
     if let Err(error) =
         evidence::write(result, run, name, jiff::Timestamp::now().checked_sub(since_start).ok())
     {

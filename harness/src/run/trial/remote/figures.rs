@@ -2,18 +2,13 @@
 
 use std::time::Duration;
 
-use queuebench_reports::histograms::{Histograms, Key, Kind, new_histogram};
-use queuebench_reports::record::{Latency, LoadVerdict, Phase, Subject, Trial, Warning};
-use queuebench_reports::statistics::WarningCode;
+use queuebench_model::histograms::{Histograms, Key, Kind, new_histogram};
+use queuebench_model::{Latency, LoadVerdict, Phase, Subject, Trial};
+use queuebench_reports::run::{Warning, WarningCode};
 
 use super::protocol::CpuUse;
 use crate::clock::{self, Nanos};
 use crate::run::trial::shards::Finished;
-
-/// Keys of `Phase::extra`.
-const UNCERTAINTY: &str = "clock_uncertainty_us";
-const OWN_ONLY: &str = "end_to_end_own_only";
-const OWN_TOO_FEW: &str = "end_to_end_own_too_few";
 
 /// Without `--clock-tolerance`, the uncertainty may be this share of the median latency.
 const TOLERATED_SHARE: f64 = 0.1;
@@ -49,7 +44,7 @@ pub(super) fn add_clocks(
     shards: usize,
     tolerance: Option<Duration>,
 ) -> anyhow::Result<()> {
-    let Trial { index, phases, series, .. } = &mut finished.result.record.trial;
+    let Trial { index, phases, series, .. } = &mut finished.result.trial;
     // A phase's messages arrive until the next phase begins.
     let ends: Vec<f64> = phases.iter().skip(1).map(|next| next.start_s).chain([f64::INFINITY]).collect();
     let (none, mut replaced) = (new_histogram(), Vec::new());
@@ -57,7 +52,7 @@ pub(super) fn add_clocks(
         let key = Key::new(&finished.result.subject, *index, &phase.name, Kind::EndToEnd);
         let own = Latency::from_nanoseconds(own.get(&key).unwrap_or(&none));
         choose_latency(phase, uncertainty, tolerance, own, shards);
-        if !phase.extra.contains_key(OWN_ONLY) {
+        if !phase.clocks.has_own_latencies_only {
             continue;
         }
         replaced.push(key);
@@ -82,7 +77,7 @@ fn choose_latency(
     own: Latency,
     shards: usize,
 ) {
-    phase.extra.insert(UNCERTAINTY.to_owned(), uncertainty.div_ceil(1_000).into());
+    phase.clocks.uncertainty_us = Some(uncertainty.div_ceil(1_000));
     let tolerated_s =
         tolerance.map_or(TOLERATED_SHARE * phase.end_to_end_us.p50 / 1e6, |it| it.as_secs_f64());
     if clock::seconds(uncertainty) <= tolerated_s {
@@ -90,26 +85,27 @@ fn choose_latency(
     }
     // Shards send in turns. A server that also serves its consumers in turns can give every message to another shard.
     if own.count as f64 * (shards as f64) < OWN_SHARE_MIN * phase.end_to_end_us.count as f64 {
-        phase.extra.insert(OWN_TOO_FEW.to_owned(), true.into());
+        phase.clocks.has_too_few_own_latencies = true;
     } else {
         phase.end_to_end_us = own;
-        phase.extra.insert(OWN_ONLY.to_owned(), true.into());
+        phase.clocks.has_own_latencies_only = true;
     }
 }
 
 /// Says how the subject's end-to-end latencies were timed, if several clocks took part.
 pub(crate) fn clock_warnings(subject: &Subject) -> Vec<Warning> {
     let measured = subject.trials.iter().flat_map(|trial| &trial.phases).filter(|phase| phase.measured);
-    let (own, all): (Vec<_>, Vec<_>) = measured.partition(|phase| phase.extra.contains_key(OWN_ONLY));
-    let (too_few, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.extra.contains_key(OWN_TOO_FEW));
+    let (own, all): (Vec<_>, Vec<_>) = measured.partition(|phase| phase.clocks.has_own_latencies_only);
+    let (too_few, all): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|phase| phase.clocks.has_too_few_own_latencies);
     let warning = |phases: &[&Phase], code: WarningCode, effect: &str| {
-        let uncertainty = phases.iter().filter_map(|phase| phase.extra.get(UNCERTAINTY)?.as_u64()).max()?;
+        let uncertainty = phases.iter().filter_map(|phase| phase.clocks.uncertainty_us).max()?;
         let names: indexmap::IndexSet<&str> = phases.iter().map(|phase| phase.name.as_str()).collect();
         let (name, phases) = (&subject.name, Vec::from_iter(names).join(", "));
         let text = format!(
             "{name} in {phases}: the offsets between the shards' clocks are known within ±{uncertainty} µs. {effect}"
         );
-        Some(Warning { code: code.to_string(), subject: Some(name.clone()), text })
+        Some(Warning::new(code, Some(name), text))
     };
     let corrected = "End-to-end latencies are corrected by the offsets, and are as uncertain.";
     let sampled = "That is above the --clock-tolerance, so end-to-end latency covers only the messages that a shard \
@@ -141,13 +137,14 @@ mod tests {
             (110_000, 6, 2, 400, "clock-tolerance-exceeded"),
             (110_000, 0, 2, 400, "clock-tolerance-exceeded"),
         ] {
-            let mut subject = run.subjects[0].clone();
+            let mut subject = run.subjects[0].decode();
             let phase = &mut subject.trials[0].phases[1];
             (phase.end_to_end_us.count, phase.end_to_end_us.p50) = (400, 1_000.0);
             let own = Latency { count: own, ..phase.end_to_end_us };
             choose_latency(phase, uncertainty, None, own, shards);
             assert_eq!(phase.end_to_end_us.count, timed);
-            assert_eq!(Vec::from_iter(clock_warnings(&subject).iter().map(|it| &it.code)), [code]);
+            let [warning] = &clock_warnings(&subject)[..] else { panic!("{code}") };
+            assert!(warning.is(code.parse().unwrap()), "{code}: {warning:?}");
         }
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use queuebench_model::{Provisioner, Settings, Subject};
 use queuebench_queue::Durability;
-use queuebench_reports::record::{Environment, Provisioner, Settings, Subject};
+use queuebench_reports::record::Environment;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Nanos;
@@ -112,11 +113,15 @@ pub(crate) struct Probed {
     /// Without secrets.
     pub(crate) settings: Settings,
     pub(crate) admission: crate::admission::Admission,
+    /// The runner fills it in.
+    #[serde(skip)]
+    pub(crate) load_platform: Option<String>,
 }
 
 impl Probed {
     pub(crate) fn describe(self, subject: &mut Subject) {
         subject.settings = self.settings;
+        subject.load_platform = self.load_platform;
         if let Some(version) = self.version {
             (subject.version, subject.provisioner) = (version, Provisioner::External);
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use futures_util::future::join_all;
-use queuebench_reports::histograms::Histograms;
+use queuebench_model::histograms::Histograms;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -123,13 +123,13 @@ impl RemoteTrial {
     /// Adds what is known of the machines and their clocks to the merged results of `folders`.
     pub(crate) async fn complete(&self, finished: &mut Finished, folders: &[PathBuf]) -> anyhow::Result<()> {
         for (link, cpu) in self.links.iter().zip(self.cpu.take()) {
-            finished.warnings.extend(figures::add_cpu(&mut finished.result.record.trial, &cpu, link.name()));
+            finished.warnings.extend(figures::add_cpu(&mut finished.result.trial, &cpu, link.name()));
         }
         if self.links.len() == 1 {
             return Ok(());
         }
         // An interrupted trial got no order to end, and so no last measurement.
-        if finished.result.record.partial {
+        if finished.result.partial {
             self.measure_clocks().await?;
         }
         let mut own = Histograms::default();

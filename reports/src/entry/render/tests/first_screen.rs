@@ -1,19 +1,20 @@
 //! Each kind of run leads with what it was asked.
 
+use queuebench_model::LoadVerdict;
 use serde_json::json;
 
 use super::assert_sound;
 use crate::{
     answer::answer,
-    conclusion::{gate::Gate, objective::Objective, summarize},
+    conclusion::{gate::Gate, objective::Objective},
     export::{self, Format},
     histograms::Histograms,
-    record::{LoadVerdict, Run, Subject, folder::RunFolder},
+    record::{Run, Subject, folder::RunFolder},
     render::{html, html_with_stages},
     sample,
     statistics::{
-        attach,
         drift::tests::{long_run, sawtooth},
+        summarize,
     },
     terminal,
 };
@@ -48,7 +49,7 @@ fn a_table_names_its_bursts_and_shows_a_hold_beside_them() {
     for text in everywhere(&mut run) {
         assert_in_order(&text, &["Throughput and memory are those of short bursts (8 s); --hold"]);
     }
-    attach(&mut run, &long_run(75, sawtooth));
+    sample::attach(&mut run, &long_run(75, sawtooth));
     for text in everywhere(&mut run) {
         assert_in_order(&text, &["held 75", "61,800", "29,200", "65.0", "994"]);
         assert!(!text.contains("--hold"));
@@ -94,7 +95,7 @@ fn an_objective_has_its_metric_its_limit_and_one_table() {
     let conditions = vec!["response_p99_us < 4ms".parse().unwrap()];
     let objective =
         Objective { conditions, phase: "steady-2k".to_owned(), rate_per_s: 2e3, worker_limit_per_s: None };
-    run.subjects.iter_mut().for_each(|subject| objective.describe(subject));
+    run.subjects.iter_mut().for_each(|subject| subject.edit(|subject| objective.describe(subject)));
     let top = top(&mut run);
     assert_in_order(
         &top,

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use queuebench_model::{Evidence, Fate, Fault, FaultKind, Trial};
+
 use crate::{
-    facts::{Evidence, Fate, Fault, FaultKind, Trial},
     text::{and, count, plural},
     words::findings::fault_noun,
 };
@@ -80,9 +81,9 @@ fn places(fate: Fate, found: &[(&Trial, &Evidence)]) -> Vec<Place> {
 fn fault_name(trial: &Trial, fault: &Fault) -> String {
     let kind = match fault.kind {
         FaultKind::KillConsumer if trial.program.is_some() => "kill of a worker".to_owned(),
-        _ => fault_noun(&fault.name),
+        _ => fault_noun(fault.name()),
     };
-    match trial.faults.iter().filter(|other| other.name == fault.name).count() {
+    match trial.faults.iter().filter(|other| other.kind == fault.kind).count() {
         1 => format!("the {kind}"),
         _ => format!("the {kind} at {:.1} s", fault.start_s),
     }
@@ -106,16 +107,20 @@ impl Place {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::Stretch;
+
     use super::*;
-    use crate::{facts::Stretch, sample};
+    use crate::sample;
 
     fn said(cuts_s: &[f64], lost: &[(u64, [f64; 2])]) -> String {
         let mut trial = sample::raw(1).0.subjects.remove(1).trials.remove(0);
         trial.faults = cuts_s.iter().map(|at| sample::fault("power-cut", "nats", *at, at + 1.0)).collect();
         let stretches =
             lost.iter().map(|&(count, time)| Stretch { fate: Fate::Lost, count, time_s: Some(time) });
-        trial.add_evidence(Evidence { stretches: stretches.collect(), ..Evidence::default() });
-        sentences("nats", [&Trial::decode_with(&trial, &trial.phases[0]).0]).unwrap()
+        trial.edit(|trial| {
+            trial.add_evidence(Evidence { stretches: stretches.collect(), ..Evidence::default() })
+        });
+        sentences("nats", [&trial.decode()]).unwrap()
     }
 
     #[test]

@@ -1,15 +1,11 @@
 //! The answer ranks what consumers get, among equal promises, and names the settings behind a figure.
 
+use queuebench_model::{Durability, Setup};
 use serde_json::json;
 
 use super::{answer_text, headline_of, pair};
 use crate::{
-    conclusion::summarize,
-    facts::Setup,
-    histograms::Histograms,
-    record::{Durability, Run},
-    render::html,
-    terminal::summary_within,
+    histograms::Histograms, record::Run, render::html, statistics::summarize, terminal::summary_within,
 };
 
 /// The page without its embedded record.
@@ -72,12 +68,10 @@ fn a_subject_that_is_not_verified_does_not_win() {
 fn the_settings_behind_a_figure_are_named() {
     let mut run = pair(3);
     let changed_defaults = vec!["linger.ms=1".to_owned()];
-    run.subjects[0].set_setup(Setup { has_ids: Some(true), ..Setup::default() });
-    run.subjects[1].set_setup(Setup {
-        has_ids: None,
-        changed_defaults,
-        fixed_heap_bytes: Some(1 << 30),
-        ..Setup::default()
+    run.subjects[0].edit(|subject| subject.setup = Setup { has_ids: Some(true), ..Setup::default() });
+    run.subjects[1].edit(|subject| {
+        subject.setup =
+            Setup { has_ids: None, changed_defaults, fixed_heap_bytes: Some(1 << 30), ..Setup::default() }
     });
     let page = page(&mut run);
     for wanted in [
@@ -125,7 +119,7 @@ fn the_ending_fits_a_screen_and_names_every_subject() {
 fn a_long_list_of_changed_defaults_is_folded_and_not_hidden() {
     let mut run = pair(3);
     let changed_defaults = ["a=1", "b=2", "c=3", "d=4"].map(str::to_owned).into();
-    run.subjects[1].set_setup(Setup { changed_defaults, ..Setup::default() });
+    run.subjects[1].edit(|subject| subject.setup = Setup { changed_defaults, ..Setup::default() });
     let page = page(&mut run);
     assert!(page.contains("<summary><b>4 settings are not default</b></summary>a=1, b=2, c=3, d=4<"));
     let terminal = summary_within(&run, None, 200);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Outcome, RejectReason, UnknownReason};
 
 /// The most children; each is a bit of a [`ChildSet`].
-pub(super) const MAX_CHILDREN: usize = 16;
+pub const MAX_CHILDREN: usize = 16;
 
 /// How many children must have a message for it to count as acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,12 +1,12 @@
-//! A fault in full. [`Fault`] and [`FaultKind`] are frozen, so new kinds and keys go here.
+//! A fault of a profile, and what it does to which servers.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use queuebench_testcontainers::{DiskFault, LinkFault, Server};
 use serde::{Deserialize, Serialize};
 
-use super::{Fault, FaultKind, FaultTarget, table};
-use crate::profile::Profile;
+use super::{FaultKind, FaultTarget, table};
 use crate::units::Span;
 
 /// A `[[fault]]` of a profile, with all its keys.
@@ -32,7 +32,7 @@ pub struct ScheduledFault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FaultAction {
-    /// One of the kinds that [`Fault`] has too.
+    /// One of the kinds that [`Fault`](crate::profile::Fault) has too.
     Basic(FaultKind),
     /// One member after the other stops, and starts on its data as this release: `2.12.1`, `valkey` or `valkey@9.1`.
     Upgrade(String),
@@ -49,11 +49,12 @@ impl FaultAction {
         }
     }
 
-    /// The kind that looks the same to a client.
-    pub(super) fn nearest_kind(&self) -> FaultKind {
+    /// `None` for an upgrade.
+    #[doc(hidden)]
+    pub fn basic_kind(&self) -> Option<FaultKind> {
         match self {
-            Self::Basic(kind) => *kind,
-            Self::Upgrade(_) => FaultKind::RollingRestart,
+            Self::Basic(kind) => Some(*kind),
+            Self::Upgrade(_) => None,
         }
     }
 }
@@ -64,12 +65,6 @@ impl ScheduledFault {
         Self { at, action, target: None, duration: None, child: None, server_settings: None }
     }
 
-    /// Its form in [`Profile::faults`]. That is enough for a trial's clients, which only need to know what to expect.
-    #[doc(hidden)]
-    pub fn basic(&self) -> Fault {
-        Fault { at: self.at, kind: self.action.nearest_kind(), target: self.target, duration: self.duration }
-    }
-
     /// The release that it changes to, if it is an upgrade.
     #[doc(hidden)]
     pub fn release(&self) -> Option<&str> {
@@ -78,41 +73,95 @@ impl ScheduledFault {
             FaultAction::Basic(_) => None,
         }
     }
+}
 
-    /// How many of `count` servers it hits. `child` is their name, if they belong to a child of a composite.
-    #[doc(hidden)]
-    pub fn victims(
-        &self,
-        server: queuebench_testcontainers::Server,
-        count: usize,
-        child: Option<&str>,
-    ) -> usize {
-        if self.child.is_some() && self.child.as_deref() != child {
+#[doc(hidden)]
+impl ScheduledFault {
+    pub fn is(&self, kind: FaultKind) -> bool {
+        self.action.basic_kind() == Some(kind)
+    }
+
+    /// Whether one member after the other stops and starts again.
+    pub fn is_rolling(&self) -> bool {
+        self.release().is_some() || self.is(FaultKind::RollingRestart)
+    }
+
+    pub fn hits_client(&self) -> bool {
+        self.action.basic_kind().is_some_and(FaultKind::hits_client)
+    }
+
+    pub fn cuts_power(&self) -> bool {
+        self.action.basic_kind().is_some_and(FaultKind::cuts_power)
+    }
+
+    pub fn of_links(&self) -> Option<LinkFault> {
+        self.action.basic_kind()?.of_links()
+    }
+
+    pub fn of_disk(&self) -> Option<DiskFault> {
+        self.action.basic_kind()?.of_disk()
+    }
+
+    /// Whether a server ends and starts again, and so may come back without its data.
+    pub fn can_wipe(&self) -> bool {
+        use FaultKind::{FailingDisk, FullDisk, Kill, Restart, StalledDisk};
+        self.is_rolling()
+            || self.cuts_power()
+            || matches!(self.action.basic_kind(), Some(Kill | Restart | StalledDisk | FullDisk | FailingDisk))
+    }
+
+    /// A restart takes as long as the server does, and a killed client stays dead. Other faults last as long as the
+    /// profile says.
+    pub fn has_duration(&self) -> bool {
+        !self.is(FaultKind::Restart) && !self.is_rolling() && !self.hits_client()
+    }
+
+    /// The role of the members that it targets, if it targets one.
+    pub fn member(&self) -> Option<FaultTarget> {
+        self.target.filter(|target| !matches!(target, FaultTarget::Server(_)))
+    }
+
+    /// How many of `count` servers it hits. `child` is their name, if they belong to a child of a composite. A single
+    /// server counts as the leader and has no links.
+    pub fn victims(&self, server: Server, count: usize, child: Option<&str>) -> usize {
+        let is_of_other_child = self.child.is_some() && self.child.as_deref() != child;
+        let is_of_other_server = self.release().is_some_and(|release| !server.takes_release(release));
+        let lacks_links = count == 1 && self.of_links().is_some();
+        if is_of_other_child || is_of_other_server || lacks_links || self.hits_client() {
             return 0;
         }
-        if self.release().is_some_and(|release| !server.takes_release(release)) {
-            return 0;
+        match self.target.unwrap_or(FaultTarget::All) {
+            FaultTarget::Server(named) if named != server => 0,
+            FaultTarget::Server(_) | FaultTarget::All => count,
+            FaultTarget::Leader | FaultTarget::Random => 1,
+            FaultTarget::Follower => usize::from(count > 1),
+            FaultTarget::Minority => (count - 1) / 2,
+            FaultTarget::Majority => count / 2 + 1,
         }
-        self.basic().victims(server, count)
     }
 
     /// Whether both faults could be active on the same server at the same time.
     pub(in crate::profile) fn overlaps(&self, other: &Self) -> bool {
+        let end = |fault: &Self| fault.at.0 + fault.duration.map(|span| span.0).unwrap_or_default();
         let hit_other_children = self.child.is_some() && other.child.is_some() && self.child != other.child;
-        !hit_other_children && self.basic().overlaps(&other.basic())
-    }
-}
-
-impl From<Fault> for ScheduledFault {
-    fn from(Fault { at, kind, target, duration }: Fault) -> Self {
-        Self { at, action: FaultAction::Basic(kind), target, duration, child: None, server_settings: None }
+        // Faults on members may never overlap: the leader after the first fault is unknown, and each fault is measured
+        // separately.
+        let members = self.member().is_some() || other.member().is_some();
+        let same = self.target.is_none() || other.target.is_none() || self.target == other.target || members;
+        !hit_other_children && same && self.at.0 <= end(other) && other.at.0 <= end(self)
     }
 }
 
 impl fmt::Display for ScheduledFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.action, self.target) {
-            (FaultAction::Basic(_), _) => self.basic().fmt(f)?,
+            (FaultAction::Basic(kind), _) if kind.hits_client() => f.write_str(kind.name())?,
+            (FaultAction::Basic(kind), target) => {
+                write!(f, "{} {}", kind.name(), target.unwrap_or(FaultTarget::All).name())?;
+                if let Some(duration) = self.duration {
+                    write!(f, " for {duration}")?;
+                }
+            }
             (FaultAction::Upgrade(release), Some(FaultTarget::Server(server))) => {
                 write!(f, "upgrade {server} to {release}")?;
             }
@@ -121,89 +170,6 @@ impl fmt::Display for ScheduledFault {
         match &self.child {
             Some(child) => write!(f, " in the child {child}"),
             None => Ok(()),
-        }
-    }
-}
-
-impl Profile {
-    /// Each of [`faults`](Self::faults) in full. One that was changed there is what that field says.
-    pub fn timeline(&self) -> Vec<ScheduledFault> {
-        let mut full_faults = self.full_faults.clone();
-        let mut timeline = Vec::new();
-        for fault in &self.faults {
-            match full_faults.iter().position(|full| full.basic() == *fault) {
-                Some(index) => timeline.push(full_faults.remove(index)),
-                None => timeline.push((*fault).into()),
-            }
-        }
-        timeline
-    }
-
-    /// Replaces the faults.
-    pub fn set_timeline(&mut self, mut timeline: Vec<ScheduledFault>) {
-        self.faults = timeline.iter().map(ScheduledFault::basic).collect();
-        timeline.retain(|fault| *fault != fault.basic().into());
-        self.full_faults = timeline;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LOAD: &str = "name = 'p'\nworkload.payload = '128B'\n\
-                        phase = [{ name = 'a', model = 'open', rate = '1/s', duration = '9s' }]";
-
-    fn parse(faults: &str) -> Result<Profile, String> {
-        Profile::parse(&format!("{LOAD}\nfault = [{faults}]"), "p.toml").map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn upgrades_and_children_reach_a_shard() {
-        let profile = parse(
-            "{ at = '1s', kind = 'Upgrade', version = '2.12.1', server_settings.jetstream.strict = false }, \
-             { at = '3s', kind = 'kill', duration = '1s', child = 'old' }, \
-             { at = '3s', kind = 'kill', duration = '1s', child = 'new' }",
-        )
-        .unwrap();
-        let copy: Profile = serde_json::from_value(serde_json::json!(profile)).unwrap();
-        let shown: Vec<_> = copy.timeline().iter().map(ToString::to_string).collect();
-        assert_eq!(
-            shown,
-            ["upgrade to 2.12.1", "kill all for 1s in the child old", "kill all for 1s in the child new"]
-        );
-        assert_eq!(copy.timeline()[0].server_settings.as_ref().unwrap()["jetstream.strict"], "false");
-        assert_eq!(copy.faults[0].kind, FaultKind::RollingRestart);
-    }
-
-    #[test]
-    fn the_released_field_still_decides_which_faults_there_are() {
-        let mut profile =
-            parse("{ at = '1s', kind = 'restart' }, { at = '2s', kind = 'upgrade', version = '7.2' }")
-                .unwrap();
-        profile.faults.remove(0);
-        assert_eq!(profile.timeline()[0].release(), Some("7.2"));
-        profile.faults.clear();
-        assert_eq!(profile.timeline(), []);
-    }
-
-    #[test]
-    fn a_wrong_key_of_an_upgrade_is_named() {
-        for (keys, wanted) in [
-            ("kind = 'upgrade'", "needs a `version`"),
-            ("kind = 'upgrde'", "did you mean `upgrade`"),
-            ("kind = 'restart', version = '1.2.3'", "`version` goes with upgrade"),
-            ("kind = 'upgrade', version = '1.2.3', target = 'leader'", "all members"),
-            ("kind = 'upgrade', version = '1.2.3', duration = '1s'", "does not apply"),
-            ("kind = 'restart', server_settings = {}", "`server_settings` goes with upgrade"),
-            (
-                "kind = 'upgrade', version = '1.2.3', server_settings.a = [1]",
-                "a number, a switch or a string",
-            ),
-            ("kind = 'kill-consumer', child = 'old'", "no `child`"),
-        ] {
-            let error = parse(&format!("{{ at = '1s', {keys} }}")).unwrap_err();
-            assert!(error.contains(wanted), "{keys}: {error}");
         }
     }
 }

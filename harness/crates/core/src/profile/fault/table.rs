@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use queuebench_reports::spelling;
+use queuebench_model::spelling;
 use queuebench_testcontainers::Degradation;
 use serde::de::{Error as _, IntoDeserializer as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Fault, FaultAction, FaultKind, FaultTarget, ScheduledFault};
+use super::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 use crate::profile::any_case;
 use crate::subject::Deployment;
 use crate::units::{Size, Span};
@@ -57,18 +57,6 @@ fn write_kind<S: Serializer>(action: &FaultAction, serializer: S) -> Result<S::O
     serializer.serialize_str(action.name())
 }
 
-impl TryFrom<FaultTable> for Fault {
-    type Error = String;
-
-    fn try_from(table: FaultTable) -> Result<Self, String> {
-        let full = ScheduledFault::try_from(table)?;
-        if full != full.basic().into() {
-            return Err("an upgrade and a `child` need the type `ScheduledFault`".to_owned());
-        }
-        Ok(full.basic())
-    }
-}
-
 impl TryFrom<FaultTable> for ScheduledFault {
     type Error = String;
 
@@ -86,16 +74,17 @@ impl TryFrom<FaultTable> for ScheduledFault {
             child,
             server_settings,
         } = table;
-        let kind = word.nearest_kind();
-        if kind.hits_client() && child.is_some() {
-            return Err(format!("a {} hits a client, so it takes no `child`", kind.name()));
+        let kind = word.basic_kind();
+        let hits_client = kind.is_some_and(FaultKind::hits_client);
+        if hits_client && child.is_some() {
+            return Err(format!("a {} hits a client, so it takes no `child`", word.name()));
         }
         let [latency, jitter] = [latency, jitter].map(|span| span.map_or(Duration::ZERO, |span| span.0));
         if latency.max(jitter) > LONGEST_DELAY {
             return Err(format!("`latency` and `jitter` may be at most {}", Span(LONGEST_DELAY)));
         }
-        if kind.hits_client() && (target.is_some() || duration.is_some()) {
-            return Err(format!("a {} takes no `target` and no `duration`", kind.name()));
+        if hits_client && (target.is_some() || duration.is_some()) {
+            return Err(format!("a {} takes no `target` and no `duration`", word.name()));
         }
         let loss_ppm = loss.as_deref().map_or(Ok(0), loss_ppm)?;
         let link = Degradation {
@@ -106,12 +95,14 @@ impl TryFrom<FaultTable> for ScheduledFault {
         };
         let none = Degradation::default();
         let kind = match kind {
-            FaultKind::SlowLink(_) if link != none => Ok(FaultKind::SlowLink(link)),
-            FaultKind::SlowLink(_) => Err("a slow-link needs `latency`, `jitter`, `loss` or `bandwidth`"),
-            FaultKind::SlowDisk(_) if link != none && link == (Degradation { latency, ..none }) => {
-                Ok(FaultKind::SlowDisk(latency))
+            Some(FaultKind::SlowLink(_)) if link != none => Ok(Some(FaultKind::SlowLink(link))),
+            Some(FaultKind::SlowLink(_)) => {
+                Err("a slow-link needs `latency`, `jitter`, `loss` or `bandwidth`")
             }
-            FaultKind::SlowDisk(_) => {
+            Some(FaultKind::SlowDisk(_)) if link != none && link == (Degradation { latency, ..none }) => {
+                Ok(Some(FaultKind::SlowDisk(latency)))
+            }
+            Some(FaultKind::SlowDisk(_)) => {
                 Err("a slow-disk takes a `latency`, for instance \"50ms\", and no other figure")
             }
             other if link == none => Ok(other),
@@ -119,13 +110,13 @@ impl TryFrom<FaultTable> for ScheduledFault {
                 "`latency`, `jitter`, `loss` and `bandwidth` go with slow-link, `latency` also with slow-disk",
             ),
         }?;
-        let action = match (word, version) {
-            (FaultAction::Basic(_), None) => FaultAction::Basic(kind),
-            (FaultAction::Basic(_), Some(_)) => return Err("`version` goes with upgrade".to_owned()),
-            (FaultAction::Upgrade(_), None) => {
+        let action = match (kind, version) {
+            (Some(kind), None) => FaultAction::Basic(kind),
+            (Some(_), Some(_)) => return Err("`version` goes with upgrade".to_owned()),
+            (None, None) => {
                 return Err("an upgrade needs a `version`, for instance \"2.12.1\"".to_owned());
             }
-            (FaultAction::Upgrade(_), Some(release)) => {
+            (None, Some(release)) => {
                 if !matches!(target, None | Some(FaultTarget::All | FaultTarget::Server(_))) {
                     return Err(
                         "an upgrade changes all members, so its `target` can only name a server".to_owned()
@@ -160,21 +151,15 @@ fn bytes_per_s(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("`bandwidth` is {text:?}; want bytes a second, like \"1MiB/s\""))
 }
 
-impl From<Fault> for FaultTable {
-    fn from(fault: Fault) -> Self {
-        ScheduledFault::from(fault).into()
-    }
-}
-
 impl From<ScheduledFault> for FaultTable {
     fn from(fault: ScheduledFault) -> Self {
         let version = fault.release().map(str::to_owned);
         let ScheduledFault { at, action, target, duration, child, server_settings } = fault;
         let server_settings =
             server_settings.map(|all| all.into_iter().map(|(key, value)| (key, value.into())).collect());
-        let link = match action.nearest_kind() {
-            FaultKind::SlowLink(link) => link,
-            FaultKind::SlowDisk(latency) => Degradation { latency, ..Degradation::default() },
+        let link = match action.basic_kind() {
+            Some(FaultKind::SlowLink(link)) => link,
+            Some(FaultKind::SlowDisk(latency)) => Degradation { latency, ..Degradation::default() },
             _ => Degradation::default(),
         };
         let [latency, jitter] =
@@ -200,6 +185,7 @@ impl From<ScheduledFault> for FaultTable {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::profile::Fault;
 
     fn read(keys: &str) -> Result<Fault, toml::de::Error> {
         toml::from_str(&format!("at = '1s'\n{}", keys.replace("; ", "\n")))

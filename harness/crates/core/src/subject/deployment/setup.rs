@@ -48,7 +48,7 @@ impl Deployment {
 
     /// Whether a subject of this backend may have that one of the [`SETUP_KEYS`](Self::SETUP_KEYS).
     pub fn takes(backend: Backend, key: &str) -> bool {
-        backend.servers().len() == 1
+        backend.server_kinds().len() == 1
             && !backend.is_composite()
             && (backend != Backend::Kv || [CORES, MEMORY].contains(&key))
     }
@@ -58,7 +58,7 @@ impl SubjectRequest {
     /// What its server gets of `server_file` and `server_settings`; `None` if it has neither.
     #[doc(hidden)]
     pub fn server_settings(&self) -> Result<Option<ServerSettings>, SetupError> {
-        self.backend.servers().first().map_or(Ok(None), |&server| of(self).settings_for(server))
+        self.backend.server_kinds().first().map_or(Ok(None), |&server| of(self).settings_for(server))
     }
 
     /// What an acknowledgement of one of its servers survives, if those two keys decide that.
@@ -70,7 +70,8 @@ impl SubjectRequest {
 /// Whether the harness reads this key. A user's own backend without a server may have a setting called `version`.
 pub(in crate::subject) fn is_key(backend: Backend, key: &str) -> bool {
     key == FOR_SERVICE
-        || Deployment::SETUP_KEYS.contains(&key) && !(backend.is_custom() && backend.servers().is_empty())
+        || Deployment::SETUP_KEYS.contains(&key)
+            && !(backend.is_custom() && backend.server_kinds().is_empty())
 }
 
 fn given(request: &SubjectRequest) -> impl Iterator<Item = (&String, &Value)> {

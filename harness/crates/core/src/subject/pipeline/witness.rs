@@ -5,25 +5,15 @@
 
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::{Durability, QueueConfig};
-use serde::Deserialize as _;
-use serde_json::Value;
 
 use crate::subject::{Backend, Endpoints};
 
-/// The key beside the pipeline's table in a trial's settings. A profile cannot set it there.
-const WITNESSES: &str = "witnesses";
-
-/// Adds a queue for each broker of `queue` to the settings of the trial called `name`. No fault hits a broker that the
+/// A queue for each broker of `queue`, in the trial called `name`. No fault hits a broker that the
 /// run did not start, so that gets none.
-pub fn add_to(
-    config: &mut Value,
-    queue: Backend,
-    endpoints: &Endpoints<'_>,
-    name: &str,
-) -> serde_json::Result<()> {
+pub fn queues(queue: Backend, endpoints: &Endpoints<'_>, name: &str) -> Vec<QueueConfig> {
     let name = format!("{name}-witness");
     let mut queues = Vec::new();
-    for &server in queue.servers() {
+    for &server in queue.server_kinds() {
         if endpoints.of(server).any(|running| running.external_access().is_some()) {
             continue;
         }
@@ -36,11 +26,5 @@ pub fn add_to(
         };
         queues.extend(QueueConfig::fresh(server.name(), &spec));
     }
-    config[WITNESSES] = serde_json::to_value(queues)?;
-    Ok(())
-}
-
-/// The queues that [`add_to`] has added; none for another subject.
-pub fn of(config: &Value) -> serde_json::Result<Vec<QueueConfig>> {
-    config.get(WITNESSES).map_or(Ok(Vec::new()), Vec::deserialize)
+    queues
 }

@@ -7,21 +7,10 @@ use queuebench_testcontainers::Server;
 
 use super::config::durability;
 use crate::profile::{Consumers, EventKind, FaultKind, Model, Profile, did_you_mean};
-use crate::subject::{Backend, Deployment, SubjectRequest};
+use crate::subject::{Backend, Deployment, Kind, SubjectRequest};
 
 /// A program that finds its own server.
-pub(in crate::subject) const WITHOUT_SERVER: Backend = Backend("program/");
-
-/// A backend decides which servers start, so there is one for each server. Users see the name `program` for all.
-const ON_SERVERS: [Backend; 7] = [
-    Backend("program/redis"),
-    Backend("program/postgres"),
-    Backend("program/rabbitmq"),
-    Backend("program/nats"),
-    Backend("program/kafka"),
-    Backend("program/etcd"),
-    Backend("program/kv"),
-];
+pub(in crate::subject) const WITHOUT_SERVER: Backend = Backend(Kind::Program(None));
 
 /// A shorter job is over before the harness has read of its start and sent a signal.
 const SHORTEST_KILLED_WORK: Duration = Duration::from_millis(5);
@@ -29,20 +18,15 @@ const SHORTEST_KILLED_WORK: Duration = Duration::from_millis(5);
 impl Backend {
     /// Whether it runs a command that the profile names.
     pub fn is_program(self) -> bool {
-        self.server_of_program().is_some()
+        matches!(self.0, Kind::Program(_))
     }
 
     /// Whether it may use a server of which the run knows nothing.
     #[doc(hidden)]
     pub fn finds_own_server(self) -> bool {
-        self.is_custom() && self.servers().is_empty() && !self.is_embedded()
+        self.is_custom() && self.server_kinds().is_empty() && !self.is_embedded()
             || self == WITHOUT_SERVER
             || self.is_function()
-    }
-
-    /// The name of a program's server, which is empty if it has none.
-    pub(in crate::subject) fn server_of_program(self) -> Option<&'static str> {
-        self.0.strip_prefix(WITHOUT_SERVER.0)
     }
 }
 
@@ -56,8 +40,9 @@ pub(in crate::subject) fn on_server(settings: &toml::Table) -> Result<Backend, S
     // A server has the name of its own backend, in any spelling of that.
     let forked = Server::ALL.into_iter().find(|server| server.fork(&word).is_some());
     let name = forked.map(Server::name).or_else(|| word.parse().ok().map(Backend::name));
-    ON_SERVERS.into_iter().find(|backend| backend.server_of_program() == name).ok_or_else(|| {
-        let known: Vec<_> = ON_SERVERS.into_iter().filter_map(Backend::server_of_program).collect();
+    let found = Server::ALL.into_iter().find(|server| Some(server.name()) == name);
+    found.map(|server| Backend(Kind::Program(Some(server)))).ok_or_else(|| {
+        let known = Server::ALL.map(Server::name);
         let hint = did_you_mean(&word, known.iter().copied());
         format!("{server} is not a server{hint}; want {} or none", known.join(", "))
     })
@@ -67,7 +52,7 @@ pub(in crate::subject) fn on_server(settings: &toml::Table) -> Result<Backend, S
 pub(in crate::subject) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<&'static str> {
     let consumer = profile.consumer().cloned().unwrap_or_default();
     let (workload, work) = (&profile.workload, consumer.work.mean());
-    let has_fault = |kind| profile.faults.iter().any(|fault| fault.kind == kind);
+    let has_fault = |kind| profile.timeline().into_iter().any(|fault| fault.is(kind));
     let class = durability(request);
     let obstacles = [
         (workload.topics > 1 || workload.groups > 1, "a program has one topic and one group"),

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::{NAME, on_server};
 use crate::subject::overrides::Source;
-use crate::subject::{Deployment, Endpoints, SettingsError, SubjectRequest, custom};
+use crate::subject::{ClientSettings, Deployment, Endpoints, SettingsError, SubjectRequest, custom};
 use crate::units::Span;
 
 const DIRECTORY: &str = "directory";
@@ -23,43 +23,24 @@ const LONGEST_TIMEOUT: Duration = Duration::from_secs(600);
 pub struct ProgramConfig {
     pub command: Vec<String>,
     pub directory: PathBuf,
-    pub(super) server: Option<String>,
-    pub(super) promise: DeliveryPromise,
-    pub(super) durability: Durability,
+    pub(crate) server: Option<String>,
+    pub(crate) promise: DeliveryPromise,
+    pub(crate) durability: Durability,
     /// The harness passes them on unread.
-    pub(super) settings: Map<String, Value>,
+    pub(crate) settings: Map<String, Value>,
     pub(crate) ready_timeout: Span,
-    pub(super) answer_timeout: Span,
+    pub(crate) answer_timeout: Span,
     pub(crate) stop_timeout: Span,
     /// The run chooses the next three. They are beside the table in JSON, so that a profile cannot set them.
     #[serde(skip)]
-    pub(crate) queue: String,
+    pub queue: String,
     #[serde(skip)]
-    pub(super) address: String,
+    pub(crate) address: String,
     #[serde(skip)]
-    pub(super) logs: Option<PathBuf>,
+    pub logs: Option<PathBuf>,
 }
 
 impl ProgramConfig {
-    /// Reads a subject's settings; `None` unless they are a program's.
-    pub fn of(config: &Value) -> Option<Self> {
-        let text = |key| Some(config.get(key)?.as_str()?.to_owned());
-        Some(Self {
-            queue: text("queue")?,
-            address: text("address")?,
-            logs: text("logs").map(PathBuf::from),
-            ..Self::deserialize(&config[NAME]).ok()?
-        })
-    }
-
-    /// Has the output of a program kept in `folder`, and returns the name of its queue. Other subjects' settings stay as
-    /// they are.
-    pub fn prepare(config: &mut Value, folder: &Path) -> Option<String> {
-        let queue = Self::of(config)?.queue;
-        config["logs"] = folder.to_str().into();
-        Some(queue)
-    }
-
     pub(crate) fn server(&self) -> Option<Server> {
         self.server.as_deref()?.parse().ok()
     }
@@ -82,10 +63,9 @@ impl ProgramConfig {
     }
 
     /// The settings for the record: those that are the same in every trial and checkout.
-    pub fn shown(config: &Value) -> Option<impl Iterator<Item = (String, Value)>> {
-        Self::of(config)?;
-        let all = config[NAME].as_object()?.clone().into_iter();
-        Some(all.filter(|(key, value)| key != DIRECTORY && !value.is_null() && *value != json!({})))
+    pub fn shown(&self) -> impl Iterator<Item = (String, Value)> + use<> {
+        let all = json!(self).as_object().cloned().unwrap_or_default().into_iter();
+        all.filter(|(key, value)| key != DIRECTORY && !value.is_null() && *value != json!({}))
     }
 
     /// The longest time that the program may add to a trial. The first producer, the others and the workers start in
@@ -104,7 +84,7 @@ impl ProgramConfig {
 /// What the subject states, or else what its server gives a client that asks for nothing.
 pub(super) fn durability(request: &SubjectRequest) -> Durability {
     let stated = request.overrides.get("durability").and_then(|class| class.clone().try_into().ok());
-    let of_server = request.backend.servers().first().map(|server| server.default_durability());
+    let of_server = request.backend.server_kinds().first().map(|server| server.default_durability());
     stated.or_else(|| request.configured_durability()).or(of_server).unwrap_or(Durability::Volatile)
 }
 
@@ -119,7 +99,7 @@ pub(crate) fn resolve_directory(name: &str, subject: &mut toml::Table, base: &Pa
     }
 }
 
-/// The settings for a trial whose queue is called `queue`, as [`ProgramConfig::of`] reads them.
+/// The settings for a trial whose queue is called `queue`.
 pub(in crate::subject) fn configure(
     source: Source<'_>,
     endpoints: &Endpoints<'_>,
@@ -165,10 +145,11 @@ pub(in crate::subject) fn configure(
              your own, leave `server` out and pass the address in `settings`",
         ));
     }
-    let server = request.backend.servers().first();
+    let server = request.backend.server_kinds().first();
     config.server = server.map(|server| server.name().to_owned());
-    let address = server.map(|server| endpoints.addresses(*server)).unwrap_or_default();
+    config.address = server.map(|server| endpoints.addresses(*server)).unwrap_or_default();
     // Frameworks are strict about names: River takes lower case only, and no two separators in a row.
-    let queue = queue.split('-').filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_").to_lowercase();
-    Ok(json!({ NAME: config, "queue": queue, "address": address }))
+    config.queue =
+        queue.split('-').filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_").to_lowercase();
+    Ok(ClientSettings::Program(Box::new(config)).to_json())
 }

@@ -22,7 +22,7 @@ use super::protocol::{self, SendWriter, quoted};
 use super::{Activity, Failure, Heard, History, JobId, Launcher, Line, NAME, Process, Role, failed};
 use crate::clock::{self, Nanos};
 use crate::envelope::{self, Envelope, Received};
-use crate::trial::{TrialSpec, first_work};
+use crate::trial::{TrialConfig, first_work};
 use crate::units::Span;
 
 /// Further orders stay in their channel while so many bytes are not written.
@@ -71,7 +71,7 @@ impl Producer {
     pub(super) async fn start(
         launcher: &Launcher,
         index: u16,
-        trial: &TrialSpec,
+        trial: &TrialConfig,
         failure: &Failure,
         activity: &Arc<Mutex<Activity>>,
         history: &Arc<Mutex<History>>,
@@ -82,7 +82,7 @@ impl Producer {
             Err(what) => return Err(process.blame(what).await),
         };
         // A client may block while its server is away.
-        let outages = trial.profile.faults.iter().filter(|fault| !fault.kind.hits_client());
+        let outages = trial.profile.timeline().into_iter().filter(|fault| !fault.hits_client());
         let outage = outages.map(|fault| fault.duration.map_or(RECOVERY, |it| it.0 + RECOVERY)).max();
         let (orders, inbox) = mpsc::unbounded_channel();
         let outcomes = Arc::<Outcomes>::default();
@@ -188,7 +188,7 @@ struct Task {
     outcomes: Arc<Outcomes>,
     activity: Arc<Mutex<Activity>>,
     history: Arc<Mutex<History>>,
-    trial: TrialSpec,
+    trial: TrialConfig,
     sends: SendWriter,
     unwritten: BytesMut,
     /// By producer and sequence.

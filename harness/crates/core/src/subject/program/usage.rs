@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use procfs::process::{Process, Stat};
-use queuebench_reports::record::Usage;
+use queuebench_model::Usage;
 
 use super::group::Group;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use queuebench_model::{Fault, ProgramFigures, Victim};
 use queuebench_queue::Queue as _;
-use queuebench_reports::record::{Fault, ProgramFigures};
 use tokio::time::sleep;
 
 use super::Jobs;
@@ -20,7 +20,7 @@ use crate::ledger::Unusual;
 use crate::profile::FaultKind;
 use crate::recorder::Progress;
 use crate::subject::program::{AttemptEnd, Heard, JobId, Line, Process, Program, Role, quoted};
-use crate::trial::TrialSpec;
+use crate::trial::TrialConfig;
 use crate::trial::consumer::{ConsumerResult, ConsumerSpec, ConsumerTask};
 use crate::trial::phase::ReplySender;
 
@@ -52,7 +52,7 @@ enum State {
 struct Supervisor<'a> {
     program: &'a Program,
     jobs: &'a Jobs,
-    trial: &'a TrialSpec,
+    trial: &'a TrialConfig,
     spec: ConsumerSpec,
     finished: &'a Progress,
     ready: Option<ReplySender>,
@@ -101,7 +101,8 @@ impl Supervisor<'_> {
         let stop = self.spec.stop.clone();
         stop.run_until_cancelled(self.until_joined()).await;
         let has_server = self.program.launcher.config.server().is_some();
-        let mut restarts = Restarts::new(if has_server { &self.trial.profile.faults } else { &[] });
+        let mut restarts =
+            Restarts::new(&if has_server { self.trial.profile.timeline() } else { Vec::new() });
         let mut rest_of_fault = None;
         while !stop.is_cancelled() && self.leaves().is_none_or(|at| clock::now() < at) {
             let mut process = self.program.launcher.start(Role::Worker, self.spec.index)?;
@@ -146,7 +147,7 @@ impl Supervisor<'_> {
     fn are_all_mute(&self) -> bool {
         self.program.activity.lock().changed == 0
             && self.program.client_errors().count() == 0
-            && self.trial.profile.faults.iter().all(|fault| fault.kind.hits_client())
+            && self.trial.profile.timeline().into_iter().all(|fault| fault.hits_client())
             && !self.program.failure.stop.is_cancelled()
     }
 
@@ -225,8 +226,8 @@ impl Supervisor<'_> {
         self.state = State::Killed;
         activity.kills_due.pop();
         activity.kills.push(Fault {
-            kind: FaultKind::KillConsumer.name().to_owned(),
-            target: "client".to_owned(),
+            kind: FaultKind::KillConsumer.recorded(),
+            victim: Victim::Client,
             start_s: clock::seconds(now - origin),
             end_s: Some(clock::seconds(clock::now() - origin)),
         });

@@ -8,7 +8,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::profile::Fault;
+use crate::profile::ScheduledFault;
 
 /// The time between an exit and the next start.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
@@ -21,12 +21,12 @@ const SPARE: u64 = 30;
 pub(super) struct Restarts(Vec<(Range<Duration>, u64)>);
 
 impl Restarts {
-    pub(super) fn new(faults: &[Fault]) -> Self {
-        let allowance = |fault: &Fault| {
+    pub(super) fn new(faults: &[ScheduledFault]) -> Self {
+        let allowance = |fault: &ScheduledFault| {
             let length = fault.duration.map_or(Duration::ZERO, |it| it.0);
             (fault.at.0..fault.at.0 + length + AFTERMATH, length.as_secs() + SPARE)
         };
-        Self(faults.iter().filter(|fault| !fault.kind.hits_client()).map(allowance).collect())
+        Self(faults.iter().filter(|fault| !fault.hits_client()).map(allowance).collect())
     }
 
     /// Takes a restart for an exit at this time of the load, and returns how much longer the fault is to last. An error
@@ -50,7 +50,10 @@ mod tests {
     #[test]
     fn only_a_fault_of_a_server_allows_restarts_and_only_so_many() {
         let s = Duration::from_secs;
-        let fault = |at, kind| Fault { at: Span(s(at)), kind, target: None, duration: Some(Span(s(5))) };
+        let fault = |at, kind| ScheduledFault {
+            duration: Some(Span(s(5))),
+            ..ScheduledFault::new(Span(s(at)), crate::profile::FaultAction::Basic(kind))
+        };
         let mut restarts = Restarts::new(&[fault(1, FaultKind::KillConsumer), fault(10, FaultKind::Kill)]);
         assert_eq!([9, 75].map(|at| restarts.take(s(at))), [Err("ended during the trial"); 2]);
         assert_eq!(restarts.take(s(11)), Ok(s(4)));

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use queuebench_model::histograms::new_histogram;
+use queuebench_model::{ConsumerFigures, ConsumerPeriod, Latency};
 use queuebench_queue::Limit;
-use queuebench_reports::histograms::new_histogram;
-use queuebench_reports::record::{ConsumerFigures, ConsumerPeriod, Latency};
 
 use super::ongoing::Ongoing;
 use crate::clock::{self, Nanos};
@@ -15,7 +15,7 @@ use crate::envelope::Envelope;
 use crate::ledger::SeqSet;
 use crate::plan::{Plan, mix};
 use crate::profile::Consumer;
-use crate::trial::TrialSpec;
+use crate::trial::TrialConfig;
 
 /// One delivery of a message to a worker.
 #[derive(Clone, Copy, Debug)]
@@ -123,7 +123,7 @@ impl Tally {
         group_size: usize,
         delivery_limit: Option<Limit>,
         plan: &Plan,
-        trial: &TrialSpec,
+        trial: &TrialConfig,
     ) -> Self {
         let workload = &trial.profile.workload;
         let consumers = group_size * usize::from(workload.topics) * usize::from(workload.groups);
@@ -320,7 +320,7 @@ impl Tally {
 }
 
 /// How long the first attempt at a message takes.
-pub(crate) fn first_work(trial: &TrialSpec, message: &Envelope) -> Duration {
+pub(crate) fn first_work(trial: &TrialConfig, message: &Envelope) -> Duration {
     trial.profile.consumer().map_or(Duration::ZERO, |settings| work(settings, trial.seed, message, 1))
 }
 

@@ -1,15 +1,14 @@
+use queuebench_model::{ConsumerFigures, DeliveryLimit, Outcome, growth_of_backlog};
 use queuebench_queue::memory::{Memory, MemoryConfig};
 use queuebench_queue::{Limit, Queue};
-use queuebench_reports::record::{ConsumerFigures, DeliveryLimit, Outcome};
-use queuebench_reports::statistics::backlog_growth;
 use tokio_util::sync::CancellationToken;
 
 use super::tally::{Attempt, Ending};
 use super::*;
 use crate::envelope::Envelope;
 use crate::subject::null::Null;
-use crate::trial::run_topics;
 use crate::trial::tests::{plan, spec};
+use crate::trial::{TrialSpec, run_topics};
 
 const OPEN: &str = "model = 'open', rate = '2k/s', duration = '500ms'";
 
@@ -21,9 +20,11 @@ fn spec_of(phase: &str, keys: &str) -> TrialSpec {
 
 fn run_over<Q: Queue>(open: fn() -> Q, spec: &TrialSpec) -> (Trial, ConsumerFigures) {
     let queues: Vec<_> = (0..spec.profile.queues()).map(|_| Arc::new(open())).collect();
-    let trial =
-        run_topics(&queues, &plan(spec), spec, &CancellationToken::new(), None, &mut |_| {}).unwrap().trial;
-    let figures = trial.phases[0].consumers().unwrap();
+    let trial = run_topics(&queues, &plan(spec), spec, &CancellationToken::new(), None, &mut |_| {})
+        .unwrap()
+        .trial
+        .decode();
+    let figures = trial.phases[0].consumers.clone().unwrap();
     (trial, figures)
 }
 
@@ -42,7 +43,7 @@ fn ten_thousand_workers_wait_on_two_threads() {
     assert_eq!((trial.outcome(), figures.done_by_consumer.len()), (Outcome::Kept, 2));
     assert_eq!(figures.done, trial.delivery.acknowledged);
     assert!(trial.phases[0].end_to_end_us.min > 3.99e6);
-    assert_eq!(backlog_growth(&trial, &trial.phases[0], 1), None, "messages in work are no backlog");
+    assert_eq!(growth_of_backlog(&trial, &trial.phases[0], 1), None, "messages in work are no backlog");
 }
 
 #[test]
@@ -51,7 +52,7 @@ fn a_retry_that_the_queue_drops_is_missing_although_it_was_delivered() {
     Arc::make_mut(&mut spec.profile).drain_deadline.0 = Duration::from_secs(5);
     let (trial, figures) = run_over(Null::default, &spec);
     assert!((150..250).contains(&figures.retries), "{figures:?}");
-    assert_eq!(trial.delivery.lost + trial.not_received(), figures.retries);
+    assert_eq!(trial.delivery.lost + trial.not_received, figures.retries);
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn attempt(sequence: u64, deliveries: u32, began: Nanos) -> Attempt {
 
 fn tally(keys: &str, limit: Option<Limit>) -> Tally {
     let spec = spec_of(OPEN, keys);
-    Tally::new(spec.profile.consumer().unwrap(), 2, limit, &plan(&spec), &spec)
+    Tally::new(spec.profile.consumer().unwrap(), 2, limit, &plan(&spec), &spec.clone().into())
 }
 
 /// Delivers these sequences of one key to two consumers in turn.
@@ -116,7 +117,7 @@ fn jobs_in_their_backoff_are_no_backlog() {
     );
     let (trial, figures) = run_over(memory, &spec);
     // Nothing is finished within the phase. Only the jobs that a busy machine has not begun may count.
-    assert!(backlog_growth(&trial, &trial.phases[0], 1) < Some(50.0), "{figures:?}");
+    assert!(growth_of_backlog(&trial, &trial.phases[0], 1) < Some(50.0), "{figures:?}");
     assert!(figures.slowest_dead_letter_us > 2.9e6);
 }
 
@@ -151,11 +152,9 @@ fn a_delivery_limit_excuses_only_what_it_can_explain() {
     let all = outcome.trial.delivery.acknowledged;
     let mut judge = |used_up, may_be_used_up| {
         let setting = "most = 3".to_owned();
-        outcome.trial.set_delivery_limit(&DeliveryLimit {
-            setting,
-            early_dead_letters: 0,
-            used_up,
-            may_be_used_up,
+        outcome.trial.edit(|trial| {
+            trial.delivery_limit =
+                Some(DeliveryLimit { setting, early_dead_letters: 0, used_up, may_be_used_up })
         });
         outcome.ledger.judge_trial(&mut outcome.trial, queue.promise(), 1);
         outcome.trial.outcome()

@@ -21,7 +21,7 @@ use crate::profile::Member;
 use crate::recorder::Progress;
 use crate::trial::consumer::{ConsumerResult, ConsumerSpec, ConsumerTask, subscription};
 use crate::trial::phase::ReplySender;
-use crate::trial::{Topic, TrialError, TrialSpec};
+use crate::trial::{Topic, TrialConfig, TrialError};
 
 /// How long a consumer that leaves waits for the answer to its last request. If it hung up at once, the server could
 /// send a message after it and hold that until the ack wait ends.
@@ -43,7 +43,7 @@ type InWork = (Attempt, Nanos, Box<dyn Job>);
 struct Workers<'a> {
     jobs: &'a Jobs,
     member: &'a Member,
-    trial: &'a TrialSpec,
+    trial: &'a TrialConfig,
     spec: ConsumerSpec,
     /// Among the consumers of all topics and groups.
     number: usize,
@@ -141,7 +141,7 @@ impl<'a> Workers<'a> {
             let _ = ready.send(subscribed.as_ref().map(|_| ()).map_err(|error| error.clone().into()));
             return subscribed;
         }
-        if self.trial.profile.faults.is_empty() {
+        if !self.trial.profile.has_faults() {
             subscribe().await
         } else {
             spec.resubscriber.subscribe(subscribe).await
@@ -240,7 +240,7 @@ impl<'a> Workers<'a> {
         if is_first {
             self.spec.ledger.check_order(&message, job.redelivered());
         }
-        if let Some(handler) = self.jobs.settings.handler.as_ref().filter(|_| !is_cleared) {
+        if let Some(handler) = self.jobs.handler.as_ref().filter(|_| !is_cleared) {
             return self.begin_handling(handler, attempt, job);
         }
         let slowdown = self.member.slowdown(Duration::from_nanos(began.saturating_sub(origin)));
@@ -262,7 +262,7 @@ impl<'a> Workers<'a> {
             Received::Whole(message)
                 if ledger.expects(&message) && usize::from(message.phase) < profile.phases.len() =>
             {
-                if !profile.faults.is_empty()
+                if profile.has_faults()
                     && let Some(position) = job.position()
                 {
                     ledger.read_at(position, &message, job.redelivered());
@@ -282,7 +282,8 @@ impl<'a> Workers<'a> {
     }
 
     fn begin_handling(&mut self, handler: &'a Handler, attempt: Attempt, job: Box<dyn Job>) {
-        let origin = self.trial.profile.messages().and_then(|messages| messages.origin(&attempt.message));
+        let origin =
+            self.trial.user_code.messages.as_ref().and_then(|messages| messages.origin(&attempt.message));
         let call = handler.call(handler::Job {
             origin: origin.unwrap_or_default(),
             body: self.trial.profile.stamp().body(job.message()),
@@ -302,18 +303,14 @@ impl<'a> Workers<'a> {
             )
         };
         let why_last = match ending {
-            Ending::DeadLetter
-                if jobs.settings.handler.as_ref().is_some_and(Handler::allows_dead_letters) =>
-            {
-                None
-            }
+            Ending::DeadLetter if jobs.handler.as_ref().is_some_and(Handler::allows_dead_letters) => None,
             Ending::DeadLetter => Some(format!("in attempt {number}, its last")),
             Ending::Retry if jobs.abilities.retry.is_none() => {
                 Some("that this client cannot retry".to_owned())
             }
             _ => None,
         };
-        if let (Err(error), Some(why), Some(handler)) = (result, why_last, &jobs.settings.handler) {
+        if let (Err(error), Some(why), Some(handler)) = (result, why_last, &jobs.handler) {
             handler.fail(&format!("failed a job {why}: {error}"));
             // The trial is void now, and may have no queue for dead letters.
             ending = Ending::Cleared;

@@ -1,0 +1,123 @@
+//! Lets the load last until a rolling restart or an upgrade is over, however long the servers take.
+//!
+//! A plan is fixed before its trial starts. So the runner plans for the longest extension, and then tells the trial when
+//! to end.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use queuebench_model::Upgrade;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use super::{Arrivals, Phase, Profile, RateShape, ScheduledFault};
+use crate::units::Span;
+
+/// Five replicas of Kafka restart within this time on a busy machine.
+const EXTENSION_MAX: Duration = Duration::from_secs(20 * 60);
+/// The phase that goes on with the last rate of one whose rate changes. Records have this name.
+const EXTENSION_PHASE: &str = "overtime";
+
+/// Tells a trial that its faults are over.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct EndOrder {
+    /// How long the last phase lasts at least. If that is zero and the phase has not begun, it is left out.
+    pub last_phase: Duration,
+    /// The trial adds its latencies to them.
+    pub upgrades: Vec<Upgrade>,
+}
+
+/// Carries the [`EndOrder`] to all threads of a trial. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct LoadEnd {
+    order: Arc<OnceLock<EndOrder>>,
+    has_come: CancellationToken,
+}
+
+impl LoadEnd {
+    /// Only the first order counts.
+    pub fn announce(&self, order: EndOrder) {
+        let _ = self.order.set(order);
+        self.has_come.cancel();
+    }
+
+    pub(crate) fn order(&self) -> Option<&EndOrder> {
+        self.order.get()
+    }
+
+    /// Waits for the order, and returns how long the last phase lasts at least.
+    pub(crate) async fn last_phase(&self) -> Duration {
+        self.has_come.cancelled().await;
+        self.order().map_or(Duration::ZERO, |order| order.last_phase)
+    }
+}
+
+impl Profile {
+    /// Whether a fault takes as long as several servers need, one after the other.
+    #[doc(hidden)]
+    pub fn has_rolling_fault(&self) -> bool {
+        self.timeline().iter().any(ScheduledFault::is_rolling)
+    }
+
+    /// Makes the load go on until an [`EndOrder`] comes, and returns the `last_phase` for that order. A trace and
+    /// simulated users cannot go on, and end as planned.
+    #[doc(hidden)]
+    pub fn extend_load(&mut self) -> Duration {
+        let Some(last) = self.phases.last_mut().filter(|_| self.users.is_empty()) else {
+            return Duration::MAX;
+        };
+        let planned = last.duration.0;
+        let last_rate = match &last.rate {
+            // Poisson arrivals are drawn in advance, and so many would fill the memory.
+            Some(RateShape::Constant(rate)) if last.arrivals == Arrivals::Poisson => Some(*rate),
+            None | Some(RateShape::Constant(_)) => {
+                last.duration = Span(planned + EXTENSION_MAX);
+                return planned;
+            }
+            Some(RateShape::Ramp { to: rate, .. } | RateShape::Spike { base: rate, .. }) => Some(*rate),
+            Some(RateShape::Steps(steps)) => steps.last().copied(),
+            Some(RateShape::Trace(_)) => None,
+        };
+        let Some(rate) = last_rate else { return Duration::MAX };
+        let extension = Phase {
+            name: EXTENSION_PHASE.to_owned(),
+            rate: Some(RateShape::Constant(rate)),
+            arrivals: Arrivals::default(),
+            duration: Span(EXTENSION_MAX),
+            measured: false,
+            ..last.clone()
+        };
+        if self.phases.iter().any(|phase| phase.name == extension.name) {
+            return Duration::MAX;
+        }
+        self.phases.push(extension);
+        Duration::ZERO
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::profile::builtin;
+    use crate::trial::TrialConfig;
+    use crate::trial::tests::spec;
+
+    #[test]
+    fn a_constant_rate_goes_on_and_a_ramp_keeps_its_shape() {
+        let mut steady = Profile::load("failover", |_| ()).unwrap();
+        assert_eq!(steady.extend_load(), Duration::from_secs(50));
+        assert_eq!(steady.phases.len(), 2);
+        assert!(steady.phases[1].duration.0 > EXTENSION_MAX);
+
+        let planned = Profile::load("ramp", |_| ()).unwrap();
+        let mut ramp = planned.clone();
+        let last_phase = ramp.extend_load();
+        let added = planned.phases.len();
+        assert_eq!(ramp.phases[..added], planned.phases);
+        assert!(!ramp.phases[added].measured);
+        let trial = TrialConfig { profile: Arc::new(ramp), ..spec(builtin::text("ramp").unwrap()).into() };
+        assert!(!trial.skips_phase(added));
+        trial.load_end.announce(EndOrder { last_phase, upgrades: Vec::new() });
+        assert!(trial.skips_phase(added) && !trial.skips_phase(added - 1));
+    }
+}

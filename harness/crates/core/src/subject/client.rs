@@ -1,0 +1,64 @@
+//! The settings with which a trial reaches its subject, for every kind of subject.
+
+use queuebench_queue::composite::Strategy;
+use queuebench_queue::{Abilities, QueueConfig};
+use serde_json::Value;
+
+use super::SubjectConfig;
+use super::custom::Custom;
+use super::pipeline::PipelineConfig;
+use super::program::ProgramConfig;
+use crate::cluster::ClusterConfig;
+use crate::store::StoreConfig;
+
+/// They reach a shard as the JSON that [`configure`](super::configure) makes, because only that keeps the secrets.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub enum ClientSettings {
+    Null,
+    Queue(QueueConfig),
+    Pipeline {
+        config: PipelineConfig,
+        /// How its processors write to a composite; `None` for their default.
+        strategy: Option<Strategy>,
+        /// A queue on each of its brokers.
+        witnesses: Vec<QueueConfig>,
+    },
+    /// A backend that a user's program has added, which reads its settings itself.
+    Custom(Custom, Value),
+    Program(Box<ProgramConfig>),
+    Function,
+    Store {
+        config: StoreConfig,
+        /// Whether the run did not start it.
+        is_external: bool,
+    },
+    Cluster(ClusterConfig),
+}
+
+impl ClientSettings {
+    /// The settings of one of our own queue clients.
+    pub fn into_queue(self) -> Option<QueueConfig> {
+        if let Self::Queue(queue) = self { Some(queue) } else { None }
+    }
+
+    /// What the subject states of itself; `None` if its settings cannot be read, or it has no consumers of ours.
+    pub(super) fn abilities(&self) -> Option<Abilities> {
+        match self {
+            Self::Null => Some(SubjectConfig::Null.abilities()),
+            Self::Queue(queue) => Some(queue.abilities()),
+            Self::Pipeline { .. } => Some(Abilities::default()),
+            Self::Custom(custom, settings) => (custom.abilities)(settings),
+            Self::Program(_) | Self::Function | Self::Store { .. } | Self::Cluster(_) => None,
+        }
+    }
+
+    /// Whether the subject deduplicates messages by id.
+    pub(super) fn knows_ids(&self) -> bool {
+        match self {
+            Self::Queue(queue) => queue.knows_ids(),
+            Self::Custom(custom, _) => custom.knows_ids,
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The keys of a subject's table: those that the harness reads itself, and those of its client.
+
+use queuebench_queue::{CompositeConfig, QueueConfig, fields};
+
+use super::deployment::setup;
+use super::ids::MESSAGE_IDS;
+use super::pipeline::PipelineConfig;
+use super::program::ProgramConfig;
+use super::{Backend, Deployment, SubjectRequest, release};
+use crate::cluster::ClusterConfig;
+use crate::store::StoreConfig;
+
+/// How the processors of a pipeline write to a composite.
+pub(super) const STRATEGY: &str = "strategy";
+
+impl SubjectRequest {
+    /// Whether a setting of this name has an effect on it.
+    #[doc(hidden)]
+    pub fn has_setting(&self, key: &str) -> bool {
+        let backend = self.backend;
+        match key {
+            "replicas" => backend.takes_replicas(),
+            "image" | "program" => backend.server_kinds().len() == 1,
+            _ if Deployment::SETUP_KEYS.contains(&key) && !backend.is_custom() => {
+                Deployment::takes(backend, key)
+            }
+            _ => self.is_key_of_harness(key) || self.client_keys().is_none_or(|keys| keys.contains(&key)),
+        }
+    }
+
+    pub(super) fn is_key_of_harness(&self, key: &str) -> bool {
+        key == MESSAGE_IDS
+            || Deployment::KEYS.contains(&key)
+            || setup::is_key(self.backend, key)
+            || release::is_key(self.backend, key)
+            || key == STRATEGY && self.backend == Backend::PipelineComposite
+    }
+
+    /// `None` for a user's client whose settings are no struct, and so may have any key.
+    fn client_keys(&self) -> Option<Vec<&'static str>> {
+        let backend = self.backend;
+        let keys = if let Some(custom) = backend.custom() {
+            (custom.keys)()
+        } else if backend.is_program() {
+            fields::of::<ProgramConfig>()
+        } else if backend.is_composite() {
+            fields::of::<CompositeConfig<QueueConfig>>()
+        } else if backend.is_store() {
+            fields::of::<StoreConfig>()
+        } else if backend == Backend::Cluster {
+            fields::of::<ClusterConfig>()
+        } else if backend.of_pipeline().is_some() {
+            fields::of::<PipelineConfig>()
+        } else {
+            return Some(QueueConfig::keys(backend.name()));
+        };
+        keys.map(<[_]>::to_vec)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::profile::{Profile, ProfileSection};
+
+    #[test]
+    fn each_kind_of_subject_knows_its_settings() {
+        let profile = Profile::load("smoke", |_| ()).unwrap();
+        for (subject, own, foreign) in [
+            ("memory", "capacity", "linger_ms"),
+            ("kafka", "linger_ms", "capacity"),
+            ("nats", "schedules", "linger_ms"),
+            ("redis+kafka", "strategy", "linger_ms"),
+            ("pipeline-composite", "strategy", "capacity"),
+            ("pipeline-nats", "workers", "strategy"),
+            ("etcd", "timeout_ms", "nodes"),
+            ("cluster", "nodes", "capacity"),
+            ("null", "message_ids", "capacity"),
+        ] {
+            let request = SubjectRequest::new(subject, &profile, None).unwrap();
+            assert!(request.has_setting(own) && !request.has_setting(foreign), "{subject}");
+        }
+        for (section, key) in [
+            (ProfileSection::Top, "pacing_slack"),
+            (ProfileSection::Workload, "stamp"),
+            (ProfileSection::Consumer, "event"),
+            (ProfileSection::Phase, "in_flight"),
+        ] {
+            assert!(section.has_key(key) && !section.has_key("linger_ms"), "{section:?}");
+        }
+    }
+}

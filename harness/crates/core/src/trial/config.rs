@@ -1,0 +1,34 @@
+//! What a trial needs to know beside its queue.
+
+use std::sync::Arc;
+
+use crate::plan::Shard;
+use crate::profile::{LoadEnd, MessageIds, Profile};
+use crate::user_code::UserCode;
+
+/// [`TrialSpec`](super::TrialSpec) explains the first fields.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct TrialConfig {
+    pub subject: String,
+    pub index: u32,
+    pub position: u32,
+    pub profile: Arc<Profile>,
+    pub seed: u64,
+    pub shard: Shard,
+    pub first_topic: u16,
+    pub trial_id: u64,
+    pub message_ids: MessageIds,
+    pub embedded: bool,
+    pub user_code: UserCode,
+    /// Ends a load that is extended until its faults are over.
+    pub load_end: LoadEnd,
+}
+
+impl TrialConfig {
+    /// Whether this phase was added as an extension, and the faults ended without it.
+    pub(crate) fn skips_phase(&self, index: usize) -> bool {
+        index + 1 == self.profile.phases.len()
+            && self.load_end.order().is_some_and(|order| order.last_phase.is_zero())
+    }
+}

@@ -1,0 +1,33 @@
+//! The functions of a load test. They stay in its process, so they travel beside the profile.
+
+use crate::handler::Handler;
+use crate::messages::Messages;
+use crate::operation::functions::Functions;
+
+/// Empty on the command line. Clones share the functions and what those have recorded.
+#[derive(Clone, Debug, Default)]
+pub struct UserCode {
+    /// Takes the place of `consumer.work`.
+    pub handler: Option<Handler>,
+    /// Numbers the messages, and may make their bodies.
+    pub messages: Option<Messages>,
+    /// The operations, each a subject.
+    pub functions: Option<Functions>,
+}
+
+impl UserCode {
+    /// The same functions, with jobs that know which trial they belong to.
+    #[must_use]
+    pub fn of_trial(&self, subject: &str, is_warm_up: bool) -> Self {
+        let messages = self.messages.as_ref().map(|messages| messages.of_trial(subject, is_warm_up));
+        Self { messages, ..self.clone() }
+    }
+
+    /// Why one of the functions ended the run.
+    pub fn failure(&self) -> Option<&str> {
+        let of_messages = self.messages.as_ref().and_then(Messages::failure);
+        of_messages
+            .or_else(|| self.handler.as_ref()?.failure())
+            .or_else(|| self.functions.as_ref()?.failure())
+    }
+}

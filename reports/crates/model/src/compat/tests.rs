@@ -1,0 +1,93 @@
+use pretty_assertions::assert_eq;
+use serde_json::{Value, json};
+
+use crate::{Delivery, Doubt, FaultKind, Outcome, Phase, Subject, Trial, ViolationKind, When, compat};
+
+fn released_trial(extras: &[Value]) -> compat::Trial {
+    let counts = json!({
+        "attempted": 9, "acknowledged": 9, "rejected": 0, "unknown": 0, "received": 9, "lost": 0, "duplicated": 0,
+        "reordered": 0, "corrupted": 0, "stray": 0, "verdict": "kept",
+        "promise": { "delivery": "at-least-once", "ordered_per_key": false },
+    });
+    let delivery: Delivery = serde_json::from_value(counts).unwrap();
+    let mut trial = compat::Trial::from(Trial::new(delivery));
+    for extra in extras {
+        let extra = serde_json::from_value(extra.clone()).unwrap();
+        trial.phases.push(compat::Phase { extra, ..Phase::default().into() });
+    }
+    trial
+}
+
+fn released_subject(settings: &Value, trial: compat::Trial) -> compat::Subject {
+    let subject = json!({
+        "name": "nats", "backend": "nats", "version": "2", "provisioner": "native", "durability": "process-crash",
+        "settings": settings, "trials": [trial],
+    });
+    serde_json::from_value(subject).unwrap()
+}
+
+#[test]
+fn known_unknown_and_unreadable_keys_all_come_back() {
+    let extra = json!({
+        "unsent": 4, "harness_cpu_us": 0, "not_received": 0, "doubt": "uncounted", "rejected: full": 3,
+        "client_errors": 2, "client_error": "reset", "overtime_s": 1.5, "holdings": 7, "of_a_later_version": [1],
+    });
+    let mut trial = released_trial(&[json!({ "blocked": 1 }), extra]);
+    for (kind, target) in [("kill", "nats node-2 (leader)"), ("kill-consumer", "client"), ("flood", "a (b)")]
+    {
+        trial.faults.push(compat::Fault {
+            kind: kind.into(),
+            target: target.into(),
+            start_s: 1.0,
+            end_s: None,
+        });
+    }
+    let settings = json!({
+        "stream": "s", "durability.replication": "none", "message_ids": "none", "deployment.cores": 2,
+        "objective.highest_per_s": null, "objective.limited_by": "time",
+    });
+    let released = released_subject(&settings, trial);
+
+    let subject = released.decode();
+    assert_eq!(subject.replication, Some(When::Never));
+    assert_eq!(subject.settings.keys().collect::<Vec<_>>(), ["stream", "objective.highest_per_s"]);
+    assert!(subject.recorded.unreadable_details[0].contains("`holdings` cannot be read"));
+    let trial = &subject.trials[0];
+    assert_eq!(trial.doubt, Some(Doubt::Uncounted));
+    assert_eq!(trial.rejections, [("full".to_owned(), 3)]);
+    assert_eq!(trial.faults[0].role(), Some("leader"));
+    assert!(trial.faults[1].hit_client());
+    assert_eq!(trial.faults[2].kind, FaultKind::Other("flood".into()));
+    assert_eq!(compat::Subject::from(subject), released);
+}
+
+#[test]
+fn an_unreadable_count_is_not_taken_for_zero() {
+    let subject =
+        Subject::from(released_subject(&json!({}), released_trial(&[json!({ "not_received": "x" })])));
+    assert!(subject.not_verified().unwrap().contains("`not_received` cannot be read"));
+}
+
+#[test]
+fn a_withdrawn_fact_is_gone_from_every_phase() {
+    let mut trial = released_trial(&[json!({ "not_verified": "first" }), json!({ "not_verified": "last" })]);
+    assert_eq!(trial.outcome(), Outcome::NotVerified("last".into()));
+    trial.edit(|trial| trial.not_verified = None);
+    assert_eq!(trial.outcome(), Outcome::Kept);
+}
+
+#[test]
+fn only_an_older_record_has_the_kind_of_a_violation_in_its_sentence() {
+    let mut trial = released_trial(&[json!({})]);
+    trial.edit(|trial| {
+        trial.add_violation(ViolationKind::Lost, "5 messages arrived altered".to_owned());
+        trial.absorb(trial.clone());
+    });
+    trial.delivery.violations.push("3 messages arrived more than once".to_owned());
+    let kinds = [ViolationKind::Lost, ViolationKind::Lost, ViolationKind::Duplicated];
+    assert_eq!(trial.decode().violation_kinds, kinds);
+
+    trial.edit(|trial| trial.withdraw_violations(|_| true));
+    assert_eq!(trial.outcome(), Outcome::Kept);
+    assert!(trial.phases[0].extra.is_empty());
+}

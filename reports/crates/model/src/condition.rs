@@ -1,0 +1,115 @@
+//! The syntax of gates and objectives. A profile checks its gates here, and the reports judge a run by them.
+
+use crate::Metric;
+
+mod parse;
+
+pub use parse::{ParseGateError, SIGNS, gate, slo};
+
+/// `subject.phase.metric OP value`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Condition {
+    pub target: Target,
+    pub operator: Operator,
+    pub limit: Limit,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Target {
+    /// `SUBJECT.PHASE`, and the metric.
+    Phase(String, Metric),
+    /// `SUBJECT`, and the count.
+    Delivery(String, LedgerCount),
+}
+
+/// The counts of the ledger that a gate can name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LedgerCount {
+    Lost,
+    Duplicated,
+    Reordered,
+    Corrupted,
+    Stray,
+    Unknown,
+    Rejected,
+    ConsumerRestarts,
+    DeadLetters,
+    ChildLacks,
+}
+
+impl LedgerCount {
+    const ALL: [Self; 10] = [
+        Self::Lost,
+        Self::Duplicated,
+        Self::Reordered,
+        Self::Corrupted,
+        Self::Stray,
+        Self::Unknown,
+        Self::Rejected,
+        Self::ConsumerRestarts,
+        Self::DeadLetters,
+        Self::ChildLacks,
+    ];
+
+    pub fn key(self) -> &'static str {
+        match self {
+            Self::Lost => "lost",
+            Self::Duplicated => "duplicated",
+            Self::Reordered => "reordered",
+            Self::Corrupted => "corrupted",
+            Self::Stray => "stray",
+            Self::Unknown => "unknown",
+            Self::Rejected => "rejected",
+            Self::ConsumerRestarts => "consumer_restarts",
+            Self::DeadLetters => "dead_letters",
+            Self::ChildLacks => "child_lacks",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operator {
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+    Equal,
+    NotEqual,
+}
+
+impl Operator {
+    pub fn holds(self, value: f64, limit: f64) -> bool {
+        match self {
+            Self::Less => value < limit,
+            Self::LessOrEqual => value <= limit,
+            Self::Greater => value > limit,
+            Self::GreaterOrEqual => value >= limit,
+            Self::Equal => (value - limit).abs() < f64::EPSILON,
+            Self::NotEqual => (value - limit).abs() >= f64::EPSILON,
+        }
+    }
+
+    /// Whether it holds for a value somewhere in the interval.
+    pub fn may_hold(self, [low, high]: [f64; 2], limit: f64) -> bool {
+        match self {
+            Self::Equal => (low..=high).contains(&limit),
+            _ => self.holds(low, limit) || self.holds(high, limit),
+        }
+    }
+
+    /// Whether it holds for every value in the interval.
+    pub fn must_hold(self, interval: [f64; 2], limit: f64) -> bool {
+        match self {
+            Self::NotEqual => !Self::Equal.may_hold(interval, limit),
+            _ => interval.into_iter().all(|value| self.holds(value, limit)),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Limit {
+    /// In the record's unit.
+    Value(f64),
+    /// A multiple of the baseline's figure.
+    Baseline(f64),
+}

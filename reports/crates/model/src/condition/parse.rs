@@ -1,0 +1,171 @@
+//! Parses conditions. Errors give the column and what was expected there.
+
+use super::{Condition, LedgerCount, Limit, Operator, Target};
+use crate::{
+    Metric, Unit,
+    spelling::{self, metric},
+};
+
+/// A syntax error in a gate.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("gate \"{gate}\", column {column}: {expected}")]
+pub struct ParseGateError {
+    /// The gate as given.
+    pub gate: String,
+    /// Position of the error, in characters from 1.
+    pub column: usize,
+    /// What is wrong and what was expected.
+    pub expected: String,
+}
+
+/// The characters that an operator begins with.
+pub const SIGNS: [char; 4] = ['<', '>', '=', '!'];
+
+const OPERATORS: [(&str, Operator); 6] = [
+    ("<=", Operator::LessOrEqual),
+    (">=", Operator::GreaterOrEqual),
+    ("==", Operator::Equal),
+    ("!=", Operator::NotEqual),
+    ("<", Operator::Less),
+    (">", Operator::Greater),
+];
+
+/// Parses the condition of a gate: `kafka.steady.response_p95_us < 5ms`.
+///
+/// # Errors
+/// With the column, and what was expected there.
+pub fn gate(text: &str) -> Result<Condition, ParseGateError> {
+    let (target, operator, limit) = condition(text, target)?;
+    Ok(Condition { target, operator, limit })
+}
+
+/// Parses a condition on a bare metric: `response_p99_us < 5ms`.
+///
+/// # Errors
+/// As [`gate`].
+pub fn slo(text: &str) -> Result<(Metric, Operator, f64), ParseGateError> {
+    let left = |key: &str| {
+        let metric = metric(key).map_err(|expected| (0, expected))?;
+        Ok((metric, metric.unit()))
+    };
+    let (metric, operator, limit) = condition(text, left)?;
+    match limit {
+        Limit::Value(limit) => Ok((metric, operator, limit)),
+        Limit::Baseline(_) => Err(ParseGateError {
+            gate: text.to_owned(),
+            column: text.chars().count(),
+            expected: "expected a figure: a capacity search has no baseline".to_owned(),
+        }),
+    }
+}
+
+/// Parses `LEFT OP limit`. `left` parses the text before the operator and returns its unit.
+fn condition<T>(
+    text: &str,
+    left: impl FnOnce(&str) -> Result<(T, Unit), SyntaxError>,
+) -> Result<(T, Operator, Limit), ParseGateError> {
+    let at = |byte: usize, expected: String| ParseGateError {
+        gate: text.to_owned(),
+        column: text[..byte].chars().count() + 1,
+        expected,
+    };
+    let Some(start) = text.find(SIGNS) else {
+        return Err(at(text.trim_end().len(), "expected <, <=, >, >=, == or != and a value".to_owned()));
+    };
+    let Some((sign, operator)) = OPERATORS.into_iter().find(|(sign, _)| text[start..].starts_with(sign))
+    else {
+        return Err(at(start, "expected <, <=, >, >=, == or !=".to_owned()));
+    };
+    let path_start = text.len() - text.trim_start().len();
+    let path = text[..start].trim();
+    let (target, unit) = left(path).map_err(|(byte, expected)| at(path_start + byte, expected))?;
+    let after = start + sign.len();
+    let value = text[after..].trim();
+    let value_start = after + (text[after..].len() - text[after..].trim_start().len());
+    let limit = limit(value, unit).map_err(|(byte, expected)| at(value_start + byte, expected))?;
+    // Only a metric's full key says that a bare number is microseconds.
+    let has_unit = value.ends_with(char::is_alphabetic)
+        || path.rsplit('.').next().is_some_and(|key| key.to_lowercase().contains("_us"));
+    if unit == Unit::Microseconds && !has_unit && limit != Limit::Value(0.0) {
+        return Err(at(value_start + value.len(), format!("expected a unit, for instance {value}ms")));
+    }
+    Ok((target, operator, limit))
+}
+
+/// A syntax error: byte offset in the fragment, and what was expected.
+type SyntaxError = (usize, String);
+
+fn target(path: &str) -> Result<(Target, Unit), SyntaxError> {
+    // The dot of `p99.9` separates nothing.
+    let Some((pair, _)) = path.strip_suffix(".9").unwrap_or(path).rsplit_once('.') else {
+        return Err((
+            0,
+            "expected subject.phase.metric, for instance kafka.steady.response_p95_us".to_owned(),
+        ));
+    };
+    let Some((subject, phase)) = pair.rsplit_once('.') else {
+        return Err((
+            pair.len() + 1,
+            "expected phase.metric after the subject, for instance steady.response_p95_us".to_owned(),
+        ));
+    };
+    for (name, at, what) in [(subject, 0, "subject"), (phase, subject.len() + 1, "phase")] {
+        if name.is_empty() {
+            return Err((at, format!("expected the name of a {what}, or * for all")));
+        }
+    }
+    let key_at = pair.len() + 1;
+    let key = &path[key_at..];
+    if phase == "delivery" {
+        let count = LedgerCount::ALL.into_iter().find(|count| count.key() == key).ok_or_else(|| {
+            let known = LedgerCount::ALL.map(LedgerCount::key).join(", ");
+            (key_at, format!("the ledger has no \"{key}\"; it has {known}"))
+        })?;
+        return Ok((Target::Delivery(subject.to_owned(), count), Unit::Messages));
+    }
+    let metric = metric(key).map_err(|expected| (key_at, expected))?;
+    Ok((Target::Phase(pair.to_owned(), metric), metric.unit()))
+}
+
+fn limit(text: &str, unit: Unit) -> Result<Limit, SyntaxError> {
+    let end = text.find(|c: char| !matches!(c, '0'..='9' | '.' | '_')).unwrap_or(text.len());
+    let number: f64 = text[..end].replace('_', "").parse().map_err(|_| {
+        (0, format!("expected a number, optionally with {}, or 1.1x baseline", unit_words(unit)))
+    })?;
+    let word = text[end..].trim();
+    let word_at = end + (text[end..].len() - text[end..].trim_start().len());
+    if let Some(rest) = word.strip_prefix(['x', '×']) {
+        return match rest.trim() {
+            "baseline" => Ok(Limit::Baseline(number)),
+            _ => Err((word_at, "expected x baseline after the factor".to_owned())),
+        };
+    }
+    let factor = unit_factor(unit, word).ok_or_else(|| {
+        (word_at, format!("\"{word}\" is no unit of this metric; expected {}", unit_words(unit)))
+    })?;
+    Ok(Limit::Value(number * factor))
+}
+
+/// The factor from the suffix `word` to the record's unit; `None` if the suffix does not fit this kind of value.
+fn unit_factor(unit: Unit, word: &str) -> Option<f64> {
+    match unit {
+        _ if word.is_empty() => Some(1.0),
+        // `100m` is more likely a slip for `100ms` than a limit of 100 minutes, and such a gate would always pass.
+        Unit::Microseconds if word == "m" => None,
+        Unit::Microseconds => Some(spelling::nanoseconds(word)? / 1e3),
+        Unit::PerSecond => spelling::rate(word).map(|(messages, seconds)| messages / seconds),
+        Unit::Bytes => spelling::bytes(word),
+        Unit::Messages => spelling::messages(word),
+        Unit::Share => (word == "%").then_some(0.01),
+    }
+}
+
+fn unit_words(unit: Unit) -> &'static str {
+    match unit {
+        Unit::Microseconds => "ns, us, ms, s or min",
+        Unit::PerSecond => "/s, k/s or M/s",
+        Unit::Bytes => "B, kB, MB, GB, KiB, MiB or GiB",
+        Unit::Messages => "no unit, k or M",
+        Unit::Share => "% or no unit",
+    }
+}

@@ -1,0 +1,334 @@
+//! The metrics of a phase: key, unit, which way is better, and where the value comes from.
+
+use std::str::FromStr;
+
+use crate::{
+    Latency, Phase, Provisioner, Trial, Usage,
+    recovery::{
+        FaultRecovery, outlasted_phase_before, phase_of, recovery_after, recovery_after_client_fault,
+    },
+};
+
+/// Declares each metric once: its meaning, its variant, its key and its title.
+macro_rules! metrics {
+    ($($(#[$meaning:meta])* $variant:ident: $key:literal, $title:literal;)*) => {
+        /// A figure of one phase of one trial.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[non_exhaustive]
+        pub enum Metric {
+            $($(#[$meaning])* $variant,)*
+        }
+
+        impl Metric {
+            /// Every metric, in the order of summaries.
+            pub fn all() -> impl Iterator<Item = Self> {
+                [$(Self::$variant),*].into_iter()
+            }
+
+            /// The key in the record's summaries and comparisons.
+            pub fn key(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $key,)*
+                }
+            }
+
+            /// In words, for headings and terminals.
+            pub fn title(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $title,)*
+                }
+            }
+        }
+    };
+}
+
+metrics! {
+    /// Acknowledged messages per second.
+    Throughput: "throughput_per_s", "throughput";
+    /// Received messages per second.
+    Received: "received_per_s", "received";
+    /// Due time to acknowledgement.
+    ResponseP50: "response_p50_us", "response p50";
+    /// Due time to acknowledgement.
+    ResponseP95: "response_p95_us", "response p95";
+    /// Due time to acknowledgement.
+    ResponseP99: "response_p99_us", "response p99";
+    /// Due time to acknowledgement.
+    ResponseP999: "response_p999_us", "response p99.9";
+    /// Actual send to acknowledgement.
+    ServiceP95: "service_p95_us", "service p95";
+    /// Due time to actual send.
+    ScheduleLagP99: "schedule_lag_p99_us", "schedule lag p99";
+    /// Due time to receipt by the consumer.
+    EndToEndP50: "end_to_end_p50_us", "end to end p50";
+    /// Due time to receipt by the consumer.
+    EndToEndP95: "end_to_end_p95_us", "end to end p95";
+    /// Due time to receipt by the consumer.
+    EndToEndP99: "end_to_end_p99_us", "end to end p99";
+    /// Messages rejected.
+    Errors: "errors", "errors";
+    /// Messages rejected or with an unknown outcome, as a share of all that completed.
+    ErrorShare: "error_share", "share of errors";
+    /// CPU of the subject per acknowledged message, over the whole trial.
+    CpuPerMessage: "cpu_us_per_message", "CPU per message";
+    /// Highest resident memory of the subject, over the whole trial.
+    RssPeak: "rss_peak_bytes", "peak memory";
+    /// From the consumers' return until only the live load was outstanding, in the phase in which they returned.
+    DrainTime: "drain_us", "time to drain";
+    /// Time in which requests were due and none was acknowledged, after the faults of a phase.
+    Unavailable: "unavailable_us", "time without answers";
+    /// Time from a fault until the messages that became due were served as before; the longest if a phase has several
+    /// faults. If only clients were killed, the longest end-to-end latency.
+    Recovery: "recovery_us", "time to recover";
+    /// CPU of the subject per acknowledged message, within the phase.
+    PhaseCpuPerMessage: "phase_cpu_us_per_message", "CPU per message";
+    /// Bytes that the subject wrote to disk per acknowledged message, within the phase.
+    DiskPerMessage: "disk_bytes_per_message", "disk writes per message";
+    /// Bytes that the subject sent and received per acknowledged message, within the phase.
+    NetworkPerMessage: "network_bytes_per_message", "network traffic per message";
+    /// Due time, plus any delay, until a worker first has the message. Only with `[consumer]`.
+    WaitingP50: "waiting_p50_us", "waiting p50";
+    /// Due time, plus any delay, until a worker first has the message. Only with `[consumer]`.
+    WaitingP99: "waiting_p99_us", "waiting p99";
+    /// Due time to receipt by the consumer.
+    EndToEndP90: "end_to_end_p90_us", "end to end p90";
+    /// Due time to receipt by the consumer.
+    EndToEndP999: "end_to_end_p999_us", "end to end p99.9";
+    /// Due time to receipt by the consumer, of the slowest message.
+    EndToEndMax: "end_to_end_max_us", "end to end max";
+    /// Due time to acknowledgement.
+    ResponseP90: "response_p90_us", "response p90";
+    /// Due time to acknowledgement, of the slowest message.
+    ResponseMax: "response_max_us", "response max";
+}
+
+/// Which way a metric is better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// Less is better.
+    Lower,
+    /// More is better.
+    Higher,
+}
+
+/// The unit of a metric.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit {
+    /// Microseconds.
+    Microseconds,
+    /// Messages per second.
+    PerSecond,
+    /// Bytes.
+    Bytes,
+    /// Messages.
+    Messages,
+    /// A fraction from 0 to 1.
+    Share,
+}
+
+impl Metric {
+    /// The first 18 metrics. [`all`](Self::all) lists every one.
+    pub const ALL: [Self; 18] = [
+        Self::Throughput,
+        Self::Received,
+        Self::ResponseP50,
+        Self::ResponseP95,
+        Self::ResponseP99,
+        Self::ResponseP999,
+        Self::ServiceP95,
+        Self::ScheduleLagP99,
+        Self::EndToEndP50,
+        Self::EndToEndP95,
+        Self::EndToEndP99,
+        Self::Errors,
+        Self::ErrorShare,
+        Self::CpuPerMessage,
+        Self::RssPeak,
+        Self::DrainTime,
+        Self::Unavailable,
+        Self::Recovery,
+    ];
+
+    /// Whether it is a resource that the subject uses.
+    #[doc(hidden)]
+    pub fn is_cost(self) -> bool {
+        matches!(self, Self::CpuPerMessage | Self::PhaseCpuPerMessage) || self.unit() == Unit::Bytes
+    }
+
+    /// The metric's unit.
+    pub fn unit(self) -> Unit {
+        match self {
+            Self::Throughput | Self::Received => Unit::PerSecond,
+            Self::Errors => Unit::Messages,
+            Self::ErrorShare => Unit::Share,
+            Self::RssPeak | Self::DiskPerMessage | Self::NetworkPerMessage => Unit::Bytes,
+            _ => Unit::Microseconds,
+        }
+    }
+
+    /// Which way is better.
+    pub fn better(self) -> Direction {
+        match self {
+            Self::Throughput | Self::Received => Direction::Higher,
+            _ => Direction::Lower,
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn read(self, provisioner: Provisioner, trial: &Trial, phase: &Phase) -> Option<f64> {
+        let latency = |of: &Latency, pick: fn(&Latency) -> f64| (of.count > 0).then(|| pick(of));
+        match self {
+            Self::Throughput => Some(phase.achieved_per_s),
+            Self::Received => Some(phase.received_per_s),
+            Self::ResponseP50 => latency(&phase.response_us, |l| l.p50),
+            Self::ResponseP95 => latency(&phase.response_us, |l| l.p95),
+            Self::ResponseP99 => latency(&phase.response_us, |l| l.p99),
+            Self::ResponseP999 => latency(&phase.response_us, |l| l.p999),
+            Self::ServiceP95 => latency(&phase.service_us, |l| l.p95),
+            Self::ScheduleLagP99 => latency(&phase.schedule_lag_us, |l| l.p99),
+            Self::EndToEndP50 => latency(&phase.end_to_end_us, |l| l.p50),
+            Self::EndToEndP95 => latency(&phase.end_to_end_us, |l| l.p95),
+            Self::EndToEndP99 => latency(&phase.end_to_end_us, |l| l.p99),
+            Self::EndToEndP90 => latency(&phase.end_to_end_us, |l| l.p90),
+            Self::EndToEndP999 => latency(&phase.end_to_end_us, |l| l.p999),
+            Self::EndToEndMax => latency(&phase.end_to_end_us, |l| l.max),
+            Self::ResponseP90 => latency(&phase.response_us, |l| l.p90),
+            Self::ResponseMax => latency(&phase.response_us, |l| l.max),
+            Self::WaitingP50 => latency(&phase.consumers.as_ref()?.waiting_us, |l| l.p50),
+            Self::WaitingP99 => latency(&phase.consumers.as_ref()?.waiting_us, |l| l.p99),
+            Self::Errors => Some(phase.errors as f64),
+            Self::ErrorShare => {
+                let failed = phase.errors + phase.unknown;
+                let ended = failed + phase.response_us.count;
+                (ended > 0).then(|| failed as f64 / ended as f64)
+            }
+            Self::CpuPerMessage => usage(provisioner, trial).map(|usage| usage.cpu_us_per_message),
+            Self::RssPeak => usage(provisioner, trial).map(|usage| usage.rss_peak_bytes as f64),
+            Self::PhaseCpuPerMessage => {
+                phase.cost.cpu_us.or_else(|| cpu_of_windows(provisioner, trial, phase))
+            }
+            Self::DiskPerMessage => phase.cost.disk_bytes,
+            Self::NetworkPerMessage => phase.cost.network_bytes,
+            Self::DrainTime => {
+                let backlog = trial.backlog.filter(|backlog| backlog.time_to_parity_s > 0.0)?;
+                (drained_in(trial)? == phase).then_some(backlog.time_to_parity_s * 1e6)
+            }
+            Self::Unavailable => {
+                let found = after_faults(trial, phase)?;
+                Some(found.iter().map(|after| after.unavailable_s).sum::<f64>() * 1e6)
+            }
+            Self::Recovery if trial.lacks_messages() => None,
+            Self::Recovery if trial.faults.iter().all(|fault| fault.hit_client()) => {
+                let began = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));
+                let times_s = began.filter_map(|fault| recovery_after_client_fault(trial, fault));
+                times_s.reduce(f64::max).map(|seconds| seconds * 1e6)
+            }
+            Self::Recovery => {
+                let found = after_faults(trial, phase)?;
+                let times = found.iter().map(|after| after.recovery_s()).collect::<Option<Vec<f64>>>()?;
+                times.into_iter().reduce(f64::max).map(|seconds| seconds * 1e6)
+            }
+        }
+    }
+}
+
+/// The phase in which a backlog was drained: the one after the last phase in which most messages were not received.
+fn drained_in(trial: &Trial) -> Option<&Phase> {
+    let waits = |phase: &Phase| phase.received_per_s < phase.achieved_per_s / 2.0;
+    let built = trial.phases.iter().rposition(waits)?;
+    trial.phases.get(built + 1).or(trial.phases.last())
+}
+
+/// The recovery from each fault that began in a phase or reached into it; `None` if there is no fault or one cannot be
+/// evaluated.
+fn after_faults(trial: &Trial, phase: &Phase) -> Option<Vec<FaultRecovery>> {
+    let felt = trial
+        .faults
+        .iter()
+        .filter(|fault| phase_of(trial, fault) == Some(phase) || outlasted_phase_before(trial, fault, phase));
+    let found = felt.map(|fault| recovery_after(trial, fault)).collect::<Option<Vec<_>>>()?;
+    (!found.is_empty()).then_some(found)
+}
+
+/// CPU per message where the phase has no figure of its own: for an embedded subject, and in earlier records.
+fn cpu_of_windows(provisioner: Provisioner, trial: &Trial, phase: &Phase) -> Option<f64> {
+    let windows: Vec<_> = trial.windows_within(phase).collect();
+    // The outer windows are interpolated from samples that may belong to another phase.
+    let inner = if let [_, inner @ .., _] = &windows[..]
+        && !inner.is_empty()
+    {
+        inner
+    } else {
+        &windows
+    };
+    let (mut cores, mut messages) = (0.0, 0);
+    for window in inner {
+        cores += if provisioner == Provisioner::Embedded {
+            window.harness_cpu_cores?
+        } else {
+            window.subject_cpu_cores?
+        };
+        messages += window.acknowledged;
+    }
+    (messages > 0).then(|| cores * trial.series.window_s * 1e6 / messages as f64)
+}
+
+/// The resource usage that is attributed to the subject.
+fn usage(provisioner: Provisioner, trial: &Trial) -> Option<Usage> {
+    let resources = &trial.resources;
+    if resources.subject_observed {
+        Some(resources.subject)
+    } else if provisioner == Provisioner::Embedded {
+        Some(resources.harness)
+    } else {
+        None
+    }
+}
+
+impl FromStr for Metric {
+    type Err = ();
+
+    fn from_str(key: &str) -> Result<Self, ()> {
+        Self::all().find(|metric| metric.key() == key).ok_or(())
+    }
+}
+
+/// Each end-to-end latency, with the response time of the same percentile.
+const PERCENTILES: [(Metric, Metric); 6] = [
+    (Metric::EndToEndP50, Metric::ResponseP50),
+    (Metric::EndToEndP90, Metric::ResponseP90),
+    (Metric::EndToEndP95, Metric::ResponseP95),
+    (Metric::EndToEndP99, Metric::ResponseP99),
+    (Metric::EndToEndP999, Metric::ResponseP999),
+    (Metric::EndToEndMax, Metric::ResponseMax),
+];
+
+impl Metric {
+    /// Whether it is a latency that ends at the consumer.
+    #[doc(hidden)]
+    pub fn is_end_to_end(self) -> bool {
+        self.until_acknowledged().is_some()
+    }
+
+    /// Whether it is a latency from the due time to the acknowledgement.
+    #[doc(hidden)]
+    pub fn is_response_time(self) -> bool {
+        PERCENTILES.iter().any(|(_, response)| *response == self)
+    }
+
+    /// For an end-to-end latency, the response time of the same percentile.
+    #[doc(hidden)]
+    pub fn until_acknowledged(self) -> Option<Self> {
+        PERCENTILES.iter().find(|(end_to_end, _)| *end_to_end == self).map(|(_, response)| *response)
+    }
+
+    /// What the metric means for a store or a cluster. An operation ends with its answer, so its time from end to end is
+    /// its response time.
+    #[doc(hidden)]
+    pub fn for_operations(self) -> Self {
+        match self {
+            Self::Received => Self::Throughput,
+            other => other.until_acknowledged().unwrap_or(other),
+        }
+    }
+}

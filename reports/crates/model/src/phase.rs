@@ -1,0 +1,163 @@
+//! One phase of one trial.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::compat::OtherKeys;
+
+mod bottleneck;
+mod consumers;
+mod disturbance;
+mod latency;
+mod pacing;
+
+pub use bottleneck::Bottleneck;
+pub use consumers::{ConsumerFigures, ConsumerPeriod};
+pub use disturbance::{Disturbance, Metered, MeteredWindow};
+pub use latency::Latency;
+pub use pacing::PacingFacts;
+
+/// An offered rate counts as not reached when less than this share of it is acknowledged.
+const REACHED: f64 = 0.98;
+/// From this share of the cores on, threads wait for each other so often that it sets the latency.
+const FULL_SHARE: f64 = 0.8;
+
+/// A stretch of a trial with one load model. [`compat::Phase`](crate::compat::Phase) explains the first fields.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Phase {
+    pub name: String,
+    pub model: Model,
+    pub measured: bool,
+    pub start_s: f64,
+    pub end_s: f64,
+    pub offered_per_s: Option<f64>,
+    pub achieved_per_s: f64,
+    pub received_per_s: f64,
+    pub errors: u64,
+    pub unknown: u64,
+    pub load_verdict: LoadVerdict,
+    pub in_flight: Option<u64>,
+    pub response_us: Latency,
+    pub service_us: Latency,
+    pub schedule_lag_us: Latency,
+    pub end_to_end_us: Latency,
+
+    /// The scheduled sends that still waited when the phase gave up.
+    pub unsent: u64,
+    /// The sends that had to wait for room among the messages in flight.
+    pub blocked: u64,
+    /// Which part of the harness limited it. `None` also if the harness as a whole lacked CPU time.
+    pub bottleneck: Option<Bottleneck>,
+    pub consumers: Option<ConsumerFigures>,
+    /// How many consumers had no partition at its end, and how many there were.
+    pub unassigned: Option<(u64, u64)>,
+    /// The CPU time of all shards.
+    pub harness_cpu: Option<Duration>,
+    pub core_use: Option<CoreUse>,
+    pub cost: Cost,
+    pub pacing: Option<PacingFacts>,
+    /// `None` if it was not measured.
+    pub disturbance: Option<Metered>,
+    /// Whether the figures leave it out, because it was disturbed and enough others were calm.
+    pub is_left_out: bool,
+    pub clocks: Clocks,
+    pub other_keys: OtherKeys,
+}
+
+/// How load is offered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Model {
+    /// Messages are due on a schedule, independent of responses.
+    #[default]
+    Open,
+    /// A fixed number in flight.
+    Closed,
+}
+
+/// Whether a phase offered the planned load.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LoadVerdict {
+    /// As planned.
+    #[default]
+    Ok,
+    /// The subject did not keep up, so the schedule fell behind.
+    OfferedRateNotReached,
+    /// The harness did not keep up, so the figures show its limit and not the subject's.
+    GeneratorLimited,
+}
+
+/// Shares of the cores that the run could use.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CoreUse {
+    /// The share that was not idle.
+    pub busy_share: f64,
+    /// The share of the load generator and the consumers.
+    pub harness_share: f64,
+}
+
+/// What a subject used per acknowledged message during one phase.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Cost {
+    pub cpu_us: Option<f64>,
+    pub disk_bytes: Option<f64>,
+    pub network_bytes: Option<f64>,
+}
+
+/// How well the clocks of shards on several machines agreed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Clocks {
+    /// By how much an end-to-end latency between two machines may be off.
+    pub uncertainty_us: Option<u64>,
+    /// For that reason, the end-to-end latencies are only those of the messages that stayed on one machine.
+    pub has_own_latencies_only: bool,
+    /// That would have been right, but too few messages stayed on one machine.
+    pub has_too_few_own_latencies: bool,
+}
+
+impl Phase {
+    pub fn length_s(&self) -> f64 {
+        self.end_s - self.start_s
+    }
+
+    /// Whether the acknowledged rate fell short of the offered rate, for any reason. False for a closed phase.
+    pub fn fell_short(&self) -> bool {
+        Self::falls_short(self.offered_per_s, self.achieved_per_s)
+    }
+
+    /// The same for a phase that is not recorded yet.
+    pub fn falls_short(offered_per_s: Option<f64>, achieved_per_s: f64) -> bool {
+        offered_per_s.is_some_and(|offered| achieved_per_s < REACHED * offered)
+    }
+
+    /// Whether fewer requests ended than were offered. One that failed has ended too.
+    pub fn left_requests_waiting(&self) -> bool {
+        let failed_per_s = (self.errors + self.unknown) as f64 / self.length_s();
+        Self::falls_short(self.offered_per_s, self.achieved_per_s + failed_per_s)
+    }
+
+    /// Whether failed requests are the whole reason why too few were acknowledged. No request waits longer for that.
+    pub fn is_short_by_failures(&self) -> bool {
+        self.fell_short() && self.unsent == 0 && !self.left_requests_waiting()
+    }
+
+    /// Records that the harness was the limit, and which part of it.
+    pub fn set_bottleneck(&mut self, bottleneck: Bottleneck) {
+        self.load_verdict = LoadVerdict::GeneratorLimited;
+        self.bottleneck = Some(bottleneck);
+    }
+
+    /// False if it was not measured.
+    pub fn is_disturbed(&self) -> bool {
+        self.disturbance.as_ref().is_some_and(|found| found.disturbed)
+    }
+
+    /// Whether the run left the machine no room. What other processes used is a disturbance, and does not count here.
+    pub fn filled_machine(&self) -> bool {
+        let foreign_share =
+            self.disturbance.as_ref().and_then(|found| found.whole.foreign_share).unwrap_or(0.0);
+        self.core_use.is_some_and(|cores| cores.busy_share - foreign_share >= FULL_SHARE)
+    }
+}

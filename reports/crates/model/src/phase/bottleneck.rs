@@ -1,0 +1,68 @@
+//! Which part of the harness limited a phase.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum Bottleneck {
+    /// `busy_share` is the part of the phase in which the thread ran.
+    ProducerThread {
+        busy_share: f64,
+    },
+    ConsumerThread {
+        busy_share: f64,
+    },
+    /// A thread that a client library started.
+    ClientThread {
+        busy_share: f64,
+    },
+    /// The messages in flight spent most of their time in the client, which waited for a batch.
+    Linger {
+        linger_ms: f64,
+    },
+    /// Too few messages were in flight to make any of them wait at the server.
+    Window,
+    /// The machine was full, and the harness used `harness_share` of it.
+    Machine {
+        harness_share: f64,
+    },
+}
+
+impl Bottleneck {
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Self::ProducerThread { .. } => "raise `producers`",
+            Self::ConsumerThread { .. } => "raise `consumers`",
+            Self::ClientThread { .. } => "raise `producers` and `consumers`",
+            Self::Linger { .. } => "raise `in_flight` or lower `linger_ms`",
+            Self::Window => "raise `in_flight`",
+            Self::Machine { .. } => "give the load more cores, or other machines with `--on`",
+        }
+    }
+}
+
+impl fmt::Display for Bottleneck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (owner, share) = match self {
+            Self::ProducerThread { busy_share } => ("a producer", busy_share),
+            Self::ConsumerThread { busy_share } => ("a consumer", busy_share),
+            Self::ClientThread { busy_share } => ("the client library", busy_share),
+            Self::Linger { linger_ms } => {
+                return write!(
+                    f,
+                    "the window of messages in flight and a linger of {linger_ms} ms capped the rate"
+                );
+            }
+            Self::Machine { harness_share } => {
+                let percent = harness_share * 100.0;
+                return write!(f, "the machine was full, and the harness took {percent:.0} % of it");
+            }
+            Self::Window => {
+                return f.write_str("the window of messages in flight was too small to load the server");
+            }
+        };
+        write!(f, "a thread of {owner} was busy {:.0} % of the time", share * 100.0)
+    }
+}

@@ -1,0 +1,76 @@
+//! Units and metrics as people type them. Flags, profiles and gates all read them here.
+//!
+//! A spelling with two meanings is refused: `M` as minutes or months, `m` as milli or million, `k` as 1,000 or 1,024
+//! bytes.
+
+use crate::Metric;
+
+/// The nanoseconds in a unit of time.
+pub fn nanoseconds(unit: &str) -> Option<f64> {
+    Some(match unit.to_lowercase().as_str() {
+        _ if unit == "M" => return None,
+        "ns" | "nsec" | "nanosecond" | "nanoseconds" => 1.0,
+        // The micro sign and the Greek letter.
+        "us" | "µs" | "μs" | "usec" | "microsecond" | "microseconds" => 1e3,
+        "ms" | "msec" | "msecs" | "millis" | "millisecond" | "milliseconds" => 1e6,
+        "s" | "sec" | "secs" | "second" | "seconds" => 1e9,
+        "m" | "min" | "mins" | "minute" | "minutes" => 60e9,
+        "h" | "hr" | "hrs" | "hour" | "hours" => 3_600e9,
+        "d" | "day" | "days" => 86_400e9,
+        _ => return None,
+    })
+}
+
+/// The bytes in a unit of size, which may be left out.
+pub fn bytes(unit: &str) -> Option<f64> {
+    Some(match unit.to_lowercase().as_str() {
+        "" | "b" | "byte" | "bytes" => 1.0,
+        "kb" => 1e3,
+        "mb" => 1e6,
+        "gb" => 1e9,
+        "kib" | "ki" => 1024.0,
+        "mib" | "mi" => 1_048_576.0,
+        "gib" | "gi" => 1_073_741_824.0,
+        _ => return None,
+    })
+}
+
+/// The messages in a unit of count, like `k` or `k msgs`. It may be left out.
+pub fn messages(unit: &str) -> Option<f64> {
+    let nouns = ["messages", "msgs", "msg", "jobs", "requests", "req", "ops"];
+    match nouns.iter().find_map(|noun| unit.strip_suffix(noun)).unwrap_or(unit).trim() {
+        "" => Some(1.0),
+        "k" | "K" => Some(1e3),
+        "M" => Some(1e6),
+        _ => None,
+    }
+}
+
+/// The messages and the seconds in a unit of rate, like `k/min`. Without a time it is per second.
+pub fn rate(unit: &str) -> Option<(f64, f64)> {
+    let per_second = (unit.strip_suffix("rps").unwrap_or(unit), "s");
+    let (count, time) = unit.split_once('/').or_else(|| unit.split_once("per ")).unwrap_or(per_second);
+    Some((messages(count.trim())?, nanoseconds(time.trim())? / 1e9))
+}
+
+/// The metric with this key, in any case and with or without its unit. A percentile or `max` alone is end to end.
+///
+/// # Errors
+/// When there is none. The error lists the keys.
+pub fn metric(name: &str) -> Result<Metric, String> {
+    let mut wanted =
+        name.to_lowercase().replace(['-', ' '], "_").replace("e2e", "end_to_end").replace("p99.9", "p999");
+    wanted = wanted.replace("maximum", "max");
+    let is_percentile =
+        wanted.strip_prefix('p').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+    if is_percentile || wanted == "max" || wanted == "max_us" {
+        wanted.insert_str(0, "end_to_end_");
+    }
+    let is_named = |metric: &Metric| {
+        metric.key().strip_prefix(&wanted).is_some_and(|unit| ["", "_us", "_per_s", "_bytes"].contains(&unit))
+    };
+    Metric::all().find(is_named).ok_or_else(|| {
+        let known = Metric::all().map(Metric::key).collect::<Vec<_>>().join(", ");
+        format!("there is no metric \"{name}\"; there are {known}")
+    })
+}

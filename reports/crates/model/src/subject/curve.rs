@@ -1,0 +1,43 @@
+//! What a subject did at each rate of its curve.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CurveRecord {
+    /// In the order in which they were measured.
+    pub steps: Vec<RateStep>,
+    /// The long trials of `--hold`. Their rates fall, and only the last can have kept up.
+    pub holds: Vec<RateStep>,
+    /// Why the subject got no more steps, if it still lacked some.
+    pub ended_early: Option<String>,
+}
+
+/// One constant rate in one trial. Latencies are end to end, or those of the responses where nothing is consumed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RateStep {
+    pub offered_per_s: f64,
+    /// What each consumer group got while the step lasted.
+    pub delivered_per_s: f64,
+    pub length_s: f64,
+    pub p50_us: f64,
+    pub p95_us: f64,
+    pub p99_us: f64,
+    /// How late the harness sent the messages. The latencies include it.
+    pub schedule_lag_p95_us: f64,
+    pub kept_up: bool,
+    pub limited_by: Option<StepLimit>,
+    pub disturbed: bool,
+}
+
+/// What set the figures of a step besides the subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StepLimit {
+    /// Load and servers left no core idle.
+    Machine,
+    /// A thread or a setting of the harness.
+    Harness,
+    /// The work that the profile gives the consumers.
+    Workers,
+}

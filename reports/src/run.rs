@@ -1,0 +1,98 @@
+//! A whole run, as the runner builds it and all later steps read it. Its subjects and trials are those of
+//! `queuebench-model`.
+//!
+//! These types can gain a field at any time. `compat` converts them to and from the released [`record`](crate::record).
+
+use queuebench_model::{CapacitySearch, Model, PacingFacts, Phase, Subject, Trial};
+
+use crate::{
+    record::{Calibration, Comparison, Environment, GateResult, Verdicts},
+    text::distinct,
+};
+
+mod capacity;
+mod compat;
+mod counted;
+mod pacing;
+mod profile;
+mod promise;
+mod tuning;
+mod warning;
+mod warning_code;
+
+pub(crate) use capacity::{highest_held, is_unfinished};
+pub(crate) use counted::{Counted, only_operation, rate_unit};
+pub(crate) use profile::{PlannedPhase, WorkTime};
+pub(crate) use promise::{AckPromise, durability, provisioner, survives};
+pub(crate) use tuning::Tuning;
+
+pub use profile::Profile;
+pub use warning::Warning;
+pub use warning_code::WarningCode;
+
+/// [`record::Run`](crate::record::Run) explains the fields.
+#[derive(Clone, Debug, Default)]
+pub struct Run {
+    pub id: String,
+    pub started_at: String,
+    pub finished_at: Option<String>,
+    pub partial: bool,
+    pub compared: String,
+    pub command: String,
+    pub seed: u64,
+    pub profile: Profile,
+    pub environment: Environment,
+    pub subjects: Vec<Subject>,
+    pub comparisons: Vec<Comparison>,
+    pub skipped: Vec<Skipped>,
+    pub warnings: Vec<Warning>,
+    pub capacity: Option<CapacitySearch>,
+    pub gates: Vec<GateResult>,
+    pub calibration: Option<Calibration>,
+    pub verdicts: Verdicts,
+}
+
+/// A subject that was asked for and did not run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Skipped {
+    pub subject: String,
+    pub reason: String,
+    /// Whether it lacks something that the profile asks for. Otherwise it could not be started.
+    pub is_unable: bool,
+}
+
+impl Run {
+    pub fn subject(&self, name: &str) -> Option<&Subject> {
+        self.subjects.iter().find(|subject| subject.name == name)
+    }
+
+    /// The trials of all subjects.
+    pub fn trials(&self) -> impl Iterator<Item = &Trial> {
+        self.subjects.iter().flat_map(|subject| &subject.trials)
+    }
+
+    /// The phases of all trials.
+    pub(crate) fn phases(&self) -> impl Iterator<Item = &Phase> {
+        self.subjects.iter().flat_map(Subject::phases)
+    }
+
+    /// The phases of that name, of all trials.
+    pub(crate) fn phases_named(&self, name: &str) -> impl Iterator<Item = &Phase> {
+        self.phases().filter(move |phase| phase.name == name)
+    }
+
+    /// The names of the measured phases, in order of time.
+    pub(crate) fn measured_phases(&self) -> Vec<String> {
+        let measured = self.phases().filter(|phase| phase.measured);
+        distinct(measured.map(|phase| &phase.name)).into_iter().map(str::to_owned).collect()
+    }
+
+    /// All open phases of a run are paced alike.
+    pub(crate) fn pacing(&self) -> Option<PacingFacts> {
+        self.phases().find(|phase| phase.model == Model::Open)?.pacing
+    }
+
+    pub(crate) fn has_warning(&self, code: WarningCode, subject: &Subject) -> bool {
+        self.warnings.iter().any(|warning| warning.is(code) && warning.is_about(subject))
+    }
+}

@@ -1,0 +1,102 @@
+//! Tells a run of stores or clusters from one of queues, and names the operation that it measured.
+
+use queuebench_model::Subject;
+
+use super::Run;
+
+impl Run {
+    pub(crate) fn counted(&self) -> Counted {
+        // The record of a capacity search does not say what kind of subject it compared.
+        let has_no_queue = !self.subjects.is_empty() && self.subjects.iter().all(Subject::takes_operations);
+        let has_operations = has_no_queue || matches!(self.compared.as_str(), "kv" | "cluster");
+        if has_operations { Counted::Operations } else { Counted::Messages }
+    }
+
+    /// Whether it compares the operations of a load test, and so says nothing about delivery or durability.
+    pub(crate) fn has_functions(&self) -> bool {
+        self.subjects.iter().any(Subject::is_function)
+    }
+}
+
+/// The unit of the run's rates: `messages/s`, `put operations/s`, or `operations/s` if there are several kinds.
+pub(crate) fn rate_unit(run: &Run) -> String {
+    match run.counted() {
+        Counted::Operations if let Some(name) = only_operation(run) => format!("{name} operations/s"),
+        counted => format!("{}/s", counted.many()),
+    }
+}
+
+/// The operation of a run of stores or clusters, if it measured only one.
+pub(crate) fn only_operation(run: &Run) -> Option<&str> {
+    if run.has_functions() {
+        return None;
+    }
+    let mut phases: Vec<_> = run.profile.phases.iter().filter(|phase| phase.is_measured).collect();
+    // A search repeats the first open phase, or else the first phase.
+    if run.capacity.is_some() {
+        phases = vec![phases.into_iter().min_by_key(|phase| !phase.is_open)?];
+    }
+    let names = run.subjects.iter().flat_map(|subject| {
+        let default = if subject.backend == "cluster" { "lookup" } else { "put" };
+        phases.iter().map(move |&phase| phase.operation.as_deref().unwrap_or(default))
+    });
+    let names: Vec<&str> = names.collect();
+    names.first().copied().filter(|first| names.iter().all(|name| name == first))
+}
+
+/// What the load of a run consists of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Counted {
+    /// Messages sent through a queue, from producer to consumer.
+    Messages,
+    /// Requests to a store or cluster.
+    Operations,
+}
+
+impl Counted {
+    pub(crate) fn one(self) -> &'static str {
+        match self {
+            Self::Messages => "message",
+            Self::Operations => "operation",
+        }
+    }
+
+    /// The column heading.
+    pub(crate) fn title(self) -> &'static str {
+        match self {
+            Self::Messages => "Messages",
+            Self::Operations => "Operations",
+        }
+    }
+
+    /// The singular with its article.
+    pub(crate) fn a(self) -> &'static str {
+        match self {
+            Self::Messages => "a message",
+            Self::Operations => "an operation",
+        }
+    }
+
+    /// What a subject breaks when it violates a guarantee.
+    pub(crate) fn promise(self) -> &'static str {
+        match self {
+            Self::Messages => "delivery promise",
+            Self::Operations => "promise",
+        }
+    }
+
+    /// The event that ends the response time.
+    pub(crate) fn answer(self) -> &'static str {
+        match self {
+            Self::Messages => "acknowledgement",
+            Self::Operations => "answer",
+        }
+    }
+
+    pub(crate) fn many(self) -> &'static str {
+        match self {
+            Self::Messages => "messages",
+            Self::Operations => "operations",
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The profile of a run, as far as a report needs it: its phases, its workload and the table `[consumer]`.
+
+use queuebench_model::{AUTO, Phase};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use super::Run;
+
+#[derive(Clone, Debug, Default)]
+pub struct Profile {
+    pub(crate) name: String,
+    /// Whether trials run until the comparisons are decided.
+    pub(crate) is_sequential: bool,
+    pub(crate) phases: Vec<PlannedPhase>,
+    pub(crate) work: Work,
+    /// Each of them receives every message.
+    pub(crate) consumer_groups: u64,
+    /// Whether several consumers of a group share its messages.
+    pub(crate) consumers_compete: bool,
+    /// To show it, and to tell whether two are equal.
+    pub as_written: Value,
+    /// Names each value that did not decode.
+    pub(crate) unreadable: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PlannedPhase {
+    pub(crate) name: String,
+    pub(crate) is_measured: bool,
+    pub(super) is_open: bool,
+    length: Option<jiff::SignedDuration>,
+    consumes: bool,
+    rate_varies: bool,
+    pub(crate) operation: Option<String>,
+    pub(crate) as_written: Value,
+}
+
+/// What the profile lets consumers do with a message. Times and shares are as the profile writes them.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Work {
+    #[serde(rename = "work")]
+    pub(crate) time: Option<WorkTime>,
+    pub(crate) concurrency: u32,
+    pub(crate) fail: Option<String>,
+    pub(crate) always_fail: Option<String>,
+    pub(crate) delay: Option<String>,
+    #[serde(rename = "event")]
+    pub(crate) events: Vec<ConsumerEvent>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum WorkTime {
+    Fixed(String),
+    Spread { median: String, p99: String },
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct ConsumerEvent {
+    at: String,
+    duration: Option<String>,
+    kind: String,
+    count: Option<u16>,
+}
+
+impl ConsumerEvent {
+    /// Its start and its end, in seconds of the trial.
+    pub(crate) fn period_s(&self) -> Option<(f64, f64)> {
+        let seconds = |text: &str| Some(text.parse::<jiff::SignedDuration>().ok()?.as_secs_f64());
+        let start_s = seconds(&self.at)?;
+        Some((start_s, start_s + self.duration.as_deref().and_then(seconds).unwrap_or(0.0)))
+    }
+
+    /// Like `2 join`.
+    pub(crate) fn label(&self) -> String {
+        match (self.kind.as_str(), self.count.unwrap_or(1)) {
+            (kind @ ("join" | "leave"), 1) => format!("1 {kind}s"),
+            (kind @ ("join" | "leave" | "slow"), count) => format!("{count} {kind}"),
+            (kind, _) => kind.replace('-', " "),
+        }
+    }
+}
+
+impl Work {
+    /// A time or a share of zero is `None`.
+    fn decode(table: &Value, unreadable: &mut Vec<String>) -> Self {
+        let mut work: Self = read("consumer", table, unreadable).unwrap_or_default();
+        let is_zero = |text: &str| !text.contains(|digit| ('1'..='9').contains(&digit));
+        work.time.take_if(|time| matches!(time, WorkTime::Fixed(text) if is_zero(text)));
+        for amount in [&mut work.fail, &mut work.always_fail, &mut work.delay] {
+            amount.take_if(|text| is_zero(text));
+        }
+        work
+    }
+}
+
+/// `None` for a value that is left out, or cannot be read.
+fn read<T: DeserializeOwned>(key: &str, value: &Value, unreadable: &mut Vec<String>) -> Option<T> {
+    Option::deserialize(value).unwrap_or_else(|error| {
+        unreadable.push(format!("the record's value `{key}` cannot be read ({error})"));
+        None
+    })
+}
+
+impl From<Value> for Profile {
+    fn from(profile: Value) -> Self {
+        let mut unreadable = Vec::new();
+        let planned = |phase: &Value| PlannedPhase {
+            name: phase["name"].as_str().unwrap_or_default().to_owned(),
+            is_measured: phase["measured"] != false,
+            is_open: phase["model"] == "open",
+            length: phase["duration"].as_str().and_then(|text| text.parse().ok()),
+            consumes: phase["consumers"].as_str().is_none_or(|state| state == "running"),
+            rate_varies: phase["rate"].is_object() || phase["rate"].is_array(),
+            operation: phase["operation"].as_str().map(str::to_owned),
+            as_written: phase.clone(),
+        };
+        let is_several = |count: &Value| count.as_u64() > Some(1);
+        Self {
+            name: profile["name"].as_str().unwrap_or("unnamed").to_owned(),
+            is_sequential: profile["trials"] == AUTO,
+            phases: profile["phase"].as_array().into_iter().flatten().map(planned).collect(),
+            work: Work::decode(&profile["consumer"], &mut unreadable),
+            consumer_groups: read("groups", &profile["workload"]["groups"], &mut unreadable).unwrap_or(1),
+            consumers_compete: is_several(&profile["workload"]["consumers"])
+                || is_several(&profile["shards"]),
+            as_written: profile,
+            unreadable,
+        }
+    }
+}
+
+impl Run {
+    pub(crate) fn planned(&self, phase: &str) -> Option<&PlannedPhase> {
+        self.profile.phases.iter().find(|planned| planned.name == phase)
+    }
+
+    /// How long the profile lets a phase last.
+    pub(crate) fn planned_length(&self, phase: &str) -> Option<jiff::SignedDuration> {
+        self.planned(phase)?.length
+    }
+
+    /// How long a phase offered its load. Late acknowledgements do not count.
+    pub(crate) fn length_s(&self, phase: &Phase) -> f64 {
+        let planned_s = self.planned_length(&phase.name).map_or(f64::INFINITY, |length| length.as_secs_f64());
+        planned_s.min(phase.length_s())
+    }
+
+    /// Whether the profile lets consumers run in a phase.
+    pub(crate) fn consumes_in(&self, phase: &str) -> bool {
+        self.planned(phase).is_none_or(|planned| planned.consumes)
+    }
+
+    /// Whether the phase has a ramp, steps, a spike or a trace, which a mean rate describes poorly.
+    pub(crate) fn rate_varies(&self, phase: &str) -> bool {
+        self.planned(phase).is_some_and(|planned| planned.rate_varies)
+    }
+}

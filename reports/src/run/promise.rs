@@ -1,0 +1,104 @@
+//! What an acknowledgement promises. Flushing and replication are separate, so two promises may have no order.
+
+use queuebench_model::{Durability, Provisioner, Subject, When};
+
+/// What has happened to a message when it is acknowledged. The derived order is for lists; see [`Self::covers`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AckPromise {
+    class: Durability,
+    /// `None` if the record does not tell.
+    is_flushed: Option<bool>,
+    is_replicated: bool,
+}
+
+impl AckPromise {
+    pub(crate) fn of(subject: &Subject) -> Self {
+        let class = subject.durability;
+        let flush = subject.flushing.and_then(When::is_before_ack);
+        let replica = subject.replication.and_then(When::is_before_ack);
+        Self {
+            class,
+            is_flushed: flush.or((class != Durability::NodeLoss).then_some(class == Durability::PowerLoss)),
+            is_replicated: replica.unwrap_or(class == Durability::NodeLoss),
+        }
+    }
+
+    /// Whether it promises everything that `other` does.
+    pub(crate) fn covers(self, other: Self) -> bool {
+        let flushes_too = self.is_flushed == other.is_flushed
+            || self.is_flushed == Some(true)
+            || other.is_flushed == Some(false);
+        flushes_too && self.class >= other.class && self.is_replicated >= other.is_replicated
+    }
+
+    /// `flushed`, `not flushed, replicated`.
+    pub(crate) fn facts(self) -> String {
+        let flushing = self.is_flushed.map(|is_flushed| if is_flushed { "flushed" } else { "not flushed" });
+        flushing.into_iter().chain(self.is_replicated.then_some("replicated")).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The same in the words of the system call; `None` if the record does not tell, or nothing is written.
+    pub(crate) fn fsync(self) -> Option<&'static str> {
+        let is_flushed = self.is_flushed.filter(|_| self.class != Durability::Volatile)?;
+        Some(if is_flushed { "each waits for an fsync" } else { "none waits for an fsync" })
+    }
+
+    /// The name of a group of subjects with this promise.
+    pub(crate) fn label(self) -> String {
+        if self.class == Durability::Volatile { "volatile".to_owned() } else { self.facts() }
+    }
+
+    /// What acknowledgements survive, with the facts that the class leaves open.
+    pub(crate) fn survives(self) -> String {
+        let class = survives(self.class);
+        if self.is_replicated { format!("{class} ({})", self.facts()) } else { class.to_owned() }
+    }
+
+    /// The same for a narrow column.
+    pub(crate) fn brief(self) -> String {
+        let is_both = self.class == Durability::NodeLoss && self.is_flushed == Some(true);
+        format!("{}{}", durability(self.class), if is_both { ", flushed" } else { "" })
+    }
+
+    /// The words that open a statement about subjects with this promise.
+    pub(crate) fn qualifier(self) -> &'static str {
+        match (self.is_flushed, self.is_replicated) {
+            _ if self.class == Durability::Volatile => "without durability",
+            (Some(true), true) => "with replicas and flushing",
+            (Some(false), true) => "with replicas but no flushing",
+            (None, _) => "with replicas",
+            (Some(true), false) => "with flushing",
+            (Some(false), false) => "without flushing",
+        }
+    }
+}
+
+/// How a subject was started, in a word.
+pub(crate) fn provisioner(provisioner: Provisioner) -> &'static str {
+    match provisioner {
+        Provisioner::Embedded => "embedded",
+        Provisioner::Docker => "docker",
+        Provisioner::Native => "native",
+        Provisioner::External => "external",
+    }
+}
+
+/// What an acknowledgement survives, in words.
+pub(crate) fn durability(durability: Durability) -> &'static str {
+    match durability {
+        Durability::Volatile => "volatile",
+        Durability::ProcessCrash => "process crash",
+        Durability::PowerLoss => "power loss",
+        Durability::NodeLoss => "node loss",
+    }
+}
+
+/// The same in a sentence: what acknowledgements survive.
+pub(crate) fn survives(durability: Durability) -> &'static str {
+    match durability {
+        Durability::Volatile => "nothing",
+        Durability::ProcessCrash => "a crash of the server",
+        Durability::PowerLoss => "a loss of power",
+        Durability::NodeLoss => "the loss of a node",
+    }
+}
