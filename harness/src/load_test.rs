@@ -386,7 +386,7 @@ impl LoadTest {
                     change(&mut request).map_err(|reason| Error::of_method(method, &reason))?;
                 }
                 Call::Flags(words) => flags::read_into(&mut request, words)
-                    .map_err(|reason| Error::of_method("flags", &reason.0))?,
+                    .map_err(|reason| Error::of_method("flags", &reason.to_string()))?,
             }
         }
         operations::add_to(&mut request, self)?;

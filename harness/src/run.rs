@@ -6,8 +6,8 @@
 //! order that rotates from round to round. The record is written after every trial, so a run that is killed
 //! leaves what it measured.
 //!
-//! An *experiment* says what to measure. The *engine* tries its *cells* on a *site*, in the order that a *schedule*
-//! chooses, and a *journal* takes each result. The folders import in one direction: `engine` uses `site`, which uses
+//! An *experiment* says what to measure. The *engine* tries its *benchmarks* on a *testbed*, in the order that a *schedule*
+//! chooses, and a *journal* takes each result. The folders import in one direction: `engine` uses `testbed`, which uses
 //! `trial`, and all three read the `experiment`.
 //!
 //! The command line and a user's test fill the same `Request`. `Request::resolve` checks all that needs no server, and
@@ -16,14 +16,14 @@
 //! | part | its job |
 //! |---|---|
 //! | `experiment` | has the *points*, each a complete load with its subjects. A plain run has one |
-//! | `engine` | the one loop: it starts, admits, warms up and tries *cells*, each a subject at a point |
+//! | `engine` | the one loop: it starts, admits, warms up and tries *benchmarks*, each a subject at a point |
 //! | `engine::schedule` | chooses the next trial from the results so far, without I/O: rounds, their curve, a search, or holds |
-//! | `site` | owns the servers or machines, and prepares each trial |
-//! | `trial` | runs the shards, injects the faults and samples the servers. Its *venue* is a process or a thread |
+//! | `testbed` | owns the servers or machines, and prepares each trial |
+//! | `trial` | runs the shards, injects the faults and samples the servers. Its *isolation* is a process or a thread |
 //! | `engine::journal` | owns one record, and writes it after every trial |
 //! | `engine::follow_up` | the search for headroom and the hold, as further stages of the same loop |
 //!
-//! The site replaces its servers after a trial that failed, broke a promise, or left a server dead or without its queue.
+//! The testbed replaces its servers after a trial that failed, broke a promise, or left a server dead or without its queue.
 //! It also replaces them after a power cut, and after a full or failing disk.
 
 use std::rc::Rc;
@@ -42,20 +42,20 @@ pub mod environment;
 pub(crate) mod experiment;
 #[cfg(test)]
 mod model;
-pub(crate) mod site;
+pub(crate) mod testbed;
 pub(crate) mod trial;
 
 pub use engine::RunReport;
 use engine::journal::Journal;
 use engine::schedule::{Climbs, Rounds, Schedule, Searches};
-use engine::{AnySite, Engine, Part, follow_up};
+use engine::{AnyTestbed, Engine, Part, follow_up};
 use experiment::compare::given_servers;
 use experiment::record::short_id;
 pub use experiment::{CapacityTask, Gates, RunSpec, Task};
-use experiment::{Experiment, Point, Resolved, Venue, folder_profile, programs, remote_servers, secrets};
-use site::Site;
-use site::servers::Servers;
-use site::servers::log_names::LogNames;
+use experiment::{Experiment, Isolation, Point, Resolved, folder_profile, programs, remote_servers, secrets};
+use testbed::Testbed;
+use testbed::servers::Servers;
+use testbed::servers::log_names::LogNames;
 use trial::remote::Machines;
 pub use trial::shards::ShardFailure;
 pub use trial::timeline::TimelineError;
@@ -83,12 +83,12 @@ pub async fn run(mut spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow
         }
     }
     let mut experiment = Experiment::from(spec);
-    let venue = match experiment.check_without_processes() {
-        _ if program::is_host() => Venue::Processes,
-        Ok(()) => Venue::Threads,
-        Err(refusal) => program::has_our_commands().await.then_some(Venue::Processes).ok_or(refusal)?,
+    let isolation = match experiment.check_without_processes() {
+        _ if program::is_host() => Isolation::Processes,
+        Ok(()) => Isolation::Threads,
+        Err(refusal) => program::has_our_commands().await.then_some(Isolation::Processes).ok_or(refusal)?,
     };
-    experiment.run_for_caller(venue);
+    experiment.run_for_caller(isolation);
     Box::pin(run_on(experiment, None, ui, stop)).await
 }
 
@@ -126,7 +126,7 @@ pub(crate) async fn run_resolved(
 
 /// As [`run`], with the shards on `machines` if there are any.
 async fn run_on(
-    Experiment { spec, axes, points, repeat, data_dir, venue, notes, user_code, .. }: Experiment,
+    Experiment { spec, axes, points, repeat, data_dir, isolation, notes, user_code, .. }: Experiment,
     machines: Option<Rc<Machines>>,
     ui: &Ui,
     stop: &CancellationToken,
@@ -163,15 +163,16 @@ async fn run_on(
     share_traces(&mut parts)?;
     parts.iter_mut().for_each(|part| part.journal.warn(notes.clone()));
 
-    let mut engine = Engine::new(&spec, Site::new(servers, machines, venue, user_code, spec.seed, ui, stop));
+    let mut engine =
+        Engine::new(&spec, Testbed::new(servers, machines, isolation, user_code, spec.seed, ui, stop));
     let measured = Box::pin(measure(&mut engine, &axes, &mut parts)).await;
     // Stop every server that was started, also after an error.
-    engine.site.clear().await;
+    engine.testbed.clear().await;
     measured?;
     ui.stop_logging();
     // A journal does not hear of a warm-up that failed.
     for Part { journal, .. } in parts.iter_mut().filter(|part| part.journal.failures.is_empty()) {
-        journal.failures.extend(engine.site.user_code.failure().map(str::to_owned));
+        journal.failures.extend(engine.testbed.user_code.failure().map(str::to_owned));
     }
     finish(&engine, sweep, &axes, parts)
 }
@@ -232,7 +233,7 @@ fn share_traces(parts: &mut [Part]) -> anyhow::Result<()> {
 }
 
 async fn measure(
-    engine: &mut Engine<'_, impl AnySite>,
+    engine: &mut Engine<'_, impl AnyTestbed>,
     axes: &[Axis],
     parts: &mut [Part],
 ) -> anyhow::Result<()> {
@@ -254,7 +255,7 @@ async fn measure(
 }
 
 fn finish(
-    engine: &Engine<'_, impl AnySite>,
+    engine: &Engine<'_, impl AnyTestbed>,
     sweep: Option<Journal>,
     axes: &[Axis],
     mut parts: Vec<Part>,
@@ -274,7 +275,7 @@ fn finish(
         points.push(point);
     }
     sweep::sum_verdicts(&mut whole.record, &Vec::from_iter(&points));
-    let is_interrupted = engine.site.is_stopped();
+    let is_interrupted = engine.testbed.is_stopped();
     whole.close(is_interrupted || points.iter().any(|point| point.partial));
     whole.finish(is_interrupted)
 }

@@ -3,7 +3,7 @@
 use super::stop_on_signal;
 use crate::exit::Exit;
 use crate::program::runtime;
-use crate::run::site::{agent, pod};
+use crate::run::testbed::{agent, pod};
 use crate::units::Span;
 
 pub(super) fn serve(is_in_pod: bool) -> anyhow::Result<Exit> {

@@ -73,7 +73,7 @@ pub(crate) fn read_into(request: &mut Request, words: &[OsString]) -> Result<(),
     flags.search.fill(&mut request.search);
     flags.load.fill(&mut request.options.load);
     if flags.options.fill(&mut request.options).dry_run {
-        return Err(Usage("--dry-run is for the command line; a load test always runs".to_owned()));
+        return Err(Usage::new("--dry-run is for the command line; a load test always runs"));
     }
     Ok(())
 }
@@ -83,7 +83,7 @@ fn without_usage(error: &clap::Error) -> Usage {
     let text = error.to_string();
     let parts = text.trim_start_matches("error: ").split("\n\n");
     let parts = parts.take_while(|part| !part.starts_with("Usage:") && !part.starts_with("For more"));
-    Usage(parts.collect::<Vec<_>>().join("\n").trim_end().to_owned())
+    Usage::new(parts.collect::<Vec<_>>().join("\n").trim_end().to_owned())
 }
 
 #[cfg(test)]

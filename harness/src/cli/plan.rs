@@ -48,18 +48,21 @@ impl Plan {
         profile.check_files()?;
         let mut place = ServerOptions::default();
         self.place.fill(&mut place);
-        let mut request = SubjectRequest::new(&self.subject, &profile, place.durability).map_err(Usage)?;
+        let mut request =
+            SubjectRequest::new(&self.subject, &profile, place.durability).map_err(Usage::new)?;
         place.apply(std::slice::from_mut(&mut request), Remarks(&say))?;
         request.omit_needless_ids(&profile, &profile, &[]);
         if profile.consumer().is_some() {
-            return Err(Usage(
-                "[consumer] does not go with shards: one process counts a message's attempts".to_owned(),
+            return Err(Usage::new(
+                "[consumer] does not go with shards: one process counts a message's attempts",
             )
             .into());
         }
         let faults = profile.timeline();
         if let Some(upgrade) = faults.iter().find(|fault| fault.release().is_some()) {
-            return Err(Usage(format!("shards start no servers, so they cannot {upgrade}; see `run`")).into());
+            return Err(
+                Usage::new(format!("shards start no servers, so they cannot {upgrade}; see `run`")).into()
+            );
         }
         if let Some(fault) = faults.first() {
             warn(&format!("shards inject no faults, and this profile has one: {fault}"));
@@ -67,9 +70,10 @@ impl Plan {
         request.tables_without_effect().iter().for_each(|remark| warn(remark));
         let backend = request.backend;
         if backend.is_store() || backend.has_own_processes() || backend.is_program() {
-            return Err(
-                Usage(format!("{backend} is loaded by one process: only queues support shards")).into()
-            );
+            return Err(Usage::new(format!(
+                "{backend} is loaded by one process: only queues support shards"
+            ))
+            .into());
         }
         let mut servers: Vec<Running> = Vec::new();
         for Part { server, deployment, request, .. } in request.parts() {
@@ -79,7 +83,7 @@ impl Plan {
             let Some(external) = external else {
                 let message =
                     format!("shards start no servers: say where {server} runs, with --at {server}=ADDRESS");
-                return Err(Usage(message).into());
+                return Err(Usage::new(message).into());
             };
             let options = StartOptions {
                 external: Some(external),

@@ -48,17 +48,21 @@ fn formats() -> PossibleValuesParser {
 
 impl Report {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let format =
-            self.format.as_deref().map(str::parse::<Format>).transpose().map_err(|e| Usage(e.to_string()))?;
+        let format = self
+            .format
+            .as_deref()
+            .map(str::parse::<Format>)
+            .transpose()
+            .map_err(|e| Usage::new(e.to_string()))?;
         let mut options = GateOptions::default();
         self.gates.fill(&mut options);
         let gates = options.read(&[])?;
         let folders = self.runs.iter().map(|path| RunFolder::open(path)).collect::<Result<Vec<_>, _>>()?;
         if !gates.is_empty() && folders.len() > 1 {
-            return Err(Usage("--gate takes one run; give the other as --baseline".to_owned()).into());
+            return Err(Usage::new("--gate takes one run; give the other as --baseline").into());
         }
         if !self.forget_gate.is_empty() && folders.len() > 1 {
-            return Err(Usage("--forget-gate takes one run".to_owned()).into());
+            return Err(Usage::new("--forget-gate takes one run").into());
         }
         for (folder, path) in folders.iter().zip(&self.runs) {
             let Some(sweep) = Sweep::open(folder)? else { continue };
@@ -101,7 +105,7 @@ impl Report {
                 print(&page.display().to_string());
             }
             (_, Some(_), _) => {
-                return Err(Usage("--format takes one run; several are drawn as one page".to_owned()).into());
+                return Err(Usage::new("--format takes one run; several are drawn as one page").into());
             }
             (several, None, out) => {
                 let read =
@@ -169,7 +173,7 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<bool> {
         return Ok(true);
     }
     let mut run = folder.record()?;
-    let results = gates.judge(&mut run).map_err(|e| Usage(e.to_string()))?;
+    let results = gates.judge(&mut run).map_err(|e| Usage::new(e.to_string()))?;
     for result in &results {
         say(&result.to_string());
     }
@@ -203,7 +207,7 @@ fn forget(gates: &[String], folder: &RunFolder) -> anyhow::Result<()> {
         if !stored.contains(gate) {
             let known: Vec<_> = stored.iter().map(|gate| quoted(gate)).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            return Err(Usage(format!(
+            return Err(Usage::new(format!(
                 "--forget-gate: the run has no gate {}; it has {known}",
                 quoted(gate)
             ))

@@ -42,11 +42,11 @@ impl RunSelection {
                 "{} is not a folder; --in names the folder that holds the runs",
                 self.folder.display()
             );
-            return Err(Usage(message).into());
+            return Err(Usage::new(message).into());
         }
         let is_day = |text: &String| text.len() >= 4 && text.starts_with(|c: char| c.is_ascii_digit());
         if let Some(since) = self.since.as_ref().filter(|since| !is_day(since)) {
-            return Err(Usage(format!("--since {since} is not a date; write it like 2026-11-20")).into());
+            return Err(Usage::new(format!("--since {since} is not a date; write it like 2026-11-20")).into());
         }
         let mut found = stored::stored(&self.folder)?;
         for (path, reason) in &found.unreadable {

@@ -54,12 +54,12 @@ impl Shard {
                 .context("cannot watch the parent process")?;
         }
         if self.index >= self.of {
-            return Err(Usage(format!("--index {} is not below --of {}", self.index, self.of)).into());
+            return Err(Usage::new(format!("--index {} is not below --of {}", self.index, self.of)).into());
         }
         let text = std::fs::read_to_string(&self.spec)
-            .map_err(|e| Usage(format!("cannot read {}: {e}", self.spec.display())))?;
+            .map_err(|e| Usage::new(format!("cannot read {}: {e}", self.spec.display())))?;
         let spec: ShardSpec = serde_json::from_str(&text)
-            .map_err(|e| Usage(format!("{} is not a shard specification: {e}", self.spec.display())))?;
+            .map_err(|e| Usage::new(format!("{} is not a shard specification: {e}", self.spec.display())))?;
         if self.with_parent {
             // The file may hold passwords, and a killed run leaves its folder behind.
             std::fs::remove_file(&self.spec).context("cannot remove the specification")?;

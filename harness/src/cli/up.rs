@@ -48,26 +48,26 @@ impl Up {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let subject = self.subject.backend;
         if matches!(self.durability, Some(DurabilityArg::NodeLoss)) {
-            bail!(Usage("--durability node-loss needs replicas, and `up` starts single brokers".to_owned()));
+            bail!(Usage::new("--durability node-loss needs replicas, and `up` starts single brokers"));
         }
         let members =
             Server::ALL.into_iter().find(|server| server.has_members() && server.name() == subject.name());
         if members.is_none() && self.nodes.is_some() {
-            bail!(Usage(format!("{subject} has no members: --nodes applies to stores and clusters")));
+            bail!(Usage::new(format!("{subject} has no members: --nodes applies to stores and clusters")));
         }
         let servers = subject.server_kinds();
         if self.subject.name.contains('+') {
-            bail!(Usage(format!("{} is a dual write: start each child by itself", self.subject.name)));
+            bail!(Usage::new(format!("{} is a dual write: start each child by itself", self.subject.name)));
         }
         if self.port.is_some() && servers.len() > 1 {
             let names = servers.iter().map(|server| server.name()).collect::<Vec<_>>().join(" and ");
-            bail!(Usage(format!(
+            bail!(Usage::new(format!(
                 "--port applies to a single server, but {subject} has {names}: start each by itself"
             )));
         }
         match members {
             Some(_) if self.port.is_some() => {
-                bail!(Usage("--port applies to a single server; each member gets a free port".to_owned()))
+                bail!(Usage::new("--port applies to a single server; each member gets a free port"))
             }
             Some(backend) => {
                 crate::own_servers::require([subject])?;

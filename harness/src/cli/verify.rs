@@ -25,7 +25,7 @@ pub(super) struct Verify {
 impl Verify {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let entries = history::read(&self.history)
-            .map_err(|error| Usage(format!("{}: {error}", self.history.display())))?;
+            .map_err(|error| Usage::new(format!("{}: {error}", self.history.display())))?;
         let judged = judge(&entries, self.steps);
         if self.json {
             print(&serde_json::to_string_pretty(&serde_json::json!({

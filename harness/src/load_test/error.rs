@@ -3,26 +3,7 @@
 use std::fmt;
 
 use crate::exit::Exit;
-
-/// The flags that have a method, with that method.
-const METHODS: [(&str, &str); 16] = [
-    ("--backends", ".backends()"),
-    ("--profile", ".profile()"),
-    ("--rate", ".rate()"),
-    ("--duration", ".duration()"),
-    ("--payload", ".payload()"),
-    ("--consumers", ".consumers()"),
-    ("--replicas", ".replicas()"),
-    ("--trials", ".trials()"),
-    ("--faults", ".fault()"),
-    ("--slo", ".slo()"),
-    ("--gate", ".gate()"),
-    ("--baseline", ".baseline()"),
-    ("--sweep", ".sweep()"),
-    ("--hold", ".hold()"),
-    ("--from", ".capacity(from, _)"),
-    ("--to", ".capacity(_, to)"),
-];
+use crate::run::experiment::Usage;
 
 /// Why a load test gave no report. The message says what to change.
 #[derive(thiserror::Error)]
@@ -63,27 +44,13 @@ impl Error {
             Ok(own) => return own,
             Err(other) => other,
         };
-        let message = queuebench_queue::with_causes(&*error);
-        match Exit::of_error(&error) {
-            Exit::Usage => Self::new(ErrorKind::WrongValue, with_methods(&message)),
-            _ => Self::new(ErrorKind::Other, message),
+        if let Some(usage) = error.downcast_ref::<Usage>() {
+            return Self::new(ErrorKind::WrongValue, usage.for_library.clone());
         }
+        let kind =
+            if Exit::of_error(&error) == Exit::Usage { ErrorKind::WrongValue } else { ErrorKind::Other };
+        Self::new(kind, queuebench_queue::with_causes(&*error))
     }
-}
-
-/// Replaces each flag in a message by its method. Commands in backticks stay as they are.
-fn with_methods(message: &str) -> String {
-    let ends_flag = |c: char| !c.is_alphanumeric() && c != '-';
-    let mut text = String::new();
-    let mut is_quoted = false;
-    for piece in message.split_inclusive(ends_flag) {
-        let word = piece.trim_end_matches(ends_flag);
-        let method = METHODS.iter().find(|(flag, _)| *flag == word && !is_quoted);
-        text.push_str(method.map_or(word, |(_, method)| method));
-        text.push_str(&piece[word.len()..]);
-        is_quoted ^= piece.ends_with('`');
-    }
-    text
 }
 
 /// A test that returns an error prints it with `Debug`.

@@ -1,4 +1,4 @@
-//! Runs a load test as a guest in the caller's process: on threads of its own, and in turn with other load tests.
+//! Runs a load test in the caller's process: on threads of its own, and in turn with other load tests.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Error, ErrorKind, LoadTest, Report, clock, operations};
 use crate::program;
-use crate::run::experiment::{Remarks, Resolved, Usage, Venue};
+use crate::run::experiment::{Isolation, Remarks, Resolved, Usage};
 use crate::run::run_resolved;
 use crate::subject::custom::Custom;
 use crate::ui::{Ui, say};
@@ -106,8 +106,8 @@ fn run_blocking(
     super::caller(&mut request).messages.clone_from(&messages);
     super::caller(&mut request).functions.clone_from(&functions);
     let mut resolved = request.resolve(Remarks(&say))?;
-    let venue = venue(&resolved, own_code, !test.clients.is_empty())?;
-    resolved.experiment.run_for_caller(venue);
+    let isolation = isolation(&resolved, own_code, !test.clients.is_empty())?;
+    resolved.experiment.run_for_caller(isolation);
     if functions.is_some() {
         operations::set_command(&mut resolved.experiment, callers_thread);
     }
@@ -172,12 +172,14 @@ impl OwnCode {
 }
 
 /// Trials get processes of their own where that is possible.
-fn venue(resolved: &Resolved, own_code: Option<OwnCode>, has_clients: bool) -> anyhow::Result<Venue> {
+fn isolation(resolved: &Resolved, own_code: Option<OwnCode>, has_clients: bool) -> anyhow::Result<Isolation> {
     let Resolved { experiment, placement, .. } = resolved;
     let elsewhere = placement.as_ref().map(|_| "--on".to_owned()).or(experiment.needs_trial_processes());
     if let Some((code, what)) = own_code.filter(|code| *code != OwnCode::Client).zip(elsewhere) {
         let code = code.name();
-        bail!(Usage(format!("{code} runs in this process, and {what} needs another; leave out one of them")));
+        bail!(Usage::new(format!(
+            "{code} runs in this process, and {what} needs another; leave out one of them"
+        )));
     }
     let mut backends = experiment.spec.subjects.iter().map(|subject| subject.backend);
     if own_code == Some(OwnCode::Messages)
@@ -187,15 +189,15 @@ fn venue(resolved: &Resolved, own_code: Option<OwnCode>, has_clients: bool) -> a
     }
     if !program::is_host() {
         experiment.check_without_processes()?;
-        return Ok(Venue::Threads);
+        return Ok(Isolation::Threads);
     }
     if has_clients && (placement.is_some() || experiment.check_without_processes().is_err()) {
         let code = OwnCode::Client.name();
-        bail!(Usage(format!(
+        bail!(Usage::new(format!(
             "this test needs further processes, which lack {code}; add it with `Harness::with` instead"
         )));
     }
-    Ok(if own_code.is_some() { Venue::Threads } else { Venue::Processes })
+    Ok(if own_code.is_some() { Isolation::Threads } else { Isolation::Processes })
 }
 
 /// Cargo's `target` folder. A doctest or an installed program is not inside it.

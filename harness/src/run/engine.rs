@@ -12,22 +12,22 @@ use queuebench_reports::record::Calibration;
 use super::environment::CpuTicks;
 use super::experiment::probe::per_second;
 use super::experiment::{Gates, Point, RunSpec, Task};
-use super::site::Skip;
-use super::site::cell::{Cell, TrialResult};
-use super::site::trial_process::TrialParams;
-use super::site::warm_up::WarmUpPlan;
+use super::testbed::Skip;
+use super::testbed::benchmark::{Benchmark, TrialResult};
+use super::testbed::trial_process::TrialParams;
+use super::testbed::warm_up::WarmUpPlan;
 use super::trial::calibrate;
 use crate::profile::Profile;
 use crate::ui::{TrialBar, Ui};
 
-mod any_site;
+mod any_testbed;
 pub(crate) mod follow_up;
 
 pub(crate) mod journal;
 mod report;
 pub(crate) mod schedule;
 
-pub(crate) use any_site::AnySite;
+pub(crate) use any_testbed::AnyTestbed;
 use journal::Journal;
 pub use report::RunReport;
 use schedule::{Extent, Purpose, Schedule, Step, Turn};
@@ -38,7 +38,7 @@ const ENDED_EARLY: &str = "the run ended early";
 
 pub(crate) struct Engine<'s, S> {
     pub(crate) spec: &'s RunSpec,
-    pub(crate) site: S,
+    pub(crate) testbed: S,
     calibration: Option<Calibration>,
     /// When the servers were built; `None` before the first stage.
     built: Option<Instant>,
@@ -51,18 +51,18 @@ pub(crate) struct Part {
     pub(crate) journal: Journal,
 }
 
-impl<'s, S: AnySite> Engine<'s, S> {
-    pub(crate) fn new(spec: &'s RunSpec, site: S) -> Self {
-        Self { spec, site, calibration: None, built: None, trials_begun: 0 }
+impl<'s, S: AnyTestbed> Engine<'s, S> {
+    pub(crate) fn new(spec: &'s RunSpec, testbed: S) -> Self {
+        Self { spec, testbed, calibration: None, built: None, trials_begun: 0 }
     }
 
-    /// Tries the cells of these parts for as long as the schedule asks.
+    /// Tries the benchmarks of these parts for as long as the schedule asks.
     pub(crate) async fn stage(
         &mut self,
         parts: &mut [Part],
         schedule: &mut dyn Schedule,
     ) -> anyhow::Result<()> {
-        let mut cells = self.cells(parts);
+        let mut benchmarks = self.benchmarks(parts);
         let (profile, is_first) = (&self.spec.profile, self.built.is_none());
         // A server that recovers from a disk fault needs the cores that dozens of idle ones would take.
         let is_one_at_a_time = is_first
@@ -73,18 +73,18 @@ impl<'s, S: AnySite> Engine<'s, S> {
         // the calibration comes between their start and their first trial.
         let calibrates_first = is_one_at_a_time || !profile.warm_up_limit().is_zero();
         if is_first {
-            self.site.sweep().await;
+            self.testbed.sweep().await;
             if calibrates_first {
                 self.calibrate(&mut parts[0].journal).await;
             }
-            Box::pin(self.site.prepare(&cells, !is_one_at_a_time)).await;
-            if cells.iter().any(|cell| self.site.lacks_version(cell)) {
-                cells.retain(|cell| self.site.lacks_version(cell));
+            Box::pin(self.testbed.prepare(&benchmarks, !is_one_at_a_time)).await;
+            if benchmarks.iter().any(|benchmark| self.testbed.lacks_version(benchmark)) {
+                benchmarks.retain(|benchmark| self.testbed.lacks_version(benchmark));
             }
         }
-        let (built, mut ticks) = (*self.built.get_or_insert(self.site.now()), None);
-        while !cells.is_empty() {
-            let batch = cells.drain(..if is_one_at_a_time { 1 } else { cells.len() }).collect();
+        let (built, mut ticks) = (*self.built.get_or_insert(self.testbed.now()), None);
+        while !benchmarks.is_empty() {
+            let batch = benchmarks.drain(..if is_one_at_a_time { 1 } else { benchmarks.len() }).collect();
             let ready = self.admit(batch, parts).await?;
             if self.is_over(parts) {
                 break;
@@ -93,7 +93,7 @@ impl<'s, S: AnySite> Engine<'s, S> {
                 continue;
             }
             // The count begins here: minutes of building servers would dilute the stolen share.
-            ticks = ticks.or_else(CpuTicks::now).filter(|_| self.site.is_this_machine());
+            ticks = ticks.or_else(CpuTicks::now).filter(|_| self.testbed.is_this_machine());
             if !schedule.orders_warm_ups() {
                 self.warm_up(&ready, parts).await;
             }
@@ -105,7 +105,7 @@ impl<'s, S: AnySite> Engine<'s, S> {
             }
             Box::pin(self.follow(schedule, &ready, parts, built)).await?;
             if is_one_at_a_time {
-                self.site.clear().await;
+                self.testbed.clear().await;
             }
         }
         for Part { journal, .. } in parts {
@@ -119,44 +119,48 @@ impl<'s, S: AnySite> Engine<'s, S> {
     }
 
     fn save(&self, journal: &mut Journal) -> anyhow::Result<()> {
-        self.site.annotate(&mut journal.record);
+        self.testbed.annotate(&mut journal.record);
         journal.save()
     }
 
     /// Whether no more load may follow: after a stop signal, or if a required subject is missing.
     pub(crate) fn is_over(&self, parts: &[Part]) -> bool {
-        self.site.is_stopped() || parts.iter().any(|part| !part.journal.missing.is_empty())
+        self.testbed.is_stopped() || parts.iter().any(|part| !part.journal.missing.is_empty())
     }
 
     /// Skips the subjects that cannot do what their load asks, before their servers are built.
-    fn cells(&self, parts: &mut [Part]) -> Vec<Cell> {
+    fn benchmarks(&self, parts: &mut [Part]) -> Vec<Benchmark> {
         let is_on_budget =
             matches!(self.spec.task, Task::Rounds) && self.spec.profile.trials == Profile::AUTO_TRIALS;
-        let mut cells = Vec::new();
+        let mut benchmarks = Vec::new();
         for (at, Part { point, journal }) in parts.iter_mut().enumerate() {
             for request in &point.subjects {
                 if let Some(reason) = request.obstacle(&point.profile) {
-                    journal.skip(&request.name, Skip::Unable(reason), &self.spec.require, self.site.ui());
+                    journal.skip(&request.name, Skip::Unable(reason), &self.spec.require, self.testbed.ui());
                     continue;
                 }
-                cells.push(Cell {
+                benchmarks.push(Benchmark {
                     point: at,
                     request: request.clone(),
                     profile: point.profile.clone(),
                     warm_up: WarmUpPlan::of(&point.profile, is_on_budget),
-                    home: Rc::clone(&journal.home),
+                    output: Rc::clone(&journal.output),
                 });
             }
         }
-        cells
+        benchmarks
     }
 
-    /// Returns the cells whose servers run and may get the load.
-    async fn admit(&mut self, cells: Vec<Cell>, parts: &mut [Part]) -> anyhow::Result<Vec<Cell>> {
+    /// Returns the benchmarks whose servers run and may get the load.
+    async fn admit(
+        &mut self,
+        benchmarks: Vec<Benchmark>,
+        parts: &mut [Part],
+    ) -> anyhow::Result<Vec<Benchmark>> {
         let mut ready = Vec::new();
-        for cell in cells {
-            let (Part { point, journal }, name) = (&mut parts[cell.point], &cell.request.name);
-            let (admitted, warnings) = Box::pin(self.site.admit(&cell)).await?;
+        for benchmark in benchmarks {
+            let (Part { point, journal }, name) = (&mut parts[benchmark.point], &benchmark.request.name);
+            let (admitted, warnings) = Box::pin(self.testbed.admit(&benchmark)).await?;
             journal.warn(warnings);
             match admitted {
                 Ok(mut subject) => {
@@ -164,15 +168,15 @@ impl<'s, S: AnySite> Engine<'s, S> {
                     let ignored = point.ignored_keys.iter().filter(|(subject, _)| subject == name);
                     subject.ignored_keys = ignored.map(|(_, key)| key.clone()).collect();
                     journal.record.subjects.push(subject);
-                    ready.push(cell);
+                    ready.push(benchmark);
                 }
-                Err(skip) if self.site.lacks_version(&cell) => {
-                    journal.skip(name, skip, std::slice::from_ref(name), self.site.ui())
+                Err(skip) if self.testbed.lacks_version(&benchmark) => {
+                    journal.skip(name, skip, std::slice::from_ref(name), self.testbed.ui())
                 }
-                Err(skip) => journal.skip(name, skip, &self.spec.require, self.site.ui()),
+                Err(skip) => journal.skip(name, skip, &self.spec.require, self.testbed.ui()),
             }
             self.save(journal)?;
-            if self.site.is_stopped() {
+            if self.testbed.is_stopped() {
                 break;
             }
         }
@@ -180,10 +184,10 @@ impl<'s, S: AnySite> Engine<'s, S> {
     }
 
     /// The last point goes first, since it usually has the heaviest load.
-    async fn warm_up(&mut self, cells: &[Cell], parts: &mut [Part]) {
-        for cell in cells.chunk_by(|a, b| a.point == b.point).rev().flatten() {
-            if let Some(warm_up) = Box::pin(self.site.warm_up(cell)).await {
-                parts[cell.point].journal.take_warm_up(&cell.request.name, warm_up);
+    async fn warm_up(&mut self, benchmarks: &[Benchmark], parts: &mut [Part]) {
+        for benchmark in benchmarks.chunk_by(|a, b| a.point == b.point).rev().flatten() {
+            if let Some(warm_up) = Box::pin(self.testbed.warm_up(benchmark)).await {
+                parts[benchmark.point].journal.take_warm_up(&benchmark.request.name, warm_up);
             }
         }
     }
@@ -194,7 +198,7 @@ impl<'s, S: AnySite> Engine<'s, S> {
             return;
         }
         let request = calibrate::Request { load: &self.spec.profile, length, folder: journal.folder.path() };
-        match Box::pin(self.site.calibrate(request)).await {
+        match Box::pin(self.testbed.calibrate(request)).await {
             Ok(latest) => self.calibration = calibrate::least_disturbed(self.calibration, latest),
             Err(failure) => journal.failures.push(format!("calibration: {}", with_causes(&*failure))),
         }
@@ -211,26 +215,28 @@ impl<'s, S: AnySite> Engine<'s, S> {
     async fn follow(
         &mut self,
         schedule: &mut dyn Schedule,
-        cells: &[Cell],
+        benchmarks: &[Benchmark],
         parts: &mut [Part],
         built: Instant,
     ) -> anyhow::Result<()> {
-        schedule.begin(cells, self.site.now() - built);
-        while !self.site.is_stopped() {
+        schedule.begin(benchmarks, self.testbed.now() - built);
+        while !self.testbed.is_stopped() {
             let records: Vec<_> = parts.iter().map(|part| &part.journal.record).collect();
-            match schedule.next(cells, &records, self.site.now() - built) {
+            match schedule.next(benchmarks, &records, self.testbed.now() - built) {
                 None => break,
-                Some(Step::Say(line)) => self.site.ui().say(&line),
-                Some(Step::WarmUp(cell)) => self.warm_up(&cells[cell..=cell], parts).await,
+                Some(Step::Say(line)) => self.testbed.ui().say(&line),
+                Some(Step::WarmUp(benchmark)) => {
+                    self.warm_up(&benchmarks[benchmark..=benchmark], parts).await
+                }
                 Some(Step::Report(why)) => {
-                    parts[0].journal.report_provisionally(&why, self.site.ui())?;
+                    parts[0].journal.report_provisionally(&why, self.testbed.ui())?;
                 }
                 Some(Step::Try(turn)) => {
-                    let cell = &cells[turn.cell];
-                    let (name, journal) = (&cell.request.name, &mut parts[cell.point].journal);
+                    let benchmark = &benchmarks[turn.benchmark];
+                    let (name, journal) = (&benchmark.request.name, &mut parts[benchmark.point].journal);
                     // The progress of the rounds counts towards their own total.
                     self.trials_begun += usize::from(!matches!(turn.purpose, Purpose::Climb { .. }));
-                    let bar = bar(self.site.ui(), name, &turn, self.trials_begun, built);
+                    let bar = bar(self.testbed.ui(), name, &turn, self.trials_begun, built);
                     let (label, index) = match turn.purpose {
                         Purpose::Round { round, .. } => (round.to_string(), round),
                         Purpose::Climb { number } => (format!("curve-{number}"), 0),
@@ -243,11 +249,12 @@ impl<'s, S: AnySite> Engine<'s, S> {
                         is_warm_up: false,
                         profile: &turn.profile,
                     };
-                    let Some(result) = self.trial(cell, turn.needs_fresh_servers, &params, &bar).await else {
+                    let Some(result) = self.trial(benchmark, turn.needs_fresh_servers, &params, &bar).await
+                    else {
                         bar.end(INTERRUPTED);
                         break;
                     };
-                    let (keep, line) = schedule.tell(cell, &turn, &result, &mut journal.record);
+                    let (keep, line) = schedule.tell(benchmark, &turn, &result, &mut journal.record);
                     show(&bar, &result, line.as_deref());
                     journal.take(name, &turn.purpose, result, keep);
                     self.save(journal)?;
@@ -260,19 +267,20 @@ impl<'s, S: AnySite> Engine<'s, S> {
     /// `None` if a stop signal came while its fresh servers started.
     async fn trial(
         &mut self,
-        cell: &Cell,
+        benchmark: &Benchmark,
         needs_fresh_servers: bool,
         params: &TrialParams<'_>,
         bar: &TrialBar,
     ) -> Option<TrialResult> {
         // Fresh servers warm up with the load that they will get.
-        let fresh = needs_fresh_servers.then(|| Cell { profile: params.profile.clone(), ..cell.clone() });
+        let fresh =
+            needs_fresh_servers.then(|| Benchmark { profile: params.profile.clone(), ..benchmark.clone() });
         if needs_fresh_servers {
-            self.site.discard(cell).await;
+            self.testbed.discard(benchmark).await;
         }
-        let mut result = self.site.trial(fresh.as_ref().unwrap_or(cell), params, bar).await;
+        let mut result = self.testbed.trial(fresh.as_ref().unwrap_or(benchmark), params, bar).await;
         match &mut result {
-            TrialResult::Failed(_) if needs_fresh_servers && self.site.is_stopped() => return None,
+            TrialResult::Failed(_) if needs_fresh_servers && self.testbed.is_stopped() => return None,
             TrialResult::Interrupted(finished) => {
                 finished.result.trial.cut_short = Some(INTERRUPTED.to_owned())
             }
@@ -287,7 +295,7 @@ impl<'s, S: AnySite> Engine<'s, S> {
         Part { point, mut journal }: Part,
         gates: Option<&Gates>,
     ) -> anyhow::Result<RunReport> {
-        let is_interrupted = self.site.is_stopped();
+        let is_interrupted = self.testbed.is_stopped();
         journal.close(is_interrupted);
         let judges_growth = gates.is_some() && point.profile.judge_growth;
         journal.judge(gates.unwrap_or(&Gates::default()), judges_growth, is_interrupted);

@@ -23,6 +23,7 @@ pub(crate) mod folder_profile;
 pub(crate) mod forecast;
 pub(crate) mod gate_options;
 mod gates;
+mod isolation;
 mod key;
 pub(crate) mod load;
 pub(crate) mod options;
@@ -45,14 +46,15 @@ mod spec;
 mod standard;
 mod sweep;
 mod systems;
-mod venue;
+mod usage;
 
 pub use gates::Gates;
+pub(crate) use isolation::Isolation;
 pub use probe::CapacityTask;
 pub(crate) use request::{Kind, Remarks, Request};
 pub(crate) use resolve::Resolved;
 pub use spec::{RunSpec, Task};
-pub(crate) use venue::Venue;
+pub(crate) use usage::{Names, Usage};
 
 #[derive(Debug)]
 pub(crate) struct Experiment {
@@ -68,7 +70,7 @@ pub(crate) struct Experiment {
     pub(crate) has_load_of_flags: bool,
     /// Where the servers keep their data, unless it is the default.
     pub(crate) data_dir: Option<PathBuf>,
-    pub(crate) venue: Venue,
+    pub(crate) isolation: Isolation,
     /// What the record says about a run of the library.
     pub(crate) notes: Vec<Warning>,
     pub(crate) user_code: UserCode,
@@ -106,7 +108,7 @@ impl From<RunSpec> for Experiment {
             points: vec![point],
             has_load_of_flags: false,
             data_dir: None,
-            venue: Venue::Processes,
+            isolation: Isolation::Processes,
             notes: Vec::new(),
             user_code: UserCode::default(),
         }
@@ -155,11 +157,6 @@ const SLACK: Duration = Duration::from_secs(120);
 pub(crate) fn time_limit(profile: &Profile) -> Duration {
     profile.planned_duration() * 2 + profile.drain_deadline.0 * 2 + SLACK
 }
-
-/// A mistake in a flag or its value.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Usage(pub(crate) String);
 
 /// Quotes `text` as one shell word, for the command that repeats a run.
 pub(crate) fn quoted(text: &str) -> String {

@@ -1,7 +1,7 @@
 //! Tests the engine, the judge and the outputs against a known truth.
 //!
 //! A seed draws a [`Case`]: a command line, what each subject can really do, and up to three mishaps. The real code
-//! resolves and runs the command on a simulated site, whose trials return at once. [`expect`] derives the right answer
+//! resolves and runs the command on a simulated testbed, whose trials return at once. [`expect`] derives the right answer
 //! from the truth, [`outputs`] holds every output against the conclusion, and [`numbers`] reads the counts back from them.
 //!
 //! `QUEUEBENCH_MODEL_SEEDS=17..18 cargo test -p queuebench --lib model` repeats one experiment.
@@ -32,12 +32,12 @@ mod faults;
 mod numbers;
 mod outputs;
 mod sentences;
-mod site;
+mod testbed;
 
 use queuebench_reports::run;
 
 use case::Case;
-use site::{SimulatedSite, Tried};
+use testbed::{SimulatedTestbed, Tried};
 
 const SEEDS: Range<u64> = 0..600;
 /// Drawing pages takes far longer than the rest, so only one experiment in so many does it.
@@ -54,7 +54,7 @@ struct Played {
     report: RunReport,
     sweep: Option<Sweep>,
     conclusion: Conclusion,
-    /// What the site really did.
+    /// What the testbed really did.
     tried: Vec<Tried>,
     folder: tempfile::TempDir,
 }
@@ -108,9 +108,9 @@ fn run(
     let mut whole = Journal::begin(record, RunFolder::create(out, "model")?, String::new())?;
     whole.writes_all = is_drawn;
     let (sweep, mut parts) = begin_parts(whole, &axes, points)?;
-    let mut engine = Engine::new(&spec, SimulatedSite::new(case));
-    measure(&mut engine, &axes, &mut parts).now_or_never().expect("the simulated site never waits")?;
-    Ok((finish(&engine, sweep, &axes, parts)?, engine.site.tried))
+    let mut engine = Engine::new(&spec, SimulatedTestbed::new(case));
+    measure(&mut engine, &axes, &mut parts).now_or_never().expect("the simulated testbed never waits")?;
+    Ok((finish(&engine, sweep, &axes, parts)?, engine.testbed.tried))
 }
 
 fn findings(seed: u64) -> Findings {

@@ -1,13 +1,13 @@
 //! One trial as the runner sees it: its shards, its faults, and what watches them meanwhile.
 
 pub(crate) mod calibrate;
+pub(crate) mod extension;
 mod failover;
 pub(crate) mod full_machine;
 pub(crate) mod limits;
 pub(crate) mod meter;
 pub(crate) mod nemesis;
 pub(crate) mod nodes;
-pub(crate) mod overtime;
 pub(crate) mod process;
 pub(crate) mod remote;
 pub(crate) mod sampler;

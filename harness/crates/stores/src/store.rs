@@ -9,7 +9,7 @@ mod check;
 mod client;
 mod etcd;
 mod etcd_messages;
-mod guest;
+mod external;
 mod http;
 mod leader;
 mod ranges;
@@ -19,7 +19,7 @@ mod subject;
 mod trial;
 
 #[doc(hidden)]
-pub use guest::{has_keys, remove_keys};
+pub use external::{has_keys, remove_keys};
 #[doc(inline)]
 pub use queuebench_harness::store::*;
 #[doc(hidden)]

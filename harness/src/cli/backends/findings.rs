@@ -22,7 +22,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn show(addresses: &[String], as_json: bool) -> anyhow::Result<Exit> {
     let servers: Result<Vec<_>, _> = addresses.iter().map(|text| server_at(text)).collect();
     let (runtime, mut exit, mut all) = (runtime()?, Exit::Done, Vec::new());
-    for (server, external) in servers.map_err(|reason| Usage(format!("--at: {reason}")))? {
+    for (server, external) in servers.map_err(|reason| Usage::new(format!("--at: {reason}")))? {
         let rows = runtime.block_on(rows(server, &external)).unwrap_or_else(|error| {
             exit = Exit::Failed;
             vec![("error", error.to_string())]

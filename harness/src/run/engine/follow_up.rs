@@ -8,7 +8,7 @@ use queuebench_reports::statistics::Curve;
 
 use super::journal::summarized;
 use super::schedule::{Holds, Ladder, Schedule, Searches, lasted};
-use super::{AnySite, ENDED_EARLY, Engine, Part};
+use super::{AnyTestbed, ENDED_EARLY, Engine, Part};
 use crate::capacity::round_rate;
 use crate::profile::RateShape;
 use crate::run::experiment::probe::{held_phase, hold_profile};
@@ -22,7 +22,7 @@ const CURVE_SHARES: [f64; 3] = [1.0, 0.99, 0.5];
 
 /// Runs all that the point asks for beyond its first stage. If the run `is_over`, it only notes the holds that are due.
 pub(crate) async fn run(
-    engine: &mut Engine<'_, impl AnySite>,
+    engine: &mut Engine<'_, impl AnyTestbed>,
     part: &mut Part,
     is_over: bool,
 ) -> anyhow::Result<()> {
@@ -35,8 +35,9 @@ pub(crate) async fn run(
         return Ok(());
     }
     if !is_over {
-        let headline = part.journal.report_provisionally("it has only the first trials", engine.site.ui())?;
-        engine.site.ui().say(&format!("provisional answer: {headline}"));
+        let headline =
+            part.journal.report_provisionally("it has only the first trials", engine.testbed.ui())?;
+        engine.testbed.ui().say(&format!("provisional answer: {headline}"));
     }
     // From here on the record lacks these holds until they have run, however the run ends.
     for (name, _) in part.point.holds.iter().filter(|(name, _)| names.contains(&name.as_str())) {
@@ -50,7 +51,7 @@ pub(crate) async fn run(
         Some(search) => search.subjects.clone(),
         None => search_headroom(engine, part, &names).await?,
     };
-    if !engine.site.is_stopped() {
+    if !engine.testbed.is_stopped() {
         hold(engine, part, &names, &mut found).await?;
     }
     match &mut part.journal.record.capacity {
@@ -83,7 +84,7 @@ fn qualified<'r>(point: &Point, so_far: &'r Run) -> Vec<&'r str> {
 
 /// Runs a stage in a folder below that of `whole`, for which all that it proves counts too.
 async fn stage(
-    engine: &mut Engine<'_, impl AnySite>,
+    engine: &mut Engine<'_, impl AnyTestbed>,
     whole: &mut Part,
     point: Point,
     folder: &str,
@@ -96,14 +97,17 @@ async fn stage(
 }
 
 async fn search_headroom(
-    engine: &mut Engine<'_, impl AnySite>,
+    engine: &mut Engine<'_, impl AnyTestbed>,
     part: &mut Part,
     met: &[&str],
 ) -> anyhow::Result<Vec<Capacity>> {
     let (Some(mut task), Some(objective)) = (part.point.headroom.clone(), &part.point.objective) else {
         return Ok(Vec::new());
     };
-    engine.site.ui().say(&format!("the objective is met by {}; searching for the headroom", met.join(", ")));
+    engine
+        .testbed
+        .ui()
+        .say(&format!("the objective is met by {}; searching for the headroom", met.join(", ")));
     task.time_limit = task.time_limit.saturating_mul(met.len().try_into()?);
     let mut point = part.point.follow_up(part.point.profile.clone(), met);
     point.profile.settle_in(&objective.phase);
@@ -120,7 +124,7 @@ async fn search_headroom(
 
 /// Holds each subject at the most that it claims, and lowers in `found` the rates that do not last.
 async fn hold(
-    engine: &mut Engine<'_, impl AnySite>,
+    engine: &mut Engine<'_, impl AnyTestbed>,
     part: &mut Part,
     names: &[&str],
     found: &mut [Capacity],

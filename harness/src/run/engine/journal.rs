@@ -21,9 +21,9 @@ use crate::clock::{self, Nanos};
 use crate::consistency::Verdict;
 use crate::run::experiment::record::short_id;
 use crate::run::experiment::{Gates, Point, secrets};
-use crate::run::site::cell::{Home, TrialResult};
-use crate::run::site::warm_up::WarmUp;
-use crate::run::site::{Skip, conditions};
+use crate::run::testbed::benchmark::{RunOutput, TrialResult};
+use crate::run::testbed::warm_up::WarmUp;
+use crate::run::testbed::{Skip, conditions};
 use crate::run::trial::remote;
 use crate::run::trial::shards::Finished;
 use crate::ui::Ui;
@@ -31,7 +31,7 @@ use crate::ui::Ui;
 pub(crate) struct Journal {
     pub(crate) record: Run,
     pub(crate) folder: RunFolder,
-    pub(crate) home: Rc<Home>,
+    pub(crate) output: Rc<RunOutput>,
     pub(crate) failures: Vec<String>,
     /// The skipped subjects that are required.
     pub(crate) missing: Vec<Skipped>,
@@ -56,7 +56,7 @@ impl Journal {
         record.started_at = started_at.to_string();
         record.partial = true;
         let mut journal = Self {
-            home: Rc::new(Home { id: record.id.clone(), short_id, folder: folder.path().to_owned() }),
+            output: Rc::new(RunOutput { id: record.id.clone(), short_id, folder: folder.path().to_owned() }),
             record,
             folder,
             failures: Vec::new(),

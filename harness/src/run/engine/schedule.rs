@@ -8,7 +8,7 @@ use queuebench_reports::run::Run;
 
 use crate::profile::Profile;
 use crate::run::experiment::probe::per_second;
-use crate::run::site::cell::{Cell, TrialResult};
+use crate::run::testbed::benchmark::{Benchmark, TrialResult};
 
 mod curve;
 mod hold;
@@ -22,23 +22,23 @@ pub(crate) use rounds::Rounds;
 pub(crate) use search::Searches;
 
 pub(crate) trait Schedule {
-    /// Begins with these cells, which are ready. The cells of a point are in the order of its record's subjects.
-    fn begin(&mut self, cells: &[Cell], elapsed: Duration);
+    /// Begins with these benchmarks, which are ready. The benchmarks of a point are in the order of its record's subjects.
+    fn begin(&mut self, benchmarks: &[Benchmark], elapsed: Duration);
 
-    /// Whether it says when each cell warms up. Otherwise all do so before the first trial.
+    /// Whether it says when each benchmark warms up. Otherwise all do so before the first trial.
     fn orders_warm_ups(&self) -> bool {
         false
     }
 
     /// What to do next; `None` at the end. `records` are those of the points, and `elapsed` counts from the moment when
     /// the servers were built.
-    fn next(&mut self, cells: &[Cell], records: &[&Run], elapsed: Duration) -> Option<Step>;
+    fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step>;
 
     /// Takes a trial's result, and notes in the point's record what follows from it. Returns what to keep, and the line
     /// that tells the user if the trial was judged.
     fn tell(
         &mut self,
-        _cell: &Cell,
+        _benchmark: &Benchmark,
         _turn: &Turn,
         _result: &TrialResult,
         _record: &mut Run,
@@ -60,8 +60,8 @@ pub(crate) enum Step {
 
 /// One trial to run.
 pub(crate) struct Turn {
-    /// An index into the schedule's cells.
-    pub(crate) cell: usize,
+    /// An index into the schedule's benchmarks.
+    pub(crate) benchmark: usize,
     /// The trial's place within its round.
     pub(crate) position: usize,
     pub(crate) purpose: Purpose,

@@ -57,8 +57,8 @@ impl Caller {
             return Ok(());
         }
         let Some(mut consumer) = profile.consumer().cloned() else {
-            return Err(Usage(
-                ".max_attempts() and .backoff() need jobs that can fail: give .handler()".to_owned(),
+            return Err(Usage::new(
+                ".max_attempts() and .backoff() need jobs that can fail: give .handler()",
             ));
         };
         consumer.max_attempts = self.max_attempts.unwrap_or(consumer.max_attempts);

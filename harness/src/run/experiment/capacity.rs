@@ -7,7 +7,7 @@ use queuebench_reports::gate::Slo;
 use super::compare::or_usual;
 use super::options::{RunOptions, load_profile, trials_word};
 use super::resolve::Draft;
-use super::{CapacityTask, Remarks, Task, Usage, question, quoted, systems};
+use super::{CapacityTask, Names, Remarks, Task, Usage, question, quoted, systems};
 use crate::capacity::Bounds;
 use crate::profile::Profile;
 use crate::subject::{Backend, BackendName, SubjectRequest};
@@ -72,7 +72,7 @@ pub(super) fn search(
     remarks: Remarks<'_>,
 ) -> anyhow::Result<Draft> {
     search.step = options.load.shape.duration.unwrap_or(search.step);
-    check(&search, options)?;
+    Usage::check(|names| broken_rule(&search, options, names))?;
     options.load.is_whole_load = profile_name.is_none();
     let mut slo = std::mem::take(&mut options.load.slo);
     let gates = options.gates.read(&[])?;
@@ -90,17 +90,17 @@ pub(super) fn search(
     let mut subjects: Vec<SubjectRequest> = Vec::new();
     for &name in &names {
         if subjects.iter().any(|subject| subject.name == name) {
-            return Err(Usage(format!("--backends names {name} twice")).into());
+            return Err(Usage::naming(|names| format!("{} names {name} twice", names.backends)).into());
         }
         subjects.push(if backends.iter().any(|named| named.backend.is_function()) {
             SubjectRequest::of_function(name)
         } else {
-            SubjectRequest::new(name, &profile, options.place.durability).map_err(Usage)?
+            SubjectRequest::new(name, &profile, options.place.durability).map_err(Usage::new)?
         });
     }
     systems::fit_objective(&mut slo, &subjects, remarks);
     say_how_read(&slo, remarks);
-    gates.check_names(&names, &["probe"]).map_err(|error| Usage(error.to_string()))?;
+    gates.check_names(&names, &["probe"]).map_err(|error| Usage::new(error.to_string()))?;
     let listed = own.is_none().then(|| names.join(","));
     let folder_command =
         command(&slo, listed.as_deref(), Some(super::folder_profile::FILE), &search, options);
@@ -116,28 +116,28 @@ pub(super) fn search(
     Ok(Draft { compared: "capacity".to_owned(), subjects, profile, command, folder_command, gates, task })
 }
 
-fn check(search: &SearchOptions, options: &RunOptions) -> Result<(), Usage> {
+fn broken_rule(search: &SearchOptions, options: &RunOptions, names: &Names) -> Option<String> {
     let SearchOptions { from, to, growth, precision, step, limit } = *search;
     let load = &options.load;
     let rules = [
-        (!load.slo.is_empty(), "a capacity search needs an objective: give --slo"),
-        (load.rate.is_none(), "--rate: a capacity search chooses its own rates"),
-        (load.headroom.is_none(), "--headroom: a capacity search ends at --to"),
-        (options.faults.is_empty(), "--faults: a capacity search injects no faults; see `compare queues`"),
+        (!load.slo.is_empty(), format!("a capacity search needs an objective: give {}", names.slo)),
+        (load.rate.is_none(), format!("{}: a capacity search chooses its own rates", names.rate)),
+        (load.headroom.is_none(), format!("--headroom: a capacity search ends at {}", names.to)),
+        (
+            options.faults.is_empty(),
+            format!("{}: a capacity search injects no faults; see `compare queues`", names.faults),
+        ),
         (
             options.upgrade_to.is_none(),
-            "--upgrade-to: a capacity search injects no faults; see `compare queues`",
+            "--upgrade-to: a capacity search injects no faults; see `compare queues`".to_owned(),
         ),
-        (from <= to, "--from must not be over --to"),
-        ((1.1..=100.0).contains(&growth), "--growth must be 1.1 to 100"),
-        ((0.5..=50.0).contains(&precision), "--precision must be 0.5 to 50 (percent)"),
-        (step.0.as_millis() >= 100 && step.0.as_secs() <= 3_600, "--step must be 100ms to 1h"),
-        (limit >= step, "--limit must be at least one --step"),
+        (from <= to, format!("{} must not be over {}", names.from, names.to)),
+        ((1.1..=100.0).contains(&growth), "--growth must be 1.1 to 100".to_owned()),
+        ((0.5..=50.0).contains(&precision), "--precision must be 0.5 to 50 (percent)".to_owned()),
+        (step.0.as_millis() >= 100 && step.0.as_secs() <= 3_600, "--step must be 100ms to 1h".to_owned()),
+        (limit >= step, "--limit must be at least one --step".to_owned()),
     ];
-    match rules.into_iter().find(|(kept, _)| !kept) {
-        Some((_, message)) => Err(Usage(message.to_owned())),
-        None => Ok(()),
-    }
+    rules.into_iter().find(|(kept, _)| !kept).map(|(_, message)| message)
 }
 
 /// The command that repeats the search, without the options that all runs share.

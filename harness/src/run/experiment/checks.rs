@@ -13,7 +13,7 @@ use crate::units::Size;
 /// default subjects cannot do is a warning.
 pub(crate) fn check_profile(profile: &Profile, longest: Size, remarks: Remarks<'_>) -> anyhow::Result<()> {
     let gates: Result<_, _> = profile.gates.iter().map(|text| text.parse::<Gate>()).collect();
-    let gates = Gates { gates: gates.map_err(|e| Usage(e.to_string()))?, baseline: None };
+    let gates = Gates { gates: gates.map_err(|e| Usage::new(e.to_string()))?, baseline: None };
     let subjects = subjects_of(profile, None)?;
     let settings =
         check_settings(profile, &subjects, longest, &|server| External::from_env(server).is_some(), remarks);
@@ -36,7 +36,7 @@ pub(crate) fn check_pipelines(profile: &Profile, subjects: &[SubjectRequest]) ->
     let name = &profile.name;
     if let Some(other) = subjects.iter().find(|subject| subject.backend.of_pipeline().is_none()) {
         let other = &other.name;
-        return Err(Usage(format!(
+        return Err(Usage::new(format!(
             "profile {name} has users, which need a pipeline, but {other} is not a pipeline: see \
              `queuebench compare pipeline`"
         )));
@@ -53,7 +53,7 @@ pub(crate) fn subjects_of(
     if names.is_empty() {
         names = super::systems::default_backends(profile).iter().map(|b| b.name().to_owned()).collect();
     }
-    names.iter().map(|name| SubjectRequest::new(name, profile, durability).map_err(Usage)).collect()
+    names.iter().map(|name| SubjectRequest::new(name, profile, durability).map_err(Usage::new)).collect()
 }
 
 /// Every gate must name subjects and phases of the run.
@@ -64,7 +64,7 @@ pub(crate) fn check_gates(
 ) -> Result<(), Usage> {
     let names: Vec<_> = subjects.iter().map(|s| s.name.as_str()).collect();
     let phases: Vec<_> = profile.phases.iter().filter(|p| p.measured).map(|p| p.name.as_str()).collect();
-    gates.check_names(&names, &phases).map_err(|e| Usage(e.to_string()))
+    gates.check_names(&names, &phases).map_err(|e| Usage::new(e.to_string()))
 }
 
 /// Every subject must take its settings, and messages of `longest`. `is_given` tells the servers that run already.
@@ -77,9 +77,12 @@ pub(crate) fn check_settings(
 ) -> anyhow::Result<()> {
     let unable = subjects.iter().map(|it| Some(format!("{}: {}", it.name, it.obstacle(profile)?)));
     if let Some(reasons) = unable.collect::<Option<Vec<_>>>().filter(|reasons| !reasons.is_empty()) {
-        return Err(
-            Usage(format!("no subject can run profile {}; {}", profile.name, reasons.join("; "))).into()
-        );
+        return Err(Usage::new(format!(
+            "no subject can run profile {}; {}",
+            profile.name,
+            reasons.join("; ")
+        ))
+        .into());
     }
     for subject in subjects {
         for remark in subject.tables_without_effect() {
@@ -92,7 +95,7 @@ pub(crate) fn check_settings(
             subject.overrides.contains_key("replicas") && Deployment::of(subject).replicas > 1;
         if subject.backend.is_store() && asks_for_members && !external.is_empty() {
             let message = format!("{} runs already, so `replicas` cannot choose its members", subject.name);
-            return Err(Usage(message).into());
+            return Err(Usage::new(message).into());
         }
         let config = configure_at(subject, profile, &Endpoints { running: Vec::new(), external }, "probe")?;
         let limit = longest_message(subject.backend, &config, is_external);
@@ -101,7 +104,7 @@ pub(crate) fn check_settings(
             let (profile, subject) = (&profile.name, &subject.name);
             let message =
                 format!("profile {profile} has messages of {longest}, and {subject} takes at most {limit}");
-            return Err(Usage(message).into());
+            return Err(Usage::new(message).into());
         }
     }
     Ok(())

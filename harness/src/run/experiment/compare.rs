@@ -21,8 +21,12 @@ pub(super) fn queues(
     let is_default = options.load.is_whole_load && profile == "standard";
     let profile = if is_default && options.handler().is_some() { "steady" } else { profile };
     let queue = |backend: Backend| match backend {
-        Backend::Cluster => Err(Usage(format!("{backend} is not a queue, see `queuebench run cluster`"))),
-        _ if backend.is_store() => Err(Usage(format!("{backend} is a store, see `queuebench compare kv`"))),
+        Backend::Cluster => {
+            Err(Usage::new(format!("{backend} is not a queue, see `queuebench run cluster`")))
+        }
+        _ if backend.is_store() => {
+            Err(Usage::new(format!("{backend} is a store, see `queuebench compare kv`")))
+        }
         _ => Ok(()),
     };
     compare_backends("queues", &or_usual(backends, &Backend::COMPARED), queue, profile, options, remarks)
@@ -37,7 +41,7 @@ pub(super) fn stores(
 ) -> anyhow::Result<Draft> {
     let store = |backend: Backend| match backend.is_store() {
         true => Ok(()),
-        false => Err(Usage(format!("{backend} is not a store; the stores are kv and etcd"))),
+        false => Err(Usage::new(format!("{backend} is not a store; the stores are kv and etcd"))),
     };
     let profile = super::systems::choose_profile("kv", profile, &mut options.load)?;
     compare_backends("kv", &or_usual(backends, &Backend::STORES), store, &profile, options, remarks)
@@ -75,16 +79,16 @@ fn compare_backends(
     if compared == "queues" && profile.phases.iter().any(|phase| phase.operation.is_some()) {
         let message =
             format!("profile {} has operations of a store: see `queuebench compare kv`", profile.name);
-        return Err(Usage(message).into());
+        return Err(Usage::new(message).into());
     }
     let durability = options.place.durability;
     let mut subjects = Vec::new();
     for &BackendName { ref name, backend } in backends {
         check_kind(backend)?;
         if subjects.iter().any(|s: &SubjectRequest| s.name == *name) {
-            return Err(Usage(format!("--backends names {name} twice")).into());
+            return Err(Usage::naming(|names| format!("{} names {name} twice", names.backends)).into());
         }
-        subjects.push(SubjectRequest::new(name, &profile, durability).map_err(Usage)?);
+        subjects.push(SubjectRequest::new(name, &profile, durability).map_err(Usage::new)?);
     }
     let list: Vec<_> = backends.iter().map(|backend| backend.name.as_str()).collect();
     let mut command = format!("compare {compared} --backends {}", list.join(","));
@@ -194,11 +198,14 @@ pub(crate) fn required(flag: &[String], subjects: &[SubjectRequest]) -> Result<V
             continue;
         }
         // Reject an entry that matches nothing: otherwise the run could pass without the subject that was meant.
-        kind.map_err(|error| Usage(format!("--require: {error}")))?;
+        kind.map_err(|error| Usage::new(format!("--require: {error}")))?;
         if !flag.is_empty() {
-            return Err(Usage(format!(
-                "--require names {word}, but no subject in --backends or the profile matches it or needs it"
-            )));
+            return Err(Usage::naming(|names| {
+                format!(
+                    "--require names {word}, but no subject in {} or the profile matches it or needs it",
+                    names.backends
+                )
+            }));
         }
     }
     Ok(required)
@@ -214,7 +221,7 @@ fn check_users(profile: &Profile, subjects: &[SubjectRequest]) -> Result<(), Usa
     if cfg!(feature = "journeys") {
         return Ok(());
     }
-    Err(Usage(format!(
+    Err(Usage::new(format!(
         "profile {name} has users, which this program was built without: `cargo journeys compare pipeline --profile \
          {name}` builds it with them"
     )))
@@ -232,11 +239,15 @@ fn check_servers(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<()
     let Some((first, _)) = options.place.servers.first() else { return Ok(()) };
     let via = options.via;
     if via != Via::Auto {
-        return Err(Usage(format!("--at gives a {first} that runs already, and --via {via} starts one")));
+        return Err(Usage::new(format!(
+            "--at gives a {first} that runs already, and --via {via} starts one"
+        )));
     }
     let is_idle = |server| !subjects.iter().any(|subject| subject.backend.server_kinds().contains(server));
     match options.place.servers.iter().find(|(server, _)| is_idle(server)) {
-        Some((server, _)) => Err(Usage(format!("--at gives a {server}, which no subject of this run uses"))),
+        Some((server, _)) => {
+            Err(Usage::new(format!("--at gives a {server}, which no subject of this run uses")))
+        }
         None => Ok(()),
     }
 }

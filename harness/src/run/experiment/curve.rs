@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::options::RunOptions;
 use super::probe::{alone, typical_phase};
-use super::{Task, Usage};
+use super::{Names, Task, Usage};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::units::{Rate, Span};
 
@@ -76,16 +76,21 @@ pub(super) fn is_wanted(
     profile: &Profile,
     has_foreign: bool,
 ) -> Result<bool, Usage> {
-    let conflicts = [
-        (!options.sweep.is_empty(), "--sweep; `--sweep rate=…` draws the same chart"),
-        (matches!(task, Task::Capacity(_)), "a capacity search, which draws the same chart"),
-        (!profile.users.is_empty(), "a load of users, which has no rate"),
-    ];
-    let conflict = conflicts.into_iter().find(|(is_given, _)| *is_given);
-    match (options.curve, conflict) {
-        (Some(true), Some((_, other))) => Err(Usage(format!("--curve cannot be combined with {other}"))),
-        (Some(is_asked), _) => Ok(is_asked),
-        (None, _) => {
+    let conflicts = |names: &Names| {
+        [
+            (!options.sweep.is_empty(), format!("{}; `--sweep rate=…` draws the same chart", names.sweep)),
+            (matches!(task, Task::Capacity(_)), "a capacity search, which draws the same chart".to_owned()),
+            (!profile.users.is_empty(), "a load of users, which has no rate".to_owned()),
+        ]
+    };
+    let conflict = Usage::check(|names| {
+        let (_, other) = conflicts(names).into_iter().find(|(is_given, _)| *is_given)?;
+        Some(format!("--curve cannot be combined with {other}"))
+    });
+    match options.curve {
+        Some(true) => conflict.map(|()| true),
+        Some(false) => Ok(false),
+        None => {
             let load = &options.load;
             let has_own_load =
                 load.rate.is_some() || load.shape.duration.is_some() || load.shape.work.is_some();
@@ -93,7 +98,7 @@ pub(super) fn is_wanted(
             let has_own_question = !load.slo.is_empty() || profile.has_faults() || options.caller.is_some();
             let is_spread = options.placement.is_remote() || profile.shards > 1;
             let is_chosen = has_own_load || has_own_length || has_own_question || is_spread;
-            Ok(options.is_main_job && conflict.is_none() && !is_chosen && !has_foreign)
+            Ok(options.is_main_job && conflict.is_ok() && !is_chosen && !has_foreign)
         }
     }
 }

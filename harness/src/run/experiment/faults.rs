@@ -2,7 +2,7 @@
 
 use queuebench_testcontainers::{Disk, Release, Server, Via};
 
-use super::{Point, Usage};
+use super::{Names, Point, Usage};
 use crate::profile::{FaultTarget, Profile, ScheduledFault};
 use crate::subject::{Backend, Deployment, Part, SubjectRequest};
 use crate::victim::Victim;
@@ -15,12 +15,13 @@ pub(crate) fn check(profile: &Profile, subjects: &[SubjectRequest], via: Via) ->
     let has_members =
         subjects.iter().any(|subject| subject.backend.is_store() || subject.backend == Backend::Cluster);
     if via == Via::Docker && (profile.breaks_disks() || has_members && profile.degrades_links()) {
-        return Err(Usage(
-            "--via docker: these faults need the servers as child processes; use --via native".to_owned(),
+        return Err(Usage::new(
+            "--via docker: these faults need the servers as child processes; use --via native",
         ));
     }
     if profile.breaks_disks() {
-        Disk::check().map_err(|error| Usage(format!("disks cannot be broken on this machine: {error}")))?;
+        Disk::check()
+            .map_err(|error| Usage::new(format!("disks cannot be broken on this machine: {error}")))?;
     }
     Ok(())
 }
@@ -108,11 +109,11 @@ pub(super) fn check_targets(points: &[Point], is_given: &dyn Fn(Server) -> bool)
     };
     let any_hits = asked.iter().any(|(_, hits)| *hits);
     match asked.iter().find(|(fault, hits)| !(*hits || any_hits && is_for_others(fault))) {
-        Some((fault, _)) => {
+        Some((fault, _)) => Err(Usage::naming(|names| {
             let reasons: Vec<_> =
-                subjects.iter().map(|subject| why_spared(fault, subject, is_given)).collect();
-            Err(Usage(format!("no subject can get the fault `{fault}`: {}", reasons.join("; "))))
-        }
+                subjects.iter().map(|subject| why_spared(fault, subject, is_given, names)).collect();
+            format!("no subject can get the fault `{fault}`: {}", reasons.join("; "))
+        })),
         None => Ok(()),
     }
 }
@@ -124,18 +125,23 @@ fn check_upgrades(profile: &Profile, started: &[Target]) -> Result<(), Usage> {
         if let Some(one) = hit.next()
             && let Some(other) = hit.find(|server| *server != one)
         {
-            return Err(Usage(format!(
+            return Err(Usage::new(format!(
                 "the upgrade to {release} would change both {one} and {other}; name one, as in {one}@{release}"
             )));
         }
     }
     for target in started {
-        target.checked_path(profile).map_err(|reason| Usage(format!("upgrade: {reason}")))?;
+        target.checked_path(profile).map_err(|reason| Usage::new(format!("upgrade: {reason}")))?;
     }
     Ok(())
 }
 
-fn why_spared(fault: &ScheduledFault, subject: &SubjectRequest, is_given: &dyn Fn(Server) -> bool) -> String {
+fn why_spared(
+    fault: &ScheduledFault,
+    subject: &SubjectRequest,
+    is_given: &dyn Fn(Server) -> bool,
+    names: &Names,
+) -> String {
     let name = &subject.name;
     let targets = targets(subject);
     let children: Vec<_> = targets.iter().filter_map(|target| target.child.as_deref()).collect();
@@ -153,7 +159,7 @@ fn why_spared(fault: &ScheduledFault, subject: &SubjectRequest, is_given: &dyn F
     } else if targets.iter().all(|target| fault.victims(target.server, 3, target.child.as_deref()) == 0) {
         format!("it is not meant for the server of {name}")
     } else if subject.backend.takes_replicas() {
-        format!("{name} has too few servers, so add --replicas 3")
+        format!("{name} has too few servers, so add {} 3", names.replicas)
     } else {
         format!("{name} has a single server, so want a fault like kill-leader")
     }

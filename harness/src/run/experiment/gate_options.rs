@@ -28,17 +28,20 @@ impl GateOptions {
             .chain(&self.gates)
             .map(|text| text.parse::<Gate>().map(|gate| gate.with_any_baseline(self.any_baseline)))
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|e| Usage(e.to_string()))?;
+            .map_err(|e| Usage::new(e.to_string()))?;
         let open = |path: &PathBuf| {
             if RunFolder::open(path).is_ok_and(|folder| queuebench_reports::sweep::is_sweep(&folder)) {
-                return Err(needs_a_point("--baseline", path));
+                return Err(Usage::naming(|names| needs_a_point(names.baseline, path).to_string()));
             }
             let record = RunFolder::open(path).and_then(|folder| folder.record());
-            record.map_err(|e| Usage(format!("--baseline: {e}")))
+            record.map_err(|e| Usage::naming(|names| format!("{}: {e}", names.baseline)))
         };
         let baseline = self.baseline.as_ref().map(open).transpose()?;
         let gates = Gates { gates, baseline };
-        gates.check_baseline().map_err(|e| Usage(e.to_string()))?;
+        Usage::check(|names| {
+            let gate = gates.lacking_baseline()?;
+            Some(format!("gate \"{gate}\" compares with a baseline; give one with {} RUN", names.baseline))
+        })?;
         Ok(gates)
     }
 
@@ -70,5 +73,7 @@ pub(crate) fn needs_baseline(gate: &str) -> bool {
 
 pub(crate) fn needs_a_point(what: &str, sweep: &Path) -> Usage {
     let path = sweep.display();
-    Usage(format!("{path} is a sweep, and {what} takes one of its points, like {path}/{POINTS_FOLDER}/1"))
+    Usage::new(format!(
+        "{path} is a sweep, and {what} takes one of its points, like {path}/{POINTS_FOLDER}/1"
+    ))
 }

@@ -24,11 +24,14 @@ impl Gates {
     /// # Errors
     /// Names the first gate without a baseline.
     pub fn check_baseline(&self) -> Result<(), GateError> {
-        let lacks = |gate: &&Gate| gate.needs_baseline() && self.baseline.is_none();
-        match self.gates.iter().find(lacks) {
+        match self.lacking_baseline() {
             Some(gate) => Err(GateError::NoBaseline { gate: gate.to_string() }),
             None => Ok(()),
         }
+    }
+
+    pub(super) fn lacking_baseline(&self) -> Option<&Gate> {
+        self.gates.iter().find(|gate| gate.needs_baseline() && self.baseline.is_none())
     }
 
     /// Checks that the gates name only these subjects and measured phases, so that a wrong name is found before the

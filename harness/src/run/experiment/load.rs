@@ -51,7 +51,12 @@ impl LoadOptions {
         if self.rate.is_some() || keys.contains(&"rate") {
             Ok("steady")
         } else if !self.slo.is_empty() {
-            Err(Usage("--slo needs your load: give --rate or --profile; `queuebench capacity` finds the highest rate".to_owned()))
+            Err(Usage::naming(|names| {
+                format!(
+                    "{} needs your load: give {} or {}; `queuebench capacity` finds the highest rate",
+                    names.slo, names.rate, names.profile
+                )
+            }))
         } else if self.shape.work.is_some() || is_swept("work") {
             Ok("jobs")
         } else {
@@ -125,7 +130,7 @@ impl LoadOptions {
         let (mut flags, mut name) = (Vec::new(), profile.name.clone());
         for (flag, value) in self.given() {
             let set = Key::find(flag, profile, &[]).and_then(|key| key.set(&value, profile, &mut []));
-            set.map_err(|reason| Usage(format!("--{flag}: {reason}")))?;
+            set.map_err(|reason| Usage::new(format!("--{flag}: {reason}")))?;
             flags.push(format!("--{flag} {}", plain(&value)));
         }
         if flags.is_empty() {

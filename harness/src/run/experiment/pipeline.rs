@@ -29,7 +29,10 @@ pub(super) fn compare(
     remarks: Remarks<'_>,
 ) -> anyhow::Result<Draft> {
     if shape.soak.is_some() && (profile.is_some() || options.load.shape.duration.is_some()) {
-        return Err(Usage("--soak cannot be combined with --profile or --duration".to_owned()).into());
+        return Err(Usage::naming(|names| {
+            format!("--soak cannot be combined with {} or {}", names.profile, names.duration)
+        })
+        .into());
     }
     let backends = &super::compare::or_usual(backends, &Backend::COMPARED);
     let name = systems::choose_profile("pipeline", shape.soak.map(|_| SOAK).or(profile), &mut options.load)?;
@@ -51,9 +54,9 @@ pub(super) fn compare(
         // The word may have more than the queue's name, such as a version.
         let name = word.replacen(backend.name(), over(backend)?.name(), 1);
         if names.contains(&name) {
-            return Err(Usage(format!("--backends names {word} twice")).into());
+            return Err(Usage::naming(|names| format!("{} names {word} twice", names.backends)).into());
         }
-        let subject = SubjectRequest::new(&name, &profile, durability).map_err(Usage)?;
+        let subject = SubjectRequest::new(&name, &profile, durability).map_err(Usage::new)?;
         names.push(name);
         if shape.processors.is_empty() {
             subjects.push(subject);
@@ -62,7 +65,7 @@ pub(super) fn compare(
         for &count in &shape.processors {
             let subject = with_processors(&subject, count);
             if subjects.iter().any(|known| known.name == subject.name) {
-                return Err(Usage(format!("--processors names {count} twice")).into());
+                return Err(Usage::new(format!("--processors names {count} twice")).into());
             }
             subjects.push(subject);
         }
@@ -81,9 +84,12 @@ fn over(backend: Backend) -> Result<Backend, Usage> {
     match backend.of_pipeline() {
         Some(_) => Ok(backend),
         None => backend.under_pipeline().ok_or_else(|| {
-            Usage(format!(
-                "--backends names {backend}: the pipeline runs over memory, nats, kafka or composite"
-            ))
+            Usage::naming(|names| {
+                format!(
+                    "{} names {backend}: the pipeline runs over memory, nats, kafka or composite",
+                    names.backends
+                )
+            })
         }),
     }
 }

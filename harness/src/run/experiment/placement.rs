@@ -114,16 +114,16 @@ pub(crate) fn read(
     let flags = &options.placement;
     let Some(on) = &flags.on else {
         return match flags.given().next() {
-            Some((flag, ..)) => Err(Usage(format!("--{flag} needs --on")).into()),
+            Some((flag, ..)) => Err(Usage::new(format!("--{flag} needs --on")).into()),
             None => Ok(None),
         };
     };
     let other = if matches!(on, On::Kubernetes) { "ssh" } else { "kubernetes" };
     if let Some((flag, ..)) = flags.given().find(|(.., platform)| *platform == Some(other)) {
-        return Err(Usage(format!("--{flag} is for --on {other}")).into());
+        return Err(Usage::new(format!("--{flag} is for --on {other}")).into());
     }
     if let Some(fault) = profile.timeline().first().filter(|_| matches!(task, Task::Rounds)) {
-        return Err(Usage(format!("--on injects no faults, and this run has one: {fault}")).into());
+        return Err(Usage::new(format!("--on injects no faults, and this run has one: {fault}")).into());
     }
     let addresses = addresses(options, subjects)?;
     let program = flags.remote_program.as_deref().unwrap_or("queuebench");
@@ -135,9 +135,11 @@ pub(crate) fn read(
                 profile.check()?;
             }
             if let Some(idle) = hosts.get(usize::from(profile.shards)) {
-                return Err(
-                    Usage(format!("--on: {idle} would get no shard; want --shards {}", hosts.len())).into()
-                );
+                return Err(Usage::new(format!(
+                    "--on: {idle} would get no shard; want --shards {}",
+                    hosts.len()
+                ))
+                .into());
             }
             Platform::Ssh(Ssh { hosts: hosts.clone(), config: flags.ssh_config.clone() })
         }
@@ -152,8 +154,9 @@ pub(crate) fn read(
                 start_timeout,
                 deadline: longest_run(profile, subjects.len().try_into()?, task, options.hold),
             };
-            let manifest =
-                runtime()?.block_on(job.manifest(&kubectl)).map_err(|error| Usage(format!("{error:#}")))?;
+            let manifest = runtime()?
+                .block_on(job.manifest(&kubectl))
+                .map_err(|error| Usage::new(format!("{error:#}")))?;
             Platform::Kubernetes { kubectl, manifest }
         }
     };
@@ -170,27 +173,29 @@ pub(crate) fn read(
 
 fn addresses(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<Vec<(Server, String)>, Usage> {
     if options.via != Via::Auto {
-        return Err(Usage("--on starts no servers, so it takes --at and not --via".to_owned()));
+        return Err(Usage::new("--on starts no servers, so it takes --at and not --via"));
     }
     let mut addresses = Vec::new();
     for subject @ SubjectRequest { name, backend, .. } in subjects {
         if backend.is_program() {
-            return Err(Usage(format!("--on does not go with {name}: a program runs on this machine")));
+            return Err(Usage::new(format!("--on does not go with {name}: a program runs on this machine")));
         }
         if backend.is_store() || backend.has_own_processes() {
-            return Err(Usage(format!("--on loads queues only, and {name} is none")));
+            return Err(Usage::new(format!("--on loads queues only, and {name} is none")));
         }
         for Part { server, deployment, .. } in subject.parts() {
             let Deployment { at: None, image, program, .. } = deployment else { continue };
             if image.is_some() || program.is_some() {
-                return Err(Usage(format!(
+                return Err(Usage::new(format!(
                     "--on starts no servers: give {name} `at`, not `image` or `program`"
                 )));
             }
             let of_environment =
                 || std::env::var(server.address_variable()?).ok().filter(|it| !it.is_empty());
             let address = options.place.address_of(server).or_else(of_environment).ok_or_else(|| {
-                Usage(format!("--on starts no servers: say where {server} runs, with --at {server}=ADDRESS"))
+                Usage::new(format!(
+                    "--on starts no servers: say where {server} runs, with --at {server}=ADDRESS"
+                ))
             })?;
             addresses.push((server, address));
         }

@@ -39,7 +39,7 @@ pub(crate) fn refuse(experiment: &Experiment) -> Result<(), Usage> {
     } else {
         return Ok(());
     };
-    Err(Usage(format!(
+    Err(Usage::new(format!(
         "{danger}, add --allow-programs\n  {}",
         Vec::from_iter(of_experiment(experiment)).join("\n  ")
     )))

@@ -11,7 +11,7 @@ use super::compare::external_server;
 use super::curve::{self, CurveTask};
 use super::options::RunOptions;
 use super::probe::{held_phase, hold_profile};
-use super::{CapacityTask, Gates, Point, Remarks, Task, Usage};
+use super::{CapacityTask, Gates, Names, Point, Remarks, Task, Usage};
 use crate::capacity::{Bounds, round_rate};
 use crate::profile::{Model, Phase, Profile, RateShape, Work};
 use crate::subject::{Deployment, SubjectRequest};
@@ -32,20 +32,26 @@ const WORKERS_BUSY_MAX: f64 = 0.9;
 
 /// Refuses the flags that a sweep cannot honour.
 pub(super) fn check_flags(options: &RunOptions, gates: &Gates, task: &Task) -> Result<(), Usage> {
-    let conflicts = [
-        (!matches!(task, Task::Rounds), "a capacity search: see `compare queues`"),
-        (
-            options.trials == Some(Profile::AUTO_TRIALS),
-            "--trials auto: every point gets the same number of trials",
-        ),
-        (options.budget.is_some(), "--budget: --trials sets its length"),
-        (gates.baseline.is_some(), "--baseline: compare one point with `report RUN/points/N --baseline`"),
-        (options.placement.is_remote(), "--on: it runs on this machine"),
-    ];
-    match conflicts.into_iter().find(|(is_given, _)| *is_given && !options.sweep.is_empty()) {
-        Some((_, other)) => Err(Usage(format!("--sweep cannot be combined with {other}"))),
-        None => Ok(()),
-    }
+    let conflicts = |names: &Names| {
+        [
+            (!matches!(task, Task::Rounds), "a capacity search: see `compare queues`".to_owned()),
+            (
+                options.trials == Some(Profile::AUTO_TRIALS),
+                format!("{} auto: every point gets the same number of trials", names.trials),
+            ),
+            (options.budget.is_some(), format!("--budget: {} sets its length", names.trials)),
+            (
+                gates.baseline.is_some(),
+                format!("{}: compare one point with `report RUN/points/N --baseline`", names.baseline),
+            ),
+            (options.placement.is_remote(), "--on: it runs on this machine".to_owned()),
+        ]
+    };
+    Usage::check(|names| {
+        let (_, other) =
+            conflicts(names).into_iter().find(|(is_given, _)| *is_given && !options.sweep.is_empty())?;
+        Some(format!("{} cannot be combined with {other}", names.sweep))
+    })
 }
 
 /// Adds to a point what the flags ask about it. `label` has its swept values.
@@ -57,10 +63,11 @@ pub(super) fn ask(
     remarks: Remarks<'_>,
 ) -> Result<(), Usage> {
     point.objective = objective(options, &point.profile)?;
-    match impossibility(options, &point.profile).filter(|_| matches!(task, Task::Rounds)) {
+    let reason = Usage::check(|names| impossibility(options, &point.profile, names)).err();
+    match reason.filter(|_| matches!(task, Task::Rounds)) {
         Some(reason) if !label.is_empty() => remarks.warn(&format!("at {label}, {reason}")),
         Some(reason) if options.load.rate.is_some() || point.objective.is_some() => {
-            return Err(Usage(reason));
+            return Err(reason);
         }
         // A profile may overload its workers on purpose.
         Some(reason) => remarks.say(&format!("note: {reason}")),
@@ -85,7 +92,9 @@ pub(super) fn check_metrics(objective: &[Slo], profile: &Profile) -> Result<(), 
             Metric::Recovery | Metric::Unavailable if !profile.has_faults() => "a fault",
             _ => continue,
         };
-        return Err(Usage(format!("--slo '{slo}': {} is measured only with {need}", slo.metric().title())));
+        return Err(Usage::naming(|names| {
+            format!("{} '{slo}': {} is measured only with {need}", names.slo, slo.metric().title())
+        }));
     }
     Ok(())
 }
@@ -127,10 +136,12 @@ fn objective(options: &RunOptions, profile: &Profile) -> Result<Option<Objective
         profile.phases.iter().filter(|phase| phase.measured).filter_map(|it| Some((it, peak_rate(it)?)));
     let (phase, rate_per_s) =
         heaviest(profile).or_else(|| peaks.max_by(|a, b| a.1.total_cmp(&b.1))).ok_or_else(|| {
-            Usage(format!(
-                "--slo needs a measured open phase with a planned rate, and profile {} has none; see --gate",
-                profile.name
-            ))
+            Usage::naming(|names| {
+                format!(
+                    "{} needs a measured open phase with a planned rate, and profile {} has none; see {}",
+                    names.slo, profile.name, names.gate
+                )
+            })
         })?;
     let (conditions, phase) = (options.load.slo.clone(), phase.name.clone());
     Ok(Some(Objective { conditions, phase, rate_per_s, worker_limit_per_s: worker_limit(profile) }))
@@ -153,7 +164,7 @@ pub(super) fn allow_for_work(profile: &mut Profile) {
 }
 
 /// Why arithmetic alone rules out the load or its objective.
-fn impossibility(options: &RunOptions, profile: &Profile) -> Option<String> {
+fn impossibility(options: &RunOptions, profile: &Profile, names: &Names) -> Option<String> {
     let ((phase, rate), limit, work) =
         (heaviest(profile)?, worker_limit(profile)?, &profile.consumer()?.work);
     let (consumers, mean) = (profile.most_consumers(), Span(work.mean()));
@@ -164,10 +175,11 @@ fn impossibility(options: &RunOptions, profile: &Profile) -> Option<String> {
         let shown = |per_s: f64| (per_s * 100.0).round() / 100.0;
         return Some(format!(
             "no queue could carry {}/s in phase {}: with {mean} of work it takes at least {needed} consumers, and {consumers} can \
-             finish only {}/s; raise --consumers or --concurrency",
+             finish only {}/s; raise {} or --concurrency",
             shown(rate),
             phase.name,
-            shown(limit)
+            shown(limit),
+            names.consumers
         ));
     }
     let slo = options
@@ -176,7 +188,7 @@ fn impossibility(options: &RunOptions, profile: &Profile) -> Option<String> {
         .iter()
         .find(|slo| slo.metric().is_end_to_end() && slo.limit() <= mean.0.as_secs_f64() * 1e6)?;
     (*work == Work::fixed(mean))
-        .then(|| format!("no queue could meet --slo '{slo}': end to end includes the {mean} of work"))
+        .then(|| format!("no queue could meet {} '{slo}': end to end includes the {mean} of work", names.slo))
 }
 
 /// How long the workers need after the last phase, at least.
@@ -198,17 +210,22 @@ fn headroom(
         return Ok(None);
     };
     let asked = options.load.headroom;
-    let conflicts = [
-        (!options.sweep.is_empty(), "--sweep; sweep the rate instead"),
-        (options.placement.is_remote(), "--on; see `capacity --on`"),
-        (profile.has_faults() || !profile.users.is_empty(), "faults or users, which a search leaves out"),
-    ];
-    if let Some((_, other)) = conflicts.into_iter().find(|(is_given, _)| *is_given) {
-        return if asked > Some(1.0) {
-            Err(Usage(format!("--headroom cannot be combined with {other}")))
-        } else {
-            Ok(None)
-        };
+    let conflicts = |names: &Names| {
+        [
+            (!options.sweep.is_empty(), format!("{}; sweep the rate instead", names.sweep)),
+            (options.placement.is_remote(), "--on; see `capacity --on`".to_owned()),
+            (
+                profile.has_faults() || !profile.users.is_empty(),
+                "faults or users, which a search leaves out".to_owned(),
+            ),
+        ]
+    };
+    let conflict = Usage::check(|names| {
+        let (_, other) = conflicts(names).into_iter().find(|(is_given, _)| *is_given)?;
+        Some(format!("--headroom cannot be combined with {other}"))
+    });
+    if let Err(conflict) = conflict {
+        return if asked > Some(1.0) { Err(conflict) } else { Ok(None) };
     }
     if let (None, Some(SubjectRequest { name, .. })) =
         (asked, subjects.iter().find(|it| is_foreign(options, it)))
@@ -259,16 +276,16 @@ fn holds(options: &RunOptions, task: &Task, point: &Point) -> Result<Vec<(String
             return Ok(Vec::new());
         }
         if !profile.users.is_empty() {
-            return Err(Usage(
-                "--hold cannot prolong a load of users; see `compare pipeline --soak`".to_owned(),
-            ));
+            return Err(Usage::naming(|names| {
+                format!("{} cannot prolong a load of users; see `compare pipeline --soak`", names.hold)
+            }));
         }
         if !(1..=HOLD_MAX.as_secs()).contains(&length.as_secs()) {
-            return Err(Usage("--hold must be 1s to 24h, or 0s for none".to_owned()));
+            return Err(Usage::naming(|names| format!("{} must be 1s to 24h, or 0s for none", names.hold)));
         }
         hold_profile(profile, phase, None, length)
             .check()
-            .map_err(|error| Usage(format!("--hold: {error}")))?;
+            .map_err(|error| Usage::naming(|names| format!("{}: {error}", names.hold)))?;
         return Ok(subjects.iter().map(|subject| (subject.name.clone(), length)).collect());
     }
     let tried = match task {

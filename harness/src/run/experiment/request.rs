@@ -4,7 +4,7 @@ use super::capacity::SearchOptions;
 use super::options::RunOptions;
 use super::pipeline::PipelineOptions;
 use super::resolve::Resolved;
-use super::{Usage, capacity, compare, pipeline};
+use super::{Names, Usage, capacity, compare, pipeline};
 use crate::subject::BackendName;
 
 #[derive(Debug, Default)]
@@ -49,7 +49,7 @@ impl Remarks<'_> {
 impl Request {
     /// Reads the profile and checks everything that can be checked without a server.
     pub(crate) fn resolve(self, remarks: Remarks<'_>) -> anyhow::Result<Resolved> {
-        self.check()?;
+        Usage::check(|names| self.needless_option(names))?;
         let Self { kind, backends, profile, pipeline, search, mut options } = self;
         let profile = profile.as_deref();
         options.is_main_job =
@@ -65,20 +65,23 @@ impl Request {
         draft.resolve(options, remarks)
     }
 
-    /// Refuses options that would have no effect.
-    fn check(&self) -> Result<(), Usage> {
+    /// Names an option that would have no effect.
+    fn needless_option(&self, names: &Names) -> Option<String> {
         let load = &self.options.load;
         let problem = if self.kind != Kind::Capacity && self.search != SearchOptions::default() {
-            "--from, --to, --growth, --precision, --step and --limit are for a capacity search"
+            format!(
+                "{}, {}, --growth, --precision, --step and --limit are for a capacity search",
+                names.from, names.to
+            )
         } else if self.kind != Kind::Pipeline && self.pipeline != PipelineOptions::default() {
-            "--processors and --soak are for comparisons of the pipeline"
+            "--processors and --soak are for comparisons of the pipeline".to_owned()
         } else if self.options.upgrade_to.is_some() && !self.options.faults.is_empty() {
-            "--upgrade-to cannot be combined with --faults; a profile can have both"
+            format!("--upgrade-to cannot be combined with {}; a profile can have both", names.faults)
         } else if load.headroom.is_some() && load.slo.is_empty() {
-            "--headroom needs an objective: give --slo"
+            format!("--headroom needs an objective: give {}", names.slo)
         } else {
-            return Ok(());
+            return None;
         };
-        Err(Usage(problem.to_owned()))
+        Some(problem)
     }
 }

@@ -9,7 +9,7 @@ use super::key::{Key, Place};
 use super::options::RunOptions;
 use super::placement::{self, Placement};
 use super::{
-    Experiment, Gates, Point, Remarks, RunSpec, Task, Usage, Venue, baseline, capacity, compare, faults,
+    Experiment, Gates, Isolation, Point, Remarks, RunSpec, Task, Usage, baseline, capacity, compare, faults,
     question, repeat, scenario, standard, sweep, systems,
 };
 use crate::profile::{Profile, RateShape};
@@ -47,7 +47,7 @@ impl Draft {
         let (of_faults, others): (Vec<_>, Vec<_>) =
             swept.iter().partition(|(key, _)| matches!(key.place, Place::List("fault", _)));
         for (key, value) in others {
-            key.set(value, &mut profile, &mut subjects).map_err(Usage)?;
+            key.set(value, &mut profile, &mut subjects).map_err(Usage::new)?;
         }
         if !options.faults.is_empty() {
             profile.set_timeline(scenario::in_profile(&options.faults, &profile));
@@ -60,7 +60,7 @@ impl Draft {
             profile.set_timeline(vec![scenario::upgrade(release, &profile)]);
         }
         for (key, value) in of_faults {
-            key.set(value, &mut profile, &mut subjects).map_err(Usage)?;
+            key.set(value, &mut profile, &mut subjects).map_err(Usage::new)?;
         }
         let baseline = self.gates.baseline.as_ref().map(Run::decode).unwrap_or_default();
         for subject in &mut subjects {
@@ -79,7 +79,7 @@ impl Draft {
         match profile.check() {
             Ok(()) => Ok(Point::new(profile, subjects)),
             Err(error) if flags.is_empty() || !swept.is_empty() => Err(error.into()),
-            Err(error) => Err(Usage(format!("{flags}: {error}")).into()),
+            Err(error) => Err(Usage::new(format!("{flags}: {error}")).into()),
         }
     }
 
@@ -175,7 +175,7 @@ impl Draft {
             repeat,
             has_load_of_flags,
             data_dir,
-            venue: Venue::Processes,
+            isolation: Isolation::Processes,
             notes: Vec::new(),
             user_code: options.caller.as_ref().map(Caller::user_code).unwrap_or_default(),
         };

@@ -48,7 +48,8 @@ impl ServerOptions {
                     if let Ok(backend) = name.parse::<Backend>() {
                         *text = format!("{backend}={address}");
                     }
-                    self.servers.push(server_at(text).map_err(|reason| Usage(format!("--at: {reason}")))?)
+                    self.servers
+                        .push(server_at(text).map_err(|reason| Usage::new(format!("--at: {reason}")))?)
                 }
             }
         }
@@ -70,9 +71,12 @@ impl ServerOptions {
         if !subjects.iter().any(|subject| subject.backend.takes_replicas() || is_cluster(subject)) {
             let able = Server::ALL.into_iter().filter(|server| server.has_replicas()).map(Server::name);
             let able = able.collect::<Vec<_>>().join(", ");
-            return Err(Usage(format!(
-                "--replicas: no subject of this run supports replicas; the stores and the queues {able} do"
-            )));
+            return Err(Usage::naming(|names| {
+                format!(
+                    "{}: no subject of this run supports replicas; the stores and the queues {able} do",
+                    names.replicas
+                )
+            }));
         }
         for subject in subjects {
             if subject.backend.takes_replicas() {
@@ -101,7 +105,7 @@ fn set_nodes(cluster: &mut SubjectRequest, count: u8, remarks: Remarks<'_>) {
 /// The folder that the environment names, for a front end without the flag.
 pub(crate) fn data_dir_of_environment() -> Result<Option<PathBuf>, Usage> {
     let folder = std::env::var(DATA_DIR_VARIABLE).ok().map(|text| data_dir(&text)).transpose();
-    folder.map_err(|reason| Usage(format!("{DATA_DIR_VARIABLE}: {reason}")))
+    folder.map_err(|reason| Usage::new(format!("{DATA_DIR_VARIABLE}: {reason}")))
 }
 
 /// Checks that servers can use the folder. The run creates it if it is missing.

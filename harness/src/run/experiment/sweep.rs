@@ -7,7 +7,7 @@ use toml::Value;
 use super::key::{Key, Place, split};
 use super::options::RunOptions;
 use super::resolve::Draft;
-use super::{Point, Remarks, Usage, compare, quoted, secrets};
+use super::{Names, Point, Remarks, Usage, compare, quoted, secrets};
 use crate::profile::Profile;
 use crate::subject::{Deployment, SubjectRequest};
 use crate::units::{Rate, Size, Span};
@@ -28,26 +28,35 @@ pub(super) fn plan(
 ) -> Result<(Vec<Axis>, Vec<Point>), Usage> {
     let Point { profile, subjects, .. } = base;
     if options.sweep.len() > AXES_MAX {
-        return Err(Usage(format!("--sweep is given {} times; want one or two keys", options.sweep.len())));
+        return Err(Usage::naming(|names| {
+            format!("{} is given {} times; want one or two keys", names.sweep, options.sweep.len())
+        }));
     }
     let axes = options.sweep.iter().map(|text| axis(text)).collect::<Result<Vec<_>, _>>()?;
     let count: usize = axes.iter().map(|axis| axis.values.len()).product();
     if count > POINTS_MAX {
-        return Err(Usage(format!("--sweep has {count} points; want at most {POINTS_MAX}")));
+        return Err(Usage::naming(|names| {
+            format!("{} has {count} points; want at most {POINTS_MAX}", names.sweep)
+        }));
     }
     let mut keys: Vec<Key> = Vec::new();
     for axis in &axes {
-        let refuse = |reason| Usage(format!("--sweep {}: {reason}", axis.key));
-        let key = Key::find(&axis.key, profile, subjects).map_err(refuse)?;
+        let refuse = |names: &Names, reason: &str| format!("{} {}: {reason}", names.sweep, axis.key);
+        let key = Key::find(&axis.key, profile, subjects)
+            .map_err(|reason| Usage::naming(|names| refuse(names, &reason)))?;
         if keys.iter().any(|known| known.overlaps(&key)) {
-            return Err(refuse("the other --sweep sets the same key".to_owned()));
+            return Err(Usage::naming(|names| {
+                refuse(names, &format!("the other {} sets the same key", names.sweep))
+            }));
         }
-        obstacle(&key, options, profile).map_or(Ok(()), |reason| Err(refuse(reason)))?;
+        Usage::check(|names| Some(refuse(names, &obstacle(&key, options, profile, names)?)))?;
         keys.push(key);
     }
     let mut points: Vec<Point> = Vec::new();
     for values in combinations(&axes) {
-        let refuse = |reason: &str| Usage(format!("--sweep at {}: {reason}", label(&axes, &values)));
+        let refuse = |reason: &str| {
+            Usage::naming(|names| format!("{} at {}: {reason}", names.sweep, label(&axes, &values)))
+        };
         let point = point(&keys, &values, request, options, remarks).map_err(|reason| refuse(&reason))?;
         let settings =
             |point: &Point| point.subjects.iter().map(|it| it.overrides.clone()).collect::<Vec<_>>();
@@ -66,10 +75,12 @@ pub(super) fn plan(
     }
     for (at, subject) in subjects.iter().enumerate() {
         if deployments(points.iter().map(|point| &point.subjects[at])) > DEPLOYMENTS_MAX {
-            return Err(Usage(format!(
-                "--sweep: each value needs its own servers of {}, and all run at once; want at most {DEPLOYMENTS_MAX} values",
-                subject.name
-            )));
+            return Err(Usage::naming(|names| {
+                format!(
+                    "{}: each value needs its own servers of {}, and all run at once; want at most {DEPLOYMENTS_MAX} values",
+                    names.sweep, subject.name
+                )
+            }));
         }
     }
     for (key, axis) in keys.iter().zip(&axes) {
@@ -116,9 +127,12 @@ fn range(text: &str) -> Result<Vec<String>, Usage> {
         (Ok(from), Ok(to)) if from.abs_diff(to) < POINTS_MAX => {
             Ok((from.min(to)..=from.max(to)).map(|value| value.to_string()).collect())
         }
-        _ => Err(Usage(format!(
-            "--sweep: want at most {POINTS_MAX} whole numbers in {text}, or a list like {from},{to}"
-        ))),
+        _ => Err(Usage::naming(|names| {
+            format!(
+                "{}: want at most {POINTS_MAX} whole numbers in {text}, or a list like {from},{to}",
+                names.sweep
+            )
+        })),
     }
 }
 
@@ -128,19 +142,26 @@ fn axis(text: &str) -> Result<Axis, Usage> {
     let values = split(values, ',').into_iter().map(range).collect::<Result<Vec<_>, _>>()?.concat();
     let (key, mut values) = (key.trim(), Vec::from_iter(values.iter().map(String::as_str)));
     if key == "seed" {
-        return Err(Usage("--sweep seed: all points share the run's seed; see --seed".to_owned()));
+        return Err(Usage::naming(|names| {
+            format!("{} seed: all points share the run's seed; see --seed", names.sweep)
+        }));
     }
     if key.is_empty() || values.contains(&"") {
-        return Err(Usage("--sweep: want a key and its values, like consumers=1,2,4".to_owned()));
+        return Err(Usage::naming(|names| {
+            format!("{}: want a key and its values, like consumers=1,2,4", names.sweep)
+        }));
     }
     let given = serde_json::json!({ key: values.iter().map(|text| typed(text)).collect::<Vec<_>>() });
     let mut shown = given.clone();
     secrets::hide(&mut shown);
     // An image's digest and a fork's version follow an `@`, as the host does in an address with a password.
     if shown != given && !key.ends_with("image") && !key.ends_with("version") {
-        return Err(Usage(format!(
-            "--sweep {key}: the report would show a secret; give each value a subject in a profile"
-        )));
+        return Err(Usage::naming(|names| {
+            format!(
+                "{} {key}: the report would show a secret; give each value a subject in a profile",
+                names.sweep
+            )
+        }));
     }
     if values.iter().all(|text| number(text).is_some()) {
         values.sort_by(|a, b| number(a).unwrap_or_default().total_cmp(&number(b).unwrap_or_default()));
@@ -168,7 +189,7 @@ fn typed(text: &str) -> Value {
 }
 
 /// Why this key cannot be swept in this run.
-fn obstacle(key: &Key, options: &RunOptions, profile: &Profile) -> Option<String> {
+fn obstacle(key: &Key, options: &RunOptions, profile: &Profile, names: &Names) -> Option<String> {
     let flag = match (&key.place, key.path[0].as_str()) {
         (Place::Profile, name) if OF_THE_RUN.contains(&name) => {
             return Some(format!("all points share the run's {name}"));
@@ -194,7 +215,7 @@ fn obstacle(key: &Key, options: &RunOptions, profile: &Profile) -> Option<String
             .map(|(flag, _)| flag)
             .find(|flag| Key::find(flag, profile, &[]).is_ok_and(|it| it.overlaps(key)))?,
     };
-    Some(format!("--{flag} sets the same key; give only one of them"))
+    Some(format!("{} sets the same key; give only one of them", names.of_load(flag)))
 }
 
 fn point(

@@ -62,9 +62,15 @@ pub(super) fn choose_profile(
     load: &mut LoadOptions,
 ) -> Result<String, Usage> {
     if let Some((flag, _)) = load.given().find(|(flag, _)| !["rate", "payload", "duration"].contains(flag)) {
-        return Err(Usage(format!(
-            "--{flag} is for queues; the load of `compare {system}` has --rate, --payload and --duration"
-        )));
+        return Err(Usage::naming(|names| {
+            format!(
+                "{} is for queues; the load of `compare {system}` has {}, {} and {}",
+                names.of_load(flag),
+                names.rate,
+                names.payload,
+                names.duration
+            )
+        }));
     }
     load.is_whole_load = named.is_none() && load.rate.is_some();
     Ok(if load.is_whole_load { format!("{system}-steady") } else { named.unwrap_or(system).to_owned() })

@@ -6,7 +6,7 @@ use queuebench_reports::answer::answer;
 use queuebench_reports::conclusion::SubjectConclusion;
 
 use super::case::{Case, FOR_EVER, Gate, Harm, Load, Mode, RATE, RATE_OF_50_MIB, Truth};
-use super::site::Tried;
+use super::testbed::Tried;
 use super::{Findings, Played};
 
 /// One subject at one point.

@@ -1,4 +1,4 @@
-//! Reads the numbers back from the terminal, the page, Markdown and JSON, and holds them against what the site did.
+//! Reads the numbers back from the terminal, the page, Markdown and JSON, and holds them against what the testbed did.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::case::{Case, Harm, Load, Mode, RATE, Truth};
 use super::expect::counted_rejections;
-use super::site::{SERVER_LOG, SERVER_SETTING, Tried};
+use super::testbed::{SERVER_LOG, SERVER_SETTING, Tried};
 use super::{Findings, Played};
 
 /// Wide enough that no cell of a table wraps.

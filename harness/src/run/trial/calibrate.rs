@@ -14,7 +14,7 @@ use super::remote::Machines;
 use super::shards::{TrialContext, run_shards};
 use super::timeline::Timeline;
 use crate::profile::{MessageIds, Profile};
-use crate::run::experiment::Venue;
+use crate::run::experiment::Isolation;
 use crate::shard::ShardSpec;
 use crate::ui::Ui;
 
@@ -103,7 +103,7 @@ pub(crate) async fn calibrate(
     Request { load, length, folder }: Request<'_>,
     seed: u64,
     machines: Option<&Machines>,
-    venue: Venue,
+    isolation: Isolation,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<Calibration>> {
@@ -111,7 +111,8 @@ pub(crate) async fn calibrate(
     let mut best = None;
     for _ in 0..ATTEMPTS {
         let step = ui.step("measuring the harness itself");
-        let Some((calibration, machine)) = measure(&profile, folder, seed, machines, venue, ui, stop).await?
+        let Some((calibration, machine)) =
+            measure(&profile, folder, seed, machines, isolation, ui, stop).await?
         else {
             step.fail("interrupted");
             break;
@@ -159,7 +160,7 @@ async fn measure(
     folder: &Path,
     seed: u64,
     machines: Option<&Machines>,
-    venue: Venue,
+    isolation: Isolation,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<(Calibration, Disturbance)>> {
@@ -186,9 +187,9 @@ async fn measure(
         tasks: None,
         cores: None,
         remote: remote.as_ref(),
-        venue,
+        isolation,
         timeline: &Timeline::default(),
-        overtime: None,
+        extension: None,
         stop,
     };
     let meter =

@@ -42,7 +42,7 @@ impl ShardHandle<'_> {
         }
     }
 
-    /// Tells a shard whose load has overtime that the faults are over.
+    /// Tells a shard whose load has extension that the faults are over.
     pub(super) async fn end_load(&mut self, order: &EndOrder) {
         match self {
             Self::Local(process) => process.send(&Input::EndLoad(order.clone())).await,

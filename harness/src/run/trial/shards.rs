@@ -13,7 +13,7 @@ use queuebench_testcontainers::Cores;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::overtime::Overtime;
+use super::extension::LoadExtension;
 use super::process::{Clock, ShardEvent, ShardProcess};
 use super::remote::RemoteTrial;
 use super::sampler::{Sampler, TrialUsage};
@@ -26,7 +26,7 @@ use crate::event::{Event, Order};
 use crate::merge::Merged;
 use crate::plan::Shard;
 use crate::profile::EndOrder;
-use crate::run::experiment::{Venue, time_limit};
+use crate::run::experiment::{Isolation, time_limit};
 use crate::shard::{self, ShardOutput, ShardSpec};
 use crate::subject::ClientSettings;
 use crate::ui::TrialBar;
@@ -54,11 +54,11 @@ pub(crate) struct TrialContext<'a> {
     pub(crate) tasks: Option<Arc<AtomicU64>>,
     pub(crate) timeline: &'a Timeline<'a>,
     /// Present if the load goes on until the faults are over.
-    pub(crate) overtime: Option<Overtime>,
+    pub(crate) extension: Option<LoadExtension>,
     pub(crate) stop: &'a CancellationToken,
     /// Present if the shards run on other machines.
     pub(crate) remote: Option<&'a RemoteTrial>,
-    pub(crate) venue: Venue,
+    pub(crate) isolation: Isolation,
     pub(crate) user_code: UserCode,
     /// The cores of the shards, if the servers have others.
     pub(crate) cores: Option<Cores>,
@@ -94,10 +94,10 @@ pub(crate) async fn run_shards(
         pids,
         ref tasks,
         timeline,
-        overtime,
+        extension,
         stop,
         remote,
-        venue,
+        isolation,
         ref user_code,
         ref cores,
     } = trial_context;
@@ -106,7 +106,7 @@ pub(crate) async fn run_shards(
         let (shard, events) = (Shard { index, of }, event_sender.clone());
         match remote {
             Some(remote) => Ok(ShardHandle::Remote(remote.start(shard, out, events))),
-            None if venue == Venue::Threads => {
+            None if isolation == Isolation::Threads => {
                 ShardThread::start(spec, user_code, out, events).map(ShardHandle::Thread)
             }
             None => ShardProcess::start(spec, shard, Clock::Shared, out, events).map(ShardHandle::Local),
@@ -240,12 +240,12 @@ pub(crate) async fn run_shards(
             result = &mut play, if !played => {
                 played = true;
                 result?;
-                if let Some(overtime) = overtime.filter(|_| !stopping) {
-                    let order = EndOrder { last_phase: overtime.last_phase, upgrades: timeline.upgrades() };
+                if let Some(extension) = extension.filter(|_| !stopping) {
+                    let order = EndOrder { last_phase: extension.last_phase, upgrades: timeline.upgrades() };
                     for shard in &mut shards {
                         shard.end_load(&order).await;
                     }
-                    time_limit = overtime.time_limit + of_program;
+                    time_limit = extension.time_limit + of_program;
                     deadline.as_mut().reset(tokio::time::Instant::now() + time_limit);
                 }
             }
@@ -284,8 +284,8 @@ pub(crate) async fn run_shards(
     };
     timeline.describe(&mut result.trial);
     let mut finished = Finished { result, histograms, usage: sampler.finish(), warnings };
-    if let Some(overtime) = overtime {
-        overtime.describe(&mut finished);
+    if let Some(extension) = extension {
+        extension.describe(&mut finished);
     }
     if let Some(remote) = remote {
         // This machine's samples say nothing of the shards, and their clocks nothing of the run.

@@ -14,7 +14,7 @@ use super::{Keep, Purpose, Rounds, Schedule, Step, Turn};
 use crate::profile::Profile;
 use crate::run::experiment::curve::{CurveTask, coarse_up_to, ladder};
 use crate::run::experiment::probe::per_second;
-use crate::run::site::cell::{Cell, TrialResult};
+use crate::run::testbed::benchmark::{Benchmark, TrialResult};
 
 /// A rate gets further trials in place of so many disturbed ones.
 const DISTURBED_MAX: usize = 2;
@@ -43,10 +43,10 @@ pub(crate) struct Climbs {
     /// Whether rounds beyond the third serve a gate, an objective or the user's wish.
     wants_all_rounds: bool,
     are_rounds_over: bool,
-    /// One for each cell.
+    /// One for each benchmark.
     climbers: Vec<Climber>,
     steps: VecDeque<Step>,
-    /// The cell that climbs next, because it has just had its trial of a round.
+    /// The benchmark that climbs next, because it has just had its trial of a round.
     due: Option<usize>,
     /// The turns after the rounds so far.
     turns: usize,
@@ -91,9 +91,9 @@ impl Climbs {
         !self.are_rounds_over && !self.rounds.has_finished(TRIALS_MIN)
     }
 
-    /// The next climb of a cell; `None` if it lacks no trial.
-    fn climb(&mut self, cells: &[Cell], record: &Run, at: usize) -> Option<Step> {
-        let Cell { request, profile, .. } = &cells[at];
+    /// The next climb of a benchmark; `None` if it lacks no trial.
+    fn climb(&mut self, benchmarks: &[Benchmark], record: &Run, at: usize) -> Option<Step> {
+        let Benchmark { request, profile, .. } = &benchmarks[at];
         if self.climbers[at].has_ended {
             return None;
         }
@@ -115,7 +115,7 @@ impl Climbs {
         rates_per_s.first()?;
         self.climbers[at].climbs += 1;
         Some(Step::Try(Box::new(Turn {
-            cell: at,
+            benchmark: at,
             position: at,
             purpose: Purpose::Climb { number: self.climbers[at].climbs },
             profile: self.task.climb(profile, &rates_per_s),
@@ -123,52 +123,52 @@ impl Climbs {
         })))
     }
 
-    /// The next step of the rounds. A cell's first trial comes after its warm-up.
-    fn round(&mut self, cells: &[Cell], records: &[&Run], elapsed: Duration) -> Option<Step> {
+    /// The next step of the rounds. A benchmark's first trial comes after its warm-up.
+    fn round(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         if self.are_rounds_over || !self.wants_all_rounds && self.rounds.has_finished(TRIALS_MIN) {
             return None;
         }
-        let step = self.rounds.next(cells, records, elapsed.saturating_sub(self.climbed));
+        let step = self.rounds.next(benchmarks, records, elapsed.saturating_sub(self.climbed));
         self.are_rounds_over = step.is_none();
         if let Some(Step::Try(turn)) = &step {
-            let cell = turn.cell;
-            self.due = Some(cell);
-            if !std::mem::replace(&mut self.climbers[cell].is_warm, true) {
+            let benchmark = turn.benchmark;
+            self.due = Some(benchmark);
+            if !std::mem::replace(&mut self.climbers[benchmark].is_warm, true) {
                 self.steps.extend(step);
-                return Some(Step::WarmUp(cell));
+                return Some(Step::WarmUp(benchmark));
             }
         }
         step
     }
 
-    fn choose(&mut self, cells: &[Cell], records: &[&Run], elapsed: Duration) -> Option<Step> {
+    fn choose(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         let record = records.first()?;
-        if let Some(climb) = self.due.take().and_then(|cell| self.climb(cells, record, cell)) {
+        if let Some(climb) = self.due.take().and_then(|benchmark| self.climb(benchmarks, record, benchmark)) {
             return Some(climb);
         }
         if self.has_early_rounds_left()
-            && let Some(step) = self.round(cells, records, elapsed)
+            && let Some(step) = self.round(benchmarks, records, elapsed)
         {
             return Some(step);
         }
-        for _ in cells {
+        for _ in benchmarks {
             self.turns += 1;
-            if let Some(climb) = self.climb(cells, record, (self.turns - 1) % cells.len()) {
+            if let Some(climb) = self.climb(benchmarks, record, (self.turns - 1) % benchmarks.len()) {
                 return Some(climb);
             }
         }
-        self.round(cells, records, elapsed)
+        self.round(benchmarks, records, elapsed)
     }
 
     /// Notes a climb in its subject's record, and returns the line for the user.
     fn take_climb(
         &mut self,
-        cell: &Cell,
+        benchmark: &Benchmark,
         turn: &Turn,
         result: &TrialResult,
         subject: &mut Subject,
     ) -> Option<String> {
-        let climber = &mut self.climbers[turn.cell];
+        let climber = &mut self.climbers[turn.benchmark];
         let trial = match result {
             TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => finished.trial(),
             TrialResult::Failed(reason) => {
@@ -179,7 +179,7 @@ impl Climbs {
         if climber.climbs == 1 {
             self.is_report_wanted = true;
         }
-        let mut steps = measured_steps(&self.task, cell, &turn.profile, trial);
+        let mut steps = measured_steps(&self.task, benchmark, &turn.profile, trial);
         let has_failures = trial.delivery.rejected + trial.delivery.unknown > 0;
         let is_overload =
             has_failures || trial.cut_short.clone().is_some() || steps.iter().any(|step| !step.kept_up);
@@ -217,17 +217,17 @@ impl Climber {
 }
 
 impl Schedule for Climbs {
-    fn begin(&mut self, cells: &[Cell], elapsed: Duration) {
-        self.rounds.begin(cells, elapsed);
+    fn begin(&mut self, benchmarks: &[Benchmark], elapsed: Duration) {
+        self.rounds.begin(benchmarks, elapsed);
         self.are_rounds_over = false;
-        self.climbers = vec![Climber::default(); cells.len()];
+        self.climbers = vec![Climber::default(); benchmarks.len()];
     }
 
     fn orders_warm_ups(&self) -> bool {
         true
     }
 
-    fn next(&mut self, cells: &[Cell], records: &[&Run], elapsed: Duration) -> Option<Step> {
+    fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         if let Some(begun) = self.climb_begun.take() {
             self.climbed += elapsed.saturating_sub(begun);
             if elapsed >= self.report_due {
@@ -239,7 +239,7 @@ impl Schedule for Climbs {
                 return Some(Step::Report("it has only the first trials".to_owned()));
             }
         }
-        let step = self.steps.pop_front().or_else(|| self.choose(cells, records, elapsed))?;
+        let step = self.steps.pop_front().or_else(|| self.choose(benchmarks, records, elapsed))?;
         if matches!(&step, Step::Try(turn) if matches!(turn.purpose, Purpose::Climb { .. })) {
             self.climb_begun = Some(elapsed);
         }
@@ -248,23 +248,23 @@ impl Schedule for Climbs {
 
     fn tell(
         &mut self,
-        cell: &Cell,
+        benchmark: &Benchmark,
         turn: &Turn,
         result: &TrialResult,
         record: &mut Run,
     ) -> (Keep, Option<String>) {
-        let subject = record.subjects.iter_mut().find(|subject| subject.name == cell.request.name);
+        let subject = record.subjects.iter_mut().find(|subject| subject.name == benchmark.request.name);
         let subject = subject.expect("only admitted subjects are tried");
         if matches!(turn.purpose, Purpose::Climb { .. }) {
-            return (Keep::Nothing, self.take_climb(cell, turn, result, subject));
+            return (Keep::Nothing, self.take_climb(benchmark, turn, result, subject));
         }
         match result {
             TrialResult::Whole(finished) if finished.trial().outcome().cause().is_none() => {
-                let steps = measured_steps(&self.task, cell, &turn.profile, finished.trial());
+                let steps = measured_steps(&self.task, benchmark, &turn.profile, finished.trial());
                 subject.curve.steps.extend(steps);
             }
             // The run reports that already, and climbs would fare no better.
-            _ => self.climbers[turn.cell].fail(subject, "its trials gave no sound result".to_owned()),
+            _ => self.climbers[turn.benchmark].fail(subject, "its trials gave no sound result".to_owned()),
         }
         (Keep::Always, None)
     }
@@ -306,24 +306,29 @@ fn lacking(own: &Curve, all: &[Curve], first_per_s: f64) -> Vec<f64> {
 }
 
 /// The whole steps of a trial.
-fn measured_steps(task: &CurveTask, cell: &Cell, profile: &Profile, trial: &Trial) -> Vec<RateStep> {
+fn measured_steps(
+    task: &CurveTask,
+    benchmark: &Benchmark,
+    profile: &Profile,
+    trial: &Trial,
+) -> Vec<RateStep> {
     let whole =
         &trial.phases[..trial.phases.len().saturating_sub(usize::from(trial.cut_short.clone().is_some()))];
     let step = |(name, per_s): (&str, f64)| {
-        judge(cell, profile, trial, whole.iter().position(|phase| phase.name == name)?, per_s)
+        judge(benchmark, profile, trial, whole.iter().position(|phase| phase.name == name)?, per_s)
     };
     task.steps_of(profile).into_iter().filter_map(step).collect()
 }
 
 /// The phase at an index of a trial, as a step at the rate `offered_per_s`. Random arrivals miss that rate a little.
 pub(super) fn judge(
-    cell: &Cell,
+    benchmark: &Benchmark,
     profile: &Profile,
     trial: &Trial,
     index: usize,
     offered_per_s: f64,
 ) -> Option<RateStep> {
-    let groups = cell.has_consumers().then_some(profile.workload.groups.into());
+    let groups = benchmark.has_consumers().then_some(profile.workload.groups.into());
     let mut step = RateStep { offered_per_s, ..rate_step(trial, trial.phases.get(index)?, groups)? };
     let worker_limit_per_s = profile.worker_limit_per_s().unwrap_or(f64::INFINITY);
     // A short step cannot show a backlog that grows by a few percent, but arithmetic does.

@@ -14,7 +14,7 @@ use super::{Keep, Purpose, Schedule, Step, Turn, curve};
 use crate::profile::Phase;
 use crate::run::engine::{ENDED_EARLY, INTERRUPTED};
 use crate::run::experiment::probe::hold_profile;
-use crate::run::site::cell::{Cell, TrialResult};
+use crate::run::testbed::benchmark::{Benchmark, TrialResult};
 
 /// What one subject is held at.
 pub(crate) struct Ladder {
@@ -46,20 +46,23 @@ impl Holds {
 }
 
 impl Schedule for Holds {
-    fn begin(&mut self, cells: &[Cell], _: Duration) {
-        self.ladders.retain(|(ladder, _)| cells.iter().any(|cell| cell.request.name == ladder.subject));
+    fn begin(&mut self, benchmarks: &[Benchmark], _: Duration) {
+        self.ladders.retain(|(ladder, _)| {
+            benchmarks.iter().any(|benchmark| benchmark.request.name == ladder.subject)
+        });
     }
 
-    fn next(&mut self, cells: &[Cell], _: &[&Run], _: Duration) -> Option<Step> {
-        let cell = self.ladders.iter().position(|(ladder, _)| !ladder.rates_per_s.is_empty())?;
-        let (ladder, _) = &self.ladders[cell];
+    fn next(&mut self, benchmarks: &[Benchmark], _: &[&Run], _: Duration) -> Option<Step> {
+        let benchmark = self.ladders.iter().position(|(ladder, _)| !ladder.rates_per_s.is_empty())?;
+        let (ladder, _) = &self.ladders[benchmark];
         let rate_per_s = ladder.rates_per_s[0];
-        let mut profile = hold_profile(&cells[cell].profile, &self.phase, rate_per_s, ladder.length);
-        // The cell has the load of the longest hold, whose deadline is long enough.
-        profile.drain_deadline = cells[cell].profile.drain_deadline;
+        let mut profile =
+            hold_profile(&benchmarks[benchmark].profile, &self.phase, rate_per_s, ladder.length);
+        // The benchmark has the load of the longest hold, whose deadline is long enough.
+        profile.drain_deadline = benchmarks[benchmark].profile.drain_deadline;
         Some(Step::Try(Box::new(Turn {
-            cell,
-            position: cell,
+            benchmark,
+            position: benchmark,
             purpose: Purpose::Hold { rate_per_s },
             profile,
             needs_fresh_servers: true,
@@ -68,12 +71,12 @@ impl Schedule for Holds {
 
     fn tell(
         &mut self,
-        cell: &Cell,
+        benchmark: &Benchmark,
         turn: &Turn,
         result: &TrialResult,
         record: &mut Run,
     ) -> (Keep, Option<String>) {
-        let (ladder, probes) = &mut self.ladders[turn.cell];
+        let (ladder, probes) = &mut self.ladders[turn.benchmark];
         let mut rates = std::mem::take(&mut ladder.rates_per_s);
         let mut hold = HoldResult { rate_per_s: rates.remove(0), ..HoldResult::default() };
         let (trial, is_interrupted) = match result {
@@ -82,7 +85,7 @@ impl Schedule for Holds {
             TrialResult::Failed(_) => {
                 (hold.verdict, hold.reasons) =
                     (Some(Verdict::NotJudged), vec!["the trial failed".to_owned()]);
-                add(&mut record.subjects[turn.cell], hold);
+                add(&mut record.subjects[turn.benchmark], hold);
                 return (Keep::InPlaceOfCandidates, None);
             }
         };
@@ -97,11 +100,11 @@ impl Schedule for Holds {
         }
         (hold.verdict, hold.reasons) = (cut.as_ref().map(|_| Verdict::CutShort), Vec::from_iter(cut.clone()));
         let (mut told, mut is_overload) = (None, false);
-        let subject = &mut record.subjects[turn.cell];
+        let subject = &mut record.subjects[turn.benchmark];
         if self.checks_curve
             && cut.is_none()
             && let Some(step) = hold.rate_per_s.and_then(|per_s| {
-                curve::judge(cell, &turn.profile, trial, trial.phases.len().checked_sub(1)?, per_s)
+                curve::judge(benchmark, &turn.profile, trial, trial.phases.len().checked_sub(1)?, per_s)
             })
         {
             is_overload = !step.kept_up;
@@ -113,7 +116,7 @@ impl Schedule for Holds {
         } else if !self.slo.is_empty() && !trial.phases.is_empty() {
             let step = (hold.rate_per_s.unwrap_or_default(), ProbeKind::Confirmation);
             let Judged { finding: Assessment { verdict, reasons, miss }, probe, line } =
-                probe::judge(&self.slo, cell, &turn.profile, step, trial, record);
+                probe::judge(&self.slo, benchmark, &turn.profile, step, trial, record);
             is_overload = verdict != Verdict::Met && !rates.is_empty();
             // No lower rate mends a broken promise.
             if is_overload && probe.violations.is_empty() && !is_interrupted {
@@ -123,7 +126,7 @@ impl Schedule for Holds {
             probes.push(probe);
             told = Some(line);
         }
-        let subject = &mut record.subjects[turn.cell];
+        let subject = &mut record.subjects[turn.benchmark];
         subject.count_trial(Stage::Holds, is_overload, trial);
         add(subject, hold);
         if let Some(cause) = trial

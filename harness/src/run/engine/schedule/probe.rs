@@ -6,7 +6,7 @@ use queuebench_reports::objective::{Assessment, Objective};
 use queuebench_reports::run::Run;
 
 use crate::profile::Profile;
-use crate::run::site::cell::Cell;
+use crate::run::testbed::benchmark::Benchmark;
 
 /// A probe or a hold, judged.
 pub(super) struct Judged {
@@ -19,7 +19,7 @@ pub(super) struct Judged {
 /// Judges the trial as a run of that one trial would be judged, by the conditions that it can measure.
 pub(super) fn judge(
     slo: &[Slo],
-    cell: &Cell,
+    benchmark: &Benchmark,
     profile: &Profile,
     (rate_per_s, kind): (f64, ProbeKind),
     trial: &Trial,
@@ -28,10 +28,10 @@ pub(super) fn judge(
     let slo: Vec<Slo> = slo.iter().filter(|it| !it.needs_event()).cloned().collect();
     let name = profile.phases.last().map(|phase| phase.name.clone()).unwrap_or_default();
     let phase = trial.phases.iter().find(|phase| phase.name == name);
-    let subject = record.subjects.iter().filter(|subject| subject.name == cell.request.name);
+    let subject = record.subjects.iter().filter(|subject| subject.name == benchmark.request.name);
     let run = Run {
         partial: false,
-        compared: if cell.has_consumers() { "queues" } else { "kv" }.to_owned(),
+        compared: if benchmark.has_consumers() { "queues" } else { "kv" }.to_owned(),
         profile: serde_json::json!(profile).into(),
         subjects: subject.map(|subject| subject.with_only(trial.clone())).collect(),
         ..Run::default()

@@ -1,4 +1,4 @@
-//! Rounds over all cells: a fixed number or, with `auto`, until the main comparisons are decided and disturbed trials are
+//! Rounds over all benchmarks: a fixed number or, with `auto`, until the main comparisons are decided and disturbed trials are
 //! made up for.
 //!
 //! Each round visits every point, so a drift of the machine cannot pass for the effect of a key, and an interrupted sweep
@@ -26,7 +26,7 @@ use queuebench_reports::statistics::{behind_in_calm_trials, short_of_calm_trials
 use super::{Extent, Purpose, Schedule, Step, Turn};
 use crate::profile::Profile;
 use crate::run::engine::journal::summarized;
-use crate::run::site::cell::Cell;
+use crate::run::testbed::benchmark::Benchmark;
 use crate::units::Span;
 
 /// Upper bound on the rounds of `auto`, whatever the time budget.
@@ -50,8 +50,8 @@ pub(crate) struct Rounds {
     last: (Duration, usize),
     /// Whether it was only for the subjects that lack calm trials.
     catches_up: bool,
-    /// The cells of all batches so far.
-    cells_begun: usize,
+    /// The benchmarks of all batches so far.
+    benchmarks_begun: usize,
     /// The comparisons that were open when the budget ran out.
     left_open: Option<String>,
 }
@@ -66,7 +66,7 @@ impl Rounds {
             steps: VecDeque::new(),
             last: Default::default(),
             catches_up: false,
-            cells_begun: 0,
+            benchmarks_begun: 0,
             left_open: None,
         }
     }
@@ -76,16 +76,16 @@ impl Rounds {
         self.planned as usize >= rounds + usize::from(!self.steps.is_empty())
     }
 
-    /// The cells of the next round; `None` if there is none.
-    fn choose(&mut self, cells: &[Cell], record: &Run, elapsed: Duration) -> Option<Vec<usize>> {
+    /// The benchmarks of the next round; `None` if there is none.
+    fn choose(&mut self, benchmarks: &[Benchmark], record: &Run, elapsed: Duration) -> Option<Vec<usize>> {
         if self.planned >= self.fixed.unwrap_or(ROUNDS_MAX) {
             return None;
         }
         if self.fixed.is_some() || (self.planned as usize) < TRIALS_MIN {
-            return Some((0..cells.len()).collect());
+            return Some((0..benchmarks.len()).collect());
         }
         let so_far = summarized(record);
-        let (mut next, mut why) = wanted(&cells.first()?.profile, &so_far)?;
+        let (mut next, mut why) = wanted(&benchmarks.first()?.profile, &so_far)?;
         let (left, (begun, trials)) = (self.budget.0.saturating_sub(elapsed), self.last);
         let each_ns = elapsed.saturating_sub(begun).as_nanos() / trials.max(1) as u128;
         // The time of one more trial is kept for stopping the servers and drawing the report.
@@ -106,34 +106,40 @@ impl Rounds {
         Some(next)
     }
 
-    fn plan(&mut self, cells: &[Cell], chosen: &[usize]) {
+    fn plan(&mut self, benchmarks: &[Benchmark], chosen: &[usize]) {
         let (round, done) = (self.planned, self.planned as usize);
         // After 3, 6, 12, … rounds.
         if self.labels.len() == 1 && done.is_multiple_of(TRIALS_MIN) && (done / TRIALS_MIN).is_power_of_two()
         {
             self.steps.push_back(Step::Report(format!("it has the first {round} rounds")));
         }
-        // Cells that run one at a time come in batches, whose number is not known here.
-        let earlier = self.cells_begun - cells.len();
+        // Benchmarks that run one at a time come in batches, whose number is not known here.
+        let earlier = self.benchmarks_begun - benchmarks.len();
         let total = |rounds| {
-            if earlier == 0 && (rounds, cells.len()) != (1, 1) { rounds as usize * cells.len() } else { 0 }
+            if earlier == 0 && (rounds, benchmarks.len()) != (1, 1) {
+                rounds as usize * benchmarks.len()
+            } else {
+                0
+            }
         };
         let extent = self.fixed.map(total).map_or(Extent::Budget(self.budget.0), Extent::Trials);
-        let mut points: Vec<_> = chosen.chunk_by(|a, b| cells[*a].point == cells[*b].point).collect();
+        let mut points: Vec<_> =
+            chosen.chunk_by(|a, b| benchmarks[*a].point == benchmarks[*b].point).collect();
         // No point should always follow the same neighbour.
         if round % 2 == 1 {
             points.reverse();
         }
         for point in points {
-            let label = &self.labels[cells[point[0]].point];
+            let label = &self.labels[benchmarks[point[0]].point];
             let rounds = self.fixed.filter(|_| !label.is_empty());
             self.steps
                 .extend(rounds.map(|rounds| Step::Say(format!("round {} of {rounds}, {label}", round + 1))));
             for position in 0..point.len() {
-                let cell = point[(position + done) % point.len()];
-                let (purpose, profile) = (Purpose::Round { round, extent }, cells[cell].profile.clone());
+                let benchmark = point[(position + done) % point.len()];
+                let (purpose, profile) =
+                    (Purpose::Round { round, extent }, benchmarks[benchmark].profile.clone());
                 self.steps.push_back(Step::Try(Box::new(Turn {
-                    cell,
+                    benchmark,
                     position: earlier + position,
                     purpose,
                     profile,
@@ -146,16 +152,16 @@ impl Rounds {
 }
 
 impl Schedule for Rounds {
-    fn begin(&mut self, cells: &[Cell], _: Duration) {
+    fn begin(&mut self, benchmarks: &[Benchmark], _: Duration) {
         self.planned = 0;
-        self.cells_begun += cells.len();
+        self.benchmarks_begun += benchmarks.len();
     }
 
-    fn next(&mut self, cells: &[Cell], records: &[&Run], elapsed: Duration) -> Option<Step> {
+    fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         if self.steps.is_empty() {
-            let chosen = self.choose(cells, records.first()?, elapsed)?;
+            let chosen = self.choose(benchmarks, records.first()?, elapsed)?;
             self.last = (elapsed, chosen.len());
-            self.plan(cells, &chosen);
+            self.plan(benchmarks, &chosen);
         }
         self.steps.pop_front()
     }

@@ -10,14 +10,14 @@ use super::probe::{self, Judged};
 use super::{Keep, Purpose, Schedule, Step, Turn};
 use crate::capacity::{Search, Verdict};
 use crate::run::experiment::CapacityTask;
-use crate::run::site::cell::{Cell, TrialResult};
+use crate::run::testbed::benchmark::{Benchmark, TrialResult};
 
 /// After this share of the time limit, the search stops and confirms the best rate so far.
 const SEARCHING_SHARE: f64 = 0.75;
 /// A trial without a result says nothing about the rate. After this many, the search gives up on the subject.
 const FAILURES_MAX: u32 = 2;
 
-/// The searches of all cells, which take turns.
+/// The searches of all benchmarks, which take turns.
 pub(crate) struct Searches {
     task: CapacityTask,
     /// A rate that is known to hold.
@@ -44,39 +44,39 @@ impl Searches {
 }
 
 impl Schedule for Searches {
-    fn begin(&mut self, cells: &[Cell], elapsed: Duration) {
+    fn begin(&mut self, benchmarks: &[Benchmark], elapsed: Duration) {
         let bounds = self.task.bounds;
-        let begin = |cell: &Cell| SubjectSearch {
-            name: cell.request.name.clone(),
+        let begin = |benchmark: &Benchmark| SubjectSearch {
+            name: benchmark.request.name.clone(),
             search: self.above_per_s.map_or_else(|| Search::new(bounds), |rate| Search::above(bounds, rate)),
             probes: Vec::new(),
             kept_per_s: None,
             failures: 0,
         };
-        (self.subjects, self.begun) = (cells.iter().map(begin).collect(), elapsed);
+        (self.subjects, self.begun) = (benchmarks.iter().map(begin).collect(), elapsed);
     }
 
-    fn next(&mut self, cells: &[Cell], _: &[&Run], elapsed: Duration) -> Option<Step> {
+    fn next(&mut self, benchmarks: &[Benchmark], _: &[&Run], elapsed: Duration) -> Option<Step> {
         if elapsed >= self.begun + self.task.time_limit.mul_f64(SEARCHING_SHARE) {
             self.subjects.iter_mut().for_each(|subject| subject.search.skip_to_confirmation());
         }
         // So many turns include a whole round.
-        (0..2 * cells.len()).find_map(|_| {
-            let (round, position) = (self.turns / cells.len(), self.turns % cells.len());
+        (0..2 * benchmarks.len()).find_map(|_| {
+            let (round, position) = (self.turns / benchmarks.len(), self.turns % benchmarks.len());
             self.turns += 1;
-            let cell = (position + round) % cells.len();
-            let subject = &self.subjects[cell];
+            let benchmark = (position + round) % benchmarks.len();
+            let subject = &self.subjects[benchmark];
             // A subject that broke its promise has missed the objective, and so has no headroom.
             if self.above_per_s.is_some() && subject.probes.iter().any(|probe| !probe.violations.is_empty()) {
                 return None;
             }
             let (rate_per_s, kind) = subject.search.next().filter(|_| subject.failures < FAILURES_MAX)?;
-            let profile = self.task.probe(&cells[cell].profile, rate_per_s);
+            let profile = self.task.probe(&benchmarks[benchmark].profile, rate_per_s);
             // A server keeps the memory that it took at a higher rate.
             let needs_fresh_servers = self.task.slo.iter().any(|slo| slo.metric() == Metric::RssPeak)
                 && subject.probes.last().is_some_and(|last| !last.holds);
             Some(Step::Try(Box::new(Turn {
-                cell,
+                benchmark,
                 position,
                 purpose: Purpose::Probe { rate_per_s, kind },
                 profile,
@@ -87,17 +87,17 @@ impl Schedule for Searches {
 
     fn tell(
         &mut self,
-        cell: &Cell,
+        benchmark: &Benchmark,
         turn: &Turn,
         result: &TrialResult,
         record: &mut Run,
     ) -> (Keep, Option<String>) {
-        let subject = &mut self.subjects[turn.cell];
+        let subject = &mut self.subjects[turn.benchmark];
         let told = match (result, subject.search.next()) {
             (TrialResult::Whole(finished), Some(step)) => {
                 let Judged { probe, line, finding } =
-                    probe::judge(&self.task.slo, cell, &turn.profile, step, finished.trial(), record);
-                let (trial, recorded) = (finished.trial(), &mut record.subjects[turn.cell]);
+                    probe::judge(&self.task.slo, benchmark, &turn.profile, step, finished.trial(), record);
+                let (trial, recorded) = (finished.trial(), &mut record.subjects[turn.benchmark]);
                 recorded.count_trial(Stage::Probes, !probe.holds, trial);
                 let why = trial.cut_short.clone().or_else(|| probe.reason.clone());
                 let keep = subject.take(probe, finding.verdict);
@@ -111,7 +111,7 @@ impl Schedule for Searches {
             }
             // Half a trial says nothing about its rate.
             (TrialResult::Whole(finished) | TrialResult::Interrupted(finished), _) => {
-                record.subjects[turn.cell].count_trial(Stage::Probes, true, finished.trial());
+                record.subjects[turn.benchmark].count_trial(Stage::Probes, true, finished.trial());
                 (if subject.kept_per_s.is_none() { Keep::AsCandidate } else { Keep::Nothing }, None)
             }
         };

@@ -2,7 +2,7 @@ use super::*;
 use crate::capacity::{Bounds, Search, Verdict};
 use crate::run::experiment::CapacityTask;
 use crate::run::experiment::probe::hold_profile;
-use crate::run::site::warm_up::WarmUpPlan;
+use crate::run::testbed::warm_up::WarmUpPlan;
 use crate::subject::SubjectRequest;
 
 const PROFILE: &str = r#"
@@ -13,26 +13,30 @@ phase = [{ name = "steady", model = "open", rate = "100/s", duration = "1s", pay
 fault = [{ at = "100ms", kind = "kill-consumer" }]
 "#;
 
-fn cells(points: &[usize]) -> Vec<Cell> {
+fn benchmarks(points: &[usize]) -> Vec<Benchmark> {
     let profile = Profile::parse(PROFILE, "test").unwrap();
-    let cell = |&point| Cell {
+    let benchmark = |&point| Benchmark {
         point,
         request: SubjectRequest::new("memory", &profile, None).unwrap(),
         warm_up: WarmUpPlan::of(&profile, false),
         profile: profile.clone(),
-        home: Default::default(),
+        output: Default::default(),
     };
-    points.iter().map(cell).collect()
+    points.iter().map(benchmark).collect()
 }
 
 /// The trials of a schedule, all of which fail, and what it keeps of each.
-fn turns(schedule: &mut dyn Schedule, cells: &[Cell]) -> Vec<(Turn, Keep)> {
+fn turns(schedule: &mut dyn Schedule, benchmarks: &[Benchmark]) -> Vec<(Turn, Keep)> {
     let (mut record, mut all) = (Run::default(), Vec::new());
-    schedule.begin(cells, Duration::ZERO);
-    while let Some(step) = schedule.next(cells, &[&record], Duration::ZERO) {
+    schedule.begin(benchmarks, Duration::ZERO);
+    while let Some(step) = schedule.next(benchmarks, &[&record], Duration::ZERO) {
         if let Step::Try(turn) = step {
-            let (keep, _) =
-                schedule.tell(&cells[turn.cell], &turn, &TrialResult::Failed(String::new()), &mut record);
+            let (keep, _) = schedule.tell(
+                &benchmarks[turn.benchmark],
+                &turn,
+                &TrialResult::Failed(String::new()),
+                &mut record,
+            );
             all.push((*turn, keep));
         }
     }
@@ -44,19 +48,19 @@ const BOUNDS: Bounds =
 
 #[test]
 fn each_round_rotates_the_subjects_and_reverses_the_points() {
-    let cells = cells(&[0, 0, 1, 1]);
-    let turns = turns(&mut Rounds::new(&cells[0].profile, vec![String::new(); 2]), &cells);
-    assert_eq!(Vec::from_iter(turns.iter().map(|(turn, _)| turn.cell)), [0, 1, 2, 3, 3, 2, 1, 0]);
+    let benchmarks = benchmarks(&[0, 0, 1, 1]);
+    let turns = turns(&mut Rounds::new(&benchmarks[0].profile, vec![String::new(); 2]), &benchmarks);
+    assert_eq!(Vec::from_iter(turns.iter().map(|(turn, _)| turn.benchmark)), [0, 1, 2, 3, 3, 2, 1, 0]);
 }
 
 #[test]
 fn probes_and_holds_send_the_messages_of_their_phase() {
-    let (cells, step) = (cells(&[0]), Duration::from_secs(1));
+    let (benchmarks, step) = (benchmarks(&[0]), Duration::from_secs(1));
     let task = CapacityTask { slo: Vec::new(), bounds: BOUNDS, step, time_limit: step * 60 };
-    let probes = turns(&mut Searches::new(task, None), &cells);
+    let probes = turns(&mut Searches::new(task, None), &benchmarks);
     assert_eq!(Vec::from_iter(probes.iter().map(|(_, keep)| *keep)), [Keep::Nothing, Keep::Always]);
-    let own = &cells[0].profile.phases[0];
-    for profile in [&probes[0].0.profile, &hold_profile(&cells[0].profile, own, None, step * 60)] {
+    let own = &benchmarks[0].profile.phases[0];
+    for profile in [&probes[0].0.profile, &hold_profile(&benchmarks[0].profile, own, None, step * 60)] {
         profile.check().unwrap();
         assert!(!profile.has_faults());
         assert!(profile.phases.iter().all(|phase| (&phase.payload, phase.keys) == (&own.payload, own.keys)));

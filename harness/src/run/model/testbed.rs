@@ -1,4 +1,4 @@
-//! A site without servers. It computes each trial second by second, from the load that the engine hands it.
+//! A testbed without servers. It computes each trial second by second, from the load that the engine hands it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,11 +16,11 @@ use super::case::{Case, Harm, Mishap, RATE_OF_50_MIB, Truth};
 use crate::clock::nanos;
 use crate::plan::{Schedule, Shard};
 use crate::profile::{Phase, Profile, ScheduledFault};
-use crate::run::engine::AnySite;
-use crate::run::site::Skip;
-use crate::run::site::cell::{Cell, TrialResult};
-use crate::run::site::trial_process::TrialParams;
-use crate::run::site::warm_up::WarmUp;
+use crate::run::engine::AnyTestbed;
+use crate::run::testbed::Skip;
+use crate::run::testbed::benchmark::{Benchmark, TrialResult};
+use crate::run::testbed::trial_process::TrialParams;
+use crate::run::testbed::warm_up::WarmUp;
 use crate::run::trial::calibrate;
 use crate::run::trial::shards::Finished;
 use crate::shard::ShardOutput;
@@ -32,7 +32,7 @@ const HARMED: u64 = 2;
 pub(super) const SERVER_SETTING: &str = "maxmemory = 4mb";
 pub(super) const SERVER_LOG: &str = "the memory is full, so writes are refused";
 
-pub(super) struct SimulatedSite<'c> {
+pub(super) struct SimulatedTestbed<'c> {
     case: &'c Case,
     ui: Ui,
     stop: CancellationToken,
@@ -42,7 +42,7 @@ pub(super) struct SimulatedSite<'c> {
     pub(super) tried: Vec<Tried>,
 }
 
-/// A trial as the site saw it.
+/// A trial as the testbed saw it.
 #[derive(Debug)]
 pub(super) struct Tried {
     pub(super) subject: &'static str,
@@ -61,14 +61,14 @@ impl Tried {
     }
 }
 
-impl<'c> SimulatedSite<'c> {
+impl<'c> SimulatedTestbed<'c> {
     pub(super) fn new(case: &'c Case) -> Self {
         let (ui, stop, now) = (Ui::detect(), CancellationToken::new(), Instant::now());
         Self { case, ui, stop, now, peaks_per_s: BTreeMap::new(), tried: Vec::new() }
     }
 }
 
-impl AnySite for SimulatedSite<'_> {
+impl AnyTestbed for SimulatedTestbed<'_> {
     fn ui(&self) -> &Ui {
         &self.ui
     }
@@ -91,35 +91,38 @@ impl AnySite for SimulatedSite<'_> {
         Ok(None)
     }
 
-    async fn prepare(&mut self, _: &[Cell], _: bool) {}
+    async fn prepare(&mut self, _: &[Benchmark], _: bool) {}
 
-    async fn admit(&mut self, cell: &Cell) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
-        let name = &cell.request.name;
+    async fn admit(
+        &mut self,
+        benchmark: &Benchmark,
+    ) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
+        let name = &benchmark.request.name;
         let mut subject = Subject::new(name, name, Provisioner::Native, Durability::ProcessCrash);
         subject.version = "1".to_owned();
         Ok((Ok(subject), Vec::new()))
     }
 
-    async fn warm_up(&mut self, _: &Cell) -> Option<WarmUp> {
+    async fn warm_up(&mut self, _: &Benchmark) -> Option<WarmUp> {
         None
     }
 
-    async fn discard(&mut self, cell: &Cell) {
-        self.peaks_per_s.remove(cell.request.name.as_str());
+    async fn discard(&mut self, benchmark: &Benchmark) {
+        self.peaks_per_s.remove(benchmark.request.name.as_str());
     }
 
-    async fn trial(&mut self, cell: &Cell, params: &TrialParams<'_>, _: &TrialBar) -> TrialResult {
+    async fn trial(&mut self, benchmark: &Benchmark, params: &TrialParams<'_>, _: &TrialBar) -> TrialResult {
         let profile = params.profile;
         profile.check().expect("the engine asks for a valid load");
         self.now += profile.planned_duration();
-        let truth = self.case.subjects.iter().find(|it| it.name == cell.request.name).unwrap();
+        let truth = self.case.subjects.iter().find(|it| it.name == benchmark.request.name).unwrap();
         let stage = match profile.phases.last() {
-            _ if cell.home.id.ends_with("hold") => Stage::Holds,
+            _ if benchmark.output.id.ends_with("hold") => Stage::Holds,
             Some(phase) if phase.name == "probe" => Stage::Probes,
             Some(phase) if phase.name.starts_with("curve") => Stage::Curve,
             _ => Stage::Rounds,
         };
-        let (subject, point) = (truth.name, usize::from(cell.home.id.contains("points/2")));
+        let (subject, point) = (truth.name, usize::from(benchmark.output.id.contains("points/2")));
         let earlier = self
             .tried
             .iter()

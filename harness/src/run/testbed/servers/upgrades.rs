@@ -7,14 +7,14 @@ use queuebench_testcontainers::{self as containers, Provisioner, Release, Via};
 use super::Servers;
 use crate::profile::Profile;
 use crate::run::experiment::faults::{self, Target, upgrade_path};
-use crate::run::site::Skip;
-use crate::run::site::cell::Cell;
+use crate::run::testbed::Skip;
+use crate::run::testbed::benchmark::Benchmark;
 use crate::subject::SubjectRequest;
 
 impl Servers {
     /// A container cannot become a child process. So if a later release has no image, the first one starts without too.
-    pub(crate) async fn choose_upgrade_via(&mut self, cells: &[Cell]) {
-        for Cell { request, profile, .. } in cells {
+    pub(crate) async fn choose_upgrade_via(&mut self, benchmarks: &[Benchmark]) {
+        for Benchmark { request, profile, .. } in benchmarks {
             let timeline = profile.timeline();
             for target in faults::targets(request) {
                 let options = self.options_for(target.server, &target.deployment, "");
@@ -43,7 +43,10 @@ impl Servers {
     }
 
     /// Checks the upgrades against the version that the started servers report, and pulls or installs their releases.
-    pub(crate) async fn obtain_upgrades(&mut self, Cell { request, profile, .. }: &Cell) -> Result<(), Skip> {
+    pub(crate) async fn obtain_upgrades(
+        &mut self,
+        Benchmark { request, profile, .. }: &Benchmark,
+    ) -> Result<(), Skip> {
         let timeline = profile.timeline();
         for (target, ..) in self.upgraded(request, profile) {
             target.checked_path(profile).map_err(Skip::Refused)?;
@@ -81,7 +84,7 @@ impl Servers {
     }
 
     /// What the makers advise against, a weaker class, and the files that the upgrades leave untried.
-    pub(crate) fn upgrade_warnings(&self, Cell { request, profile, .. }: &Cell) -> Vec<Warning> {
+    pub(crate) fn upgrade_warnings(&self, Benchmark { request, profile, .. }: &Benchmark) -> Vec<Warning> {
         let mut texts = Vec::new();
         for (target, first, path) in self.upgraded(request, profile) {
             texts.extend(target.cautions(&first, &path));

@@ -1,4 +1,4 @@
-//! The run as a guest on servers that it did not start: it asks first, and leaves nothing behind.
+//! External servers, which the run did not start. It asks them first, and leaves nothing behind.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -11,8 +11,8 @@ use queuebench_reports::run::WarningCode;
 use queuebench_testcontainers::{External, StartOptions};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::Site;
-use super::cell::Cell;
+use super::Testbed;
+use super::benchmark::Benchmark;
 use crate::admission::{self, Admission};
 use crate::profile::Profile;
 use crate::shard::ShardSpec;
@@ -23,47 +23,47 @@ use crate::trial::subscription;
 const DISCARD_LIMIT: Duration = Duration::from_secs(15);
 
 /// The addresses of the subject's servers that this run reaches and did not start.
-pub(super) fn given_servers(site: &Site, request: &SubjectRequest) -> Vec<String> {
-    let servers = site.servers.endpoints(request).running;
+pub(super) fn given_servers(testbed: &Testbed, request: &SubjectRequest) -> Vec<String> {
+    let servers = testbed.servers.endpoints(request).running;
     servers.iter().filter_map(|server| server.external_access()).map(External::shown).collect()
 }
 
 /// Examines the subject's servers from this machine.
 pub(super) async fn examine(
-    site: &Site,
-    Cell { request, profile, home, .. }: &Cell,
+    testbed: &Testbed,
+    Benchmark { request, profile, output, .. }: &Benchmark,
     config: &serde_json::Value,
-) -> (Admission, Option<Visit>) {
-    let given = given_servers(site, request);
+) -> (Admission, Option<UsageLock>) {
+    let given = given_servers(testbed, request);
     let admitting = Box::pin(admission::admit(config, request, profile, !given.is_empty()));
-    let mut admission = site.stop.run_until_cancelled(admitting).await.unwrap_or_default();
+    let mut admission = testbed.stop.run_until_cancelled(admitting).await.unwrap_or_default();
     if !given.is_empty() && !admission.lists_leftovers {
         let folder = StartOptions::default().cache_dir.join("visits");
         let server = format!("{:016x}", xxh3_64(given.concat().as_bytes()));
-        for prefix in Visit::abandoned(&folder, &server) {
+        for prefix in UsageLock::abandoned(&folder, &server) {
             admission.warn(
                 WarningCode::Leftovers,
                 request,
                 &format!("a killed run may have left names that begin with {prefix} on the server"),
             );
         }
-        let prefix = format!("{RUN_PREFIX}{}-{}-", home.short_id, request.plain_name());
+        let prefix = format!("{RUN_PREFIX}{}-{}-", output.short_id, request.plain_name());
         // A run works without a cache that it can write.
-        return (admission, Visit::begin(&folder, &server, &prefix).ok());
+        return (admission, UsageLock::begin(&folder, &server, &prefix).ok());
     }
     (admission, None)
 }
 
 /// Removes the queues of a trial whose processes failed, and so may not have done it.
-pub(super) async fn clean_up(site: &Site, request: &SubjectRequest, spec: &ShardSpec, name: &str) {
-    let removed = match &site.machines {
+pub(super) async fn clean_up(testbed: &Testbed, request: &SubjectRequest, spec: &ShardSpec, name: &str) {
+    let removed = match &testbed.machines {
         _ if request.backend.server_kinds().is_empty() => return,
         Some(machines) => machines.discard(request, spec, name).await,
-        None if given_servers(site, request).is_empty() => return,
+        None if given_servers(testbed, request).is_empty() => return,
         None => discard_queues(&spec.config, &spec.profile, spec.trial_id, name).await,
     };
     if let Err(reason) = removed {
-        site.ui.say(&format!("{name} may be left on the server: {reason}"));
+        testbed.ui.say(&format!("{name} may be left on the server: {reason}"));
     }
 }
 
@@ -97,12 +97,12 @@ pub(super) async fn discard_queues(
 
 /// A note that this run uses a server which cannot list its queues. The file is locked while the run lives, and removed
 /// when it ends. So one without a lock is that of a killed run.
-pub(super) struct Visit {
+pub(super) struct UsageLock {
     path: PathBuf,
     _locked: File,
 }
 
-impl Visit {
+impl UsageLock {
     fn begin(folder: &Path, server: &str, prefix: &str) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         let path = folder.join(format!("{server}.{prefix}"));
@@ -125,7 +125,7 @@ impl Visit {
     }
 }
 
-impl Drop for Visit {
+impl Drop for UsageLock {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.path);
     }

@@ -1,4 +1,4 @@
-//! A cell is a subject with a complete load. Each trial of it gives one [`TrialResult`].
+//! A benchmark is a subject with a complete load. Each trial of it gives one [`TrialResult`].
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -9,25 +9,25 @@ use crate::run::trial::shards::Finished;
 use crate::subject::SubjectRequest;
 
 #[derive(Clone)]
-pub(crate) struct Cell {
+pub(crate) struct Benchmark {
     /// The index of its point within the stage.
     pub(crate) point: usize,
     pub(crate) request: SubjectRequest,
     pub(crate) profile: Profile,
     pub(crate) warm_up: WarmUpPlan,
-    pub(crate) home: Rc<Home>,
+    pub(crate) output: Rc<RunOutput>,
 }
 
-impl Cell {
+impl Benchmark {
     /// Whether its subject delivers messages. Otherwise it answers requests.
     pub(crate) fn has_consumers(&self) -> bool {
         !self.request.backend.takes_operations()
     }
 }
 
-/// The record that a cell's trials belong to.
+/// The record that a benchmark's trials belong to.
 #[derive(Default)]
-pub(crate) struct Home {
+pub(crate) struct RunOutput {
     pub(crate) id: String,
     /// Part of the names of the trials' queues.
     pub(crate) short_id: String,

@@ -9,7 +9,7 @@ use crate::subject::{Backend, Deployment, SubjectRequest};
 use crate::victim::Victim;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Venue {
+pub(crate) enum Isolation {
     /// Each trial starts this program again.
     Processes,
     /// Trials run on threads of the caller's process.
@@ -41,7 +41,7 @@ impl Experiment {
                 .or(kills_client.then(|| "the client that a fault kills".to_owned()))
         };
         match self.needs_trial_processes().or_else(|| self.points.iter().find_map(beside_trials)) {
-            Some(what) => Err(Usage(format!(
+            Some(what) => Err(Usage::new(format!(
                 "{what} needs a process of its own, and queuebench cannot start this program as one. Set \
                  `harness = false` for this test in Cargo.toml, and run it inside \
                  `queuebench::Harness::new().host(|| …)` in `main`. Or use the `queuebench` command"
@@ -59,8 +59,8 @@ impl Experiment {
     }
 
     /// Makes this the experiment of a library's caller, and notes what the reader of its report should know.
-    pub(crate) fn run_for_caller(&mut self, venue: Venue) {
-        self.venue = venue;
+    pub(crate) fn run_for_caller(&mut self, isolation: Isolation) {
+        self.isolation = isolation;
         let has_handler = self.user_code.handler.is_some();
         let makes_bodies = self.user_code.messages.as_ref().is_some_and(Messages::makes_bodies);
         let notes = [
@@ -71,7 +71,7 @@ impl Experiment {
                  lower than the servers allow. Add --release to measure speed.",
             ),
             (
-                venue == Venue::Threads,
+                isolation == Isolation::Threads,
                 WarningCode::SharedProcess,
                 "The trials ran in the caller's process. The CPU and memory of the harness include all else that it did, \
                  and the trials agree more closely than fresh processes would.",

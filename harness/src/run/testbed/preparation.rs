@@ -8,25 +8,25 @@ use futures_util::future::{join, join_all};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::cell::Cell;
-use super::{Site, guest, warm_up};
+use super::benchmark::Benchmark;
+use super::{Testbed, external, warm_up};
 
 /// How often the runner looks for a subject whose servers are built. With all servers cached, no poll takes place.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Builds or pulls the missing servers of all cells. With `starts_early` it starts and loads the cells meanwhile, each
+/// Builds or pulls the missing servers of all benchmarks. With `starts_early` it starts and loads the benchmarks meanwhile, each
 /// once its own servers are built.
-pub(crate) async fn prepare(site: &mut Site, cells: &[Cell], starts_early: bool) {
-    if site.machines.is_some() {
+pub(crate) async fn prepare(testbed: &mut Testbed, benchmarks: &[Benchmark], starts_early: bool) {
+    if testbed.machines.is_some() {
         return;
     }
-    let subjects: Vec<_> = cells.iter().map(|cell| cell.request.clone()).collect();
-    site.servers.choose_store_via(&subjects).await;
-    Box::pin(site.servers.choose_upgrade_via(cells)).await;
-    if !Box::pin(site.servers.obtain_releases(&subjects)).await {
+    let subjects: Vec<_> = benchmarks.iter().map(|benchmark| benchmark.request.clone()).collect();
+    testbed.servers.choose_store_via(&subjects).await;
+    Box::pin(testbed.servers.choose_upgrade_via(benchmarks)).await;
+    if !Box::pin(testbed.servers.obtain_releases(&subjects)).await {
         return;
     }
-    let (builds, stop) = (site.servers.builds(&subjects), site.stop.clone());
+    let (builds, stop) = (testbed.servers.builds(&subjects), testbed.stop.clone());
     let (built, all_built) = (RefCell::new(Vec::new()), CancellationToken::new());
     let building = async {
         let builds = builds.into_iter().map(async |build| build.await.map(|it| built.borrow_mut().push(it)));
@@ -35,25 +35,28 @@ pub(crate) async fn prepare(site: &mut Site, cells: &[Cell], starts_early: bool)
         results.into_iter().flatten().filter_map(Result::err)
     };
     let loading = async {
-        let mut waiting: Vec<_> =
-            cells.iter().filter(|it| starts_early && !it.request.backend.server_kinds().is_empty()).collect();
+        let mut waiting: Vec<_> = benchmarks
+            .iter()
+            .filter(|it| starts_early && !it.request.backend.server_kinds().is_empty())
+            .collect();
         while all_built.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
-            let is_built =
-                |it: &&Cell| it.request.backend.server_kinds().iter().all(|it| built.borrow().contains(it));
-            let Some(cell @ Cell { request, .. }) =
+            let is_built = |it: &&Benchmark| {
+                it.request.backend.server_kinds().iter().all(|it| built.borrow().contains(it))
+            };
+            let Some(benchmark @ Benchmark { request, .. }) =
                 waiting.iter().position(is_built).map(|at| waiting.remove(at))
             else {
                 continue;
             };
-            match site.servers.start_for(request).await {
+            match testbed.servers.start_for(request).await {
                 // A server of somebody else gets no load before it is examined.
-                Ok(()) if !guest::given_servers(site, request).is_empty() => {}
-                Ok(()) => _ = warm_up::passes(site, cell, &subjects, "early", &all_built).await,
+                Ok(()) if !external::given_servers(testbed, request).is_empty() => {}
+                Ok(()) => _ = warm_up::passes(testbed, benchmark, &subjects, "early", &all_built).await,
                 // The builds may have taken the cores that the server needed. It gets a second start after them.
-                Err(_) => site.servers.forget_failures(),
+                Err(_) => testbed.servers.forget_failures(),
             }
         }
     };
     let (failures, ()) = join(building, Box::pin(loading)).await;
-    site.servers.record_failures(failures);
+    testbed.servers.record_failures(failures);
 }

@@ -15,8 +15,8 @@ use queuebench_queue::with_causes;
 use queuebench_testcontainers::Server;
 use tokio_util::sync::CancellationToken;
 
-use super::Site;
-use super::cell::Cell;
+use super::Testbed;
+use super::benchmark::Benchmark;
 use super::trial_process::{self, TrialParams};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::run::trial::shards::Finished;
@@ -71,7 +71,7 @@ impl SteadyStateDetector {
     }
 }
 
-/// How long a cell may warm up.
+/// How long a benchmark may warm up.
 #[derive(Clone)]
 pub(crate) struct WarmUpPlan {
     limit: Duration,
@@ -100,18 +100,18 @@ pub(crate) struct WarmUp {
 /// Runs passes until the subject has settled, the limit is reached or `enough` is cancelled. `others` get a warm-up too.
 /// `None` if the subject keeps no servers between trials, or a pass failed.
 pub(crate) async fn passes(
-    site: &Site,
-    cell: &Cell,
+    testbed: &Testbed,
+    benchmark: &Benchmark,
     others: &[SubjectRequest],
     label: &str,
     enough: &CancellationToken,
 ) -> Option<WarmUp> {
-    let (request, WarmUpPlan { limit, is_on_budget }) = (&cell.request, &cell.warm_up);
-    if limit.is_zero() || request.backend.server_kinds().is_empty() || site.stop.is_cancelled() {
+    let (request, WarmUpPlan { limit, is_on_budget }) = (&benchmark.request, &benchmark.warm_up);
+    if limit.is_zero() || request.backend.server_kinds().is_empty() || testbed.stop.is_cancelled() {
         return None;
     }
-    let profile = &warm_up_profile(&cell.profile)?;
-    let bar = site.ui.work(format!("{}, warming up", request.name), *limit);
+    let profile = &warm_up_profile(&benchmark.profile)?;
+    let bar = testbed.ui.work(format!("{}, warming up", request.name), *limit);
     let stable_passes = if *is_on_budget { stable_passes_on_budget(request, others) } else { STABLE_PASSES };
     let (begun, mut settling) = (Instant::now(), SteadyStateDetector::new(stable_passes));
     let (mut passes, mut broken) = (0, None);
@@ -123,7 +123,7 @@ pub(crate) async fn passes(
             is_warm_up: true,
             profile,
         };
-        let finished = Box::pin(trial_process::pass(site, cell, &pass, &bar)).await;
+        let finished = Box::pin(trial_process::pass(testbed, benchmark, &pass, &bar)).await;
         // The trials will hit the same failure and report it.
         let finished = finished.inspect_err(|failure| bar.fail(&with_causes(&**failure))).ok()?;
         let trial = finished.trial();
@@ -140,7 +140,7 @@ pub(crate) async fn passes(
         }
         let history = format!("histories/{}-{label}-{passes}.jsonl", request.plain_name());
         // Only stores write a history, and that of a warm-up pass is not needed.
-        let _ = std::fs::remove_file(cell.home.folder.join(history));
+        let _ = std::fs::remove_file(benchmark.output.folder.join(history));
         passes += 1;
     }
     let (took_s, is_settled) = (begun.elapsed().as_secs_f64(), settling.is_settled());

@@ -3,7 +3,7 @@
 use queuebench_model::{DurabilityFacts, Setup, Subject};
 use queuebench_queue::{ClientKind, QueueConfig};
 
-use super::cell::Cell;
+use super::benchmark::Benchmark;
 use super::servers::Servers;
 use crate::admission::queue_of;
 use crate::profile::{MessageIds, Profile};
@@ -11,7 +11,7 @@ use crate::subject::{Backend, SubjectRequest};
 
 pub(super) fn of(
     servers: &Servers,
-    Cell { request, profile, .. }: &Cell,
+    Benchmark { request, profile, .. }: &Benchmark,
     config: &serde_json::Value,
 ) -> Setup {
     let servers = servers.endpoints(request).running;
@@ -58,7 +58,11 @@ fn client_names(queue: &QueueConfig) -> indexmap::IndexSet<String> {
 }
 
 /// Records the members of a store, so that a single one is not ranked as if it replicated.
-pub(super) fn describe_members(servers: &Servers, Cell { request, .. }: &Cell, subject: &mut Subject) {
+pub(super) fn describe_members(
+    servers: &Servers,
+    Benchmark { request, .. }: &Benchmark,
+    subject: &mut Subject,
+) {
     let members = servers.endpoints(request).running;
     // One address that the user gave may lead to any number of members.
     let is_unknown = matches!(members[..], [only] if only.external_access().is_some());

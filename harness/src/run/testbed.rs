@@ -1,4 +1,4 @@
-//! The site: the servers or machines on which all cells of an experiment are tried. It keeps no results.
+//! The testbed: the servers or machines on which all benchmarks of an experiment are tried. It keeps no results.
 
 use std::rc::Rc;
 
@@ -13,15 +13,15 @@ use super::trial::remote::Machines;
 use super::trial::shards::Finished;
 use crate::admission;
 use crate::profile::{FaultKind, Profile};
-use crate::run::experiment::Venue;
+use crate::run::experiment::Isolation;
 use crate::subject::{Deployment, SubjectRequest, configure_at};
 use crate::ui::{TrialBar, Ui};
 
 pub(crate) mod agent;
-pub(crate) mod cell;
+pub(crate) mod benchmark;
 pub(crate) mod conditions;
 pub(crate) mod deployment;
-mod guest;
+mod external;
 pub(crate) mod pod;
 pub(crate) mod preparation;
 mod reserve;
@@ -33,17 +33,17 @@ pub(crate) mod warm_up;
 
 use queuebench_harness::user_code::UserCode;
 
-use cell::{Cell, TrialResult};
-use guest::Visit;
+use benchmark::{Benchmark, TrialResult};
+use external::UsageLock;
 use servers::Servers;
 use trial_process::TrialParams;
 use warm_up::WarmUp;
 
-pub(crate) struct Site {
+pub(crate) struct Testbed {
     pub(crate) servers: Servers,
     /// With these, the run starts no server and reaches none.
     pub(crate) machines: Option<Rc<Machines>>,
-    pub(crate) venue: Venue,
+    pub(crate) isolation: Isolation,
     pub(crate) user_code: UserCode,
     pub(crate) ui: Ui,
     pub(crate) stop: CancellationToken,
@@ -52,10 +52,10 @@ pub(crate) struct Site {
     pub(crate) started: Vec<SubjectRequest>,
     /// Those of them that have had their warm-up.
     warm: Vec<SubjectRequest>,
-    visits: Vec<Visit>,
+    usage_locks: Vec<UsageLock>,
 }
 
-/// Why a cell gets no load.
+/// Why a benchmark gets no load.
 pub(crate) enum Skip {
     /// The subject cannot do what the load asks.
     Unable(String),
@@ -69,11 +69,11 @@ fn is_same(a: &SubjectRequest, b: &SubjectRequest) -> bool {
     a.name == b.name && a.deployments() == b.deployments()
 }
 
-impl Site {
+impl Testbed {
     pub(crate) fn new(
         servers: Servers,
         machines: Option<Rc<Machines>>,
-        venue: Venue,
+        isolation: Isolation,
         user_code: UserCode,
         seed: u64,
         ui: &Ui,
@@ -83,24 +83,24 @@ impl Site {
         Self {
             servers,
             machines,
-            venue,
+            isolation,
             user_code,
             ui,
             stop,
             seed,
             started: Vec::new(),
             warm: Vec::new(),
-            visits: Vec::new(),
+            usage_locks: Vec::new(),
         }
     }
 
-    /// Starts and examines the servers of a cell. Returns the subject as the record describes it, and what the reader
+    /// Starts and examines the servers of a benchmark. Returns the subject as the record describes it, and what the reader
     /// should know about it.
     pub(crate) async fn admit(
         &mut self,
-        cell: &Cell,
+        benchmark: &Benchmark,
     ) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
-        let Cell { request, profile, .. } = cell;
+        let Benchmark { request, profile, .. } = benchmark;
         let started = match &self.machines {
             Some(machines) => machines.probe(request, profile).await?.map(Some),
             None => self.servers.start_for(request).await.map(|()| None),
@@ -118,7 +118,7 @@ impl Site {
         if !self.started.iter().any(|known| is_same(known, request)) {
             self.started.push(request.clone());
         }
-        if let Err(skip) = self.servers.obtain_upgrades(cell).await {
+        if let Err(skip) = self.servers.obtain_upgrades(benchmark).await {
             return Ok((Err(skip), Vec::new()));
         }
         let deployment = match deployment::read_back(&self.servers, request, &self.ui).await {
@@ -127,11 +127,11 @@ impl Site {
         };
         // Wrong settings are found before the first trial.
         let config = configure_at(request, profile, &self.servers.endpoints(request), admission::PROBE)?;
-        let (admission, visit) = match &probed {
+        let (admission, usage_lock) = match &probed {
             Some(probed) => (probed.admission.clone(), None),
-            None => guest::examine(self, cell, &config).await,
+            None => external::examine(self, benchmark, &config).await,
         };
-        self.visits.extend(visit);
+        self.usage_locks.extend(usage_lock);
         let mut warnings = admission.warnings.clone();
         warnings.iter().for_each(|warning| self.ui.say(&warning.text));
         if let Some(reason) = admission.refusal {
@@ -150,37 +150,37 @@ impl Site {
             probed.describe(&mut subject);
         }
         admission.describe(&mut subject);
-        setup::describe_members(&self.servers, cell, &mut subject);
+        setup::describe_members(&self.servers, benchmark, &mut subject);
         subject.deployment = deployment;
-        subject.setup = setup::of(&self.servers, cell, &config);
-        warnings.extend(conditions::of(&self.servers, cell));
-        warnings.extend(self.servers.upgrade_warnings(cell));
+        subject.setup = setup::of(&self.servers, benchmark, &config);
+        warnings.extend(conditions::of(&self.servers, benchmark));
+        warnings.extend(self.servers.upgrade_warnings(benchmark));
         Ok((Ok(subject), warnings))
     }
 
-    /// Warms up a cell, unless another cell of its subject has warmed up the same servers.
-    pub(crate) async fn warm_up(&mut self, cell: &Cell) -> Option<WarmUp> {
-        if self.warm.iter().any(|known| is_same(known, &cell.request)) {
+    /// Warms up a benchmark, unless another benchmark of its subject has warmed up the same servers.
+    pub(crate) async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp> {
+        if self.warm.iter().any(|known| is_same(known, &benchmark.request)) {
             return None;
         }
-        self.warm.push(cell.request.clone());
-        warm_up::passes(self, cell, &self.started, "warm", &self.stop).await
+        self.warm.push(benchmark.request.clone());
+        warm_up::passes(self, benchmark, &self.started, "warm", &self.stop).await
     }
 
     /// Runs one trial on sound servers. It discards those that the trial may have ruined, so that the next trial does not
     /// inherit the damage.
     pub(crate) async fn trial(
         &mut self,
-        cell: &Cell,
+        benchmark: &Benchmark,
         params: &TrialParams<'_>,
         bar: &TrialBar,
     ) -> TrialResult {
-        let request = &cell.request;
-        if let Err(reason) = self.renew(cell, bar).await {
+        let request = &benchmark.request;
+        if let Err(reason) = self.renew(benchmark, bar).await {
             return TrialResult::Failed(reason);
         }
         let limits = self.servers.watch_limits(request).with_counters().await;
-        let finished = Box::pin(trial_process::pass(self, cell, params, bar)).await;
+        let finished = Box::pin(trial_process::pass(self, benchmark, params, bar)).await;
         let finished = limits.explain(finished).await;
         let is_interrupted = self.stop.is_cancelled();
         let is_full = self.servers.reserves.take_reached().is_some();
@@ -197,22 +197,22 @@ impl Site {
         }
     }
 
-    async fn renew(&mut self, cell: &Cell, bar: &TrialBar) -> Result<(), String> {
+    async fn renew(&mut self, benchmark: &Benchmark, bar: &TrialBar) -> Result<(), String> {
         if self.machines.is_some() {
             return Ok(());
         }
-        let is_absent = self.servers.absent(&cell.request).next().is_some();
+        let is_absent = self.servers.absent(&benchmark.request).next().is_some();
         if is_absent {
             bar.remark("starting fresh servers, so that no earlier trial affects this one");
             self.servers.forget_failures();
         }
         // Also if they run: another subject may have renewed a server that lacks what this one needs.
-        self.servers.start_for(&cell.request).await?;
+        self.servers.start_for(&benchmark.request).await?;
         if is_absent {
-            self.warm.push(cell.request.clone());
-            warm_up::passes(self, cell, &[], "warm", &self.stop).await;
+            self.warm.push(benchmark.request.clone());
+            warm_up::passes(self, benchmark, &[], "warm", &self.stop).await;
         }
-        self.make_room(&cell.request, bar).await
+        self.make_room(&benchmark.request, bar).await
     }
 
     /// Frees what earlier loads have left on the servers, if this machine has no room for another. The fresh servers get

@@ -4,7 +4,7 @@ use queuebench_model::Trial;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 use queuebench_testcontainers::Cores;
 
-use super::cell::Cell;
+use super::benchmark::Benchmark;
 use super::servers::Servers;
 use crate::profile::ScheduledFault;
 use crate::run::experiment::faults;
@@ -43,25 +43,25 @@ pub(crate) fn of_machine(run: &Run, shares_of_others: &[f64]) -> Option<Warning>
     other_processes(shares_of_others).filter(|_| !leaves_out || run.capacity.is_some())
 }
 
-pub(crate) fn of(servers: &Servers, cell: &Cell) -> Vec<Warning> {
-    let shrunk = servers.breakable(&cell.request).into_iter().filter_map(|set| set.server().shrunk());
-    let shrunk = shrunk.map(|text| Warning::new(WarningCode::Subject, Some(&cell.request.name), text));
-    let disk = cell.profile.breaks_disks().then(|| {
+pub(crate) fn of(servers: &Servers, benchmark: &Benchmark) -> Vec<Warning> {
+    let shrunk = servers.breakable(&benchmark.request).into_iter().filter_map(|set| set.server().shrunk());
+    let shrunk = shrunk.map(|text| Warning::new(WarningCode::Subject, Some(&benchmark.request.name), text));
+    let disk = benchmark.profile.breaks_disks().then(|| {
         let text = "The servers kept their data on a file system in user space, so that it could be broken. Their \
                     latencies are higher than on the plain disk.";
         Warning::new(WarningCode::SimulatedDisk, None, text.to_owned())
     });
-    faults_left_out(servers, cell)
+    faults_left_out(servers, benchmark)
         .into_iter()
-        .chain(one_shard(cell))
+        .chain(one_shard(benchmark))
         .chain(shrunk)
         .chain(disk)
-        .chain(crowded(servers, cell))
-        .chain(published(servers, cell))
+        .chain(crowded(servers, benchmark))
+        .chain(published(servers, benchmark))
         .collect()
 }
 
-fn published(servers: &Servers, Cell { request, .. }: &Cell) -> Option<Warning> {
+fn published(servers: &Servers, Benchmark { request, .. }: &Benchmark) -> Option<Warning> {
     let name = &request.name;
     servers.endpoints(request).running.iter().any(|server| server.is_published()).then(|| {
         let text = format!(
@@ -73,7 +73,7 @@ fn published(servers: &Servers, Cell { request, .. }: &Cell) -> Option<Warning> 
 }
 
 /// A machine may have too few cores to keep servers with `cores` apart from each other, or from the load.
-fn crowded(servers: &Servers, Cell { request, .. }: &Cell) -> Option<Warning> {
+fn crowded(servers: &Servers, Benchmark { request, .. }: &Benchmark) -> Option<Warning> {
     let (name, cores) = (&request.name, servers.cores(request));
     (!cores.is_empty() && Cores::beside(&cores).is_none()).then(|| {
         let replicas = if Cores::overlap(&cores) { ", and its replicas shared them with each other" } else { "" };
@@ -86,7 +86,7 @@ fn crowded(servers: &Servers, Cell { request, .. }: &Cell) -> Option<Warning> {
 }
 
 /// Some subjects cannot be shared by several processes.
-fn one_shard(Cell { request, profile, .. }: &Cell) -> Option<Warning> {
+fn one_shard(Benchmark { request, profile, .. }: &Benchmark) -> Option<Warning> {
     let (name, shards) = (&request.name, profile.shards);
     (shards > 1 && request.backend.takes_one_shard()).then(|| {
         let text = format!(
@@ -98,7 +98,7 @@ fn one_shard(Cell { request, profile, .. }: &Cell) -> Option<Warning> {
 }
 
 /// A fault can only hit a server that we started.
-fn faults_left_out(servers: &Servers, Cell { request, profile, .. }: &Cell) -> Option<Warning> {
+fn faults_left_out(servers: &Servers, Benchmark { request, profile, .. }: &Benchmark) -> Option<Warning> {
     let breakable = servers.breakable_children(request);
     let hits = |fault: &&ScheduledFault| {
         breakable.iter().any(|(child, set)| set.is_hit_by(fault, child.as_deref()))

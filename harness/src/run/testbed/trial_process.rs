@@ -5,14 +5,14 @@ use queuebench_queue::Durability;
 use queuebench_testcontainers::{Cores, Provisioner};
 use tokio_util::sync::CancellationToken;
 
-use super::cell::{Cell, Home};
-use super::{Site, guest, reserve};
+use super::benchmark::{Benchmark, RunOutput};
+use super::{Testbed, external, reserve};
 use crate::plan::mix;
 use crate::profile::Profile;
+use crate::run::trial::extension::LoadExtension;
 use crate::run::trial::full_machine;
 use crate::run::trial::meter::Meter;
 use crate::run::trial::nodes::Nodes;
-use crate::run::trial::overtime::Overtime;
 use crate::run::trial::services::{Services, TaskWatch};
 use crate::run::trial::shards::{Finished, TrialContext, run_shards};
 use crate::run::trial::timeline::Timeline;
@@ -41,32 +41,32 @@ pub(crate) struct TrialParams<'a> {
 
 /// Runs one pass to its end.
 pub(crate) async fn pass(
-    site: &Site,
-    cell: &Cell,
+    testbed: &Testbed,
+    benchmark: &Benchmark,
     pass: &TrialParams<'_>,
     bar: &TrialBar,
 ) -> anyhow::Result<Finished> {
-    let stop = site.stop.child_token();
-    let load = Box::pin(run(site, cell, pass, bar, &stop));
-    let finished = match site.machines {
+    let stop = testbed.stop.child_token();
+    let load = Box::pin(run(testbed, benchmark, pass, bar, &stop));
+    let finished = match testbed.machines {
         Some(_) => load.await,
-        None => reserve::guard(&site.servers, &cell.request, pass.profile, load, &stop, bar).await,
+        None => reserve::guard(&testbed.servers, &benchmark.request, pass.profile, load, &stop, bar).await,
     };
-    aftermath::name_ended(finished, site.servers.endpoints(&cell.request).running).await
+    aftermath::name_ended(finished, testbed.servers.endpoints(&benchmark.request).running).await
 }
 
 async fn run(
-    site: &Site,
-    Cell { request, home, .. }: &Cell,
+    testbed: &Testbed,
+    Benchmark { request, output, .. }: &Benchmark,
     pass: &TrialParams<'_>,
     bar: &TrialBar,
     stop: &CancellationToken,
 ) -> anyhow::Result<Finished> {
-    let servers = &site.servers;
-    let name = format!("qb-{}-{}-{}", home.short_id, short_name(request), pass.label);
+    let servers = &testbed.servers;
+    let name = format!("qb-{}-{}-{}", output.short_id, short_name(request), pass.label);
     let mut config = configure_at(request, pass.profile, &servers.endpoints(request), &name)?;
     let folder = format!("{}-{}", request.plain_name(), pass.label);
-    let logs = home.folder.join("logs");
+    let logs = output.folder.join("logs");
     let mut client = ClientSettings::from_json(&config)?;
     let mut services = None;
     let mut nodes = None;
@@ -90,30 +90,30 @@ async fn run(
         }
         _ => {}
     }
-    let trial_id = trial_id(home, request, &pass.label);
+    let trial_id = trial_id(output, request, &pass.label);
     let mut spec = ShardSpec {
         index: pass.index,
         position: pass.position,
-        ..ShardSpec::new(request, config, pass.profile.clone(), site.seed, trial_id)
+        ..ShardSpec::new(request, config, pass.profile.clone(), testbed.seed, trial_id)
     };
-    if site.machines.is_none() {
+    if testbed.machines.is_none() {
         spec.profile.fix_pacing_slack();
     }
-    let scratch = home.folder.join("shards").join(&folder);
+    let scratch = output.folder.join("shards").join(&folder);
     let shards = if request.backend.takes_one_shard() { 1 } else { pass.profile.shards };
     let sets = servers.breakable_children(request);
     // The last trial's faults may have left a replica behind.
     for (_, set) in &sets {
         stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
     }
-    let seed = mix(site.seed, pass.index.into());
+    let seed = mix(testbed.seed, pass.index.into());
     let mut faults = pass.profile.timeline();
     let timeline = Timeline::new(&faults, sets, nodes.as_ref(), &queue, seed).stopped_by(stop);
-    // A subject that is spared needs no witness queue and no overtime.
+    // A subject that is spared needs no witness queue and no extension.
     faults.retain(|fault| !fault.can_wipe() || timeline.has(fault));
     spec.profile.set_timeline(faults);
-    let overtime = Overtime::add_to(&mut spec.profile);
-    let mut timeline = timeline.with_calm(overtime.map(|overtime| overtime.calm).unwrap_or_default());
+    let extension = LoadExtension::add_to(&mut spec.profile);
+    let mut timeline = timeline.with_calm(extension.map(|extension| extension.calm).unwrap_or_default());
     if Victim::is_possible(request.backend) {
         timeline.kill_clients(
             &pass.profile.timeline(),
@@ -129,7 +129,7 @@ async fn run(
     // Polling the services costs them a little, so only a soak test does it.
     let watched = pass.profile.judge_growth.then(|| services.as_ref().map(Services::watch_tasks)).flatten();
     let tasks = watched.as_ref().map(TaskWatch::count);
-    let remote = match &site.machines {
+    let remote = match &testbed.machines {
         Some(machines) => Some(machines.prepare(&spec, shards, Some((request, &name))).await?),
         None => None,
     };
@@ -138,20 +138,20 @@ async fn run(
         pids: &pids,
         tasks,
         timeline: &timeline,
-        overtime,
+        extension,
         stop,
         remote: remote.as_ref(),
-        venue: site.venue,
-        user_code: site.user_code.of_trial(&request.name, pass.is_warm_up),
+        isolation: testbed.isolation,
+        user_code: testbed.user_code.of_trial(&request.name, pass.is_warm_up),
         cores: Cores::beside(&servers.cores(request)),
     };
     // This machine's disturbance says nothing about shards on others.
     let start_meter =
-        || Meter::start(own_servers(site, request, pass.profile, pids()), spec.profile.window_ns());
-    let meter = site.machines.is_none().then(start_meter).transpose().context("starting the meter")?;
+        || Meter::start(own_servers(testbed, request, pass.profile, pids()), spec.profile.window_ns());
+    let meter = testbed.machines.is_none().then(start_meter).transpose().context("starting the meter")?;
     let mut finished = run_shards(&spec, shards, &scratch, &trial_context).await;
     if finished.is_err() {
-        guest::clean_up(site, request, &spec, &name).await;
+        external::clean_up(testbed, request, &spec, &name).await;
     }
     if let Ok(Finished { result, usage, .. }) = &mut finished {
         if let Some(meter) = meter {
@@ -190,9 +190,9 @@ async fn run(
     }
     let mut finished = finished?;
     finished.warnings.extend(problems);
-    aftermath::keep_evidence(&mut finished, &spec, shards, &home.folder, &folder);
+    aftermath::keep_evidence(&mut finished, &spec, shards, &output.folder, &folder);
     if finished.result.store.is_some() {
-        keep_history(home, &scratch, &folder)?;
+        keep_history(output, &scratch, &folder)?;
     }
     // The shards' results are now in the record and the merged histograms.
     let _ = std::fs::remove_dir_all(&scratch);
@@ -208,12 +208,12 @@ fn name_children(trial: &mut queuebench_model::Trial, request: &SubjectRequest) 
 
 /// The subject's processes and those of the run's other servers; `None` if the subject may have more than `known`.
 fn own_servers(
-    site: &Site,
+    testbed: &Testbed,
     request: &SubjectRequest,
     profile: &Profile,
     mut known: Vec<i32>,
 ) -> Option<Vec<i32>> {
-    let running = site.servers.endpoints(request).running;
+    let running = testbed.servers.endpoints(request).running;
     let is_unseen =
         request.backend.finds_own_server() || running.iter().any(|server| server.pids().is_empty());
     // A container that a fault restarts has new processes, which do not descend from this one.
@@ -222,22 +222,22 @@ fn own_servers(
     if is_unseen || !is_native && profile.has_faults() {
         return None;
     }
-    known.extend(site.started.iter().flat_map(|other| site.servers.pids(other)));
+    known.extend(testbed.started.iter().flat_map(|other| testbed.servers.pids(other)));
     Some(known)
 }
 
 /// The history of a store's trial stays with the run, for `queuebench verify`.
-fn keep_history(home: &Home, scratch: &std::path::Path, name: &str) -> anyhow::Result<()> {
-    let folder = home.folder.join("histories");
+fn keep_history(output: &RunOutput, scratch: &std::path::Path, name: &str) -> anyhow::Result<()> {
+    let folder = output.folder.join("histories");
     std::fs::create_dir_all(&folder)?;
     std::fs::rename(scratch.join(crate::store::HISTORY_FILE), folder.join(format!("{name}.jsonl")))
         .context("keeping the history")
 }
 
 /// An id that differs between the passes of a run, and between runs.
-fn trial_id(home: &Home, request: &SubjectRequest, label: &str) -> u64 {
+fn trial_id(output: &RunOutput, request: &SubjectRequest, label: &str) -> u64 {
     let hash = |text: &str| text.bytes().fold(0, |hash, byte| mix(hash, u64::from(byte)));
-    mix(mix(xxhash_rust::xxh3::xxh3_64(home.id.as_bytes()), hash(&request.name)), hash(label))
+    mix(mix(xxhash_rust::xxh3::xxh3_64(output.id.as_bytes()), hash(&request.name)), hash(label))
 }
 
 /// A subject's part in the names of its queues. PostgreSQL has the tightest limit on those.

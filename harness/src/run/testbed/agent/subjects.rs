@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::admission::admit;
 use crate::profile::Profile;
 use crate::run::experiment::record::visible_settings;
-use crate::run::site::guest::discard_queues;
-use crate::run::site::servers::EXTERNAL_LIMIT;
+use crate::run::testbed::external::discard_queues;
+use crate::run::testbed::servers::EXTERNAL_LIMIT;
 use crate::run::trial::remote::protocol::{Probed, Target};
 use crate::subject::{Deployment, Endpoints, Part, configure_at};
 

@@ -16,7 +16,7 @@ const CALM_MAX: Duration = Duration::from_secs(10);
 const NOTICEABLE_S: f64 = 1.0;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Overtime {
+pub(crate) struct LoadExtension {
     /// The planned length of the phase that goes on.
     pub(super) last_phase: Duration,
     /// The number of phases, with any that was added.
@@ -26,7 +26,7 @@ pub(crate) struct Overtime {
     pub(super) time_limit: Duration,
 }
 
-impl Overtime {
+impl LoadExtension {
     /// Extends the load that a trial's shards get, if its faults may outlast it.
     pub(crate) fn add_to(profile: &mut Profile) -> Option<Self> {
         if !profile.has_rolling_fault() {

@@ -1,0 +1,130 @@
+//! What the engine needs of a testbed. A run has the real [`Testbed`], and the model test a simulated one.
+
+use std::time::Instant;
+
+use queuebench_model::Subject;
+use queuebench_reports::record::Calibration;
+use queuebench_reports::run::{Run, Warning};
+
+use crate::run::testbed::benchmark::{Benchmark, TrialResult};
+use crate::run::testbed::trial_process::TrialParams;
+use crate::run::testbed::warm_up::WarmUp;
+use crate::run::testbed::{Skip, Testbed, preparation};
+use crate::run::trial::calibrate::{Request, calibrate};
+use crate::ui::{TrialBar, Ui};
+
+pub(crate) trait AnyTestbed {
+    fn ui(&self) -> &Ui;
+
+    /// Whether a stop signal has come.
+    fn is_stopped(&self) -> bool;
+
+    /// Whether the load runs here.
+    fn is_this_machine(&self) -> bool;
+
+    fn now(&self) -> Instant;
+
+    /// Removes what killed runs have left.
+    async fn sweep(&mut self);
+
+    async fn calibrate(&mut self, request: Request<'_>) -> anyhow::Result<Option<Calibration>>;
+
+    /// Builds or pulls the servers.
+    async fn prepare(&mut self, benchmarks: &[Benchmark], starts_early: bool);
+
+    /// Whether the benchmark names a version of its server that cannot be had. That ends the run, as with `--require`.
+    fn lacks_version(&self, _benchmark: &Benchmark) -> bool {
+        false
+    }
+
+    async fn admit(&mut self, benchmark: &Benchmark)
+    -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)>;
+
+    async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp>;
+
+    /// Stops the servers that the run started for a benchmark, so that its next trial gets fresh ones.
+    async fn discard(&mut self, benchmark: &Benchmark);
+
+    async fn trial(&mut self, benchmark: &Benchmark, params: &TrialParams<'_>, bar: &TrialBar)
+    -> TrialResult;
+
+    /// Adds to a record what is known of the servers.
+    fn annotate(&self, record: &mut Run);
+
+    /// Stops all servers.
+    async fn clear(&mut self);
+}
+
+impl AnyTestbed for Testbed {
+    fn ui(&self) -> &Ui {
+        &self.ui
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.stop.is_cancelled()
+    }
+
+    fn is_this_machine(&self) -> bool {
+        self.machines.is_none()
+    }
+
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    async fn sweep(&mut self) {
+        self.servers.sweep().await;
+    }
+
+    async fn calibrate(&mut self, request: Request<'_>) -> anyhow::Result<Option<Calibration>> {
+        Box::pin(calibrate(
+            request,
+            self.seed,
+            self.machines.as_deref(),
+            self.isolation,
+            &self.ui,
+            &self.stop,
+        ))
+        .await
+    }
+
+    async fn prepare(&mut self, benchmarks: &[Benchmark], starts_early: bool) {
+        Box::pin(preparation::prepare(self, benchmarks, starts_early)).await;
+    }
+
+    fn lacks_version(&self, benchmark: &Benchmark) -> bool {
+        self.servers.lacks_version(&benchmark.request) || self.servers.lacks_upgrade(&benchmark.request)
+    }
+
+    async fn admit(
+        &mut self,
+        benchmark: &Benchmark,
+    ) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
+        Box::pin(Testbed::admit(self, benchmark)).await
+    }
+
+    async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp> {
+        Box::pin(Testbed::warm_up(self, benchmark)).await
+    }
+
+    async fn discard(&mut self, benchmark: &Benchmark) {
+        self.servers.discard(&benchmark.request).await;
+    }
+
+    async fn trial(
+        &mut self,
+        benchmark: &Benchmark,
+        params: &TrialParams<'_>,
+        bar: &TrialBar,
+    ) -> TrialResult {
+        Box::pin(Testbed::trial(self, benchmark, params, bar)).await
+    }
+
+    fn annotate(&self, record: &mut Run) {
+        self.servers.annotate(record);
+    }
+
+    async fn clear(&mut self) {
+        Testbed::clear(self).await;
+    }
+}

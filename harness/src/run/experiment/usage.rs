@@ -1,0 +1,100 @@
+//! A mistake in what the user asked for. The command line names a setting by its flag, and a load test by its method.
+
+/// What one of the two calls each setting that both have.
+pub(crate) struct Names {
+    pub(crate) backends: &'static str,
+    pub(crate) profile: &'static str,
+    pub(crate) rate: &'static str,
+    pub(crate) duration: &'static str,
+    pub(crate) payload: &'static str,
+    pub(crate) consumers: &'static str,
+    pub(crate) replicas: &'static str,
+    pub(crate) trials: &'static str,
+    pub(crate) faults: &'static str,
+    pub(crate) slo: &'static str,
+    pub(crate) gate: &'static str,
+    pub(crate) baseline: &'static str,
+    pub(crate) sweep: &'static str,
+    pub(crate) hold: &'static str,
+    pub(crate) from: &'static str,
+    pub(crate) to: &'static str,
+}
+
+impl Names {
+    /// A setting of the load, by its key. A load test gives those without a method as flags.
+    pub(crate) fn of_load(&self, key: &str) -> String {
+        match key {
+            "rate" => self.rate.to_owned(),
+            "duration" => self.duration.to_owned(),
+            "payload" => self.payload.to_owned(),
+            "consumers" => self.consumers.to_owned(),
+            "replicas" => self.replicas.to_owned(),
+            other => format!("--{other}"),
+        }
+    }
+}
+
+const FLAGS: Names = Names {
+    backends: "--backends",
+    profile: "--profile",
+    rate: "--rate",
+    duration: "--duration",
+    payload: "--payload",
+    consumers: "--consumers",
+    replicas: "--replicas",
+    trials: "--trials",
+    faults: "--faults",
+    slo: "--slo",
+    gate: "--gate",
+    baseline: "--baseline",
+    sweep: "--sweep",
+    hold: "--hold",
+    from: "--from",
+    to: "--to",
+};
+
+const METHODS: Names = Names {
+    backends: ".backends()",
+    profile: ".profile()",
+    rate: ".rate()",
+    duration: ".duration()",
+    payload: ".payload()",
+    consumers: ".consumers()",
+    replicas: ".replicas()",
+    trials: ".trials()",
+    faults: ".fault()",
+    slo: ".slo()",
+    gate: ".gate()",
+    baseline: ".baseline()",
+    sweep: ".sweep()",
+    hold: ".hold()",
+    from: ".capacity(from, _)",
+    to: ".capacity(_, to)",
+};
+
+#[derive(Debug, thiserror::Error)]
+#[error("{for_command}")]
+pub(crate) struct Usage {
+    for_command: String,
+    pub(crate) for_library: String,
+}
+
+impl Usage {
+    /// A message that reads the same for both.
+    pub(crate) fn new(message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { for_command: message.clone(), for_library: message }
+    }
+
+    pub(crate) fn naming(message: impl Fn(&Names) -> String) -> Self {
+        Self { for_command: message(&FLAGS), for_library: message(&METHODS) }
+    }
+
+    /// Fails with the problem that `find` returns. Only its words may depend on the names.
+    pub(crate) fn check(find: impl Fn(&Names) -> Option<String>) -> Result<(), Self> {
+        match find(&FLAGS).zip(find(&METHODS)) {
+            Some((for_command, for_library)) => Err(Self { for_command, for_library }),
+            None => Ok(()),
+        }
+    }
+}
