@@ -13,6 +13,7 @@ use crate::{
 
 mod calls;
 mod caveats;
+mod change;
 mod concluded;
 mod consumers;
 mod curve;
@@ -26,6 +27,7 @@ pub(crate) mod main_figures;
 pub mod merge;
 pub(crate) mod objective;
 mod ranking;
+mod statistics;
 mod subject;
 mod summarize;
 pub(crate) mod sweep;
@@ -34,22 +36,29 @@ mod upgrade;
 mod warnings;
 
 pub(crate) use caveats::{Caveat, is_routine, place, undecided_caveat};
-pub(crate) use concluded::Concluded;
-pub(crate) use consumers::{consumer_limit, consumer_limit_in};
+pub(crate) use change::{Difference, Shown};
+pub(crate) use concluded::{Concluded, Subject, TrialSeries};
 pub(crate) use curve::{Curves, Range, RangeRanking, SubjectCurve};
 pub(crate) use finding::{Detail, Gathered, LogQuote, StageCount};
-pub(crate) use groups::{Conditions, Group, groups, is_fair};
+pub(crate) use groups::{Conditions, Group, is_fair};
 pub(crate) use jobs::{ConsumerJobs, LimitedJobs, ProgramJobs};
 pub(crate) use objective::{HEADROOM_FOLDER, Judgement, Miss, Objective, hold::how_cut};
 pub(crate) use ranking::{
-    Entry, Unranked, has_high_error_share,
-    leaders::{Lead, leads},
+    Entry, Unranked,
+    leaders::Lead,
     standing::{Ranking, Rivals, Standing},
+};
+pub(crate) use statistics::{
+    FailoverFigure, LONG_S, PhaseMetric, Point as ScalingPoint, Rule, Scaling, Trends, changes,
 };
 pub(crate) use subject::{DeliveryState, ReadCount};
 pub(crate) use upgrade::UpgradeResult;
 
 pub use finding::{Finding, FindingKind};
+pub use statistics::{
+    Change, Curve, CurvePoint, KEY_METRICS, RunComparison, add_stall_warnings, attach, behind_in_calm_trials,
+    measure_faults, rate_step, short_of_calm_trials,
+};
 pub use subject::{Counts, StageCounts, SubjectConclusion};
 pub use summarize::summarize;
 
@@ -226,6 +235,15 @@ pub fn sum_verdicts(whole: &mut Run, points: &[&Run]) {
 
 fn worst(words: &[&str], found: &[Option<&str>]) -> Option<String> {
     words.iter().find(|word| found.contains(&Some(word))).map(|word| (*word).to_owned())
+}
+
+/// Trials that the tests of later steps use too.
+#[cfg(test)]
+pub(crate) mod samples {
+    pub(crate) use super::statistics::{
+        drift::tests::{long_run, sawtooth},
+        fault_cost::tests::{frozen, play},
+    };
 }
 
 #[cfg(test)]

@@ -3,10 +3,9 @@
 use queuebench_outputs::listings;
 
 use crate::{
-    conclusion::{self, Concluded, undecided::Undecided},
+    conclusion::{self, Concluded, RunComparison, undecided::Undecided},
     record,
     run::Run,
-    statistics::{RunComparison, comparisons_across},
     views::{history::Row, listings::bars},
     words::{
         answer::Answer,
@@ -28,7 +27,7 @@ pub fn answer(run: &record::Run) -> Answer {
 
 /// The changes of every subject that both runs have. Their statistics must be filled in.
 pub fn since(baseline: &record::Run, new: &record::Run) -> Vec<SubjectChange> {
-    changes_since(&Run::decode(baseline), &Run::decode(new))
+    changes_since(&Concluded::of(baseline), &Concluded::of(new))
 }
 
 /// Formats the rows for a terminal: one line per run, with a bar and any change.
@@ -50,7 +49,7 @@ pub fn measured_phases(run: &record::Run) -> Vec<String> {
 
 /// Every key metric that both runs measured for the same subject and phase.
 pub fn compare_runs(first: &record::Run, second: &record::Run) -> Vec<RunComparison> {
-    comparisons_across(&Run::decode(first), &Run::decode(second))
+    Concluded::of(first).compared_with(&Concluded::of(second))
 }
 
 /// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other. The run's

@@ -3,7 +3,7 @@
 //! The source has a folder for each step, and a folder imports only from those before it:
 //!
 //! ```text
-//! text → record → run → statistics → conclusion → words → views → entry
+//! text → record → run → conclusion → words → views → entry
 //! ```
 //!
 //! `entry` hands the words and views to the crate `queuebench-outputs`, which lays them out. That crate sees nothing of
@@ -21,7 +21,7 @@
 //! - [`stored`] and [`history`]: the runs of a folder, and a metric over all of them.
 //! - [`export`] and [`terminal`]: the same for other tools and for a terminal.
 //!
-//! This crate opens no socket, starts no process and depends on no other part of queuebench, so a stored run can be
+//! This crate opens no socket, starts no process and depends on neither the runner nor a client, so a stored run can be
 //! rendered at any later time.
 
 #[cfg(test)]
@@ -33,7 +33,6 @@ mod entry;
 pub mod record;
 #[doc(hidden)]
 pub mod run;
-pub mod statistics;
 mod text;
 mod views;
 mod words;
@@ -51,6 +50,22 @@ pub mod answer {
         conclusion::undecided::Undecided,
         entry::{answer, imprecise, undecided},
         words::answer::Answer,
+    };
+}
+
+/// Statistics over a record: pure functions of its trials and its seed.
+///
+/// [`summarize`](statistics::summarize) fills in what the runner leaves empty: the summary of each subject and measured phase, the paired
+/// comparisons, the warnings and the delivery verdict. It can be called again on a record of any age and gives the same
+/// result for the same trials.
+pub mod statistics {
+    #[doc(inline)]
+    pub use queuebench_model::{AUTO, Direction, Metric, NOISE_THRESHOLD, TRIALS_MIN, Unit};
+
+    pub use crate::{
+        conclusion::{KEY_METRICS, RunComparison},
+        entry::{compare_runs, measured_phases, summarize},
+        run::WarningCode,
     };
 }
 
@@ -72,8 +87,9 @@ pub mod folder {
 /// A metric over all stored runs: one row per load, machine, subject, durability class and phase, with its change points.
 pub mod history {
     pub use crate::{
+        conclusion::Change,
         entry::history_to_text as to_text,
-        views::history::{Change, HistoryQuery, Point, Row, history},
+        views::history::{HistoryQuery, Point, Row, history},
     };
 }
 
@@ -92,7 +108,7 @@ pub mod change {
 
 #[doc(hidden)]
 pub mod hold {
-    pub use crate::{record::folder::HOLD_FOLDER, statistics::attach};
+    pub use crate::{conclusion::attach, record::folder::HOLD_FOLDER};
 }
 
 #[doc(hidden)]

@@ -21,7 +21,7 @@ mod warning;
 mod warning_code;
 
 pub(crate) use capacity::{highest_held, is_unfinished};
-pub(crate) use counted::{Counted, only_operation, rate_unit};
+pub(crate) use counted::Counted;
 pub(crate) use profile::{PlannedPhase, WorkTime};
 pub(crate) use promise::{AckPromise, durability, provisioner, survives};
 pub(crate) use tuning::Tuning;

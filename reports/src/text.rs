@@ -5,11 +5,13 @@ use std::borrow::Borrow;
 use indexmap::IndexSet;
 
 pub(crate) mod ratio;
+mod scale;
 
 pub(crate) use queuebench_model::text::{count, unquoted};
 pub(crate) use queuebench_outputs::numbers::{
     bounds, in_millis, magnitude, millis, rate, rounded, significant, span, whole, with_unit,
 };
+pub(crate) use scale::{Figure, Scale};
 
 /// `a`, `a and b`, `a, b and c`.
 pub(crate) fn and<S: Borrow<str>>(names: &[S]) -> String {

@@ -9,7 +9,7 @@ use std::{
 use queuebench_reports::statistics::WarningCode;
 
 /// Each may import only from those before it.
-const FOLDERS: [&str; 8] = ["text", "record", "run", "statistics", "conclusion", "words", "views", "entry"];
+const FOLDERS: [&str; 7] = ["text", "record", "run", "conclusion", "words", "views", "entry"];
 /// What `lib.rs` takes from the crate below this one.
 const NUMERICS: [&str; 2] = ["histograms", "sort"];
 
@@ -92,19 +92,40 @@ fn all_source_is_in_one_of_the_folders() {
     }
 }
 
-/// What these steps are given has neither the record nor a ledger, as the compiler sees to. This keeps them from asking
-/// for either.
+/// The compiler keeps the statistics, and the run inside the conclusion, from these steps. This keeps them from taking
+/// a run, a measured subject or a trial in another way.
 #[test]
-fn the_steps_after_the_conclusion_take_no_record() {
+fn the_steps_after_the_conclusion_take_no_run() {
     let mut takers = Vec::new();
     for folder in ["words", "views"] {
         for (file, code) in sources(&root().join("src").join(folder)) {
-            let signs = ["record::Run", "::decode(", ".runs()", ".record()"];
-            let found = signs.into_iter().filter(|sign| code.contains(sign));
+            let imports = code.split(';').filter(|statement| statement.contains("queuebench_model::"));
+            let is_imported =
+                |name: &&str| imports.clone().any(|statement| names(statement).any(|it| it == *name));
+            let found = ["::decode(", ".runs()", ".record()"]
+                .into_iter()
+                .filter(|sign| code.contains(sign))
+                .chain(["Subject", "Trial"].into_iter().filter(is_imported))
+                .chain(names(&code).find(|name| *name == "Run"));
             takers.extend(found.map(|sign| format!("{} has `{sign}`: ask the conclusion", file.display())));
         }
     }
     assert!(takers.is_empty(), "{takers:#?}");
+}
+
+/// The names in some code, without those in its strings.
+fn names(code: &str) -> impl Iterator<Item = &str> {
+    code.split('"').step_by(2).flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && c != '_'))
+}
+
+/// Otherwise a changed caption would recompile the optimised crates.
+#[test]
+fn the_crates_that_measure_do_not_depend_on_this_one() {
+    let crates = fs::read_dir(root().join("../harness/crates")).unwrap().flatten().map(|entry| entry.path());
+    for folder in crates.chain([root().join("crates/model")]) {
+        let manifest = fs::read_to_string(folder.join("Cargo.toml")).unwrap();
+        assert!(!manifest.contains("queuebench-reports"), "{}", folder.display());
+    }
 }
 
 /// So the compiler keeps the record, the statistics and the conclusion from every output.

@@ -11,8 +11,8 @@ use queuebench::queue::driver::Driven;
 use queuebench::trial::{self, TrialSpec};
 use queuebench::units::Span;
 use queuebench_model::FaultCost;
+use queuebench_reports::conclusion::measure_faults;
 use queuebench_reports::record::Fault;
-use queuebench_reports::statistics::measure_faults;
 
 use crate::client::Reference;
 use crate::script::{LENGTH, Mishap, SCRIPT, Step};

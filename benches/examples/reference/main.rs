@@ -24,9 +24,9 @@ use clap::Parser;
 use queuebench::queue::driver::Driven;
 use queuebench::units::Span;
 use queuebench::{Harness, LoadTest};
+use queuebench_reports::conclusion::Curve;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::record::Subject;
-use queuebench_reports::statistics::Curve;
 
 mod client;
 mod faults;

@@ -1,9 +1,9 @@
 //! Judges the failed calls of a load test's operation. They fail the run, unless they are within a limit of the user's.
 
-use queuebench_model::{Phase, Subject, Trial};
+use queuebench_model::{Metric, Phase, Subject, Trial};
 
 use super::gate::{Gate, Slo};
-use crate::{run::Run, statistics::Metric};
+use crate::run::Run;
 
 /// Whether a gate or the objective allows the failed calls of every trial, and of every phase in it.
 ///

@@ -6,17 +6,18 @@
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
-use queuebench_model::{Subject, Verdict};
+use queuebench_model::{Direction, Metric, Subject, TRIALS_MIN, Verdict};
 use serde::Serialize;
 
 use super::warnings::bottleneck::what_to_raise;
 use crate::{
-    conclusion::{Concluded, Conditions},
-    run::{AckPromise, Run, Warning, WarningCode},
-    statistics::{
-        Direction, Metric, Rule, TRIALS_MIN, by_round, fell_behind, headline_phase, is_busy, is_limited,
-        median, ranking_metrics,
+    conclusion::{
+        Concluded, Conditions,
+        statistics::{
+            Rule, by_round, fell_behind, headline_phase, is_busy, is_limited, median, ranking_metrics,
+        },
     },
+    run::{Run, Warning, WarningCode},
     text::and,
 };
 
@@ -76,8 +77,8 @@ impl Caveat {
 }
 
 /// The caveat of an answer that more trials may change.
-pub(crate) fn undecided_caveat(run: &Run, is_open: bool) -> Option<Caveat> {
-    let advice = match Rule::of(run) {
+pub(crate) fn undecided_caveat(run: &Concluded, is_open: bool) -> Option<Caveat> {
+    let advice = match run.rule {
         Rule::Fixed => "Raise `--trials`.",
         Rule::Sequential => "Raise `--budget`.",
     };
@@ -105,7 +106,7 @@ fn is_method(run: &Concluded, warning: &Warning) -> bool {
         // Nobody takes a queue in our own process for a durable one.
         Some(WarningCode::DurabilityDiffers) => {
             let servers = run.subjects.iter().filter(|subject| !subject.is_embedded());
-            servers.map(|subject| AckPromise::of(subject)).collect::<BTreeSet<_>>().len() < 2
+            servers.map(|subject| subject.promise).collect::<BTreeSet<_>>().len() < 2
         }
         // The median absorbs a few limited trials, and our threads are the usual limit of an in-process queue.
         Some(WarningCode::GeneratorLimited) => {
@@ -114,7 +115,7 @@ fn is_method(run: &Concluded, warning: &Warning) -> bool {
             run.curves().is_some()
                 || subject
                     .zip(warning.phase.as_deref())
-                    .is_some_and(|(subject, phase)| subject.is_embedded() || !is_limited(subject, phase))
+                    .is_some_and(|(subject, phase)| subject.is_embedded() || !subject.is_limited(phase))
         }
         Some(WarningCode::OfferedRateNotReached | WarningCode::ConsumersFellBehind) => {
             run.curves().is_some() && run.measured_phases().iter().all(|phase| run.has_curve_for(phase))
@@ -141,7 +142,8 @@ pub(crate) fn is_routine(run: &Concluded, note: &Warning) -> bool {
 
 /// What a run was asked.
 struct Question<'r> {
-    run: &'r Concluded,
+    run: &'r Run,
+    concluded: &'r Concluded,
     /// The figures that the answer rests on, each with its phase.
     figures: Vec<(Metric, String)>,
     /// Whether figures are judged against a limit, and not only against each other.
@@ -149,11 +151,11 @@ struct Question<'r> {
 }
 
 impl<'r> Question<'r> {
-    fn of(run: &'r Concluded) -> Self {
-        let objective = run.objective();
+    fn of(concluded: &'r Concluded) -> Self {
+        let (run, objective) = (&*concluded.run, concluded.objective());
         let (events, mut usual) = ranking_metrics(run);
         // A curve takes the place of that ranking, and marks its own points.
-        if run.curves().is_some() && objective.is_none() {
+        if concluded.curves().is_some() && objective.is_none() {
             usual.clear();
         }
         let mut figures = [events, usual].concat();
@@ -167,6 +169,7 @@ impl<'r> Question<'r> {
         }
         Self {
             run,
+            concluded,
             has_limit: objective.is_some() || run.capacity.is_some() || figures.len() > ranked,
             figures,
         }
@@ -258,7 +261,8 @@ impl<'r> Question<'r> {
     fn steady_phase(&self) -> Option<String> {
         let has_events = !ranking_metrics(self.run).0.is_empty()
             || self.run.trials().any(|trial| !trial.faults.is_empty());
-        headline_phase(self.run).filter(|_| !self.has_limit && !has_events && self.run.curves().is_none())
+        headline_phase(self.run)
+            .filter(|_| !self.has_limit && !has_events && self.concluded.curves().is_none())
     }
 
     fn rivals(&self, subject: &Subject, phase: &str) -> Vec<&'r Subject> {
@@ -271,14 +275,15 @@ impl<'r> Question<'r> {
     fn is_held_back(&self, subject: Option<&Subject>, phase: &str) -> bool {
         subject.is_some_and(|it| {
             let is_usual = it.is_embedded() && self.rivals(it, phase).is_empty();
-            let is_compared = self.run.objective().is_none() && !is_usual;
+            let is_compared = self.concluded.objective().is_none() && !is_usual;
             is_limited(it, phase) && (is_compared || self.falls_short(it))
         })
     }
 
     /// Whether a better figure could change a verdict against a limit.
     fn falls_short(&self, subject: &Subject) -> bool {
-        let misses = self.run.about(subject).verdict.is_some_and(|verdict| verdict != Verdict::Met);
+        let verdict = self.concluded.conclusion().subject(&subject.name).and_then(|it| it.verdict);
+        let misses = verdict.is_some_and(|verdict| verdict != Verdict::Met);
         let fails = self.run.gates.iter().any(|gate| gate.subject == subject.name && !gate.holds);
         misses || fails || self.run.capacity.is_some()
     }

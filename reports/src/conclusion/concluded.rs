@@ -1,25 +1,55 @@
-//! A run together with its conclusion: what the words and the views are given.
+//! All that the words and the views are given: a run's description, its conclusion, and the series to draw.
+//!
+//! The run itself is private. So whatever a sentence or a chart says, the conclusion has counted and judged.
 
-use std::ops::Deref;
+use std::sync::Arc;
 
-use queuebench_model::Subject;
+use queuebench_model::{self as model, CapacitySearch, Metric, NOISE_THRESHOLD, PacingFacts, Phase};
 
 use super::{
+    Conclusion, Curves, Finding, FindingKind, Group, RunComparison, SubjectConclusion,
     finding::Breach,
+    gate::canonical_load,
+    groups,
     objective::{Judgement, Objective},
+    ranking::leaders::{Lead, leads},
+    statistics::{self, PhaseMetric, Rule, Scaling, Trends, bootstrap::seed_of},
 };
 use crate::{
-    conclusion::{Conclusion, Curves, Finding, FindingKind, SubjectConclusion},
-    record,
-    run::{Run, Warning},
-    statistics::NOISE_THRESHOLD,
+    record::{self, Calibration, Comparison, Environment, GateResult, Verdicts},
+    run::{Counted, PlannedPhase, Profile, Run, Skipped, Warning, WarningCode},
 };
 
-/// It reads as the decoded run, for figures and series. It keeps neither the record nor the ledgers, so every count and
-/// verdict must come from the conclusion.
+mod series;
+mod subject;
+
+pub(crate) use series::TrialSeries;
+pub(crate) use subject::Subject;
+
+/// [`record::Run`] explains the first fields.
 #[derive(Debug)]
 pub(crate) struct Concluded {
-    run: Run,
+    pub(crate) id: String,
+    pub(crate) started_at: String,
+    pub(crate) finished_at: Option<String>,
+    pub(crate) partial: bool,
+    pub(crate) compared: String,
+    pub(crate) command: String,
+    pub(crate) seed: u64,
+    pub(crate) profile: Profile,
+    pub(crate) environment: Environment,
+    pub(crate) comparisons: Vec<Comparison>,
+    pub(crate) skipped: Vec<Skipped>,
+    pub(crate) warnings: Vec<Warning>,
+    pub(crate) capacity: Option<CapacitySearch>,
+    pub(crate) gates: Vec<GateResult>,
+    pub(crate) calibration: Option<Calibration>,
+    pub(crate) verdicts: Verdicts,
+    pub(crate) subjects: Vec<Subject>,
+    pub(crate) counted: Counted,
+    pub(crate) pacing: Option<PacingFacts>,
+    pub(crate) rule: Rule,
+    pub(super) run: Arc<Run>,
     conclusion: Conclusion,
 }
 
@@ -30,8 +60,31 @@ impl Concluded {
     }
 
     pub(super) fn with_points(record: &record::Run, points: Vec<Conclusion>) -> Self {
-        let run = Run::decode(record);
-        Self { conclusion: Conclusion::of_run(&run, points), run }
+        let run = Arc::new(Run::decode(record));
+        Self {
+            id: run.id.clone(),
+            started_at: run.started_at.clone(),
+            finished_at: run.finished_at.clone(),
+            partial: run.partial,
+            compared: run.compared.clone(),
+            command: run.command.clone(),
+            seed: run.seed,
+            profile: run.profile.clone(),
+            environment: run.environment.clone(),
+            comparisons: run.comparisons.clone(),
+            skipped: run.skipped.clone(),
+            warnings: run.warnings.clone(),
+            capacity: run.capacity.clone(),
+            gates: run.gates.clone(),
+            calibration: run.calibration,
+            verdicts: run.verdicts.clone(),
+            subjects: (0..run.subjects.len()).map(|index| Subject::of(&run, index)).collect(),
+            counted: run.counted(),
+            pacing: run.pacing(),
+            rule: Rule::of(&run),
+            conclusion: Conclusion::of_run(&run, points),
+            run,
+        }
     }
 
     pub(crate) fn conclusion(&self) -> &Conclusion {
@@ -60,7 +113,7 @@ impl Concluded {
 
     /// Each subject with what is concluded about it.
     pub(crate) fn each(&self) -> impl Iterator<Item = (&Subject, &SubjectConclusion)> {
-        self.run.subjects.iter().zip(&self.conclusion.subjects)
+        self.subjects.iter().zip(&self.conclusion.subjects)
     }
 
     /// What is concluded about one of the run's subjects.
@@ -78,7 +131,7 @@ impl Concluded {
 
     /// How the subject of a warning broke its promise.
     pub(crate) fn breach(&self, warning: &Warning) -> Option<&Breach> {
-        let subject = self.run.subject(warning.subject.as_deref()?)?;
+        let subject = self.subject(warning.subject.as_deref()?)?;
         self.finding(subject, FindingKind::PromiseBroken)?.breach.as_ref()
     }
 
@@ -92,10 +145,140 @@ impl Concluded {
     }
 }
 
-impl Deref for Concluded {
-    type Target = Run;
+/// The subjects, and their series.
+impl Concluded {
+    pub(crate) fn subject(&self, name: &str) -> Option<&Subject> {
+        self.subjects.iter().find(|subject| subject.name == name)
+    }
 
-    fn deref(&self) -> &Run {
-        &self.run
+    pub(crate) fn has_warning(&self, code: WarningCode, subject: &Subject) -> bool {
+        self.run.has_warning(code, subject.measured())
+    }
+
+    /// Whether it compares the operations of a load test, and so says nothing about delivery or durability.
+    pub(crate) fn has_functions(&self) -> bool {
+        self.run.has_functions()
+    }
+
+    pub(crate) fn trials(&self) -> impl Iterator<Item = &TrialSeries> {
+        self.subjects.iter().flat_map(|subject| &subject.trials)
+    }
+
+    /// The phases of that name, of all trials.
+    pub(crate) fn phases_named(&self, name: &str) -> impl Iterator<Item = &Phase> {
+        self.run.phases_named(name)
+    }
+
+    pub(crate) fn scalings(&self) -> Vec<Scaling> {
+        statistics::scalings(&self.run)
+    }
+
+    pub(crate) fn trends(&self) -> Vec<Trends<&Subject>> {
+        let own = |(subject, trend): (&model::Subject, _)| Some((self.subject(&subject.name)?, trend));
+        statistics::trends(&self.run)
+            .into_iter()
+            .map(|it| Trends {
+                is_hold: it.is_hold,
+                subjects: it.subjects.into_iter().filter_map(own).collect(),
+            })
+            .collect()
+    }
+
+    /// Every subject in its group: servers first, and of those the strongest promise.
+    pub(crate) fn groups(&self) -> Vec<Group<'_>> {
+        groups::groups(self)
+    }
+
+    /// Who leads by a metric, for each promise that has rivals.
+    pub(crate) fn leads(&self, phase: &str, metric: Metric) -> Vec<(&'static str, Lead)> {
+        leads(&self.run, phase, metric)
+    }
+
+    /// The figures of a later run against those of this one.
+    pub(crate) fn compared_with(&self, later: &Self) -> Vec<RunComparison> {
+        statistics::comparisons_across(&self.run, &later.run)
+    }
+}
+
+/// What the profile planned. [`Run`] explains each.
+impl Concluded {
+    pub(crate) fn planned(&self, phase: &str) -> Option<&PlannedPhase> {
+        self.run.planned(phase)
+    }
+
+    pub(crate) fn length_s(&self, phase: &Phase) -> f64 {
+        self.run.length_s(phase)
+    }
+
+    pub(crate) fn consumes_in(&self, phase: &str) -> bool {
+        self.run.consumes_in(phase)
+    }
+
+    pub(crate) fn rate_varies(&self, phase: &str) -> bool {
+        self.run.rate_varies(phase)
+    }
+
+    /// The phases that the objective applies to. Empty without an objective.
+    pub(crate) fn judged_phases(&self) -> Vec<String> {
+        self.objective().map(|objective| objective.phases(&self.run)).unwrap_or_default()
+    }
+
+    /// Equal for runs of the same load.
+    pub(crate) fn load_id(&self) -> String {
+        format!("{:016x}", seed_of(0, &[&canonical_load(&self.profile.as_written).to_string()]))
+    }
+}
+
+/// The phases and metrics that the conclusion leads with. The statistics explain each choice.
+impl Concluded {
+    pub(crate) fn measured_phases(&self) -> Vec<String> {
+        self.run.measured_phases()
+    }
+
+    pub(crate) fn headline_phase(&self) -> Option<String> {
+        statistics::headline_phase(&self.run)
+    }
+
+    pub(crate) fn latency_phase(&self) -> Option<String> {
+        statistics::latency_phase(&self.run)
+    }
+
+    pub(crate) fn throughput_phase(&self) -> Option<String> {
+        statistics::throughput_phase(&self.run)
+    }
+
+    pub(crate) fn latency_metric(&self, phase: &str) -> Metric {
+        statistics::latency_metric(&self.run, phase)
+    }
+
+    pub(crate) fn rate_metric(&self, phase: &str) -> Metric {
+        statistics::rate_metric(&self.run, phase)
+    }
+
+    pub(crate) fn ranking_metrics(&self) -> (Vec<PhaseMetric>, Vec<PhaseMetric>) {
+        statistics::ranking_metrics(&self.run)
+    }
+
+    /// CPU, disk, network and memory. They are those of the latency's phase, in which all subjects have one rate.
+    pub(crate) fn cost_columns(&self) -> Vec<PhaseMetric> {
+        // We do not know the server behind a user's function.
+        let Some(phase) = self.latency_phase().filter(|_| !self.has_functions()) else { return Vec::new() };
+        // A very short phase has no samples of its own.
+        let cpu = if self
+            .subjects
+            .iter()
+            .any(|subject| subject.figure(&phase, Metric::PhaseCpuPerMessage).is_some())
+        {
+            Metric::PhaseCpuPerMessage
+        } else {
+            Metric::CpuPerMessage
+        };
+        [cpu, Metric::DiskPerMessage, Metric::NetworkPerMessage, Metric::RssPeak]
+            .map(|metric| (metric, phase.clone()))
+            .into()
+    }
+
+    pub(crate) fn load_of(&self, phase: &str) -> String {
+        statistics::load_of(&self.run, phase)
     }
 }

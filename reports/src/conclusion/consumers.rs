@@ -3,8 +3,8 @@
 use queuebench_model::{ConsumerFigures, Phase, Subject};
 
 use crate::{
+    conclusion::statistics::{consumers_fell_behind, median},
     run::Run,
-    statistics::{consumers_fell_behind, median},
     text::{count, in_millis, rounded},
 };
 
@@ -18,11 +18,11 @@ const OFTEN_BUSY: f64 = 0.5;
 const ROUND_TRIPS_PER_JOB: std::ops::Range<f64> = 0.5..3.0;
 
 /// What held a subject's consumers back, like `4 of 8 consumers had no partition`.
-pub(crate) fn consumer_limit(run: &Run, subject: &Subject) -> Option<String> {
+pub(super) fn consumer_limit(run: &Run, subject: &Subject) -> Option<String> {
     run.measured_phases().iter().find_map(|phase| consumer_limit_in(run, subject, phase))
 }
 
-pub(crate) fn consumer_limit_in(run: &Run, subject: &Subject, phase: &str) -> Option<String> {
+pub(super) fn consumer_limit_in(run: &Run, subject: &Subject, phase: &str) -> Option<String> {
     let trials = || subject.counted(phase).map(|(_, phase)| phase);
     // If nobody had a partition, the group had not formed. That is no lack of partitions.
     if let Some((idle @ 1.., all)) = trials().filter_map(|phase| phase.unassigned).min()

@@ -1,6 +1,6 @@
 //! What the curves of a run show together: where each subject ends, and who has the lowest p95 in which range of rates.
 
-use queuebench_model::{RateStep, Subject};
+use queuebench_model::{Metric, RateStep, Subject};
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
@@ -9,8 +9,8 @@ use super::{
     sweep::{Measure, Slice, Sweep},
 };
 use crate::{
+    conclusion::statistics::{Curve, CurvePoint, median, rate_step},
     run::{Counted, Run},
-    statistics::{Curve, CurvePoint, Metric, rate_step},
     text::{distinct, magnitude},
 };
 
@@ -49,6 +49,11 @@ pub(crate) struct RangeRanking {
 }
 
 impl Curves {
+    /// How long a rate usually lasted in a trial.
+    pub(crate) fn step_length_s(&self) -> Option<f64> {
+        median(&Vec::from_iter(self.points().map(|point| point.median(|step| step.length_s))))
+    }
+
     /// `None` if the run measured no curve.
     pub(super) fn of(run: &Run) -> Option<Self> {
         let curve = |subject: &Subject| SubjectCurve {
@@ -194,7 +199,7 @@ impl Sweep {
             let mut steps = Vec::new();
             for (run, offered_per_s) in runs().zip(rates_per_s.iter().copied()) {
                 let groups = (metric == Metric::EndToEndP95).then_some(run.profile.consumer_groups);
-                let measured = run.subject(name).into_iter().flat_map(|subject| subject.counted(&phase));
+                let measured = run.run.subject(name).into_iter().flat_map(|subject| subject.counted(&phase));
                 let whole = measured.filter(|(trial, _)| trial.cut_short.is_none());
                 let found = whole.filter_map(|(trial, phase)| rate_step(trial, phase, groups));
                 // The key may be the rate of another phase. Random arrivals miss a rate by far less than this.
@@ -202,9 +207,10 @@ impl Sweep {
                 steps.extend(swept.map(|step| RateStep { offered_per_s, ..step }));
             }
             // A promise that broke at one rate keeps the subject out of the ranking at all of them.
-            let worst = runs().filter_map(|run| run.subject(name)).max_by_key(|subject| subject.outcome())?;
+            let worst =
+                runs().filter_map(|run| run.run.subject(name)).max_by_key(|subject| subject.outcome())?;
             subjects.push(SubjectCurve::new(worst, Curve::of(&steps)));
         }
-        Curves::ranked(subjects, runs().next()?.counted())
+        Curves::ranked(subjects, runs().next()?.counted)
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use queuebench_model::{
-    Fault, FaultCost, MessagesHit, Subject, Trial,
+    Fault, FaultCost, FaultKind, MessagesHit, Phase, Subject, Trial,
     recovery::{FaultRecovery, phase_of, recovery_after, recovery_after_client_fault},
 };
 use serde::Serialize;
 
 use crate::{
-    run::{Run, Tuning},
-    statistics::median,
+    conclusion::statistics::{drained_s, median, p95s, recovered_s, windows},
+    run::Run,
 };
 
 /// What one fault cost, or several that overlap. The figures are medians over the trials.
@@ -159,19 +159,139 @@ pub(super) fn unrecovered(run: &Run, subject: &Subject) -> Option<Unrecovered> {
     Some(Unrecovered { lacks, outage_s })
 }
 
-/// Whether the killed replica was back before another one answered, so that the outage is not that of a fail-over.
-/// Nobody expects a single server to answer while it is dead.
-pub(crate) fn awaited_restart(subject: &Subject) -> bool {
-    Tuning::of(subject).replicas > Some(1) && in_half(&recoveries(subject), |after| after.awaited_restart)
+/// The recovery in a record before 0.1.5, with medians over trials. Of several faults in a trial, it has the longest
+/// times and the total outage.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Estimate {
+    pub(crate) faults: usize,
+    pub(crate) unavailable_s: f64,
+    pub(crate) outlasts_phase: bool,
+    pub(crate) rate_s: Option<f64>,
+    pub(crate) p95_s: Option<f64>,
+    pub(crate) delivery_s: Option<f64>,
+}
+
+/// The same for each fault by itself. A figure is `None` unless most trials have it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FaultEstimate {
+    pub(crate) unavailable_s: Option<f64>,
+    pub(crate) outlasts_phase: bool,
+    pub(crate) rate_back_s: Option<f64>,
+    pub(crate) p95_back_s: Option<f64>,
+    pub(crate) p95_before_us: Option<f64>,
+    pub(crate) worst_p95_us: Option<f64>,
+    pub(crate) p95_after_us: Option<f64>,
+    pub(crate) peak_backlog: Option<f64>,
+    pub(crate) delivery_back_s: Option<f64>,
+    pub(crate) drained_s: Option<f64>,
+}
+
+impl super::Subject {
+    /// Whether the killed replica was back before another one answered, so that the outage is not that of a fail-over.
+    /// Nobody expects a single server to answer while it is dead.
+    pub(crate) fn awaited_restart(&self) -> bool {
+        self.tuning.replicas > Some(1) && in_half(&recoveries(self.measured()), |after| after.awaited_restart)
+    }
+
+    pub(crate) fn has_fault_costs(&self) -> bool {
+        self.measured().has_fault_costs()
+    }
+
+    /// Whether its outage outlasted the load, although it still had its servers and its queue.
+    pub(crate) fn needs_longer_load(&self) -> bool {
+        in_half(&recoveries(self.measured()), |after| after.outlasts_phase)
+            && !self.hit_trials().any(Trial::lost_server_or_queue)
+    }
+
+    /// How long its killed servers usually were away.
+    pub(crate) fn killed_for_s(&self) -> Option<f64> {
+        let kills = self.faults().filter(|fault| fault.kind == FaultKind::Kill);
+        median(&kills.filter_map(|fault| Some(fault.end_s? - fault.start_s)).collect::<Vec<_>>())
+    }
+
+    /// The slowest of all trials with a fault; `None` if some had not come when a trial ended.
+    pub(crate) fn slowest_delivery_s(&self) -> Option<f64> {
+        let phases = self.hit_trials().flat_map(|trial| &trial.phases);
+        let slowest_us = phases.map(Phase::slowest_delivery_us).fold(0.0, f64::max);
+        (!self.hit_trials().any(Trial::lacks_messages)).then_some(slowest_us / 1e6)
+    }
+
+    fn hit_trials(&self) -> impl Iterator<Item = &Trial> {
+        self.measured().trials.iter().filter(|trial| !trial.faults.is_empty())
+    }
+
+    /// `None` if too little load came before the fault.
+    pub(crate) fn estimated_recovery(&self) -> Option<Estimate> {
+        let trials = recoveries(self.measured());
+        let over = |of: &dyn Fn(&[FaultRecovery]) -> Option<f64>| {
+            let values: Vec<f64> = trials.iter().filter_map(|found| of(found)).collect();
+            // Report a time only if most trials have one.
+            (values.len() * 2 > trials.len()).then(|| median(&values)).flatten()
+        };
+        let worst = |found: &[FaultRecovery], of: fn(&FaultRecovery) -> Option<f64>| {
+            found.iter().map(of).collect::<Option<Vec<f64>>>()?.into_iter().reduce(f64::max)
+        };
+        let unavailable_s =
+            over(&|found| Some(found.iter().map(|after| after.unavailable_s).sum())).unwrap_or(0.0);
+        let rate_s = over(&|found| worst(found, |after| after.rate_back_s));
+        let p95_s = over(&|found| worst(found, |after| after.p95_back_s));
+        let delivery_s = over(&|found| worst(found, |after| after.delivery_back_s));
+        let outlasts_phase = in_half(&trials, |after| after.outlasts_phase);
+        Some(Estimate {
+            faults: trials.first()?.len(),
+            unavailable_s,
+            outlasts_phase,
+            rate_s,
+            p95_s,
+            delivery_s,
+        })
+    }
+
+    /// Of the fault at this index in each trial.
+    pub(crate) fn estimate_of_fault(&self, index: usize) -> FaultEstimate {
+        let trials = &self.measured().trials;
+        let hit = || trials.iter().filter_map(|trial| Some((trial, trial.faults.get(index)?)));
+        let in_most = |figure: fn(&Trial, &Fault) -> Option<f64>| {
+            let values: Vec<f64> = hit().filter_map(|(trial, fault)| figure(trial, fault)).collect();
+            median(&values).filter(|_| values.len() * 2 > trials.len())
+        };
+        let outlasting = hit()
+            .filter_map(|(trial, fault)| recovery_after(trial, fault))
+            .filter(|after| after.outlasts_phase);
+        FaultEstimate {
+            unavailable_s: in_most(|trial, fault| Some(recovery_after(trial, fault)?.unavailable_s)),
+            outlasts_phase: outlasting.count() * 2 >= trials.len(),
+            rate_back_s: in_most(|trial, fault| recovery_after(trial, fault)?.rate_back_s),
+            p95_back_s: in_most(|trial, fault| recovery_after(trial, fault)?.p95_back_s),
+            p95_before_us: in_most(|trial, fault| {
+                median(&p95s(trial, fault, 0.0, fault.start_s - trial.series.window_s))
+            }),
+            worst_p95_us: in_most(|trial, fault| {
+                p95s(trial, fault, fault.start_s, f64::MAX).into_iter().reduce(f64::max)
+            }),
+            p95_after_us: in_most(|trial, fault| {
+                median(&p95s(trial, fault, recovered_s(trial, fault)?, f64::MAX))
+            }),
+            peak_backlog: in_most(|trial, fault| {
+                Some(
+                    windows(trial, fault, fault.start_s, f64::MAX)
+                        .filter_map(|window| window.backlog)
+                        .max()? as f64,
+                )
+            }),
+            delivery_back_s: in_most(|trial, fault| recovery_after(trial, fault)?.delivery_back_s),
+            drained_s: in_most(drained_s),
+        }
+    }
 }
 
 /// Whether a condition holds for some fault in at least half of the trials.
-pub(crate) fn in_half(trials: &[Vec<FaultRecovery>], holds: fn(&FaultRecovery) -> bool) -> bool {
+fn in_half(trials: &[Vec<FaultRecovery>], holds: fn(&FaultRecovery) -> bool) -> bool {
     trials.iter().filter(|found| found.iter().any(holds)).count() * 2 >= trials.len().max(1)
 }
 
 /// The recovery from each fault, for each trial in which it could be measured.
-pub(crate) fn recoveries(subject: &Subject) -> Vec<Vec<FaultRecovery>> {
+fn recoveries(subject: &Subject) -> Vec<Vec<FaultRecovery>> {
     let of_trial = |trial: &Trial| {
         // A fault that had to wait for its servers may have come after the load.
         let under_load = trial.faults.iter().filter(|fault| phase_of(trial, fault).is_some());

@@ -1,18 +1,20 @@
 //! Finds all that one run or point shows. A new kind of finding gets a function here.
 
-use queuebench_model::{Fault, Holding, Stage, Subject, Trial, Verdict, ViolationKind};
+use queuebench_model::{Fault, Holding, Metric, Stage, Subject, Trial, Verdict, ViolationKind};
 
 use super::{
     calls::are_errors_allowed,
     faults::{self, FaultResult},
     finding::{Breach, Detail, Finding, FindingKind, LogQuote, StageCount},
-    ranking::leaders::{Lead, leads},
+    ranking::leaders::Lead,
     upgrade::{self, UpgradeResult},
 };
 use crate::{
-    conclusion::{Counts, DeliveryState, StageCounts, SubjectConclusion},
+    conclusion::{
+        Counts, DeliveryState, StageCounts, SubjectConclusion, ranking::leaders::leads,
+        statistics::ranking_metrics,
+    },
     run::{Run, WarningCode},
-    statistics::{Metric, ranking_metrics},
     text::distinct,
 };
 

@@ -14,16 +14,16 @@
 use std::{fmt, str::FromStr};
 
 use queuebench_model::{
-    Holding, Subject,
+    Holding, Metric, Subject,
     condition::{self, Condition, LedgerCount, Limit, Operator, Target},
     recovery::may_hide_outage,
 };
 
 use crate::{
+    conclusion::statistics::ratio_across,
     record,
     run::Run,
-    statistics::{Metric, Scale, ratio_across},
-    text::{ratio, significant, whole},
+    text::{Scale, ratio, significant, whole},
 };
 use reading::Reading;
 

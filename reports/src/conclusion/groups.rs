@@ -2,13 +2,17 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use queuebench_model::Subject;
+use queuebench_model as model;
+use queuebench_model::Direction;
 
 use crate::{
+    conclusion::{
+        Concluded, Subject,
+        statistics::{FaultSet, fault_set},
+    },
     record::{Comparison, ComparisonVerdict},
-    run::{AckPromise, Run},
+    run::AckPromise,
     sort::sort_by,
-    statistics::{Direction, FaultSet, fault_set, ranking_metrics},
 };
 
 /// What a subject promised and went through in a phase.
@@ -23,7 +27,7 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
-    pub(crate) fn of(subject: &Subject, phase: &str) -> Self {
+    pub(crate) fn of(subject: &model::Subject, phase: &str) -> Self {
         Self {
             is_embedded: subject.is_embedded(),
             promise: AckPromise::of(subject),
@@ -63,7 +67,7 @@ impl Conditions {
 
 /// Whether the verdict of a comparison of `a` with `b` is one between equals, or a win of the one that promises more.
 pub(crate) fn is_fair(comparison: &Comparison, a: &Subject, b: &Subject) -> bool {
-    let [first, second] = [a, b].map(|subject| Conditions::of(subject, &comparison.phase));
+    let [first, second] = [a, b].map(|subject| Conditions::of(subject.measured(), &comparison.phase));
     match comparison.verdict {
         ComparisonVerdict::Better => first.may_beat(&second),
         ComparisonVerdict::Worse => second.may_beat(&first),
@@ -84,9 +88,9 @@ pub(crate) struct Group<'r> {
 }
 
 /// Every subject in its group: servers first, and of those the strongest promise.
-pub(crate) fn groups(run: &Run) -> Vec<Group<'_>> {
+pub(super) fn groups(run: &Concluded) -> Vec<Group<'_>> {
     let mut subjects: Vec<_> = run.subjects.iter().collect();
-    let (events, usual) = ranking_metrics(run);
+    let (events, usual) = run.ranking_metrics();
     // After a capacity search each subject was measured at its own rate.
     if let (Some((metric, phase)), None) = (events.first().or(usual.first()), &run.capacity) {
         let sign = if metric.better() == Direction::Lower { 1.0 } else { -1.0 };
@@ -96,7 +100,7 @@ pub(crate) fn groups(run: &Run) -> Vec<Group<'_>> {
     }
     let mut groups = BTreeMap::new();
     for subject in subjects {
-        let (is_embedded, promise) = (subject.is_embedded(), AckPromise::of(subject));
+        let (is_embedded, promise) = (subject.is_embedded(), subject.promise);
         let label = class_label(is_embedded, promise);
         let group =
             groups.entry((is_embedded, Reverse(promise))).or_insert(Group { label, subjects: Vec::new() });

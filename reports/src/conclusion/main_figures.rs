@@ -1,11 +1,13 @@
 //! The figures that a report leads with, for a caller that names no phase.
 
-use queuebench_model::Subject;
+use queuebench_model::{Metric, Subject};
 
 use crate::{
-    conclusion::Objective,
+    conclusion::{
+        Objective,
+        statistics::{latency_phase, throughput_phase},
+    },
     run::{Counted, Run},
-    statistics::{Metric, latency_phase, throughput_phase},
 };
 
 /// Medians over the trials.

@@ -1,11 +1,10 @@
 //! Judges each subject of a comparison by the objective that `--slo` gave it.
 
-use queuebench_model::{Interval, StoredObjective, Subject, Verdict};
+use queuebench_model::{Direction, Interval, StoredObjective, Subject, Verdict};
 
 use crate::{
     conclusion::{gate::Slo, summarize},
     run::Run,
-    statistics::{Direction, Metric},
     text::and,
 };
 
@@ -121,10 +120,6 @@ impl Objective {
 
     pub(crate) fn words(&self) -> String {
         and(&self.conditions.iter().map(Slo::words).collect::<Vec<_>>())
-    }
-
-    pub(crate) fn median(&self, subject: &Subject, metric: Metric) -> Option<f64> {
-        subject.median(&self.phase, metric)
     }
 }
 

@@ -5,14 +5,16 @@
 
 use std::cmp::Reverse;
 
-use queuebench_model::{Interval, Subject};
+use queuebench_model::{Direction, Interval, Metric, Subject};
 
 use crate::{
-    conclusion::Conditions,
+    conclusion::{
+        Conditions,
+        statistics::{failed_shares, is_decided, is_limited, unsent_share},
+    },
     record::{Comparison, ComparisonVerdict},
     run::Run,
     sort::sort_by,
-    statistics::{Direction, Metric, failed_shares, is_decided, is_limited, unsent_share},
 };
 
 pub(crate) mod leaders;
@@ -23,7 +25,7 @@ pub(crate) mod standing;
 pub(crate) struct Entry<'r> {
     /// Index into the run's subjects.
     pub(super) index: usize,
-    pub(crate) subject: &'r Subject,
+    subject: &'r Subject,
     pub(crate) interval: Interval,
     pub(crate) is_limited: bool,
     /// The share of the messages that a latency leaves out, because they were never sent.
@@ -45,7 +47,7 @@ pub(super) struct Ranker<'r> {
 
 /// Why a subject is in no group.
 pub(crate) enum Unranked<'r> {
-    NoFigure(&'r Subject),
+    NoFigure(&'r str),
     Refuses(Entry<'r>),
 }
 
@@ -60,7 +62,7 @@ impl<'r> Ranker<'r> {
         let mut unranked = Vec::new();
         for (index, subject) in run.subjects.iter().enumerate() {
             let Some(interval) = subject.figure(phase, metric) else {
-                unranked.push(Unranked::NoFigure(subject));
+                unranked.push(Unranked::NoFigure(&subject.name));
                 continue;
             };
             let unsent = unsent_share(subject, phase)
@@ -129,6 +131,6 @@ impl<'r> Ranker<'r> {
 const MAX_ERROR_SHARE: f64 = 0.01;
 
 /// Whether more than 1 % of the requests have no response time. A full queue must not win by rejecting quickly.
-pub(crate) fn has_high_error_share(subject: &Subject, phase: &str) -> bool {
+pub(super) fn has_high_error_share(subject: &Subject, phase: &str) -> bool {
     failed_shares(subject, phase).all > MAX_ERROR_SHARE
 }

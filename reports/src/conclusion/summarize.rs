@@ -2,12 +2,12 @@
 
 use super::warnings;
 use crate::{
+    conclusion::statistics::fill_in,
     record::{
         self,
         folder::{FolderError, HOLD_FOLDER, RECORD_FILE, RunFolder, read_record},
     },
     run::{Run, WarningCode},
-    statistics::fill_in,
 };
 
 impl RunFolder {

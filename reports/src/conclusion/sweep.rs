@@ -5,17 +5,14 @@
 
 use std::path::Path;
 
-use queuebench_model::Interval;
+use queuebench_model::{Interval, Metric};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    conclusion::{Concluded, Conclusion, Objective, SubjectConclusion},
+    conclusion::{Concluded, Conclusion, Objective, SubjectConclusion, statistics::median},
     record::{
         self,
         folder::{FolderError, RunFolder},
-    },
-    statistics::{
-        Metric, cost_columns, headline_phase, latency_metric, ranking_metrics, rate_metric, throughput_phase,
     },
     text::distinct,
 };
@@ -206,15 +203,15 @@ impl Sweep {
 
     /// What the answer ranks by. All points share it, so that a line shows one thing.
     pub(crate) fn ranked(&self) -> Vec<Measure> {
-        let events = self.each().flat_map(|run| ranking_metrics(run).0);
+        let events = self.each().flat_map(|run| run.ranking_metrics().0);
         let rate =
-            self.each().find_map(|run| throughput_phase(run).map(|phase| (rate_metric(run, &phase), phase)));
+            self.each().find_map(|run| run.throughput_phase().map(|phase| (run.rate_metric(&phase), phase)));
         // Each point picks the highest rate that it sustains, and rates usually rise from phase to phase.
-        let latency = self.each().filter_map(|run| Some((run, headline_phase(run)?)));
+        let latency = self.each().filter_map(|run| Some((run, run.headline_phase()?)));
         let latency =
             latency.min_by_key(|(run, phase)| run.measured_phases().iter().position(|it| it == phase));
         self.measured(
-            events.chain(rate).chain(latency.map(|(run, phase)| (latency_metric(run, &phase), phase))),
+            events.chain(rate).chain(latency.map(|(run, phase)| (run.latency_metric(&phase), phase))),
         )
     }
 
@@ -233,11 +230,11 @@ impl Sweep {
             return Vec::new();
         };
         for phase in run.measured_phases() {
-            let latency = latency_metric(run, &phase);
+            let latency = run.latency_metric(&phase);
             let tail = if latency == Metric::EndToEndP95 { Metric::EndToEndP99 } else { Metric::ResponseP99 };
-            all.extend([rate_metric(run, &phase), latency, tail].map(|metric| (metric, phase.clone())));
+            all.extend([run.rate_metric(&phase), latency, tail].map(|metric| (metric, phase.clone())));
         }
-        all.extend(cost_columns(run).into_iter().filter(|(metric, _)| *metric != Metric::RssPeak));
+        all.extend(run.cost_columns().into_iter().filter(|(metric, _)| *metric != Metric::RssPeak));
         self.measured(all.into_iter()).into_iter().filter(|measure| !leading.contains(measure)).collect()
     }
 
@@ -250,6 +247,12 @@ impl Sweep {
             }
         }
         found
+    }
+
+    /// The median over the points of a slice, for a subject that the key does not apply to.
+    pub(crate) fn usual(slice: &Slice<'_>, subject: &str, measure: &Measure) -> Option<f64> {
+        let figures = slice.points.iter().filter_map(|point| point.figure(subject, measure));
+        median(&figures.map(|figure| figure.median).collect::<Vec<_>>())
     }
 
     pub(crate) fn figures(&self, measure: &Measure) -> impl Iterator<Item = Interval> {

@@ -1,9 +1,11 @@
 //! Finds the comparisons that need more trials.
 
+use queuebench_model::Metric;
+
 use super::ranking::Ranker;
 use crate::{
+    conclusion::statistics::{is_decided, load_of, ranking_metrics},
     run::Run,
-    statistics::{Metric, is_decided, load_of, ranking_metrics},
 };
 
 /// Lists the undecided pairs of a group's best subject and another member, as indices into the run's subjects.

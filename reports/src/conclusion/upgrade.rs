@@ -7,7 +7,7 @@ use queuebench_model::{
 };
 use serde::Serialize;
 
-use crate::statistics::median;
+use crate::conclusion::statistics::median;
 
 /// One upgrade or rollback of a profile that reached all members. Its figures are medians over the trials.
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_model::{LoadVerdict, Model, Phase, Provisioner, Subject};
+use queuebench_model::{LoadVerdict, Metric, Model, Phase, Provisioner, Subject, TRIALS_MIN};
 
 use crate::{
+    conclusion::statistics::{
+        by_round, consumers_fell_behind, describe_disturbance, fell_behind, is_busy, skips_limited_trials,
+    },
     run::{AckPromise, Counted, Run, Warning, WarningCode},
     sort::sort_by,
-    statistics::{
-        Metric, TRIALS_MIN, by_round, consumers_fell_behind, describe_disturbance, fell_behind, is_busy,
-        skips_limited_trials,
-    },
     text::{and, capitalized, distinct, plural},
 };
 

@@ -7,12 +7,12 @@ use queuebench_outputs::export::{bencher, csv, dashboard, hgrm, markdown, omb, o
 use serde_json::{Map, Value};
 
 pub use super::format::{ExportError, Format, ParseFormatError};
+use queuebench_model::Direction;
+
 use crate::{
     conclusion::Concluded,
     histograms::Histograms,
     record,
-    run::Run,
-    statistics::Direction,
     views::{
         self,
         export::{bencher_measurements, csv_rows, dashboard_entries, distributions, openmetrics_run},
@@ -26,20 +26,19 @@ use crate::{
 /// When encoding fails, which does not happen for a record that was read successfully.
 pub fn to_string(run: &record::Run, histograms: &Histograms, format: Format) -> Result<String, ExportError> {
     let concluded = || Concluded::of(run);
-    let decoded = || Run::decode(run);
     Ok(match format {
         Format::Html => {
             super::render::html(run, histograms).map_err(|error| ExportError::Render(error.to_string()))?
         }
         Format::Markdown => markdown::of(&summary::of_run(&concluded())),
-        Format::Csv => csv::table(&[], csv_rows(&decoded(), &[]))?,
+        Format::Csv => csv::table(&[], csv_rows(&concluded(), &[]))?,
         Format::Json => format!("{:#}\n", json(run, &concluded())?),
         Format::Hgrm => hgrm::joined(&hgrm_files(histograms)),
         Format::OpenMetrics => openmetrics::exposition(&openmetrics_run(&concluded(), histograms)),
-        Format::DashboardSmaller => dashboard::entries(dashboard_entries(&decoded(), Direction::Lower))?,
-        Format::DashboardBigger => dashboard::entries(dashboard_entries(&decoded(), Direction::Higher))?,
-        Format::Bencher => bencher::metrics(bencher_measurements(&decoded()))?,
-        Format::Omb => omb::results(views::omb::loads(&decoded(), histograms))?,
+        Format::DashboardSmaller => dashboard::entries(dashboard_entries(&concluded(), Direction::Lower))?,
+        Format::DashboardBigger => dashboard::entries(dashboard_entries(&concluded(), Direction::Higher))?,
+        Format::Bencher => bencher::metrics(bencher_measurements(&concluded()))?,
+        Format::Omb => omb::results(views::omb::loads(&concluded(), histograms))?,
     })
 }
 

@@ -18,32 +18,6 @@ impl Run {
     }
 }
 
-/// The unit of the run's rates: `messages/s`, `put operations/s`, or `operations/s` if there are several kinds.
-pub(crate) fn rate_unit(run: &Run) -> String {
-    match run.counted() {
-        Counted::Operations if let Some(name) = only_operation(run) => format!("{name} operations/s"),
-        counted => format!("{}/s", counted.many()),
-    }
-}
-
-/// The operation of a run of stores or clusters, if it measured only one.
-pub(crate) fn only_operation(run: &Run) -> Option<&str> {
-    if run.has_functions() {
-        return None;
-    }
-    let mut phases: Vec<_> = run.profile.phases.iter().filter(|phase| phase.is_measured).collect();
-    // A search repeats the first open phase, or else the first phase.
-    if run.capacity.is_some() {
-        phases = vec![phases.into_iter().min_by_key(|phase| !phase.is_open)?];
-    }
-    let names = run.subjects.iter().flat_map(|subject| {
-        let default = if subject.backend == "cluster" { "lookup" } else { "put" };
-        phases.iter().map(move |&phase| phase.operation.as_deref().unwrap_or(default))
-    });
-    let names: Vec<&str> = names.collect();
-    names.first().copied().filter(|first| names.iter().all(|name| name == first))
-}
-
 /// What the load of a run consists of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Counted {

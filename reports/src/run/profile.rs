@@ -27,7 +27,7 @@ pub struct Profile {
 pub(crate) struct PlannedPhase {
     pub(crate) name: String,
     pub(crate) is_measured: bool,
-    pub(super) is_open: bool,
+    pub(crate) is_open: bool,
     length: Option<jiff::SignedDuration>,
     consumes: bool,
     rate_varies: bool,

@@ -1,13 +1,13 @@
 //! Turns figures of a run into the parts of a chart, and groups charts into sections.
 
-use queuebench_model::{Interval, Trial, Window};
+use queuebench_model::{Direction, Interval, Metric, Unit, Window};
 use queuebench_outputs::{
     axis::{Tick, count_tick, latency_tick, percent_tick, rate_tick},
     chart::{Chart, Estimate, Ink, Line},
 };
 use serde::Serialize;
 
-use crate::statistics::{Direction, Metric, Unit};
+use crate::conclusion::TrialSeries;
 
 /// A heading, an explanation of what is measured, and the charts.
 #[derive(Debug, Serialize)]
@@ -68,7 +68,7 @@ pub(super) fn extent(interval: Interval) -> [f64; 3] {
 
 /// A line through the middle of each window; windows without a value leave a gap.
 pub(super) fn window_line(
-    trial: &Trial,
+    trial: &TrialSeries,
     value: impl Fn(&Window) -> Option<f64>,
     ink: Ink,
     width: f64,

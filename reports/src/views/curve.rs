@@ -1,5 +1,6 @@
 //! The chart of p95 against throughput, and the rows of `curve.csv`.
 
+use queuebench_model::Unit;
 use queuebench_outputs::{
     chart::{Chart, LoadCurve, LoadLine, LoadPoint, Plot, Width},
     export::csv::CurveRow,
@@ -7,10 +8,9 @@ use queuebench_outputs::{
 
 use super::palette::Palette;
 use crate::{
-    conclusion::{Curves, SubjectCurve},
+    conclusion::{CurvePoint, Curves, SubjectCurve},
     run::Counted,
-    statistics::{CurvePoint, Scale, Unit},
-    text::{millis, or_dash, rate},
+    text::{Scale, millis, or_dash, rate},
     views::chart::estimate,
     words::curve::limit_label,
 };

@@ -6,22 +6,21 @@
 use std::collections::BTreeSet;
 
 use hdrhistogram::Histogram;
-use queuebench_model::{Interval, Subject};
+use queuebench_model::{Direction, Interval, Metric, Unit};
 use queuebench_outputs::{
     chart::Estimate,
     export::{bencher, csv, dashboard, openmetrics},
 };
 
 use crate::{
-    conclusion::Concluded,
+    conclusion::{Concluded, Subject},
     histograms::{Histograms, Kind},
-    run::{Run, durability, provisioner},
-    statistics::{Direction, Metric, Unit},
+    run::{durability, provisioner},
     views::chart::estimate,
 };
 
 /// Every summarized figure, with its subject and phase.
-fn figures(run: &Run) -> impl Iterator<Item = (&Subject, &str, Metric, Interval)> {
+fn figures(run: &Concluded) -> impl Iterator<Item = (&Subject, &str, Metric, Interval)> {
     let mut all = Vec::new();
     for subject in &run.subjects {
         for (phase, summary) in &subject.summary {
@@ -33,7 +32,7 @@ fn figures(run: &Run) -> impl Iterator<Item = (&Subject, &str, Metric, Interval)
 }
 
 /// `swept` has the values of a sweep at this point.
-pub(crate) fn csv_rows<'r>(run: &'r Run, swept: &'r [String]) -> impl Iterator<Item = csv::Row<'r>> {
+pub(crate) fn csv_rows<'r>(run: &'r Concluded, swept: &'r [String]) -> impl Iterator<Item = csv::Row<'r>> {
     figures(run).map(move |(subject, phase, metric, interval)| csv::Row {
         run: &run.id,
         subject: &subject.name,
@@ -48,7 +47,10 @@ pub(crate) fn csv_rows<'r>(run: &'r Run, swept: &'r [String]) -> impl Iterator<I
     })
 }
 
-pub(crate) fn dashboard_entries(run: &Run, direction: Direction) -> impl Iterator<Item = dashboard::Entry> {
+pub(crate) fn dashboard_entries(
+    run: &Concluded,
+    direction: Direction,
+) -> impl Iterator<Item = dashboard::Entry> {
     let wanted = figures(run).filter(move |(_, _, metric, _)| metric.better() == direction);
     wanted.map(|(subject, phase, metric, interval)| {
         // The unit depends only on the metric, so a series keeps its unit when the values change.
@@ -68,7 +70,7 @@ pub(crate) fn dashboard_entries(run: &Run, direction: Direction) -> impl Iterato
     })
 }
 
-pub(crate) fn bencher_measurements(run: &Run) -> impl Iterator<Item = bencher::Measurement> {
+pub(crate) fn bencher_measurements(run: &Concluded) -> impl Iterator<Item = bencher::Measurement> {
     figures(run).filter_map(|(subject, phase, metric, Interval { median, ci95, .. })| {
         // Bencher defines `latency` in nanoseconds and `throughput` in operations per second. The other measures are ours.
         let (measure, factor) = match metric {
@@ -117,7 +119,7 @@ pub(crate) fn openmetrics_run<'r>(run: &'r Concluded, histograms: &Histograms) -
 }
 
 /// The latencies of each measured phase, with all trials merged.
-fn latencies(run: &Run, subject: &Subject, histograms: &Histograms) -> Vec<openmetrics::Latency> {
+fn latencies(run: &Concluded, subject: &Subject, histograms: &Histograms) -> Vec<openmetrics::Latency> {
     let stages = [
         (Kind::Response, "publish"),
         (Kind::EndToEnd, "e2e"),

@@ -3,13 +3,14 @@
 use std::fmt::Write as _;
 
 use indexmap::IndexMap;
-use queuebench_model::Interval;
+use queuebench_model::{Interval, Metric};
 use serde::Serialize;
 
 use crate::{
+    conclusion::{Change, changes},
     run::durability,
     sort::sort_by,
-    statistics::{Metric, Scale, changes, median},
+    text::Scale,
     views::stored::{StoredPoint, StoredRun},
 };
 
@@ -62,15 +63,6 @@ pub struct Point {
     pub version: String,
     /// Median over trials and its interval.
     pub interval: Interval,
-}
-
-/// A lasting change of a figure.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Change {
-    /// Index of the first run after the change.
-    pub at: usize,
-    /// The median after the change divided by the median before it, each taken up to the neighbouring change.
-    pub ratio: f64,
 }
 
 /// The rows of a metric, the longest first.
@@ -137,14 +129,7 @@ impl Row {
     }
 
     fn find_changes(&mut self) {
-        let values = self.medians();
-        let places = changes(&values);
-        let bounds: Vec<usize> =
-            [0].into_iter().chain(places.iter().copied()).chain([values.len()]).collect();
-        let middle = |at: usize| median(&values[bounds[at]..bounds[at + 1]]).unwrap_or(1.0);
-        let all = places.iter().enumerate();
-        self.changes =
-            all.map(|(at, place)| Change { at: *place, ratio: middle(at + 1) / middle(at) }).collect();
+        self.changes = changes(&self.medians());
     }
 
     /// `nats in steady-2k, response p95`.

@@ -3,7 +3,7 @@
 use queuebench_model::Outcome;
 use serde_json::{Map, Value, json};
 
-use crate::{conclusion::Concluded, statistics::trends, words::answer::Answer};
+use crate::{conclusion::Concluded, words::answer::Answer};
 
 /// Adds what the run shows to `summary`, which has the keys of its record.
 pub(crate) fn summary(mut summary: Map<String, Value>, run: &Concluded) -> Map<String, Value> {
@@ -24,7 +24,7 @@ pub(crate) fn summary(mut summary: Map<String, Value>, run: &Concluded) -> Map<S
     }
     summary.extend(run.objective().map(|objective| ("objective".to_owned(), objective.json(run))));
     let mut drift = Vec::new();
-    for trends in trends(run) {
+    for trends in run.trends() {
         for (subject, trend) in &trends.subjects {
             let (name, is_hold) = (&subject.name, trends.is_hold);
             drift.push(

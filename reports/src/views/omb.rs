@@ -1,30 +1,31 @@
 //! The load and the rates of a run, cut up as the OpenMessaging Benchmark (OMB) reports them.
 
 use hdrhistogram::Histogram;
-use queuebench_model::{Phase, Subject, Trial, Window};
+use queuebench_model::{Phase, Window};
 use queuebench_outputs::export::omb::{self, Latencies, Load, Period};
 use serde_json::Value;
 
 use crate::{
+    conclusion::{Concluded, Subject, TrialSeries},
     histograms::{Histograms, Key, Kind, new_histogram},
-    run::{Profile, Run},
+    run::Profile,
 };
 
 /// OMB's reporting period; its chart script spaces the elements this far apart.
 const PERIOD_S: f64 = 10.0;
 
 /// A load has the unpacked histograms of all its trials, so each is made only when it is asked for.
-pub(crate) fn loads(run: &Run, histograms: &Histograms) -> impl Iterator<Item = Load> {
+pub(crate) fn loads(run: &Concluded, histograms: &Histograms) -> impl Iterator<Item = Load> {
     let all = run.subjects.iter().flat_map(move |subject| {
         run.measured_phases().into_iter().map(move |phase| load(run, subject, &phase, histograms))
     });
     all.filter(|load| !load.trials.is_empty())
 }
 
-fn load(run: &Run, subject: &Subject, phase: &str, histograms: &Histograms) -> Load {
+fn load(run: &Concluded, subject: &Subject, phase: &str, histograms: &Histograms) -> Load {
     let Profile { name, as_written: profile, .. } = &run.profile;
     let number = |key: &str| profile["workload"][key].as_u64().unwrap_or(1);
-    let of_trial = |trial: &Trial| {
+    let of_trial = |trial: &TrialSeries| {
         Some(omb::Trial {
             periods: periods(trial, trial.phase(phase)?),
             latencies: latencies(&|kind| {
@@ -55,7 +56,7 @@ fn latencies(find: &dyn Fn(Kind) -> Option<Histogram<u64>>) -> Latencies {
 }
 
 /// One for every ten seconds of a phase, or for the whole phase if it contains no window.
-fn periods(trial: &Trial, phase: &Phase) -> Vec<Period> {
+fn periods(trial: &TrialSeries, phase: &Phase) -> Vec<Period> {
     let windows: Vec<&Window> = trial.windows_within(phase).collect();
     if windows.is_empty() {
         return vec![Period {

@@ -13,11 +13,15 @@ use super::{sections, stages, tables};
 use crate::{
     conclusion::{Concluded, FindingKind},
     histograms::Histograms,
-    run::{Counted, PlannedPhase, Run, WarningCode, only_operation},
-    statistics::message_size,
+    run::{Counted, PlannedPhase, WarningCode},
     text::{distinct, plural, span, unquoted},
     views::{chart::Section, palette::Palette},
-    words::{answer::describe_fault, columns::work_words, summary},
+    words::{
+        answer::describe_fault,
+        columns::work_words,
+        load::{message_size, only_operation},
+        summary,
+    },
 };
 
 /// The page.
@@ -104,7 +108,7 @@ impl Page {
             gates: tables::gates(run),
             pairs: tables::pairs(run, &palette),
             ledger: tables::ledger(run, &palette),
-            operations: run.counted() == Counted::Operations,
+            operations: run.counted == Counted::Operations,
             functions: run.has_functions(),
             faults: tables::faults(run),
             backlog: tables::backlog(run),
@@ -141,7 +145,7 @@ fn notes(notes: &[Note]) -> Vec<Notes> {
 }
 
 /// Describes payload, keys, consumers, work, rates and faults from the profile; empty for a record without a profile.
-pub(super) fn load(run: &Run) -> String {
+pub(super) fn load(run: &Concluded) -> String {
     let workload = &run.profile.as_written["workload"];
     // Show scalars as they are, and tables by their size, count and kind.
     let word = |value: &Value| match value {
@@ -169,7 +173,7 @@ pub(super) fn load(run: &Run) -> String {
     let work = &run.profile.work;
     facts.extend((work.concurrency > 1).then(|| format!("{} workers per consumer", work.concurrency)));
     facts.extend(work_words(run));
-    if run.counted() == Counted::Operations {
+    if run.counted == Counted::Operations {
         facts = Vec::from_iter(only_operation(run).map(|name| format!("operation {name}")));
     }
     // A search runs neither the phases nor the events of its profile.
@@ -202,9 +206,9 @@ pub(super) fn load(run: &Run) -> String {
     facts.join(" · ")
 }
 
-fn workload(run: &Run) -> Vec<String> {
+fn workload(run: &Concluded) -> Vec<String> {
     let mut facts = vec![format!("profile {}", run.profile.name)];
-    if run.counted() == Counted::Messages {
+    if run.counted == Counted::Messages {
         facts.extend(message_size(run, None).map(|(number, unit)| format!("{number} {unit} messages")));
         let count = |key: &str| usize::try_from(run.profile.as_written["workload"][key].as_u64()?).ok();
         if let (Some(producers), Some(consumers)) = (count("producers"), count("consumers")) {
@@ -215,7 +219,7 @@ fn workload(run: &Run) -> Vec<String> {
 }
 
 /// The fewest and the most trials of the subjects that have any, and both in words: `3`, or `3 to 6`.
-fn trial_counts(run: &Run) -> (usize, usize, String) {
+fn trial_counts(run: &Concluded) -> (usize, usize, String) {
     let counts = run.subjects.iter().map(|subject| subject.trials.len()).filter(|count| *count > 0);
     let (fewest, most) = (counts.clone().min().unwrap_or(0), counts.max().unwrap_or(0));
     (fewest, most, if fewest == most { most.to_string() } else { format!("{fewest} to {most}") })
@@ -235,7 +239,7 @@ fn meta(run: &Concluded) -> Vec<String> {
     let mut meta = vec![trials, machine, when(&run.started_at)];
     meta.extend(duration(run));
     // The answer of a curve ends with it.
-    if run.curves().is_none() || run.counted() == Counted::Operations {
+    if run.curves().is_none() || run.counted == Counted::Operations {
         meta.push(delivery_in_words(run));
     }
     meta
@@ -243,7 +247,7 @@ fn meta(run: &Concluded) -> Vec<String> {
 
 fn delivery_in_words(run: &Concluded) -> String {
     let conclusion = run.conclusion();
-    let counted = run.counted();
+    let counted = run.counted;
     let is_broken = conclusion.has(FindingKind::PromiseBroken);
     if run.trials().next().is_none() {
         return "nothing was measured".to_owned();
@@ -276,7 +280,7 @@ pub(super) fn when(stamp: &str) -> String {
         .map_or_else(|_| stamp.to_owned(), |time| time.strftime("%-d %b %Y %H:%M UTC").to_string())
 }
 
-fn duration(run: &Run) -> Option<String> {
+fn duration(run: &Concluded) -> Option<String> {
     let start: jiff::Timestamp = run.started_at.parse().ok()?;
     let end: jiff::Timestamp = run.finished_at.as_ref()?.parse().ok()?;
     let seconds = end.duration_since(start).as_secs();
@@ -306,7 +310,7 @@ fn interval_note(run: &Concluded) -> String {
             format!("Medians over {trials} trials; below each is its 95 % bootstrap confidence interval.")
         }
     };
-    note += match run.counted() {
+    note += match run.counted {
         Counted::Messages if work_words(run).is_empty() => {
             " End to end runs from the moment a message was due until a consumer has it, and publish latency (the \
              response time) until it is acknowledged."

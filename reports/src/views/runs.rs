@@ -1,6 +1,6 @@
 //! The page of several runs side by side, each later run compared with the first.
 
-use queuebench_model::Interval;
+use queuebench_model::{Interval, Metric};
 use queuebench_outputs::chart::{Chart, Curve, Dot, Dots, Plot, Width};
 use serde::Serialize;
 
@@ -10,11 +10,10 @@ use super::{
     tables,
 };
 use crate::{
-    conclusion::Concluded,
+    conclusion::{Concluded, RunComparison},
     histograms::{Histograms, Kind},
     record::ComparisonVerdict,
-    statistics::{Figure, Metric, RunComparison, Scale, comparisons_across, latency_metric, load_of},
-    text::{and, count, distinct, ratio},
+    text::{Figure, Scale, and, count, distinct, ratio},
     views::{
         chart::{Section, estimate, section, tick_of},
         palette::Palette,
@@ -95,7 +94,7 @@ impl Page {
             letters.map(|(letter, (run, histograms))| LabelledRun { letter, run, histograms }).collect();
         let palette = Palette::of(runs.iter().map(|one| one.run));
         let compared: Vec<Compared> =
-            runs.iter().skip(1).map(|one| (one.letter, comparisons_across(runs[0].run, one.run))).collect();
+            runs.iter().skip(1).map(|one| (one.letter, runs[0].run.compared_with(one.run))).collect();
         let phases = distinct(compared.iter().flat_map(|(_, found)| found).map(|c| &c.phase));
         let mut tables = Vec::new();
         for phase in &phases {
@@ -103,7 +102,7 @@ impl Page {
                 let of_phase = found.iter().filter(|c| c.phase == *phase);
                 let rows: Vec<Row> = of_phase.map(|c| row(c, &palette)).collect();
                 if !rows.is_empty() {
-                    let mut phase = format!("{phase}: {}", load_of(runs[0].run, phase));
+                    let mut phase = format!("{phase}: {}", runs[0].run.load_of(phase));
                     if compared.len() > 1 {
                         phase.push_str(&format!(", {letter} against A"));
                     }
@@ -250,7 +249,7 @@ fn percentiles_of(index: usize, phase: &str, runs: &[LabelledRun<'_>], palette: 
     let mut highest = 0.0_f64;
     let step = (1.0 - PALEST) / (runs.len() - 1).max(1) as f64;
     let mut opacity = PALEST;
-    let (kind, latency) = match runs.iter().all(|one| latency_metric(one.run, phase) == Metric::EndToEndP95) {
+    let (kind, latency) = match runs.iter().all(|one| one.run.latency_metric(phase) == Metric::EndToEndP95) {
         true => (Kind::EndToEnd, "End-to-end latency"),
         false => (Kind::Response, "Response time"),
     };

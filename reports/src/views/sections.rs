@@ -1,26 +1,25 @@
 //! The chart sections of the page, in reading order.
 
-use queuebench_model::{Interval, Model, Subject};
+use queuebench_model::{Interval, Metric, Model, NOISE_THRESHOLD, Unit};
 use queuebench_outputs::{
     axis::Axis,
     chart::{Chart, Dot, Dots, Ink, Plot},
 };
 
 use crate::{
-    conclusion::{Concluded, Group, groups},
+    conclusion::{Concluded, Group, Subject},
     histograms::Histograms,
     run::Counted,
-    statistics::{
-        Metric, NOISE_THRESHOLD, Unit, column_scale, consumers_fell_behind, cost_columns, latency_metric,
-        load_of, rate_metric,
-    },
     text::{self, and, bounds, capitalized, count, or_dash, plural},
     views::{
         chart::{Section, estimate, extent, section, tick_of},
         curve,
         palette::Palette,
     },
-    words::columns::{acknowledged_rate_differs, work_words},
+    words::{
+        columns::{acknowledged_rate_differs, work_words},
+        load::column_scale,
+    },
 };
 
 mod capacity;
@@ -41,7 +40,7 @@ pub(super) fn all(
     histograms: &Histograms,
     palette: &Palette,
 ) -> (Option<Section>, Vec<Section>) {
-    let sections = Sections { run, histograms, palette, groups: groups(run) };
+    let sections = Sections { run, histograms, palette, groups: run.groups() };
     let mut drawn: Vec<Section> = Vec::new();
     drawn.extend(sections.capacity());
     drawn.extend(sections.events());
@@ -73,7 +72,7 @@ pub(super) fn all(
 /// The charts of a search or of events, for a run within a run. They need no histograms.
 pub(super) fn of_stage(run: &Concluded, palette: &Palette) -> Option<Section> {
     let histograms = &Histograms::default();
-    let sections = Sections { run, histograms, palette, groups: groups(run) };
+    let sections = Sections { run, histograms, palette, groups: run.groups() };
     sections.capacity().or_else(|| sections.events())
 }
 
@@ -153,7 +152,7 @@ impl Sections<'_> {
         if metric.is_cost() && self.has_short_names() {
             dots.in_a_row = 4;
         }
-        let title = format!("{}, {caption}", self.run.counted().metric(metric));
+        let title = format!("{}, {caption}", self.run.counted.metric(metric));
         let chart = Chart::new(id, &title, "One dot per subject with its interval.", Plot::Dots(dots));
         Some(chart.with_caption(caption).with_data(&["Subject", "Median", "Interval", "Trials"], cells))
     }
@@ -190,14 +189,14 @@ impl Sections<'_> {
 
     fn curve(&self) -> Option<Section> {
         let curves = self.run.curves()?;
-        let explanation = curve::explanation(self.run.counted(), !self.with_work().is_empty());
+        let explanation = curve::explanation(self.run.counted, !self.with_work().is_empty());
         let chart = curve::chart("chart-curve", curve::TITLE, curves, self.palette).with_caption("");
         section("curve", curve::TITLE, &explanation, "one", vec![chart])
     }
 
     fn end_to_end(&self) -> Option<Section> {
         let mut phases = self.run.measured_phases();
-        phases.retain(|phase| latency_metric(self.run, phase) == Metric::EndToEndP95);
+        phases.retain(|phase| self.run.latency_metric(phase) == Metric::EndToEndP95);
         section(
             "end-to-end",
             "End to end, p95",
@@ -218,7 +217,7 @@ impl Sections<'_> {
         let charts = self.by_phase("response", &self.run.measured_phases(), Metric::ResponseP95);
         section(
             "response",
-            if self.run.counted() == Counted::Messages {
+            if self.run.counted == Counted::Messages {
                 "Publish latency (response time), p95"
             } else {
                 "Response time, p95"
@@ -226,8 +225,8 @@ impl Sections<'_> {
             &format!(
                 "From the moment {} was due until its {}, including queueing time. Lower is better. Bars are \
                  confidence intervals; all charts share one scale.",
-                self.run.counted().a(),
-                self.run.counted().answer()
+                self.run.counted.a(),
+                self.run.counted.answer()
             ),
             "three",
             charts,
@@ -240,11 +239,11 @@ impl Sections<'_> {
             .iter()
             .filter(|name| {
                 self.run.phases_named(name).any(|phase| phase.model == Model::Closed || phase.fell_short())
-                    || self.run.subjects.iter().any(|subject| consumers_fell_behind(self.run, subject, name))
+                    || self.run.subjects.iter().any(|subject| subject.consumers_fell_behind(name))
             })
             .cloned()
             .collect();
-        let mut text = match self.run.counted() {
+        let mut text = match self.run.counted {
             Counted::Messages => {
                 "Messages per second that consumers got. The acknowledged rate stands beside it where it differs. Higher is better."
             }
@@ -258,7 +257,7 @@ impl Sections<'_> {
         let mut charts = Vec::new();
         for (index, phase) in shown.iter().enumerate() {
             let caption = self.phase_caption(phase);
-            if self.run.counted() == Counted::Operations {
+            if self.run.counted == Counted::Operations {
                 let id = format!("chart-throughput-{index}");
                 charts.extend(self.dots(&id, &caption, phase, Metric::Throughput, None));
                 continue;
@@ -266,7 +265,7 @@ impl Sections<'_> {
             let metrics = [(Metric::Received, "delivered"), (Metric::Throughput, "acknowledged")];
             let axis = self.shared_axis(std::slice::from_ref(phase), &metrics.map(|(metric, _)| metric));
             let is_shown = |metric: Metric| {
-                metric == rate_metric(self.run, phase) || acknowledged_rate_differs(self.run, phase)
+                metric == self.run.rate_metric(phase) || acknowledged_rate_differs(self.run, phase)
             };
             for (metric, word) in metrics.into_iter().filter(|(metric, _)| is_shown(*metric)) {
                 let id = format!(
@@ -278,12 +277,12 @@ impl Sections<'_> {
             }
         }
         // Put the acknowledged and received charts of a phase side by side.
-        let layout = if self.run.counted() == Counted::Messages { "two" } else { "three" };
+        let layout = if self.run.counted == Counted::Messages { "two" } else { "three" };
         section("throughput", "Throughput", &text, layout, charts)
     }
 
     fn phase_caption(&self, phase: &str) -> String {
-        if self.run.counted() == Counted::Operations {
+        if self.run.counted == Counted::Operations {
             let first = self.run.phases_named(phase).next();
             let load = first.and_then(|first| match (first.model, first.offered_per_s, first.in_flight) {
                 (Model::Open, Some(offered), _) => Some(format!("{}/s", text::rate(offered))),
@@ -294,13 +293,13 @@ impl Sections<'_> {
             });
             return load.map_or_else(|| phase.to_owned(), |load| format!("{phase}: {load}"));
         }
-        let load = load_of(self.run, phase);
+        let load = self.run.load_of(phase);
         let caption = if load.ends_with(phase) { phase.to_owned() } else { format!("{phase}: {load}") };
         caption + &self.with_work()
     }
 
     fn cost(&self) -> Option<Section> {
-        let columns = cost_columns(self.run);
+        let columns = self.run.cost_columns();
         let (cpu, phase) = columns.first()?;
         let mut charts = Vec::new();
         for ((metric, _), id) in
@@ -308,7 +307,7 @@ impl Sections<'_> {
         {
             charts.extend(self.dots(
                 id,
-                &capitalized(&self.run.counted().metric(*metric)),
+                &capitalized(&self.run.counted.metric(*metric)),
                 phase,
                 *metric,
                 None,
@@ -317,7 +316,7 @@ impl Sections<'_> {
         let load = if *cpu == Metric::CpuPerMessage {
             "over a whole trial".to_owned()
         } else {
-            load_of(self.run, phase)
+            self.run.load_of(phase)
         };
         let mut text = format!("What each subject's processes used {load}.");
         let rates = self.run.subjects.iter().filter_map(|subject| subject.figure(phase, Metric::Throughput));

@@ -3,18 +3,16 @@
 use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
-use queuebench_model::{Durability, PhaseSummary, Subject};
+use queuebench_model::{Durability, PhaseSummary};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     conclusion::{
-        Concluded, Ending,
-        gate::canonical_load,
+        Concluded, Ending, Subject,
         sweep::{self, Sweep},
     },
     record::{self, Environment, FORMAT, Verdicts},
-    run::{Run, Skipped},
-    statistics::bootstrap::seed_of,
+    run::Skipped,
     text::{and, distinct, plural},
     words::answer::Answer,
 };
@@ -73,11 +71,11 @@ pub(crate) struct StoredPoint {
 }
 
 impl StoredPoint {
-    fn of(run: &Run, values: Option<String>) -> Self {
+    fn of(run: &Concluded, values: Option<String>) -> Self {
         let faults = distinct(run.trials().flat_map(|trial| &trial.faults).map(|fault| fault.name()));
         let faults = (!faults.is_empty()).then(|| format!("with {}", and(&faults)));
         Self {
-            load: format!("{:016x}", seed_of(0, &[&canonical_load(&run.profile.as_written).to_string()])),
+            load: run.load_id(),
             label: values.into_iter().chain(faults).collect::<Vec<_>>().join(", "),
             durability: run.subjects.iter().map(|it| (it.name.clone(), it.durability)).collect(),
             own: None,
@@ -85,7 +83,7 @@ impl StoredPoint {
     }
 }
 
-fn subjects_of(run: &Run) -> Vec<StoredSubject> {
+fn subjects_of(run: &Concluded) -> Vec<StoredSubject> {
     let stored = |it: &Subject| StoredSubject {
         name: it.name.clone(),
         version: it.version.clone(),

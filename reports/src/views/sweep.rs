@@ -2,6 +2,7 @@
 
 use indexmap::IndexSet;
 use minijinja::{Value, context};
+use queuebench_model::Unit;
 use queuebench_outputs::{
     axis::{Axis, count_tick},
     chart::{Chart, Plot, SweepLine, SweepPlot, Table, Width},
@@ -14,8 +15,7 @@ use crate::{
         gate::Slo,
         sweep::{self, Measure, Point, Slice, Sweep},
     },
-    run::{AckPromise, provisioner},
-    statistics::{Unit, is_limited},
+    run::provisioner,
     text::{and, bounds, capitalized, plural},
     views::{
         chart::{estimate, extent, tick_of, with_direction},
@@ -45,7 +45,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
             place => palette.place(name),
             how => variants(all().map(|(_, it)| format!("{} {}", provisioner(it.provisioner), it.version)).collect()).join(", "),
             is_function => all().any(|(_, it)| it.is_function()),
-            survives => variants(all().map(|(_, it)| AckPromise::of(it).survives()).collect()).join(", or "),
+            survives => variants(all().map(|(_, it)| it.promise.survives()).collect()).join(", or "),
             settings => sweep.settings_of(name, |_| None).unwrap_or_default(),
         }
     });
@@ -130,7 +130,7 @@ fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
     let line = |name: &str| {
         let figure = |point: &Point| {
             let is_doubted =
-                is_limited(point.run.subject(name)?, &measure.phase) || !point.about(name)?.is_sound();
+                point.run.subject(name)?.is_limited(&measure.phase) || !point.about(name)?.is_sound();
             Some((estimate(point.figure(name, measure)?), is_doubted))
         };
         SweepLine {

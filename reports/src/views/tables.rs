@@ -1,23 +1,20 @@
 //! The tables of the page, from the answer to every trial.
 
-use queuebench_model::Subject;
+use queuebench_model::{Metric, Unit};
 use queuebench_outputs::axis::rate_tick;
 use serde::Serialize;
 
 use crate::{
-    conclusion::{Concluded, Judgement, Objective, groups},
-    run::{AckPromise, Counted, Run, provisioner, rate_unit, survives},
-    statistics::{
-        Figure, Metric, Unit, column_scale, consumers_fell_behind, fell_behind, is_leading, is_limited,
-        load_of, megabytes_per_s, ranking_metrics, unsent_share,
-    },
-    text::capitalized,
+    conclusion::{Concluded, Judgement, Objective, Subject},
+    run::{Counted, provisioner, survives},
+    text::{Figure, capitalized},
     views::palette::Palette,
     words::{
         answer::slo_words,
         columns::{CapacityCell, Column, CurveCell, CurveColumn},
         hold,
         key_settings::{key_settings, many_changed_defaults},
+        load::{column_scale, is_leading, megabytes_per_s, rate_unit},
         summary_table::{State, delivery},
         title::description,
         variants::label,
@@ -143,10 +140,10 @@ pub(super) fn answer(run: &Concluded, palette: &Palette) -> AnswerTable {
         verdict: delivery(run, subject),
         promise: promise(run, subject),
     };
-    let groups = groups(run).into_iter().map(|group| AnswerGroup {
+    let groups = run.groups().into_iter().map(|group| AnswerGroup {
         label: capitalized(&group.label),
         survives: survives(group.subjects[0].durability),
-        fsync: AckPromise::of(group.subjects[0]).fsync(),
+        fsync: group.subjects[0].promise.fsync(),
         rows: group.subjects.into_iter().map(row).collect(),
     });
     AnswerTable {
@@ -216,7 +213,7 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
                 rate_unit(run),
                 run.capacity.as_ref().map(slo_words).unwrap_or_default()
             ),
-            brief: format!("highest {}/s", run.counted().many()),
+            brief: format!("highest {}/s", run.counted.many()),
             leads: true,
         },
         Column::Figure(metric, phase) => heading_of_figure(run, *metric, phase),
@@ -258,9 +255,8 @@ pub(super) fn objective(run: &Concluded, objective: &Objective, palette: &Palett
     }
 }
 
-fn heading_of_figure(run: &Run, metric: Metric, phase: &str) -> Heading {
-    let (counted, word, load) =
-        (run.counted(), column_scale(run, phase, metric).word, short_load(run, phase));
+fn heading_of_figure(run: &Concluded, metric: Metric, phase: &str) -> Heading {
+    let (counted, word, load) = (run.counted, column_scale(run, phase, metric).word, short_load(run, phase));
     let unit = match metric {
         Metric::Throughput | Metric::Received => format!("per s, {}", load.trim_start_matches("with ")),
         Metric::CpuPerMessage => format!("{word}/{}, whole trial", counted.one()),
@@ -268,7 +264,7 @@ fn heading_of_figure(run: &Run, metric: Metric, phase: &str) -> Heading {
         Metric::RssPeak => format!("{word} at peak"),
         _ => format!("{word} {load}"),
     };
-    let (events, usual) = ranking_metrics(run);
+    let (events, usual) = run.ranking_metrics();
     let leads = run.capacity.is_none() && events.iter().chain(&usual).any(|(ranked, _)| *ranked == metric);
     Heading {
         title: capitalized(counted.heading(metric)),
@@ -278,30 +274,30 @@ fn heading_of_figure(run: &Run, metric: Metric, phase: &str) -> Heading {
     }
 }
 
-fn short_load(run: &Run, phase: &str) -> String {
+fn short_load(run: &Concluded, phase: &str) -> String {
     if run.capacity.is_some() {
         return "at that rate".to_owned();
     }
     let offered = run.phases_named(phase).find_map(|phase| phase.offered_per_s);
-    match offered.filter(|_| run.counted() == Counted::Messages && !run.rate_varies(phase)) {
+    match offered.filter(|_| run.counted == Counted::Messages && !run.rate_varies(phase)) {
         Some(offered) => format!("at {}", rate_tick(offered)),
-        None => load_of(run, phase),
+        None => run.load_of(phase),
     }
 }
 
 /// A warning label for a figure. Of the figures of one phase, only the leading ones carry it.
-fn flag(run: &Run, subject: &Subject, phase: &str, metric: Metric) -> Option<&'static str> {
+fn flag(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Option<&'static str> {
     if metric == Metric::RssPeak {
         subject.memory_note()
     } else if !is_leading(run, phase, metric) {
         None
-    } else if unsent_share(subject, phase).is_some() {
+    } else if subject.unsent_share(phase).is_some() {
         Some("△ not all were sent")
-    } else if consumers_fell_behind(run, subject, phase) {
+    } else if subject.consumers_fell_behind(phase) {
         Some("△ consumer lag grew")
-    } else if is_limited(subject, phase) {
+    } else if subject.is_limited(phase) {
         Some("△ harness was the limit")
-    } else if fell_behind(subject, phase) {
+    } else if subject.fell_behind(phase) {
         Some("△ fell behind the plan")
     } else {
         None
@@ -324,7 +320,7 @@ fn promise(run: &Concluded, subject: &Subject) -> String {
 }
 
 /// The id of a subject's rows in the table of trials. Another name than that of a measured phase gives the first.
-fn row_id(run: &Run, subject: &Subject, phase: &str) -> String {
+fn row_id(run: &Concluded, subject: &Subject, phase: &str) -> String {
     let subject = run.subjects.iter().position(|other| other.name == subject.name).unwrap_or(0);
     let phase = run.measured_phases().iter().position(|name| name == phase).unwrap_or(0);
     format!("data-{subject}-{phase}")

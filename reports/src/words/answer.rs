@@ -5,12 +5,9 @@
 //! supports it. Every subject appears, with its figure or the reason why it has none. The gravest findings come first: a
 //! fast queue that loses messages has not won.
 
-use queuebench_model::Subject;
-
 use crate::{
-    conclusion::{Concluded, FindingKind, has_high_error_share},
-    run::{Run, WarningCode},
-    statistics::{self, Scaling, headline_phase, load_of, ranking_metrics, scalings},
+    conclusion::{Concluded, FindingKind, Scaling, Subject},
+    run::WarningCode,
     text::and,
     words::{
         curve,
@@ -93,7 +90,7 @@ impl Sentences {
     }
 
     /// All other sentences.
-    pub(crate) fn details(self, run: &Run) -> Vec<String> {
+    pub(crate) fn details(self, run: &Concluded) -> Vec<String> {
         let changes = self.changes.iter().map(Line::to_string).collect();
         [self.findings, changes, self.figures, settings(run, |_| None), skipped(run)].concat()
     }
@@ -148,7 +145,7 @@ fn of_trials(run: &Concluded) -> Sentences {
             ..Sentences::default()
         };
     }
-    let (events, usual) = ranking_metrics(run);
+    let (events, usual) = run.ranking_metrics();
     let mut all = Sentences { headline: Vec::from_iter(faults::effect(run)), ..Sentences::default() };
     // With one subject, what an upgrade did is the whole answer.
     let is_rehearsal =
@@ -193,17 +190,17 @@ fn of_trials(run: &Concluded) -> Sentences {
                 .filter(|_| run.subjects.len() > 1 && !has_curve),
         );
     }
-    all.findings.extend(run.subjects.iter().filter_map(|subject| failover::sentence(run, subject)));
+    all.findings.extend(run.subjects.iter().filter_map(failover::sentence));
     all.findings.extend(clients::sentences(run));
     all.findings.extend(caveats::sentences(run));
     all.findings.extend(run.measured_phases().iter().filter_map(|phase| fell_behind(run, phase)));
-    all.findings.extend(headline_phase(run).and_then(|phase| refused(run, &phase)));
-    all.findings.extend(scalings(run).iter().map(Scaling::words));
+    all.findings.extend(run.headline_phase().and_then(|phase| refused(run, &phase)));
+    all.findings.extend(run.scalings().iter().map(Scaling::words));
     all
 }
 
 /// Each subject's key settings. `fold` may give a few words in place of its list of changed defaults.
-pub(super) fn settings(run: &Run, fold: fn(&Subject) -> Option<String>) -> Vec<String> {
+pub(super) fn settings(run: &Concluded, fold: fn(&Subject) -> Option<String>) -> Vec<String> {
     let sentence = |subject: &Subject| {
         let key = key_settings(run, subject);
         let changed = match fold(subject) {
@@ -222,39 +219,39 @@ fn fell_behind(run: &Concluded, phase: &str) -> Option<String> {
     if run.has_curve_for(phase) {
         return None;
     }
-    let names = names_where(run, &|subject| statistics::fell_behind(subject, phase))?;
-    Some(format!("{names} did not keep up {}.", load_of(run, phase)))
+    let names = names_where(run, &|subject| subject.fell_behind(phase))?;
+    Some(format!("{names} did not keep up {}.", run.load_of(phase)))
 }
 
-fn refused(run: &Run, phase: &str) -> Option<String> {
-    let names = names_where(run, &|subject| has_high_error_share(subject, phase))?;
+fn refused(run: &Concluded, phase: &str) -> Option<String> {
+    let names = names_where(run, &|subject| subject.has_high_error_share(phase))?;
     Some(format!(
         "{names} did not accept all requests {}: the response times cover only accepted requests and are not ranked.",
-        load_of(run, phase)
+        run.load_of(phase)
     ))
 }
 
 /// Names the subjects that meet a condition; `None` if none does.
-fn names_where(run: &Run, condition: &dyn Fn(&Subject) -> bool) -> Option<String> {
+fn names_where(run: &Concluded, condition: &dyn Fn(&Subject) -> bool) -> Option<String> {
     let matching = run.subjects.iter().filter(|subject| condition(subject));
     let names: Vec<&str> = matching.map(|subject| subject.name.as_str()).collect();
     (!names.is_empty()).then(|| and(&names))
 }
 
 /// Names the subjects that started but completed no trial.
-fn unmeasured(run: &Run) -> Vec<String> {
+fn unmeasured(run: &Concluded) -> Vec<String> {
     let without = run.subjects.iter().filter(|subject| subject.trials.is_empty());
     without.map(|subject| format!("{} completed no trial.", subject.name)).collect()
 }
 
 /// Names the skipped subjects that the user expects.
-pub(crate) fn missing(run: &Run) -> Option<String> {
+pub(crate) fn missing(run: &Concluded) -> Option<String> {
     let warnings = run.warnings.iter().filter(|warning| warning.is(WarningCode::Skipped));
     let texts: Vec<_> = warnings.map(|warning| warning.words()).collect();
     (!texts.is_empty()).then(|| format!("{}.", texts.join("; ")))
 }
 
-fn skipped(run: &Run) -> Vec<String> {
+fn skipped(run: &Concluded) -> Vec<String> {
     run.skipped
         .iter()
         .map(|skipped| match skipped.is_unable {

@@ -1,16 +1,13 @@
 //! Chooses the columns of the answer's tables, and names them.
 
-use queuebench_model::Subject;
+use queuebench_model::{Metric, NOISE_THRESHOLD, Unit};
 
 use super::hold;
 use crate::{
-    conclusion::Concluded,
-    run::{Counted, Run, WorkTime},
-    statistics::{
-        Metric, NOISE_THRESHOLD, PhaseMetric, Unit, cost_columns, headline_phase, is_leading, latency_metric,
-        latency_phase, ranking_metrics, rate_metric, throughput_phase,
-    },
+    conclusion::{Concluded, PhaseMetric, Subject},
+    run::{Counted, WorkTime},
     text::with_unit,
+    words::load::is_leading,
 };
 
 mod capacity;
@@ -22,34 +19,34 @@ pub(crate) use curve::{CurveCell, CurveColumn};
 pub(crate) use program::ProgramColumn;
 
 /// The columns of the answer: what a user gets, with the acknowledgement beside it, then CPU and memory.
-pub(crate) fn answer_columns(run: &Run) -> Vec<PhaseMetric> {
-    let (mut columns, _) = ranking_metrics(run);
-    if let Some(phase) = latency_phase(run) {
-        let metrics: &[Metric] = match latency_metric(run, &phase) {
+pub(crate) fn answer_columns(run: &Concluded) -> Vec<PhaseMetric> {
+    let (mut columns, _) = run.ranking_metrics();
+    if let Some(phase) = run.latency_phase() {
+        let metrics: &[Metric] = match run.latency_metric(&phase) {
             Metric::EndToEndP95 => &[Metric::EndToEndP95, Metric::EndToEndP99, Metric::ResponseP95],
             _ => &[Metric::ResponseP95, Metric::ResponseP99],
         };
         columns.extend(metrics.iter().map(|metric| (*metric, phase.clone())));
     }
-    if let Some(phase) = throughput_phase(run).or_else(|| headline_phase(run)) {
-        columns.push((rate_metric(run, &phase), phase.clone()));
+    if let Some(phase) = run.throughput_phase().or_else(|| run.headline_phase()) {
+        columns.push((run.rate_metric(&phase), phase.clone()));
         if acknowledged_rate_differs(run, &phase) {
             columns.push((Metric::Throughput, phase));
         }
     }
     let is_bytes = |metric: &Metric| matches!(metric, Metric::DiskPerMessage | Metric::NetworkPerMessage);
-    columns.extend(cost_columns(run).into_iter().filter(|(metric, _)| !is_bytes(metric)));
+    columns.extend(run.cost_columns().into_iter().filter(|(metric, _)| !is_bytes(metric)));
     columns
 }
 
 /// Whether a subject acknowledged clearly more or less in a phase than each of its consumer groups got.
-pub(crate) fn acknowledged_rate_differs(run: &Run, phase: &str) -> bool {
+pub(crate) fn acknowledged_rate_differs(run: &Concluded, phase: &str) -> bool {
     let differs = |subject: &Subject| {
         let delivered = subject.median(phase, Metric::Received)? / run.profile.consumer_groups as f64;
         let acknowledged = subject.median(phase, Metric::Throughput)?;
         Some((acknowledged - delivered).abs() > NOISE_THRESHOLD * acknowledged)
     };
-    rate_metric(run, phase) == Metric::Received
+    run.rate_metric(phase) == Metric::Received
         && run.subjects.iter().any(|subject| differs(subject) == Some(true))
 }
 
@@ -77,7 +74,7 @@ impl Column {
             // A curve has the latencies and the rates.
             if run.curves().is_some()
                 && !metric.is_cost()
-                && !ranking_metrics(run).0.contains(&(metric, phase.clone()))
+                && !run.ranking_metrics().0.contains(&(metric, phase.clone()))
             {
                 continue;
             }
@@ -130,7 +127,7 @@ impl Counted {
 }
 
 /// Describes what consumers do with a message, like `5ms of work` and `10% of attempts failing`.
-pub(crate) fn work_words(run: &Run) -> Vec<String> {
+pub(crate) fn work_words(run: &Concluded) -> Vec<String> {
     let work = run.profile.work.clone();
     let time = work.time.map(|time| match time {
         WorkTime::Fixed(time) => format!("{time} of work"),

@@ -1,14 +1,13 @@
 //! Words the curves: who has the lowest p95 in which range, where each subject falls behind, and what its hold showed.
 
 use indexmap::IndexMap;
-use queuebench_model::StepLimit;
+use queuebench_model::{StepLimit, Unit};
 
 use super::answer::Line;
 use crate::{
-    conclusion::{Concluded, Curves, DeliveryState, Range, RangeRanking, SubjectCurve},
+    conclusion::{Concluded, CurvePoint, Curves, DeliveryState, Range, RangeRanking, SubjectCurve},
     run::Counted,
-    statistics::{CurvePoint, Scale, Unit},
-    text::{and, capitalized, rate, span},
+    text::{Scale, and, capitalized, rate, span},
 };
 
 /// The answer of a run with a curve. Its first sentence is the result, and the others follow in a lighter type.
@@ -214,7 +213,7 @@ fn none_lost(run: &Concluded) -> Option<String> {
     let is_proven = subjects
         .iter()
         .all(|subject| subject.state == DeliveryState::NoneLost && subject.not_received() == 0);
-    (is_proven && run.counted() == Counted::Messages).then(|| "No message was lost.".to_owned())
+    (is_proven && run.counted == Counted::Messages).then(|| "No message was lost.".to_owned())
 }
 
 /// What puts the curves in doubt.

@@ -1,12 +1,12 @@
 //! Words what each fault cost, as measured from the messages: a small table, and a clause for its finding.
 
-use queuebench_model::{MessagesHit, Subject};
+use queuebench_model::MessagesHit;
 use queuebench_outputs::summary::SummaryTable;
 
 use super::{answer::describe_fault, findings::fault_noun};
 use crate::{
     conclusion::{
-        Concluded,
+        Concluded, Subject,
         faults::{FaultResult, Lack, Unrecovered},
     },
     run::Counted,
@@ -87,7 +87,7 @@ pub(crate) fn table(run: &Concluded) -> Option<SummaryTable> {
     if rows.is_empty() {
         return None;
     }
-    let hit = format!("{} hit", run.counted().many());
+    let hit = format!("{} hit", run.counted.many());
     let head = ["subject and fault", "outage", &hit, "longest delay", "recovery"].map(str::to_owned);
     Some(SummaryTable {
         right_aligned: vec![false, true, true, true, true],
@@ -154,13 +154,14 @@ mod tests {
 
     use crate::{
         answer::answer,
-        conclusion::{Conclusion, FindingKind, gate::Gate},
+        conclusion::{
+            Conclusion, FindingKind,
+            gate::Gate,
+            samples::{frozen, play},
+        },
         record::Run,
         sample,
-        statistics::{
-            fault_cost::tests::{frozen, play},
-            summarize,
-        },
+        statistics::summarize,
         terminal::summary_within,
     };
 

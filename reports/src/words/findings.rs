@@ -3,13 +3,12 @@
 use std::fmt;
 
 use indexmap::IndexMap;
-use queuebench_model::Stage;
+use queuebench_model::{Metric, Stage};
 
 use super::answer::{Line, noun};
 use crate::{
     conclusion::{Detail, Finding, FindingKind, Gathered, StageCount},
-    statistics::{Metric, Scale},
-    text::{and, capitalized, count},
+    text::{Scale, and, capitalized, count},
     words::answer::drift::drift_words,
 };
 

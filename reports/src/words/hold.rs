@@ -1,30 +1,26 @@
 //! The figures of a hold in the table of the answer, and the note on how long its figures were measured.
 
-use queuebench_model::{Hold, Quantity, Subject};
+use queuebench_model::{Hold, Metric, Quantity, Unit};
 
 use crate::{
-    conclusion::Concluded,
-    run::Run,
-    statistics::{
-        LONG_S, Metric, Unit, column_scale, headline_phase, latency_metric, median, rate_metric,
-        throughput_phase,
-    },
+    conclusion::{Concluded, LONG_S, Subject},
     text::{at_rate, bounds, significant, span},
+    words::load::column_scale,
 };
 
-fn holds(run: &Run) -> impl Iterator<Item = &Hold> {
+fn holds(run: &Concluded) -> impl Iterator<Item = &Hold> {
     run.subjects.iter().flat_map(|subject| &subject.hold).filter(|hold| !hold.figures.is_empty())
 }
 
 /// Like ` at 800/s`, if all subjects were held at one rate.
-fn shared_rate(run: &Run) -> Option<String> {
+fn shared_rate(run: &Concluded) -> Option<String> {
     let mut holds = holds(run);
     let first = at_rate(holds.next()?.offered_per_s);
     holds.all(|hold| at_rate(hold.offered_per_s) == first).then_some(first)
 }
 
 /// Like `held 120 s at 800/s`, or `held 30 s to 120 s`; `None` without a hold.
-pub(crate) fn held(run: &Run) -> Option<String> {
+pub(crate) fn held(run: &Concluded) -> Option<String> {
     holds(run).next()?;
     let (shortest, longest) = bounds(holds(run).map(|hold| hold.trend.length_s));
     let [shortest, longest] = [shortest, longest].map(span);
@@ -37,10 +33,10 @@ pub(crate) fn held(run: &Run) -> Option<String> {
 }
 
 /// Whether the hold's figure stands beside a column: memory, and what the held phase measures.
-pub(crate) fn has_column(run: &Run, phase: &str, metric: Metric) -> bool {
+pub(crate) fn has_column(run: &Concluded, phase: &str, metric: Metric) -> bool {
     holds(run).any(|hold| {
-        let is_measured = metric == latency_metric(run, phase) && hold.offered_per_s.is_some()
-            || metric == rate_metric(run, phase) && throughput_phase(run).as_deref() == Some(phase);
+        let is_measured = metric == run.latency_metric(phase) && hold.offered_per_s.is_some()
+            || metric == run.rate_metric(phase) && run.throughput_phase().as_deref() == Some(phase);
         metric == Metric::RssPeak || hold.trend.phase == phase && is_measured
     })
 }
@@ -48,7 +44,7 @@ pub(crate) fn has_column(run: &Run, phase: &str, metric: Metric) -> bool {
 /// A subject's held figure in the unit of the column beside it, and a word on its drift or disturbance. The figure
 /// names its rate unless the heading does.
 pub(crate) fn cell(
-    run: &Run,
+    run: &Concluded,
     subject: &Subject,
     phase: &str,
     metric: Metric,
@@ -73,21 +69,20 @@ pub(crate) fn burst_note(run: &Concluded) -> Option<String> {
     let has_events = !run.profile.work.events.is_empty()
         || run.trials().any(|trial| !trial.faults.is_empty() || trial.backlog.is_some());
     if let Some(curves) = run.curves() {
-        let steps_s = curves.points().map(|point| point.median(|step| step.length_s));
-        let length = span(median(&Vec::from_iter(steps_s))?);
+        let length = span(curves.step_length_s()?);
         let note =
             format!("Each rate lasted {length} in a trial; --hold 2m checks that the highest one lasts.");
-        return run.subjects.iter().all(|subject| subject.stages.holds.is_empty()).then_some(note);
+        return run.subjects.iter().all(|subject| subject.holds.is_empty()).then_some(note);
     }
     if run.compared != "queues" || run.capacity.is_some() || has_events || run.objective().is_some() {
         return None;
     }
-    let phase = throughput_phase(run).or_else(|| headline_phase(run))?;
+    let phase = run.throughput_phase().or_else(|| run.headline_phase())?;
     let length_s = run.length_s(run.phases_named(&phase).next()?);
-    let figures = if throughput_phase(run).is_some() { "Throughput" } else { "Latency" };
+    let figures = if run.throughput_phase().is_some() { "Throughput" } else { "Latency" };
     let rest = if held(run).is_some() {
         "“held” is one long trial"
-    } else if run.subjects.iter().any(|subject| !subject.stages.holds.is_empty()) {
+    } else if run.subjects.iter().any(|subject| !subject.holds.is_empty()) {
         "the hold did not finish"
     } else {
         "--hold 2m shows whether they last"

@@ -1,29 +1,27 @@
 //! Picks the few settings that decide a subject's figures.
 
-use queuebench_model::Subject;
-
 use crate::{
-    run::{AckPromise, Run, Tuning},
+    conclusion::{Concluded, Subject},
     text::count,
 };
 
 /// Flushing, replication, batching, ids and the client, as a list in words.
-pub(crate) fn key_settings(run: &Run, subject: &Subject) -> String {
+pub(crate) fn key_settings(run: &Concluded, subject: &Subject) -> String {
     if subject.is_embedded() || subject.is_function() {
         return String::new();
     }
     let stated = if subject.is_durability_stated { " (as stated by you)" } else { "" };
     // A pipeline's record does not hold the settings of its queue.
     let others_wait = !subject.backend.starts_with("pipeline")
-        && run.subjects.iter().any(|other| Tuning::of(other).linger_ms.is_some());
+        && run.subjects.iter().any(|other| other.tuning.linger_ms.is_some());
     let batch =
         |most| if most == 1 { "no batches".to_owned() } else { format!("batches up to {}", count(most)) };
-    let tuning = Tuning::of(subject).clone();
+    let tuning = subject.tuning.clone();
     let queue = tuning.queue;
     // Only PostgreSQL's stock client has pools. A commit that notifies cannot share its flush with another.
     let notifies_in_each_commit = tuning.pool_size.is_some() && queue.poll_interval_ms.is_none();
     let facts = [
-        Some(format!("{}{stated}", AckPromise::of(subject).facts())),
+        Some(format!("{}{stated}", subject.promise.facts())),
         queue.is_leader_only.then(|| "leader only (acks = 1), not idempotent".to_owned()),
         queue.has_share_groups.then(|| "share groups (preview client)".to_owned()),
         queue.kind.map(|kind| match queue.extension_version {

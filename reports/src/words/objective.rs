@@ -1,13 +1,11 @@
 //! Who meets the objective, with how much headroom and at what cost: as sentences and JSON.
 
 use indexmap::IndexMap;
-use queuebench_model::{CapacityLimit, Subject, Verdict};
+use queuebench_model::{CapacityLimit, Metric, Verdict};
 use serde_json::{Value, json};
 
 use crate::{
-    conclusion::{Concluded, Judgement, Miss, Objective, gate::Slo},
-    run::Run,
-    statistics::Metric,
+    conclusion::{Concluded, Judgement, Miss, Objective, Subject, gate::Slo},
     text::{and, rate, significant},
     words::answer::Sentences,
 };
@@ -56,11 +54,11 @@ impl Objective {
         sentences.findings.splice(0..0, self.explanations(run));
     }
 
-    fn headline(&self, run: &Run, all: &[Judged<'_>]) -> String {
+    fn headline(&self, run: &Concluded, all: &[Judged<'_>]) -> String {
         let mut groups = IndexMap::<_, Vec<String>>::new();
         let is_met_by_any = all.iter().any(|(_, judgement)| judgement.verdict == Verdict::Met);
         for &(subject, judgement) in all {
-            let what = self.what(subject, judgement, is_met_by_any);
+            let what = self.what(run, subject, judgement, is_met_by_any);
             groups.entry((judgement.verdict, what)).or_default().push(name((subject, judgement)));
         }
         let clause = |((verdict, what), names): (&(Verdict, String), &Vec<String>)| {
@@ -73,9 +71,9 @@ impl Objective {
             format!("{} {} {what}", and(names), if names.len() == 1 { one } else { many })
         };
         let clauses = groups.iter().map(clause).collect::<Vec<_>>().join("; ");
-        let load = match &self.phases(run)[..] {
+        let load = match &run.judged_phases()[..] {
             [one] if !run.rate_varies(one) => {
-                format!("At {} {}/s", rate(self.rate_per_s), run.counted().many())
+                format!("At {} {}/s", rate(self.rate_per_s), run.counted.many())
             }
             // Each miss names its own phase.
             [_, _, ..] if !is_met_by_any => return clauses + ".",
@@ -86,7 +84,7 @@ impl Objective {
     }
 
     /// What follows the verb of a subject's verdict. `is_named` says that the sentence has the objective already.
-    fn what(&self, subject: &Subject, judgement: &Judgement, is_named: bool) -> String {
+    fn what(&self, run: &Concluded, subject: &Subject, judgement: &Judgement, is_named: bool) -> String {
         let whole = if is_named { "it".to_owned() } else { self.words() };
         let Miss { place, conditions, reason } = &judgement.miss;
         let place = place.as_ref().map(|place| format!(" {place}")).unwrap_or_default();
@@ -97,7 +95,12 @@ impl Objective {
             Verdict::Missed => whole + &place,
             Verdict::NotJudged => whole,
             Verdict::CutShort => {
-                let cause = subject.cut_short().map(|cause| format!(" ({cause})")).unwrap_or_default();
+                let cause = run
+                    .about(subject)
+                    .cut_short
+                    .as_ref()
+                    .map(|cause| format!(" ({cause})"))
+                    .unwrap_or_default();
                 format!("before a verdict on {whole}{cause}")
             }
         }
@@ -145,12 +148,14 @@ impl Objective {
     }
 
     pub(super) fn usage(&self, subject: &Subject) -> Usage {
-        let per_s = |metric| Some(self.median(subject, metric)? * self.median(subject, Metric::Throughput)?);
+        let per_s = |metric| {
+            Some(subject.median(&self.phase, metric)? * subject.median(&self.phase, Metric::Throughput)?)
+        };
         Usage {
             cpu_cores: per_s(Metric::PhaseCpuPerMessage)
                 .or_else(|| per_s(Metric::CpuPerMessage))
                 .map(|us| us / 1e6),
-            rss_peak_bytes: self.median(subject, Metric::RssPeak),
+            rss_peak_bytes: subject.median(&self.phase, Metric::RssPeak),
             disk_bytes_per_s: per_s(Metric::DiskPerMessage),
         }
     }
@@ -183,9 +188,9 @@ impl Objective {
                 "highest_per_s": highest,
                 "headroom": highest.map(|highest| highest / self.rate_per_s),
                 "limited_by": found.map(|(_, limit)| limit),
-                "holds": Vec::from_iter(subject.stages.holds.iter().filter(|hold| hold.length_s > 0.0)),
+                "holds": Vec::from_iter(subject.holds.iter().filter(|hold| hold.length_s > 0.0)),
                 "cpu_cores": usage.cpu_cores,
-                "client_cpu_cores": self.client_cores(subject),
+                "client_cpu_cores": subject.client_cores(&self.phase),
                 "rss_peak_bytes": usage.rss_peak_bytes,
                 "disk_bytes_per_s": usage.disk_bytes_per_s,
             })

@@ -1,7 +1,7 @@
 //! Says how throughput grows with the number of processors, and what limits it.
 
 use crate::{
-    statistics::{Point, Scaling},
+    conclusion::{Scaling, ScalingPoint},
     text::{plural, rate, significant},
 };
 
@@ -21,7 +21,7 @@ impl Scaling {
         };
         let grown = best.per_s / first.per_s;
         let backend = &self.backend;
-        let processors = |point: &Point| plural(point.processors as usize, "processor");
+        let processors = |point: &ScalingPoint| plural(point.processors as usize, "processor");
         let (few, many) = (processors(first), processors(best));
         let (few_per_s, many_per_s) = (rate(first.per_s), rate(best.per_s));
         let mut words = if best.processors == first.processors {
@@ -54,7 +54,7 @@ impl Scaling {
     }
 
     /// Describes the bottleneck on this machine.
-    fn limit(&self, best: &Point) -> String {
+    fn limit(&self, best: &ScalingPoint) -> String {
         let cores = f64::from(self.cores.max(1));
         let all = if self.cores == 1 { "core".to_owned() } else { format!("{} cores", self.cores) };
         match best.cores_used {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use queuebench_model::Subject;
+use queuebench_model::Metric;
 use queuebench_outputs::summary::{self, Log, Note, Summary, SummaryTable, Weight};
 
 use super::{
@@ -13,9 +13,8 @@ use super::{
     title::title,
 };
 use crate::{
-    conclusion::{Caveat, Concluded, FindingKind, LogQuote, is_routine, place},
+    conclusion::{Caveat, Concluded, FindingKind, LogQuote, Subject, is_routine, place},
     run::{Warning, WarningCode},
-    statistics::Metric,
     text::{count, plural, without_log},
 };
 
@@ -81,7 +80,7 @@ pub(super) fn note_text(run: &Concluded, warning: &Warning) -> String {
 
 fn unanswered(run: &Concluded, subject: &Subject) -> Option<String> {
     let name = &subject.name;
-    let things = run.counted().many();
+    let things = run.counted.many();
     match run.about(subject).counts.unknown {
         0 => run
             .finding(subject, FindingKind::Rejections)
@@ -89,7 +88,7 @@ fn unanswered(run: &Concluded, subject: &Subject) -> Option<String> {
         unknown => Some(format!(
             "{name} left {} {} without a clear answer, and so without a response time.",
             count(unknown),
-            if unknown == 1 { run.counted().one() } else { things }
+            if unknown == 1 { run.counted.one() } else { things }
         )),
     }
 }
@@ -103,7 +102,7 @@ fn breach(run: &Concluded, subject: &Subject, warning: &Warning) -> Option<Strin
     Some(format!(
         "{} broke its {} in {} of {}{further}.",
         subject.name,
-        run.counted().promise(),
+        run.counted.promise(),
         breach.trials,
         plural(subject.trials.len(), "trial")
     ))

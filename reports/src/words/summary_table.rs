@@ -2,18 +2,18 @@
 
 use std::fmt;
 
-use queuebench_model::Subject;
+use queuebench_model::{Metric, Unit};
 use queuebench_outputs::summary::SummaryTable;
 use serde::Serialize;
 
 use crate::{
-    conclusion::{Concluded, DeliveryState, Finding, FindingKind, groups},
-    run::{AckPromise, Counted, provisioner},
-    statistics::{Metric, Unit, brief_load, column_scale, is_leading, is_limited},
+    conclusion::{Concluded, DeliveryState, Finding, FindingKind, Subject},
+    run::{Counted, provisioner},
     text::{count, or_dash, with_unit},
     words::{
         columns::{CapacityCell, Column, CurveColumn},
         hold,
+        load::{brief_load, column_scale, is_leading},
     },
 };
 
@@ -27,7 +27,7 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         return objective.table(run);
     }
     let columns = Column::all(run, is_shown);
-    let verdict = if run.counted() == Counted::Messages { "delivery" } else { "verdict" };
+    let verdict = if run.counted == Counted::Messages { "delivery" } else { "verdict" };
     let mut head = vec!["subject".to_owned()];
     head.extend(columns.iter().map(|column| heading(run, column)));
     if run.has_functions() {
@@ -45,7 +45,7 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         let mut cells = vec![(subject.name.clone(), if subject.is_function() { String::new() } else { how })];
         cells.extend(columns.iter().map(|column| cell(run, subject, column)));
         if !subject.is_function() {
-            cells.push((AckPromise::of(subject).brief(), String::new()));
+            cells.push((subject.promise.brief(), String::new()));
         }
         cells.push((delivery(run, subject).to_string(), String::new()));
         cells
@@ -54,16 +54,16 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         right_aligned: (0..head.len()).map(|at| (1..=columns.len()).contains(&at)).collect(),
         head,
         secondary: (1..=columns.len()).filter(is_secondary).collect(),
-        rows: groups(run).into_iter().flat_map(|group| group.subjects).map(row).collect(),
+        rows: run.groups().into_iter().flat_map(|group| group.subjects).map(row).collect(),
         // A capacity keeps its smaller text, which may say "at least".
         intervals_from: 1 + usize::from(run.capacity.is_some()),
     }
 }
 
 fn heading(run: &Concluded, column: &Column) -> String {
-    let short = |metric, phase| run.counted().short_heading(metric, column_scale(run, phase, metric).word);
+    let short = |metric, phase| run.counted.short_heading(metric, column_scale(run, phase, metric).word);
     match column {
-        Column::Capacity => format!("highest {}/s", run.counted().many()),
+        Column::Capacity => format!("highest {}/s", run.counted.many()),
         Column::Figure(metric @ (Metric::CpuPerMessage | Metric::RssPeak), phase) => short(*metric, phase),
         Column::Figure(metric, phase) => format!("{} {}", short(*metric, phase), brief_load(run, phase)),
         Column::Held(metric, phase) => {
@@ -83,7 +83,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
         Column::Figure(metric, phase) => subject.figure(phase, *metric).map(|interval| {
             let figure = column_scale(run, phase, *metric).figure(&interval);
             let note = subject.memory_note().filter(|_| *metric == Metric::RssPeak).map(str::to_owned);
-            let is_capped = metric.unit() == Unit::PerSecond && is_limited(subject, phase);
+            let is_capped = metric.unit() == Unit::PerSecond && subject.is_limited(phase);
             (format!("{}{}", if is_capped { "≥" } else { "" }, figure.value), note.or(figure.interval))
         }),
         Column::Held(metric, phase) => {

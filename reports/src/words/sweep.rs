@@ -1,16 +1,15 @@
 //! The answer of a sweep: where the winner changes, where the objective is met, and how each subject's figure moves.
 
 use indexmap::IndexMap;
-use queuebench_model::Verdict;
+use queuebench_model::{Direction, Verdict};
 
 use crate::{
     conclusion::{
-        DeliveryState, Lead, consumer_limit, groups, leads,
+        DeliveryState, Lead,
         sweep::{Measure, Point, Slice, Sweep, label},
     },
     run::Counted,
-    statistics::{Direction, Scale, load_of, median},
-    text::{and, capitalized, distinct},
+    text::{Scale, and, capitalized, distinct},
     words::{
         answer::{Answer, COMPARISONS_MAX, Line, joined, missing, noun},
         curve,
@@ -95,7 +94,7 @@ impl Sweep {
             all.extend(self.changes_across(&measure));
         }
         let is_ranked = all.iter().any(|(topic, _)| (Topic::Change..=Topic::Tie).contains(topic));
-        if !is_ranked && self.each().any(|run| groups(run).len() > 1) {
+        if !is_ranked && self.each().any(|run| run.groups().len() > 1) {
             all.push((
                 Topic::Aside,
                 "The subjects make different promises, so they are not ranked.".to_owned(),
@@ -158,7 +157,7 @@ impl Sweep {
         let mut found = IndexMap::<_, Vec<&str>>::new();
         for name in self.subjects() {
             let limit = |Point { run, values, .. }: &Point| {
-                Some((label(&self.axes, values), consumer_limit(run, run.subject(name)?)?))
+                Some((label(&self.axes, values), run.subject(name)?.consumer_limit()?))
             };
             if let Some(limit) = self.points.iter().rev().find_map(limit) {
                 found.entry(limit).or_default().push(name);
@@ -215,11 +214,11 @@ impl Sweep {
     fn along(&self, axis: usize, points: &[&Point], measure: &Measure, fixed: &str) -> Vec<(Topic, String)> {
         let mut by_promise = IndexMap::<_, Vec<(usize, Lead)>>::new();
         for (at, point) in points.iter().enumerate() {
-            for (promise, lead) in leads(&point.run, &measure.phase, measure.metric) {
+            for (promise, lead) in point.run.leads(&measure.phase, measure.metric) {
                 by_promise.entry(promise).or_default().push((at, lead));
             }
         }
-        let has_several = by_promise.len() > 1 || points.iter().any(|point| groups(&point.run).len() > 1);
+        let has_several = by_promise.len() > 1 || points.iter().any(|point| point.run.groups().len() > 1);
         let (key, values, title) = (&self.axes[axis].key, &self.axes[axis].values, self.title(measure));
         let sentence = |(promise, leads): (&str, Vec<(usize, Lead)>)| {
             let mut places = IndexMap::<_, Vec<usize>>::new();
@@ -268,7 +267,7 @@ impl Sweep {
                 return Some(format!("{name} has {} at {from}", shown(first)));
             }
             if self.each().filter_map(|run| run.subject(name)).any(|it| it.ignored_keys.contains(&axis.key)) {
-                let usual = median(&line.iter().map(|(_, value)| *value).collect::<Vec<_>>())?;
+                let usual = Self::usual(slice, name, measure)?;
                 return Some(format!("{name}, to which the key does not apply, has {}", shown(usual)));
             }
             let best = line.iter().map(|(_, value)| *value).fold(0.0, f64::max);
@@ -356,8 +355,8 @@ impl Sweep {
     /// `end-to-end p95 at 2,000 messages/s`. It names the phase where the load differs between points.
     pub(crate) fn title(&self, Measure { metric, phase }: &Measure) -> String {
         let runs = self.each().filter(|run| run.measured_phases().contains(phase));
-        let loads: Vec<String> = runs.map(|run| load_of(run, phase)).collect();
-        let noun = noun(*metric).replace(Counted::Messages.one(), self.whole.counted().one());
+        let loads: Vec<String> = runs.map(|run| run.load_of(phase)).collect();
+        let noun = noun(*metric).replace(Counted::Messages.one(), self.whole.counted.one());
         match distinct(&loads)[..] {
             [load] => format!("{noun} {load}"),
             _ if self.each().all(|run| run.measured_phases().len() < 2) => noun,

@@ -1,9 +1,9 @@
 //! The title of a report, and the line that says what each subject is.
 
-use queuebench_model::Subject;
+use queuebench_model::Fault;
 
 use crate::{
-    conclusion::Concluded,
+    conclusion::{Concluded, Subject},
     run::WarningCode,
     text::{and, capitalized, rate},
 };
@@ -33,7 +33,7 @@ pub(crate) fn title(run: &Concluded) -> String {
         if names.len() > 1 { "at their highest rates" } else { "at its highest rate" }
     } else if run.objective().is_some() {
         "against an objective"
-    } else if run.trials().any(|trial| !trial.upgrades.is_empty()) {
+    } else if run.trials().any(|trial| trial.faults.iter().any(Fault::is_upgrade)) {
         "through an upgrade"
     } else if run.trials().any(|trial| !trial.faults.is_empty()) {
         "under faults"

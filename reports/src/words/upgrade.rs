@@ -1,11 +1,10 @@
 //! Words what an upgrade or a rollback did to the load.
 
-use queuebench_model::{Subject, UpgradeLatency};
+use queuebench_model::{Unit, UpgradeLatency};
 
 use crate::{
-    conclusion::{Concluded, UpgradeResult},
-    statistics::{Scale, Unit, median},
-    text::{and, count, span},
+    conclusion::{Concluded, Subject, UpgradeResult},
+    text::{Scale, and, count, span},
     words::fault_cost::time,
 };
 
@@ -69,9 +68,7 @@ pub(super) fn details(run: &Concluded, subject: &Subject) -> Vec<String> {
             ),
         });
     }
-    if let Some(seconds) =
-        median(&Vec::from_iter(subject.trials.iter().filter_map(|trial| trial.extension_s)))
-    {
+    if let Some(seconds) = subject.extension_s() {
         sentences.push(format!(
             "The load of {name} went on {} longer than planned, until after its last member was back.",
             span(seconds)

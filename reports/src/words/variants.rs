@@ -1,13 +1,13 @@
 //! Subjects of one backend are *variants* of each other. Each is labelled by what differs between them.
 
 use indexmap::{IndexMap, IndexSet};
-use queuebench_model::Subject;
+use queuebench_model::Unit;
 use serde_json::Value;
 
 use crate::{
-    run::{Run, provisioner},
-    statistics::{Scale, Unit},
-    text::unquoted,
+    conclusion::{Concluded, Subject},
+    run::provisioner,
+    text::{Scale, unquoted},
 };
 
 /// A label names at most so many differences. The page's settings have all.
@@ -31,14 +31,14 @@ fn kind(subject: &Subject) -> (&str, Vec<&String>) {
 }
 
 /// The variants of each backend that has several, in the order in which the user named them.
-pub(crate) fn families(run: &Run) -> Vec<Vec<&Subject>> {
+pub(crate) fn families(run: &Concluded) -> Vec<Vec<&Subject>> {
     let mut all = IndexMap::<_, Vec<_>>::new();
     run.subjects.iter().for_each(|subject| all.entry(kind(subject)).or_default().push(subject));
     all.into_values().filter(|family| family.len() > 1).collect()
 }
 
 /// Like `2.11.3` or `io-threads = 4`. `None` if no subject of its backend differs from it.
-pub(crate) fn label(run: &Run, subject: &Subject) -> Option<String> {
+pub(crate) fn label(run: &Concluded, subject: &Subject) -> Option<String> {
     let family: Vec<_> = run.subjects.iter().filter(|other| kind(other) == kind(subject)).collect();
     let (mut words, (server, version)) = (Vec::new(), release(subject));
     if family.iter().any(|other| release(other).0 != server) {
@@ -86,7 +86,7 @@ fn choices(subject: &Subject) -> IndexMap<String, String> {
     ];
     all.extend(of_server.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
     // Keys with a dot hold what the server or the harness reported.
-    for (key, value) in subject.recorded.settings.iter().filter(|(key, _)| !key.contains('.')) {
+    for (key, value) in subject.settings.iter().filter(|(key, _)| !key.contains('.')) {
         flatten(key, value, &mut all);
     }
     all

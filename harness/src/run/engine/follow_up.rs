@@ -1,10 +1,10 @@
 //! The stages that follow from a point's first answer: the search for headroom, and the hold.
 
 use queuebench_model::{Capacity, HoldResult, Verdict};
+use queuebench_reports::conclusion::Curve;
 use queuebench_reports::hold::{HOLD_FOLDER, attach};
 use queuebench_reports::objective::HEADROOM_FOLDER;
 use queuebench_reports::run::{Run, Warning, WarningCode};
-use queuebench_reports::statistics::Curve;
 
 use super::journal::summarized;
 use super::schedule::{Holds, Ladder, Schedule, Searches, lasted};

@@ -7,12 +7,11 @@ use anyhow::Context as _;
 use queuebench_model::histograms::Histograms;
 use queuebench_model::{DeliveryVerdict, Stage, Subject};
 use queuebench_reports::answer::answer;
-use queuebench_reports::conclusion::{add_consistency, summarize};
+use queuebench_reports::conclusion::{add_consistency, add_stall_warnings, summarize};
 use queuebench_reports::folder::{REPORT_FILE, RunFolder};
 use queuebench_reports::gate::judge_growth;
 use queuebench_reports::render;
 use queuebench_reports::run::{Run, Skipped, Warning, WarningCode};
-use queuebench_reports::statistics::add_stall_warnings;
 
 use super::RunReport;
 use super::schedule::{Keep, Purpose};

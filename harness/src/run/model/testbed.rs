@@ -7,9 +7,9 @@ use queuebench_model::{
     Delivery, Durability, Fault, FaultKind, Latency, LoadVerdict, MessageTimes, Metered, Provisioner,
     ServerLimit, Stage, Subject, Trial, Victim, ViolationKind, Window,
 };
+use queuebench_reports::conclusion::measure_faults;
 use queuebench_reports::record::{self, Calibration};
 use queuebench_reports::run::{Run, Warning};
-use queuebench_reports::statistics::measure_faults;
 use tokio_util::sync::CancellationToken;
 
 use super::case::{Case, Harm, Mishap, RATE_OF_50_MIB, Truth};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use queuebench_model::{self as model, Durability, Failover, Fault, Trial, Upgrade};
-use queuebench_reports::statistics::measure_faults;
+use queuebench_reports::conclusion::measure_faults;
 use queuebench_testcontainers::{Disk, FaultError, Running, StartError};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

@@ -3,12 +3,13 @@
 //! Three trials of one rate seldom prove a difference. So the rates at which one subject has the lowest median are judged
 //! together. A subject that keeps up beats one that does not, whatever their latencies.
 
+use queuebench_model::{Direction, TRIALS_MIN};
 use serde::Serialize;
 
 use super::{SubjectCurve, rates};
 use crate::{
+    conclusion::statistics::{CurvePoint, Rule, judge},
     record::ComparisonVerdict,
-    statistics::{CurvePoint, Direction, Rule, TRIALS_MIN, judge},
     text::bounds,
 };
 
@@ -190,7 +191,7 @@ mod tests {
     use rand_pcg::Pcg64;
 
     use super::*;
-    use crate::{run::Run, sample, statistics::Curve};
+    use crate::{conclusion::statistics::Curve, run::Run, sample};
 
     const RATES: [f64; 8] = [2e3, 5e3, 1e4, 2e4, 3e4, 4e4, 5e4, 1e5];
 

@@ -1,11 +1,13 @@
 //! Finds the speeds that do not last: a subject that falls behind its load, and a figure that drifts.
 
-use queuebench_model::{Quantity, Stage};
+use queuebench_model::{Metric, Quantity, Stage};
 
 use crate::{
-    conclusion::finding::{Detail, Finding, FindingKind},
+    conclusion::{
+        finding::{Detail, Finding, FindingKind},
+        statistics::{self, trends},
+    },
     run::Run,
-    statistics::{self, Metric, trends},
 };
 
 /// One for each subject and phase.
@@ -65,12 +67,12 @@ mod tests {
 
     use super::*;
     use crate::{
-        conclusion::Conclusion,
-        record, sample,
-        statistics::{
-            drift::tests::{long_run, sawtooth},
-            summarize,
+        conclusion::{
+            Conclusion,
+            statistics::drift::tests::{long_run, sawtooth},
         },
+        record, sample,
+        statistics::summarize,
     };
 
     fn sentences(run: &record::Run, kind: FindingKind) -> Vec<String> {

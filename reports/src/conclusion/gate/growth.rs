@@ -6,9 +6,9 @@
 use queuebench_model::{Trial, Window};
 
 use crate::{
+    conclusion::statistics::{Levels, median, step_ranges},
     record::GateResult,
     run::Run,
-    statistics::{Levels, median, step_ranges},
 };
 
 /// The relative growth that is allowed.
@@ -93,11 +93,12 @@ mod tests {
 
     /// Judges a phase of a hundred seconds.
     fn holds(rss_bytes: impl Fn(u64) -> Option<u64>) -> Option<bool> {
-        let mut trial = Run::decode(&crate::statistics::drift::tests::long_run(100, |_| [1.0; 3]))
-            .subjects
-            .remove(0)
-            .trials
-            .remove(0);
+        let mut trial =
+            Run::decode(&crate::conclusion::statistics::drift::tests::long_run(100, |_| [1.0; 3]))
+                .subjects
+                .remove(0)
+                .trials
+                .remove(0);
         trial
             .series
             .windows

@@ -1,9 +1,9 @@
 //! The value that a gate judges, and how well it is known.
 
-use queuebench_model::{Stage, Subject, condition::LedgerCount};
+use queuebench_model::{Metric, Stage, Subject, condition::LedgerCount};
 
 use super::total;
-use crate::statistics::{Metric, by_round, is_lower_bound, median, unsent_share};
+use crate::conclusion::statistics::{by_round, is_lower_bound, median, unsent_share};
 
 /// Whether a trial failed or ended early, so that every count is only a lower bound.
 fn lacks_trials(subject: &Subject) -> bool {

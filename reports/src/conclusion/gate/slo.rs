@@ -3,14 +3,11 @@
 use std::{fmt, str::FromStr};
 
 use queuebench_model::{
-    Provisioner,
+    Metric, Provisioner, Unit,
     condition::{self, Operator, ParseGateError},
 };
 
-use crate::{
-    record,
-    statistics::{Metric, Scale, Unit},
-};
+use crate::{record, text::Scale};
 
 /// `METRIC OP VALUE` in gate syntax: `response_p99_us < 5ms`.
 #[derive(Clone, Debug, PartialEq)]

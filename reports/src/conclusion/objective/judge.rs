@@ -4,15 +4,19 @@
 //! whole load and keep its promise.
 
 use queuebench_model::{
-    HoldResult, Model, Phase, Subject, Trial, growth_of_backlog, recovery::may_hide_outage,
+    HoldResult, Metric, Model, Phase, Subject, Trial, Unit, growth_of_backlog, recovery::may_hide_outage,
 };
 
 use super::{Assessment, Miss, Objective, Verdict, phases_of};
 use crate::{
-    conclusion::{consumers, gate::Slo, how_cut},
+    conclusion::{
+        consumers,
+        gate::Slo,
+        how_cut,
+        statistics::{by_round, failed_shares, is_limited, is_lower_bound},
+    },
     run::{Counted, Run, WarningCode},
-    statistics::{Metric, Scale, Unit, by_round, failed_shares, is_limited, is_lower_bound},
-    text::{rate, span},
+    text::{Scale, rate, span},
 };
 
 fn in_most_trials(subject: &Subject, phase: &str, applies: impl Fn(&Trial, &Phase) -> bool) -> bool {

@@ -1,7 +1,9 @@
 //! Who leads a ranking, as values that can be followed from one point of a sweep to the next.
 
+use queuebench_model::Metric;
+
 use super::{Entry, Group, Ranker, standing::Standing};
-use crate::{run::Run, statistics::Metric};
+use crate::run::Run;
 
 /// The result of one ranking.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +23,7 @@ pub(crate) enum Lead {
 
 /// The lead for each promise that has rivals, with the words that name the promise. A subject that promises more and
 /// beats a whole group leads that group.
-pub(crate) fn leads(run: &Run, phase: &str, metric: Metric) -> Vec<(&'static str, Lead)> {
+pub(in crate::conclusion) fn leads(run: &Run, phase: &str, metric: Metric) -> Vec<(&'static str, Lead)> {
     let ranker = Ranker { run, phase, metric };
     let (groups, _) = ranker.groups();
     let lead = |(conditions, group): &Group<'_>| {

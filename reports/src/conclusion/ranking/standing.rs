@@ -1,7 +1,9 @@
 //! The result of a ranking: who stands where in each group of equals.
 
+use queuebench_model::Metric;
+
 use super::{Entry, Group, Ranker, Unranked};
-use crate::{conclusion::Conditions, run::Run, statistics::Metric};
+use crate::conclusion::{Concluded, Conditions};
 
 /// All subjects by one metric in one phase.
 pub(crate) struct Ranking<'r> {
@@ -42,7 +44,8 @@ pub(crate) enum Standing {
 }
 
 impl<'r> Ranking<'r> {
-    pub(crate) fn of(run: &'r Run, phase: &'r str, metric: Metric) -> Self {
+    pub(crate) fn of(concluded: &'r Concluded, phase: &'r str, metric: Metric) -> Self {
+        let run = &*concluded.run;
         let ranker = Ranker { run, phase, metric };
         let (groups, unranked) = ranker.groups();
         let refusing = run.subjects.iter().filter(|subject| ranker.refuses(subject));

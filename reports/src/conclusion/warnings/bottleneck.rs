@@ -3,7 +3,7 @@
 use queuebench_model::{Bottleneck, Subject};
 
 use crate::{
-    statistics::{is_limited, measured_as},
+    conclusion::statistics::{is_limited, measured_as},
     text::capitalized,
 };
 

@@ -1,11 +1,11 @@
 //! Differences in setup between runs shown side by side.
 
 use indexmap::{IndexMap, IndexSet};
-use queuebench_model::Subject;
 use serde_json::Value;
 
 use super::LabelledRun;
 use crate::{
+    conclusion::Subject,
     run::{durability, provisioner},
     text::{and, or_dash, unquoted},
     views::tables,
@@ -44,10 +44,9 @@ pub(super) fn differences(runs: &[LabelledRun<'_>]) -> Vec<Vec<String>> {
         differ(format!("{name}: started"), of(&|subject| provisioner(subject.provisioner).to_owned()));
         differ(format!("{name}: survives"), of(&|subject| durability(subject.durability).to_owned()));
         let keys: IndexSet<&String> =
-            subjects.iter().flatten().flat_map(|subject| subject.recorded.settings.keys()).collect();
+            subjects.iter().flatten().flat_map(|subject| subject.settings.keys()).collect();
         for key in keys {
-            let value =
-                |subject: &Subject| or_dash(subject.recorded.settings.get(key).map(ToString::to_string));
+            let value = |subject: &Subject| or_dash(subject.settings.get(key).map(ToString::to_string));
             differ(format!("{name}: {key}"), of(&value));
         }
     }

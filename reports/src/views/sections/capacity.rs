@@ -1,6 +1,6 @@
 //! Latency against rate, from the trials of a capacity search.
 
-use queuebench_model::{Capacity, CapacitySearch, LoadVerdict, Probe, ProbeKind};
+use queuebench_model::{Capacity, CapacitySearch, LoadVerdict, Metric, Probe, ProbeKind, Unit};
 use queuebench_outputs::chart::{Chart, Estimate, LoadCurve, LoadLine, LoadPoint, Plot, Table, Width};
 
 use super::Sections;
@@ -8,8 +8,7 @@ use crate::{
     conclusion::gate::Slo,
     run::Counted,
     sort::sort_by,
-    statistics::{Metric, Scale, Unit},
-    text::{capitalized, count, millis, or_dash, rate},
+    text::{Scale, capitalized, count, millis, or_dash, rate},
     views::chart::{Section, section},
     words::answer::slo_words,
 };
@@ -17,7 +16,7 @@ use crate::{
 impl Sections<'_> {
     pub(super) fn capacity(&self) -> Option<Section> {
         let search = self.run.capacity.as_ref()?;
-        let (metric, limit_us) = shown(search, self.run.counted());
+        let (metric, limit_us) = shown(search, self.run.counted);
         let line = |capacity: &Capacity| LoadLine {
             name: capacity.subject.clone(),
             ink: self.palette.ink(&capacity.subject),
@@ -32,7 +31,7 @@ impl Sections<'_> {
             lines,
             own_delay_us: Vec::new(),
             limit_us,
-            rate_title: format!("{} offered per second", self.run.counted().many()),
+            rate_title: format!("{} offered per second", self.run.counted.many()),
             legend: ["met the objective", "missed it"],
         };
         let title = format!("{} against throughput", metric.title());
@@ -43,7 +42,7 @@ impl Sections<'_> {
             table: table(search, metric),
             ..chart.with_caption(&capitalized(&title)).with_widths(Width::BOTH)
         };
-        let promise = match self.run.counted() {
+        let promise = match self.run.counted {
             Counted::Messages => "every message arrives",
             Counted::Operations if self.run.has_functions() => "no call fails unless it allows that",
             Counted::Operations if self.run.subjects.iter().any(|it| it.backend == "cluster") => {

@@ -1,6 +1,6 @@
 //! Rate, latency, memory and disk over a hold or a long phase.
 
-use queuebench_model::Quantity;
+use queuebench_model::{Quantity, Unit};
 use queuebench_outputs::{
     axis::{Axis, Tick, latency_tick, rate_tick, trimmed},
     chart::{Chart, Line, Timeline},
@@ -8,8 +8,8 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
-    statistics::{Scale, Trends, Unit, load_of, throughput_phase, trends},
-    text::{bounds, capitalized, distinct, significant},
+    conclusion::{Subject, Trends},
+    text::{Scale, bounds, capitalized, distinct, significant},
     views::chart::{Section, section},
     words::answer::{drift::quantity_title, drifts},
 };
@@ -17,9 +17,9 @@ use crate::{
 impl Sections<'_> {
     /// The charts of each phase begin with the figure that its load tests, and with those that drifted.
     pub(super) fn drift(&self) -> Option<Section> {
-        let (all, mut charts) = (trends(self.run), Vec::new());
+        let (all, mut charts) = (self.run.trends(), Vec::new());
         for (index, trends) in all.iter().enumerate() {
-            let is_saturated = throughput_phase(self.run).as_ref() == Some(&trends.subjects[0].1.phase);
+            let is_saturated = self.run.throughput_phase().as_ref() == Some(&trends.subjects[0].1.phase);
             let tested = if is_saturated { Quantity::Rate } else { Quantity::Latency };
             let drifts = || trends.subjects.iter().flat_map(|(_, trend)| trend.drifts());
             let mut quantities = Quantity::ALL;
@@ -33,7 +33,7 @@ impl Sections<'_> {
         Some(Section { findings, ..section("drift", "Under a lasting load", text, "pair", charts)? })
     }
 
-    fn trend(&self, index: usize, trends: &Trends<'_>, quantity: Quantity) -> Option<Chart> {
+    fn trend(&self, index: usize, trends: &Trends<&Subject>, quantity: Quantity) -> Option<Chart> {
         let steps = trends.subjects.iter().flat_map(|(_, trend)| &trend.steps);
         let scale = Scale::of(quantity.unit(), steps.filter_map(|step| quantity.of(step)));
         // Plot bytes in the displayed unit, so that the ticks are round numbers.
@@ -54,7 +54,7 @@ impl Sections<'_> {
             format!("{}{unit} {}", capitalized(quantity_title(quantity, first.end_to_end)), trends.place());
         let rates: Vec<_> = trends.subjects.iter().map(|(subject, _)| trends.at_rate(subject)).collect();
         let load = match distinct(&rates)[..] {
-            [""] => load_of(self.run, &first.phase),
+            [""] => self.run.load_of(&first.phase),
             [rate] => rate.trim_start().to_owned(),
             _ => "each at its own rate".to_owned(),
         };

@@ -1,6 +1,6 @@
 //! The timeline of a run with faults, consumer events or a backlog.
 
-use queuebench_model::{Fate, Phase, Quantity, Subject, Trial, Window};
+use queuebench_model::{Fate, Phase, Quantity, Unit, Window};
 use queuebench_outputs::{
     axis::{Axis, count_tick, latency_tick, rate_tick},
     chart::{Band, Ink, Marks, Timeline},
@@ -8,10 +8,10 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
+    conclusion::{Subject, TrialSeries},
     run::Counted,
     sort::sort_by,
-    statistics::{Scale, Unit},
-    text::{and, bounds, capitalized, count, whole},
+    text::{Scale, and, bounds, capitalized, count, whole},
     views::chart::{Section, section, window_line},
     words::answer::{describe_fault, drift::quantity_title, where_messages_lie},
 };
@@ -37,7 +37,7 @@ impl Sections<'_> {
         bands.iter().find(|band| band.ink == Ink::Fault)?;
         let phases = || shown.iter().flat_map(|(_, trial)| &trial.phases);
         let end_to_end =
-            self.run.counted() == Counted::Messages && phases().any(|phase| phase.end_to_end_us.count > 0);
+            self.run.counted == Counted::Messages && phases().any(|phase| phase.end_to_end_us.count > 0);
         let timeline = |tick, figure: &dyn Fn(&Window, f64) -> Option<f64>| {
             let lines = shown.iter().map(|(subject, trial)| {
                 let (window_s, end_s) = (trial.series.window_s, end_of(trial));
@@ -83,7 +83,7 @@ impl Sections<'_> {
         Some(Section { findings, ..section("events", "The timeline", &text, "pair", charts)? })
     }
 
-    fn bands(&self, shown: &[(&Subject, &Trial)]) -> Vec<Band> {
+    fn bands(&self, shown: &[(&Subject, &TrialSeries)]) -> Vec<Band> {
         let mut faults: Vec<(Band, &str, Vec<&str>)> = Vec::new();
         for (subject, trial) in shown {
             for fault in &trial.faults {
@@ -128,14 +128,10 @@ impl Sections<'_> {
             }
         }
         // Without this, the end of the load would look like another outage.
-        let load_end_s = |trial: &Trial| {
+        let load_end_s = |trial: &TrialSeries| {
             let last = trial.phases.last()?;
             // A rolling fault prolongs the load.
-            Some(if trial.extension_s.is_some() {
-                last.end_s
-            } else {
-                last.start_s + self.run.length_s(last)
-            })
+            Some(if trial.is_extended { last.end_s } else { last.start_s + self.run.length_s(last) })
         };
         let load_s = bounds(shown.iter().filter_map(|(_, trial)| load_end_s(trial))).1;
         let end_s = bounds(shown.iter().map(|(_, trial)| end_of(trial))).1;
@@ -146,14 +142,14 @@ impl Sections<'_> {
 }
 
 /// Orders trials by the gravest fate of their messages. A trial without any comes last.
-fn gravity(trial: &Trial) -> (bool, Option<Fate>) {
+fn gravity(trial: &TrialSeries) -> (bool, Option<Fate>) {
     let gravest = trial.evidence.as_ref().and_then(|it| it.gravest());
     (gravest.is_none(), gravest)
 }
 
 /// The end of the load, or of the deliveries that came well after it. The window in which the load ends is only partly
 /// filled, and would look like an outage.
-fn end_of(trial: &Trial) -> f64 {
+fn end_of(trial: &TrialSeries) -> f64 {
     let load_s = bounds(trial.phases.iter().map(|phase| phase.end_s)).1;
     let late = trial
         .series
@@ -164,7 +160,7 @@ fn end_of(trial: &Trial) -> f64 {
 }
 
 /// A row for each fate of the trial's messages whose times are known.
-fn marks_of(name: &str, trial: &Trial, ink: Ink) -> Vec<Marks> {
+fn marks_of(name: &str, trial: &TrialSeries, ink: Ink) -> Vec<Marks> {
     let Some(evidence) = &trial.evidence else { return Vec::new() };
     let row = |fate: Fate| Marks {
         label: format!("{name}: {} {}", count(evidence.count(fate)), fate.word()),

@@ -1,6 +1,6 @@
 //! Node failures in a cluster: time to detect them, to agree on the new assignment, and to rejoin.
 
-use queuebench_model::{Failover, Subject};
+use queuebench_model::Failover;
 use queuebench_outputs::{
     axis::{Axis, Tick, count_tick, latency_tick},
     chart::{Chart, Dots, Estimate, Plot, Table},
@@ -8,14 +8,14 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
-    statistics::{FailoverFigure, failover_median, failovers},
+    conclusion::{FailoverFigure, Subject},
     text::{count, or_dash, significant},
     views::chart::{Section, section},
 };
 
 impl Sections<'_> {
     pub(super) fn failovers(&self) -> Option<Section> {
-        if !self.run.subjects.iter().any(|subject| failovers(subject).next().is_some()) {
+        if !self.run.subjects.iter().any(|subject| subject.failovers().next().is_some()) {
             return None;
         }
         let charts = FailoverFigure::ALL.into_iter().map(|figure| self.failover_chart(figure)).collect();
@@ -35,14 +35,19 @@ impl Sections<'_> {
         // Plot times in microseconds, the unit of the latency axes.
         let (factor, tick): (f64, Tick) =
             if figure == FailoverFigure::Moved { (1.0, count_tick) } else { (1e-6, latency_tick) };
-        let row = |subject| {
-            let interval = failover_median(self.run, subject, figure);
+        let row = |subject: &Subject| {
+            let interval = subject.failover_median(figure);
             let text = interval
                 .map_or_else(|| "did not happen".to_owned(), |interval| words(figure, interval.median));
             self.dot(subject, interval, factor, text)
         };
-        let rows: Vec<_> =
-            self.run.subjects.iter().filter(|subject| failovers(subject).next().is_some()).map(row).collect();
+        let rows: Vec<_> = self
+            .run
+            .subjects
+            .iter()
+            .filter(|subject| subject.failovers().next().is_some())
+            .map(row)
+            .collect();
         let highest =
             rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values).fold(0.0, f64::max);
         let dots = Dots { axis: Axis::linear(0.0, highest * 1.12), ..Dots::new(rows, tick) };
@@ -80,7 +85,7 @@ impl Sections<'_> {
         };
         let rows = self.run.subjects.iter().flat_map(|subject| {
             let row = &row;
-            failovers(subject).map(move |(trial, failover)| row(subject, trial, failover))
+            subject.failovers().map(move |(trial, failover)| row(subject, trial, failover))
         });
         Table::new(&format!("{}, death by death", caption(figure)), &head, rows)
     }

@@ -1,6 +1,6 @@
 //! Chooses the charts of the first screen by what the run was asked.
 
-use queuebench_model::{Interval, Subject};
+use queuebench_model::{Interval, Metric, Unit};
 use queuebench_outputs::{
     axis::Axis,
     chart::{Chart, Dots, Plot, Width},
@@ -8,14 +8,10 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
-    conclusion::Objective,
-    statistics::{
-        Metric, Scale, Unit, column_scale, is_limited, latency_metric, latency_phase, load_of, rate_metric,
-        throughput_phase, trends,
-    },
-    text::{at_rate, capitalized, or_dash},
+    conclusion::{Objective, Subject},
+    text::{Scale, at_rate, capitalized, or_dash},
     views::chart::{Section, extent, section, tick_of, with_direction},
-    words::{answer::noun, hold},
+    words::{answer::noun, hold, load::column_scale},
 };
 
 /// One figure of each subject.
@@ -46,7 +42,7 @@ impl Sections<'_> {
         }
         // A single subject has nobody to be compared with but itself over time.
         let lasts = self.run.subjects.len() == 1
-            && trends(self.run).first().is_some_and(|it| {
+            && self.run.trends().first().is_some_and(|it| {
                 it.is_hold || it.subjects.iter().any(|(_, trend)| !trend.drifts().is_empty())
             });
         if let Some(drift) = drawn.iter_mut().find(|section| lasts && section.id == "drift") {
@@ -66,9 +62,9 @@ impl Sections<'_> {
         Figures {
             metric,
             scale: column_scale(self.run, phase, metric),
-            load: load_of(self.run, phase) + &self.with_work(),
+            load: self.run.load_of(phase) + &self.with_work(),
             intervals,
-            are_limited: subjects.iter().map(|subject| is_limited(subject, phase)).collect(),
+            are_limited: subjects.iter().map(|subject| subject.is_limited(phase)).collect(),
             limit,
             is_held: false,
         }
@@ -99,10 +95,10 @@ impl Sections<'_> {
 
     /// p95 beside throughput.
     fn comparison(&self) -> Option<Section> {
-        let steady = latency_phase(self.run)?;
-        let highest = throughput_phase(self.run).unwrap_or_else(|| steady.clone());
+        let steady = self.run.latency_phase()?;
+        let highest = self.run.throughput_phase().unwrap_or_else(|| steady.clone());
         let (subjects, headings) = self.grouped();
-        let all = [(latency_metric(self.run, &steady), steady), (rate_metric(self.run, &highest), highest)]
+        let all = [(self.run.latency_metric(&steady), steady), (self.run.rate_metric(&highest), highest)]
             .map(|(metric, phase)| self.figures(&subjects, &phase, metric, None));
         self.side_by_side("latency", "p95 and throughput", &subjects, &headings, all.into())
     }
@@ -147,7 +143,7 @@ impl Sections<'_> {
             let noun = if metric == Metric::Received {
                 noun(metric).to_owned()
             } else {
-                self.run.counted().metric(metric)
+                self.run.counted.metric(metric)
             };
             let title = format!("{} {}", capitalized(&noun), figures.load);
             let caption = if limit.is_some() { title.clone() } else { with_direction(&title, metric) };

@@ -1,7 +1,7 @@
 //! Latency in depth: by percentile, by part, by rate.
 
 use hdrhistogram::Histogram;
-use queuebench_model::Subject;
+use queuebench_model::{Metric, Unit};
 use queuebench_outputs::{
     axis::{Axis, percent_tick},
     chart::{Chart, Curve, Part, Parts, Plot, Width},
@@ -9,10 +9,10 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
+    conclusion::Subject,
     histograms::Kind,
     run::Counted,
-    statistics::{Metric, Scale, Unit, headline_phase, latency_metric, latency_phase, load_of, pooled},
-    text::{and, count, millis, or_dash, significant},
+    text::{Scale, and, count, millis, or_dash, significant},
     views::chart::{Section, section},
 };
 
@@ -24,7 +24,7 @@ const STEPS_PER_DECADE: i32 = 24;
 impl Sections<'_> {
     pub(super) fn by_percentile(&self) -> Vec<Section> {
         let phases = self.run.measured_phases();
-        let first = headline_phase(self.run).or_else(|| phases.first().cloned());
+        let first = self.run.headline_phase().or_else(|| phases.first().cloned());
         let first = first.and_then(|first| phases.iter().position(|phase| *phase == first)).unwrap_or(0);
         let mut large = Vec::new();
         let mut small = Vec::new();
@@ -42,7 +42,7 @@ impl Sections<'_> {
             &format!(
                 "All counted trials together: the share of {} on the horizontal axis took at most the time on the \
                  vertical axis. Each step to the right is ten times rarer. Lower is better.",
-                self.run.counted().many()
+                self.run.counted.many()
             ),
             "one",
             large,
@@ -52,7 +52,7 @@ impl Sections<'_> {
     }
 
     fn percentiles_of(&self, index: usize, phase: &str, widths: &'static [Width]) -> Option<Chart> {
-        let (kind, latency) = match latency_metric(self.run, phase) {
+        let (kind, latency) = match self.run.latency_metric(phase) {
             Metric::EndToEndP95 => (Kind::EndToEnd, "End-to-end latency"),
             _ => (Kind::Response, "Response time"),
         };
@@ -60,7 +60,7 @@ impl Sections<'_> {
             .run
             .subjects
             .iter()
-            .filter_map(|subject| Some((subject, pooled(self.histograms, subject, phase, kind)?)))
+            .filter_map(|subject| Some((subject, subject.pooled(self.histograms, phase, kind)?)))
             .collect();
         let highest = rarest(merged.iter().map(|(_, histogram)| histogram.len()).max()?);
         let curves: Vec<Curve> = merged
@@ -74,7 +74,7 @@ impl Sections<'_> {
         let id = format!("chart-percentiles-{index}");
         let description = "One curve per subject on an axis where each step to the right is ten times rarer.";
         let levels = [0.5, 0.75, 0.9, 0.95, 0.99, 0.999, 0.9999, 0.99999];
-        let mut head = vec!["Subject".to_owned(), self.run.counted().title().to_owned()];
+        let mut head = vec!["Subject".to_owned(), self.run.counted.title().to_owned()];
         head.extend(levels.iter().map(|level| format!("{} ms", percent_tick(*level))));
         head.push("max ms".to_owned());
         let rows = merged.iter().map(|(subject, histogram)| {
@@ -92,10 +92,10 @@ impl Sections<'_> {
     }
 
     pub(super) fn parts(&self) -> Option<Section> {
-        let phase = latency_phase(self.run)?;
+        let phase = self.run.latency_phase()?;
         let mut kinds =
             vec![("response", Kind::Response), ("service", Kind::Service), ("lag", Kind::ScheduleLag)];
-        let explained = if self.run.counted() == Counted::Messages {
+        let explained = if self.run.counted == Counted::Messages {
             kinds.push(("end to end", Kind::EndToEnd));
             "Response = due to acknowledged; service = sent to acknowledged; lag = due to sent, the harness's own \
              share; end to end = due to received by the consumer."
@@ -108,7 +108,7 @@ impl Sections<'_> {
             .iter()
             .map(|subject| {
                 let part = |(name, kind)| {
-                    let merged = pooled(self.histograms, subject, &phase, kind);
+                    let merged = subject.pooled(self.histograms, &phase, kind);
                     let us = merged.map(|merged| [0.5, 0.95, 0.99].map(|level| us_at(&merged, level)));
                     Part { name, us: us.map(|us| (us, Scale::alone(Unit::Microseconds, us[1]))) }
                 };
@@ -141,7 +141,7 @@ impl Sections<'_> {
         section(
             "parts",
             "Where the time goes",
-            &format!("p50 to p99 with a dot at p95, {}. {explained}", load_of(self.run, &phase)),
+            &format!("p50 to p99 with a dot at p95, {}. {explained}", self.run.load_of(&phase)),
             "four",
             charts,
         )

@@ -1,6 +1,6 @@
 //! What happened over time: small multiples of latency, cores and backlog.
 
-use queuebench_model::{Fault, Phase, Subject, Trial, Window};
+use queuebench_model::{Fault, Metric, Phase, Window};
 use queuebench_outputs::{
     axis::{Axis, Tick, count_tick, latency_tick, trimmed},
     chart::{Band, Chart, Ink, Line, Panel, Plot},
@@ -8,8 +8,8 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
+    conclusion::{Subject, TrialSeries},
     sort::sort_by,
-    statistics::{Metric, latency_metric, latency_phase},
     text::{or_dash, plural, significant},
     views::chart::{Section, section, window_line},
 };
@@ -75,7 +75,7 @@ impl Sections<'_> {
 
     /// Whether the latency that leads is that of the consumers.
     fn is_end_to_end(&self) -> bool {
-        latency_phase(self.run).is_some_and(|phase| latency_metric(self.run, &phase) == Metric::EndToEndP95)
+        self.run.latency_phase().is_some_and(|phase| self.run.latency_metric(&phase) == Metric::EndToEndP95)
     }
 
     pub(super) fn over_time(&self) -> Option<Section> {
@@ -177,10 +177,10 @@ impl Sections<'_> {
     }
 
     /// Each subject's trial with the median p95 in the headline phase.
-    pub(super) fn shown_trials(&self) -> Vec<(&Subject, &Trial)> {
-        let phase = latency_phase(self.run);
+    pub(super) fn shown_trials(&self) -> Vec<(&Subject, &TrialSeries)> {
+        let phase = self.run.latency_phase();
         let is_end_to_end = self.is_end_to_end();
-        let p95 = |trial: &Trial| {
+        let p95 = |trial: &TrialSeries| {
             let found = phase.as_ref().and_then(|name| trial.phase(name));
             found.map_or(
                 0.0,
@@ -191,9 +191,9 @@ impl Sections<'_> {
             .subjects
             .iter()
             .filter_map(|subject| {
-                let mut trials: Vec<&Trial> =
+                let mut trials: Vec<&TrialSeries> =
                     subject.trials.iter().filter(|trial| !trial.series.windows.is_empty()).collect();
-                let is_calm = |trial: &&Trial| !trial.phases.iter().any(|phase| phase.is_left_out);
+                let is_calm = |trial: &&TrialSeries| !trial.phases.iter().any(|phase| phase.is_left_out);
                 if trials.iter().any(is_calm) {
                     trials.retain(is_calm);
                 }
@@ -210,7 +210,7 @@ impl Sections<'_> {
         id: &str,
         what: &str,
         column: (&str, Figure),
-        shown: &[(&Subject, &Trial)],
+        shown: &[(&Subject, &TrialSeries)],
     ) -> Vec<Chart> {
         let axis: fn(&[f64]) -> Axis = |values| from_zero(values, 1.0);
         let theme = Theme { id, what, axis, tick: count_tick, columns: &[column], factor: 1.0 };
@@ -223,8 +223,8 @@ impl Sections<'_> {
     fn panels(
         &self,
         theme: &Theme<'_>,
-        shown: &[(&Subject, &Trial)],
-        lines: impl Fn(&Subject, &Trial) -> Vec<Line>,
+        shown: &[(&Subject, &TrialSeries)],
+        lines: impl Fn(&Subject, &TrialSeries) -> Vec<Line>,
     ) -> Vec<Chart> {
         let lines: Vec<_> = shown.iter().map(|(subject, trial)| lines(subject, trial)).collect();
         let values: Vec<f64> = lines.iter().flatten().flat_map(Line::values).collect();
@@ -274,13 +274,13 @@ impl Theme<'_> {
 }
 
 /// Seconds from a trial's start to its last phase or window.
-fn end_of(trial: &Trial) -> f64 {
+fn end_of(trial: &TrialSeries) -> f64 {
     let windows = trial.series.windows.last().map_or(0.0, |w| w.start_s + trial.series.window_s);
     trial.phases.iter().map(|phase| phase.end_s).fold(windows, f64::max)
 }
 
 /// Describes phases and faults in text, for screen readers.
-fn band_words(trial: &Trial) -> String {
+fn band_words(trial: &TrialSeries) -> String {
     let phase = |phase: &Phase| {
         format!("{} from {} to {} s", phase.name, trimmed(phase.start_s), trimmed(phase.end_s))
     };

@@ -1,12 +1,12 @@
 //! Latency against rate: over phases that differ in their load alone, and within a phase whose rate changes.
 
-use queuebench_model::{Model, Subject};
+use queuebench_model::{Metric, Model};
 use queuebench_outputs::chart::{Chart, Curve, Plot, Width};
 
 use super::Sections;
 use crate::{
+    conclusion::Subject,
     sort::sort_by,
-    statistics::{Metric, latency_metric, rate_metric},
     text::{millis, rate},
     views::{
         chart::{Section, section},
@@ -79,8 +79,8 @@ impl Sections<'_> {
             let mut points: Vec<(f64, f64, bool)> = phases
                 .iter()
                 .filter_map(|name| {
-                    let per_s = subject.median(name, rate_metric(self.run, name))?;
-                    let us = subject.median(name, latency_metric(self.run, name))?;
+                    let per_s = subject.median(name, self.run.rate_metric(name))?;
+                    let us = subject.median(name, self.run.latency_metric(name))?;
                     let closed = self.run.phases_named(name).any(|phase| phase.model == Model::Closed);
                     Some((per_s, us, closed))
                 })
@@ -96,7 +96,7 @@ impl Sections<'_> {
     fn within(&self, phase: &str) -> Vec<Curve> {
         let shown = self.shown_trials().into_iter();
         let curves = shown.filter_map(|(subject, trial)| {
-            let is_end_to_end = latency_metric(self.run, phase) == Metric::EndToEndP95;
+            let is_end_to_end = self.run.latency_metric(phase) == Metric::EndToEndP95;
             let points: Vec<(f64, f64)> = trial
                 .windows_within(trial.phase(phase)?)
                 .filter_map(|window| {
@@ -135,7 +135,7 @@ impl Sections<'_> {
         Some(
             chart
                 .with_caption(caption)
-                .with_data(&["Subject", &format!("{}/s", self.run.counted().title()), "p95 ms"], rows),
+                .with_data(&["Subject", &format!("{}/s", self.run.counted.title()), "p95 ms"], rows),
         )
     }
 }

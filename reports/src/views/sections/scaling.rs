@@ -4,7 +4,7 @@ use queuebench_outputs::chart::{Chart, Plot, ScalingPlot, Table, Width};
 
 use super::Sections;
 use crate::{
-    statistics::{Scaling, load_of, scalings},
+    conclusion::Scaling,
     text::{millis, or_dash, rate, significant},
     views::chart::{Section, section},
 };
@@ -14,7 +14,7 @@ const STEPS: u32 = 60;
 
 impl Sections<'_> {
     pub(super) fn scaling(&self) -> Option<Section> {
-        let scalings = scalings(self.run);
+        let scalings = self.run.scalings();
         let charts =
             scalings.iter().enumerate().map(|(index, scaling)| self.scaling_chart(index, scaling)).collect();
         let mut text = format!(
@@ -50,7 +50,7 @@ impl Sections<'_> {
                 .collect(),
             fitted: counts.filter_map(|count| Some((count, scaling.law?.at(count)))).collect(),
         };
-        let caption = format!("{}, {}", scaling.backend, load_of(self.run, &scaling.phase));
+        let caption = format!("{}, {}", scaling.backend, self.run.load_of(&scaling.phase));
         let chart = Chart::new(&format!("chart-scaling-{index}"), &title, description, Plot::Scaling(plot));
         Chart { table: table(scaling, &title), ..chart.with_caption(&caption).with_widths(Width::BOTH) }
     }

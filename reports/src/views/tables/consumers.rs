@@ -1,11 +1,10 @@
 //! The tables of working consumers.
 
-use queuebench_model::Subject;
+use queuebench_model::Metric;
 use queuebench_outputs::chart::Table;
 
 use crate::{
-    conclusion::{Concluded, ConsumerJobs},
-    statistics::Metric,
+    conclusion::{Concluded, ConsumerJobs, Subject},
     text::{count, in_millis, or_dash, rate, rounded},
 };
 

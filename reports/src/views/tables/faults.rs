@@ -1,48 +1,27 @@
 //! The effect of each fault on each subject.
 
-use queuebench_model::{Fault, Trial, recovery::recovery_after};
 use queuebench_outputs::chart::Table;
 
 use crate::{
-    conclusion::{Concluded, ReadCount},
+    conclusion::{Concluded, ReadCount, faults::FaultEstimate},
     run::Counted,
-    statistics::{drained_s, median, p95s, recovered_s, windows},
     text::{capitalized, count, millis, or_dash},
     words::{answer::describe_fault, fault_cost},
 };
 
-/// A heading, the figure for one fault in one trial, and its formatter.
-type Column = (&'static str, fn(&Trial, &Fault) -> Option<f64>, fn(f64) -> String);
+/// A heading, the figure, and its formatter.
+type Column = (&'static str, fn(&FaultEstimate) -> Option<f64>, fn(f64) -> String);
 
 const COLUMNS: [Column; 9] = [
-    ("Down, s", |trial, fault| Some(recovery_after(trial, fault)?.unavailable_s), seconds),
-    ("Rate back, s", |trial, fault| recovery_after(trial, fault)?.rate_back_s, seconds),
-    ("p95 back, s", |trial, fault| recovery_after(trial, fault)?.p95_back_s, seconds),
-    (
-        "p95 before, ms",
-        |trial, fault| median(&p95s(trial, fault, 0.0, fault.start_s - trial.series.window_s)),
-        millis,
-    ),
-    (
-        "Worst p95, ms",
-        |trial, fault| p95s(trial, fault, fault.start_s, f64::MAX).into_iter().reduce(f64::max),
-        millis,
-    ),
-    (
-        "p95 after, ms",
-        |trial, fault| median(&p95s(trial, fault, recovered_s(trial, fault)?, f64::MAX)),
-        millis,
-    ),
-    (
-        "Peak backlog",
-        |trial, fault| {
-            Some(windows(trial, fault, fault.start_s, f64::MAX).filter_map(|window| window.backlog).max()?
-                as f64)
-        },
-        whole,
-    ),
-    ("Delivery back, s", |trial, fault| recovery_after(trial, fault)?.delivery_back_s, seconds),
-    ("Drained, s", drained_s, seconds),
+    ("Down, s", |fault| fault.unavailable_s, seconds),
+    ("Rate back, s", |fault| fault.rate_back_s, seconds),
+    ("p95 back, s", |fault| fault.p95_back_s, seconds),
+    ("p95 before, ms", |fault| fault.p95_before_us, millis),
+    ("Worst p95, ms", |fault| fault.worst_p95_us, millis),
+    ("p95 after, ms", |fault| fault.p95_after_us, millis),
+    ("Peak backlog", |fault| fault.peak_backlog, whole),
+    ("Delivery back, s", |fault| fault.delivery_back_s, seconds),
+    ("Drained, s", |fault| fault.drained_s, seconds),
 ];
 
 /// Summed over all trials: a median would hide a loss.
@@ -79,7 +58,7 @@ pub(crate) fn faults(run: &Concluded) -> Option<Table> {
 /// The table of a record before 0.1.5.
 fn estimates(run: &Concluded) -> Option<Table> {
     let mut table = with_all_columns(run)?;
-    if run.counted() == Counted::Operations {
+    if run.counted == Counted::Operations {
         while let Some(at) = table.head.iter().position(|heading| OF_QUEUES.contains(&heading.as_str())) {
             for row in table.rows.iter_mut().chain([&mut table.head]) {
                 row.remove(at);
@@ -93,17 +72,9 @@ fn with_all_columns(run: &Concluded) -> Option<Table> {
     let mut rows = Vec::new();
     for subject in &run.subjects {
         for (index, first) in subject.trials.iter().take(1).flat_map(|trial| &trial.faults).enumerate() {
-            let mut cells = COLUMNS.map(|(_, figure, written)| {
-                let values: Vec<f64> = subject
-                    .trials
-                    .iter()
-                    .filter_map(|trial| figure(trial, trial.faults.get(index)?))
-                    .collect();
-                or_dash(median(&values).filter(|_| values.len() * 2 > subject.trials.len()).map(written))
-            });
-            let after =
-                subject.trials.iter().filter_map(|trial| recovery_after(trial, trial.faults.get(index)?));
-            if after.filter(|it| it.outlasts_phase).count() * 2 >= subject.trials.len() {
+            let estimate = subject.estimate_of_fault(index);
+            let mut cells = COLUMNS.map(|(_, figure, written)| or_dash(figure(&estimate).map(written)));
+            if estimate.outlasts_phase {
                 cells[0].insert_str(0, "≥ ");
             }
             let counts = COUNTS.map(|(heading, of)| match index {

@@ -4,13 +4,15 @@ use serde::Serialize;
 
 use super::State;
 use crate::{
-    conclusion::gate::{GateOutcome, GateResult},
-    run::Run,
+    conclusion::{
+        Concluded,
+        gate::{GateOutcome, GateResult},
+    },
     text::ratio,
 };
 
 /// One row per gate result.
-pub(crate) fn gates(run: &Run) -> Vec<GateRow> {
+pub(crate) fn gates(run: &Concluded) -> Vec<GateRow> {
     let row = |result: &GateResult| {
         let [value, limit] = result.figures();
         GateRow {

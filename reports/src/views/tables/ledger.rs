@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::{Name, State, name, promise};
 use crate::{
-    conclusion::{Concluded, ReadCount, groups},
-    run::{Counted, Run},
+    conclusion::{Concluded, ReadCount},
+    run::Counted,
     text::{count, significant},
     views::palette::Palette,
     words::summary_table::delivery,
@@ -59,13 +59,14 @@ fn fields(run: &Concluded) -> Vec<Field> {
         (true, ("Stray", |d| d.stray)),
         (occurs(|d| d.resurrected), ("Resurrected", |d| d.resurrected)),
     ];
-    let all = if run.counted() == Counted::Operations { &of_operations[..] } else { &of_messages };
+    let all = if run.counted == Counted::Operations { &of_operations[..] } else { &of_messages };
     all.iter().filter(|(applies, _)| *applies).map(|(_, field)| *field).collect()
 }
 
 pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
     let fields = fields(run);
-    let rows = groups(run)
+    let rows = run
+        .groups()
         .into_iter()
         .flat_map(|group| group.subjects)
         .filter(|subject| !subject.trials.is_empty())
@@ -100,7 +101,7 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
 }
 
 /// Build, drain and parity of backlog phases; `None` when the profile has none.
-pub(crate) fn backlog(run: &Run) -> Option<Table> {
+pub(crate) fn backlog(run: &Concluded) -> Option<Table> {
     let rows: Vec<Vec<String>> = run
         .subjects
         .iter()

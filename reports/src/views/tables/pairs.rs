@@ -1,14 +1,12 @@
 //! Subjects in pairs, paired by round.
 
-use queuebench_model::Subject;
+use queuebench_model::Metric;
 use serde::Serialize;
 
 use super::{Heading, Name, State, name, short_load};
 use crate::{
-    conclusion::is_fair,
+    conclusion::{Concluded, Rule, Subject, is_fair},
     record::ComparisonVerdict,
-    run::Run,
-    statistics::{Metric, Rule},
     text::{capitalized, ratio},
     views::palette::Palette,
     words::columns::answer_columns,
@@ -37,7 +35,7 @@ struct PairCell {
     state: State,
 }
 
-pub(crate) fn pairs(run: &Run, palette: &Palette) -> Pairs {
+pub(crate) fn pairs(run: &Concluded, palette: &Palette) -> Pairs {
     let columns: Vec<(Metric, String)> = answer_columns(run)
         .into_iter()
         .filter(|(metric, _)| !matches!(metric, Metric::ResponseP99 | Metric::EndToEndP99 | Metric::RssPeak))
@@ -55,7 +53,7 @@ pub(crate) fn pairs(run: &Run, palette: &Palette) -> Pairs {
     let heads = columns
         .iter()
         .map(|(metric, phase)| Heading {
-            title: capitalized(run.counted().heading(*metric)),
+            title: capitalized(run.counted.heading(*metric)),
             unit: match metric {
                 Metric::CpuPerMessage => "whole trial".to_owned(),
                 _ => short_load(run, phase),
@@ -64,10 +62,10 @@ pub(crate) fn pairs(run: &Run, palette: &Palette) -> Pairs {
             leads: false,
         })
         .collect();
-    Pairs { has_threshold: Rule::of(run) == Rule::Fixed, columns: heads, rows }
+    Pairs { has_threshold: run.rule == Rule::Fixed, columns: heads, rows }
 }
 
-fn pair_cell(run: &Run, a: &Subject, b: &Subject, metric: Metric, phase: &str) -> Option<PairCell> {
+fn pair_cell(run: &Concluded, a: &Subject, b: &Subject, metric: Metric, phase: &str) -> Option<PairCell> {
     let found = run
         .comparisons
         .iter()

@@ -1,13 +1,14 @@
 //! Settings, machine and what the harness itself costs.
 
+use queuebench_model::Unit;
 use queuebench_outputs::axis::trimmed;
 use serde::Serialize;
 
 use super::{Name, name};
 use crate::{
-    run::{Run, WarningCode},
-    statistics::{Scale, Unit},
-    text::{plural, significant, unquoted},
+    conclusion::Concluded,
+    run::WarningCode,
+    text::{Scale, plural, significant, unquoted},
     views::palette::Palette,
 };
 
@@ -26,13 +27,12 @@ struct Setting {
     quoted: bool,
 }
 
-pub(crate) fn settings(run: &Run, palette: &Palette) -> Vec<Settings> {
+pub(crate) fn settings(run: &Concluded, palette: &Palette) -> Vec<Settings> {
     run.subjects
         .iter()
         .map(|subject| Settings {
             subject: name(subject, palette),
             rows: subject
-                .recorded
                 .settings
                 .iter()
                 .map(|(key, value)| Setting {
@@ -50,7 +50,7 @@ pub(crate) fn gib(bytes: u64) -> String {
     format!("{} GiB", trimmed((gib * 10.0).round() / 10.0))
 }
 
-pub(crate) fn environment(run: &Run) -> Vec<(String, String)> {
+pub(crate) fn environment(run: &Concluded) -> Vec<(String, String)> {
     let environment = &run.environment;
     let cores = plural(environment.cores as usize, "core");
     let facts = [
@@ -66,7 +66,7 @@ pub(crate) fn environment(run: &Run) -> Vec<(String, String)> {
                 .find_map(|subject| subject.flush_time_us)
                 .map(|us| Scale::alone(Unit::Microseconds, us)),
         ),
-        ("Paced by", run.pacing().map(|pacing| pacing.to_string())),
+        ("Paced by", run.pacing.map(|pacing| pacing.to_string())),
         ("CPU governor", environment.cpu_governor.clone()),
         ("Load at start", environment.load_average_1m.map(|load| format!("{load:.2}"))),
         ("CPU time stolen", environment.cpu_stolen_share.map(|share| format!("{:.1} %", share * 100.0))),
@@ -82,11 +82,11 @@ pub(crate) fn environment(run: &Run) -> Vec<(String, String)> {
         .collect()
 }
 
-pub(crate) fn harness_overhead(run: &Run) -> Vec<(String, String)> {
+pub(crate) fn harness_overhead(run: &Concluded) -> Vec<(String, String)> {
     let Some(own) = run.calibration else { return Vec::new() };
     let us = |value| Scale::alone(Unit::Microseconds, value);
     // Up to 0.1.3, nearly all of the messages in this figure were those of a closed phase.
-    let paced = if run.pacing().is_some() { "paced " } else { "" };
+    let paced = if run.pacing.is_some() { "paced " } else { "" };
     let mut facts = vec![
         (
             "Offered".to_owned(),
@@ -94,7 +94,7 @@ pub(crate) fn harness_overhead(run: &Run) -> Vec<(String, String)> {
         ),
         ("Schedule lag p50".to_owned(), us(own.schedule_lag_p50_us)),
         ("Schedule lag p99".to_owned(), us(own.schedule_lag_p99_us)),
-        ("CPU".to_owned(), format!("{} per {paced}{}", us(own.cpu_us_per_message), run.counted().one())),
+        ("CPU".to_owned(), format!("{} per {paced}{}", us(own.cpu_us_per_message), run.counted.one())),
     ];
     if run.warnings.iter().any(|warning| warning.is(WarningCode::ShortCalibration)) {
         facts.insert(0, ("Measured".to_owned(), "briefly, so the p99 is rough".to_owned()));

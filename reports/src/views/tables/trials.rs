@@ -6,7 +6,8 @@ use serde::Serialize;
 
 use super::{Name, name, row_id};
 use crate::{
-    run::{Counted, Run},
+    conclusion::Concluded,
+    run::Counted,
     text::{count, millis, or_dash, rate},
     views::palette::Palette,
 };
@@ -30,7 +31,7 @@ struct TrialGroup {
 const RECEIVED: usize = 3;
 const END_TO_END: usize = 9;
 
-pub(crate) fn trials(run: &Run, palette: &Palette) -> Trials {
+pub(crate) fn trials(run: &Concluded, palette: &Palette) -> Trials {
     let mut groups = Vec::new();
     for subject in &run.subjects {
         let mut by_phase: IndexMap<&str, Vec<Vec<String>>> = IndexMap::new();
@@ -95,7 +96,7 @@ pub(crate) fn trials(run: &Run, palette: &Palette) -> Trials {
     ]
     .map(str::to_owned)
     .to_vec();
-    if run.counted() == Counted::Operations {
+    if run.counted == Counted::Operations {
         // Operations have no consumer.
         for column in [END_TO_END, RECEIVED] {
             head.remove(column);

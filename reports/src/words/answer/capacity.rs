@@ -4,18 +4,18 @@ use queuebench_model::{Capacity, CapacityLimit, CapacitySearch};
 
 use super::{Sentences, stages::open_capacity};
 use crate::{
-    conclusion::{Group, gate::Slo, groups},
-    run::{Run, highest_held, is_unfinished, rate_unit},
+    conclusion::{Concluded, Group, gate::Slo},
+    run::{highest_held, is_unfinished},
     sort::sort_by,
     text::{and, rate},
-    words::objective::hold,
+    words::{load::rate_unit, objective::hold},
 };
 
 /// A trial that held at so many times the confirmed rate is mentioned.
 const MOVED_RATIO: f64 = 1.5;
 
 /// States the highest rate at which each subject meets the objective.
-pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Sentences {
+pub(super) fn answer(run: &Concluded, search: &CapacitySearch) -> Sentences {
     let (slo, unit) = (slo_words(search), rate_unit(run));
     let open: Vec<String> = search.subjects.iter().filter_map(|it| open_capacity(run, it)).collect();
     let mut search = search.clone();
@@ -57,7 +57,7 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Sentences {
         sentences.push("Nothing was measured.".to_owned());
     }
     let was_held =
-        |capacity: &Capacity| run.subject(&capacity.subject).is_some_and(|it| !it.stages.holds.is_empty());
+        |capacity: &Capacity| run.subject(&capacity.subject).is_some_and(|it| !it.holds.is_empty());
     let claimed = search.subjects.iter().filter(|it| it.highest_per_s.is_some() || was_held(it));
     let claimed: Vec<_> = claimed.filter_map(|it| run.subject(&it.subject)).collect();
     let mut details = hold::sentences(run, &claimed, &run.measured_phases().pop().unwrap_or_default());
@@ -80,8 +80,8 @@ pub(super) fn answer(run: &Run, search: &CapacitySearch) -> Sentences {
 }
 
 /// One clause for each group of equal promises.
-fn by_promise(run: &Run, found: &[(&Capacity, f64)]) -> Vec<String> {
-    let groups = groups(run);
+fn by_promise(run: &Concluded, found: &[(&Capacity, f64)]) -> Vec<String> {
+    let groups = run.groups();
     let clause = |group: &Group<'_>| {
         let members = found
             .iter()

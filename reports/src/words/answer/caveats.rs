@@ -1,11 +1,11 @@
 //! Says what a reader must know about leader-only acknowledgements and share groups.
 
-use crate::run::{Run, Tuning};
+use crate::conclusion::Concluded;
 
-pub(super) fn sentences(run: &Run) -> Vec<String> {
+pub(super) fn sentences(run: &Concluded) -> Vec<String> {
     let mut all = Vec::new();
     for subject in &run.subjects {
-        let (name, tuning) = (&subject.name, &Tuning::of(subject));
+        let (name, tuning) = (&subject.name, &subject.tuning);
         if tuning.queue.is_leader_only {
             let loss = if tuning.replicas > Some(1) {
                 ", and a change of leader may lose acknowledged ones"

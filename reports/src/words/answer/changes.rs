@@ -1,12 +1,10 @@
 //! Says how each variant of a backend differs from the first one.
 
-use queuebench_model::Subject;
+use queuebench_model::Metric;
 
 use super::Line;
 use crate::{
-    conclusion::Concluded,
-    run::Run,
-    statistics::Metric,
+    conclusion::{Concluded, Subject},
     text::distinct,
     words::{
         change::Pair,
@@ -38,7 +36,7 @@ fn question(from: &str, to: &str) -> String {
 }
 
 /// The labels if they are short and tell all apart, and else the subjects' names.
-fn names(run: &Run, family: &[&Subject]) -> Vec<String> {
+fn names(run: &Concluded, family: &[&Subject]) -> Vec<String> {
     let labels = family.iter().filter_map(|subject| label(run, subject));
     let mut labels: Vec<_> = labels.filter(|label| label.chars().count() <= LABEL_CHARS_MAX).collect();
     if distinct(&labels).len() < family.len() {

@@ -1,15 +1,12 @@
 //! Names the subjects that used a stock client library, and compares their CPU cost with the tuned client's.
 
-use queuebench_model::Subject;
-
 use crate::{
-    run::{Run, Tuning},
-    statistics::median,
+    conclusion::{Concluded, Subject},
     text::significant,
 };
 
-pub(super) fn sentences(run: &Run) -> Vec<String> {
-    let is_stock = |subject: &&Subject| Tuning::of(subject).is_stock();
+pub(super) fn sentences(run: &Concluded) -> Vec<String> {
+    let is_stock = |subject: &&Subject| subject.tuning.is_stock();
     let sentence = |stock: &Subject| {
         let tuned = run.subjects.iter().find(|other| is_same_queue(other, stock) && !is_stock(other));
         let cost = || {
@@ -25,11 +22,9 @@ pub(super) fn sentences(run: &Run) -> Vec<String> {
 
 /// Whether a difference in cost can be put down to the clients.
 fn is_same_queue(a: &Subject, b: &Subject) -> bool {
-    a.backend == b.backend && Tuning::of(a).queue == Tuning::of(b).queue
+    a.backend == b.backend && a.tuning.queue == b.tuning.queue
 }
 
 fn client_cpu(subject: &Subject) -> Option<String> {
-    let costs: Vec<f64> =
-        subject.trials.iter().map(|trial| trial.resources.harness.cpu_us_per_message).collect();
-    median(&costs).map(|cost| significant(cost, 2))
+    subject.client_cpu_us().map(|cost| significant(cost, 2))
 }

@@ -1,13 +1,11 @@
 //! Says what limited working consumers, what became of failed messages, and what the timeline did.
 
 use indexmap::IndexMap;
-use queuebench_model::Subject;
+use queuebench_model::Metric;
 
 use super::faults;
 use crate::{
-    conclusion::{Concluded, LimitedJobs, SubjectConclusion, consumer_limit, consumer_limit_in},
-    run::Run,
-    statistics::{Metric, consumers_fell_behind, headline_phase, load_of, median, ranking_metrics},
+    conclusion::{Concluded, LimitedJobs, Subject, SubjectConclusion},
     text::{and, capitalized, count, in_millis, rate, rounded, span},
 };
 
@@ -30,8 +28,9 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
     let mut subjects = Vec::from_iter(&run.subjects);
     subjects.sort_by(|a, b| worst(b).total_cmp(&worst(a)));
     for subject in subjects {
-        if !run.measured_phases().iter().any(|phase| consumers_fell_behind(run, subject, phase)) {
-            all.extend(consumer_limit(run, subject).map(|limit| format!("In {}, {limit}.", subject.name)));
+        if !run.measured_phases().iter().any(|phase| subject.consumers_fell_behind(phase)) {
+            let limit = run.measured_phases().iter().find_map(|phase| subject.consumer_limit_in(phase));
+            all.extend(limit.map(|limit| format!("In {}, {limit}.", subject.name)));
         }
         all.extend(
             [
@@ -49,19 +48,19 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
 }
 
 /// A sentence for each limit that kept consumers behind in a phase.
-fn limits_in(run: &Run, phase: &str) -> Vec<String> {
-    let (_, usual) = ranking_metrics(run);
+fn limits_in(run: &Concluded, phase: &str) -> Vec<String> {
+    let (_, usual) = run.ranking_metrics();
     let is_ranked = usual.iter().any(|(metric, ranked)| *metric == Metric::Received && ranked == phase);
     let mut by_limit: IndexMap<String, Vec<String>> = IndexMap::new();
-    for subject in run.subjects.iter().filter(|subject| consumers_fell_behind(run, subject, phase)) {
-        let Some(limit) = consumer_limit_in(run, subject, phase) else { continue };
+    for subject in run.subjects.iter().filter(|subject| subject.consumers_fell_behind(phase)) {
+        let Some(limit) = subject.consumer_limit_in(phase) else { continue };
         let Some(done) = subject.median(phase, Metric::Received) else { continue };
         let subjects = by_limit.entry(limit).or_default();
         let verb = if subjects.is_empty() { " finished" } else { "" };
         let figure = if is_ranked { String::new() } else { format!("{verb} {}/s", rate(done)) };
         subjects.push(format!("{}{figure}", subject.name));
     }
-    let load = capitalized(&load_of(run, phase));
+    let load = capitalized(&run.load_of(phase));
     let sentence = |(limit, subjects): (&String, &Vec<String>)| match is_ranked {
         true => format!("{load} the consumers of {} fell behind: {limit}.", and(subjects)),
         false => format!("{load} {}: {limit}.", and(subjects)),
@@ -139,9 +138,9 @@ fn stranded(subject: &Subject) -> Option<String> {
     ))
 }
 
-fn lateness(run: &Run, subject: &Subject, concluded: &SubjectConclusion) -> Option<String> {
+fn lateness(run: &Concluded, subject: &Subject, concluded: &SubjectConclusion) -> Option<String> {
     let early = concluded.consumer_jobs?.early?;
-    let phase = headline_phase(run)?;
+    let phase = run.headline_phase()?;
     let late = |metric| subject.median(&phase, metric).map(in_millis);
     Some(format!(
         "{}: delayed messages were {} late at p50 and {} at p99, and {} came early.",
@@ -152,10 +151,9 @@ fn lateness(run: &Run, subject: &Subject, concluded: &SubjectConclusion) -> Opti
     ))
 }
 
-fn stretch(run: &Run) -> Option<String> {
+fn stretch(run: &Concluded) -> Option<String> {
     let of_subject = |subject: &Subject| {
-        let worked = subject.consumer_figures().into_iter().filter(|it| it.planned_work_s > 0.0);
-        let ratio = median(&worked.map(|it| it.work_s / it.planned_work_s).collect::<Vec<_>>())?;
+        let ratio = subject.work_stretch()?;
         (ratio > STRETCHED).then(|| format!("{} % for {}", rounded((ratio - 1.0) * 100.0, 0), subject.name))
     };
     let subjects: Vec<_> = run.subjects.iter().filter_map(of_subject).collect();

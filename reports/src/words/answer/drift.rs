@@ -1,11 +1,10 @@
 //! Says what drifted in a hold or a long phase.
 
-use queuebench_model::{Drift, Quantity, Subject, Trend};
+use queuebench_model::{Drift, Quantity, Trend};
 
 use crate::{
-    run::Run,
-    statistics::{Scale, Trends, trends},
-    text::{and, at_rate, capitalized, significant, span, with_unit},
+    conclusion::{Concluded, Subject, Trends},
+    text::{Scale, and, at_rate, capitalized, significant, span, with_unit},
 };
 
 pub(crate) fn quantity_title(quantity: Quantity, end_to_end: bool) -> &'static str {
@@ -41,7 +40,7 @@ pub(crate) fn drift_words(drift: &Drift, end_to_end: bool) -> String {
     )
 }
 
-impl Trends<'_> {
+impl Trends<&Subject> {
     pub(crate) fn place(&self) -> String {
         if self.is_hold {
             "in the hold".to_owned()
@@ -94,13 +93,13 @@ impl Trends<'_> {
     }
 }
 
-pub(crate) fn findings(run: &Run) -> Vec<String> {
-    trends(run).iter().flat_map(Trends::sentences).collect()
+pub(crate) fn findings(run: &Concluded) -> Vec<String> {
+    run.trends().iter().flat_map(Trends::sentences).collect()
 }
 
 /// Names the subjects that slow down, since their rank may not last.
-pub(super) fn headline(run: &Run) -> Option<String> {
-    trends(run).iter().find_map(|trends| {
+pub(super) fn headline(run: &Concluded) -> Option<String> {
+    run.trends().iter().find_map(|trends| {
         let mut slowing = trends.slowing();
         let (subject, drift, trend) = slowing.next()?;
         let others = match &Vec::from_iter(slowing.map(|(other, ..)| other.name.as_str()))[..] {

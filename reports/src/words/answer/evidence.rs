@@ -1,8 +1,9 @@
 //! Says what went wrong with single messages and with the clients.
 
-use queuebench_model::Subject;
-
-use crate::{run::Run, text::count};
+use crate::{
+    conclusion::{Concluded, Subject},
+    text::count,
+};
 
 mod messages;
 
@@ -10,7 +11,7 @@ mod messages;
 const REPEATED: u64 = 3;
 
 /// What became of single messages.
-pub(super) fn findings(run: &Run) -> Vec<String> {
+pub(super) fn findings(run: &Concluded) -> Vec<String> {
     run.subjects
         .iter()
         .flat_map(|subject| [where_messages_lie(subject), file_of_stages(subject)])
@@ -19,12 +20,12 @@ pub(super) fn findings(run: &Run) -> Vec<String> {
 }
 
 pub(crate) fn where_messages_lie(subject: &Subject) -> Option<String> {
-    messages::sentences(&subject.name, &subject.trials)
+    messages::sentences(&subject.name, subject.is_program, &subject.trials)
 }
 
 /// Points to the evidence of a warm-up, probe or hold whose trial is not in this record.
 fn file_of_stages(subject: &Subject) -> Option<String> {
-    let (fate, file) = subject.stages.evidence.as_ref()?;
+    let (fate, file) = subject.evidence_of_stages.as_ref()?;
     let is_named = subject
         .trials
         .iter()
@@ -35,9 +36,8 @@ fn file_of_stages(subject: &Subject) -> Option<String> {
 
 /// Quotes a client's most frequent error, if errors repeated.
 pub(super) fn client_errors(subject: &Subject) -> Option<String> {
-    let errors = || subject.trials.iter().flat_map(|trial| &trial.client_errors);
-    let (_, error) = errors().max().filter(|(most, _)| *most >= REPEATED)?;
-    let total = count(errors().map(|(count, _)| count).sum());
+    let (total, _, error) = subject.client_errors().filter(|(_, most, _)| *most >= REPEATED)?;
+    let total = count(total);
     Some(format!(
         "The client of {} met {total} errors, most often: {}.",
         subject.name,
@@ -139,9 +139,6 @@ mod tests {
             hold.edit(|hold| hold.count_trial(Stage::Holds, false, &trial.decode()));
             run.subjects[1].edit(|subject| subject.count_stage(&hold.decode(), "hold"));
         });
-        assert_eq!(
-            findings(&crate::run::Run::decode(&run)),
-            ["For lost messages of nats, see hold/evidence/a.jsonl."]
-        );
+        assert_eq!(findings(&Concluded::of(&run)), ["For lost messages of nats, see hold/evidence/a.jsonl."]);
     }
 }

@@ -1,15 +1,14 @@
 //! Describes the effect of faults on each subject.
 
 use indexmap::IndexMap;
-use queuebench_model::{Fault, FaultKind, Subject, Trial, recovery::FaultRecovery};
+use queuebench_model::{Fault, FaultKind, Metric};
 
 use crate::{
     conclusion::{
-        Concluded, DeliveryState, Detail, FindingKind,
-        faults::{Unrecovered, awaited_restart, in_half, recoveries},
+        Concluded, DeliveryState, Detail, FindingKind, Subject, TrialSeries,
+        faults::{Estimate, Unrecovered},
     },
     run::Counted,
-    statistics::{Metric, median, ranking_metrics},
     text::{and, count, distinct, plural},
     words::fault_cost::{self, MIN_OUTAGE_S},
 };
@@ -62,7 +61,7 @@ pub(super) fn effect(run: &Concluded) -> Option<String> {
 }
 
 fn leads_with_outages(run: &Concluded) -> bool {
-    let (events, _) = ranking_metrics(run);
+    let (events, _) = run.ranking_metrics();
     events.is_empty() && nothing_lost_in_power_cut(run).is_none()
 }
 
@@ -79,7 +78,7 @@ impl Said {
             Some(state) => !state.outage().is_empty(),
             None => leads_with_outages(run) && total_outage_s(subject).is_some(),
         };
-        let (events, _) = ranking_metrics(run);
+        let (events, _) = run.ranking_metrics();
         let recovery = events
             .iter()
             .any(|(metric, phase)| *metric == Metric::Recovery && subject.figure(phase, *metric).is_some());
@@ -96,7 +95,7 @@ pub(super) fn unrecovered(run: &Concluded) -> Option<String> {
             Some(state) => {
                 by_fate.entry(state.fate()).or_default().push(format!("{}{}", subject.name, state.outage()))
             }
-            None if awaited_restart(subject) => restarted.push(subject.name.as_str()),
+            None if subject.awaited_restart() => restarted.push(subject.name.as_str()),
             None => {}
         }
     }
@@ -121,18 +120,18 @@ fn still_missing(run: &Concluded, subject: &Subject) -> Option<Unrecovered> {
 /// Describes the faults that hit a subject and their effect; `None` if none did.
 pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
     // The `failover` module describes a cluster's node failures.
-    if subject.trials.iter().any(|trial| !trial.deaths.is_empty()) {
+    if subject.failovers().next().is_some() {
         return None;
     }
-    let hit: Vec<&Trial> = subject.trials.iter().filter(|trial| !trial.faults.is_empty()).collect();
+    let hit: Vec<&TrialSeries> = subject.trials.iter().filter(|trial| !trial.faults.is_empty()).collect();
     let descriptions: Vec<String> = subject.faults().map(|fault| describe_fault(subject, fault)).collect();
     if descriptions.is_empty() {
         return None;
     }
-    let after = recoveries(subject);
+    let estimate = subject.estimated_recovery();
     let only_clients = subject.faults().all(|fault| fault.hit_client());
     // The `program` module says what a kill did to its jobs.
-    if only_clients && hit.iter().all(|trial| trial.program.is_some()) {
+    if only_clients && subject.is_program {
         return None;
     }
     // The first lines have the outages of upgrades.
@@ -145,14 +144,16 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
     }
     let is_estimated = !only_clients && !subject.has_fault_costs();
     let effect = if only_clients {
-        longest_delay(&hit)?
+        match subject.slowest_delivery_s() {
+            Some(seconds) => format!("every delivery came within {:.1} s", (seconds * 10.0).ceil() / 10.0),
+            None => "some deliveries had not come when the trial ended".to_owned(),
+        }
     } else if is_estimated {
-        estimated_recovery(&after, Said::about(run, subject))
+        estimated_recovery(estimate, Said::about(run, subject))
     } else {
         total_outage(run, subject)
     };
-    let kills = subject.faults().filter(|fault| fault.kind == FaultKind::Kill);
-    let dead_s = median(&kills.filter_map(|fault| Some(fault.end_s? - fault.start_s)).collect::<Vec<_>>());
+    let dead_s = subject.killed_for_s();
     let mut text = format!("{} ({}): {effect}", subject.name, and(&distinct(&descriptions)));
     text.extend(
         dead_s.map(|dead_s| format!("; the harness had the server running again after {dead_s:.1} s")),
@@ -165,10 +166,10 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
         text.push_str(&format!(" in {}", plural(hit.len(), "trial")));
     }
     text.push('.');
-    if is_estimated && !after.is_empty() {
+    if is_estimated && estimate.is_some() {
         text.push_str(" These times are estimates from the record's windows.");
     }
-    if in_half(&after, |it| it.outlasts_phase) && !hit.iter().any(|trial| trial.lost_server_or_queue()) {
+    if subject.needs_longer_load() {
         text.push_str(" A longer --duration may show its recovery.");
     }
     Some(text)
@@ -196,16 +197,6 @@ pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
     }
 }
 
-/// Describes the slowest delivery of all trials.
-fn longest_delay(trials: &[&Trial]) -> Option<String> {
-    if trials.iter().any(|trial| trial.lacks_messages()) {
-        return Some("some deliveries had not come when the trial ended".to_owned());
-    }
-    let phases = trials.iter().flat_map(|trial| &trial.phases);
-    let seconds = phases.map(|phase| phase.slowest_delivery_us()).reduce(f64::max)? / 1e6;
-    Some(format!("every delivery came within {:.1} s", (seconds * 10.0).ceil() / 10.0))
-}
-
 /// The table has the other figures, fault by fault.
 fn total_outage(run: &Concluded, subject: &Subject) -> String {
     let results = fault_cost::results(run, subject);
@@ -226,25 +217,11 @@ fn total_outage(run: &Concluded, subject: &Subject) -> String {
     text
 }
 
-/// Describes the recovery in a record before 0.1.5, with medians over trials. With several faults in a trial, it takes the
-/// longest recovery time and the total unavailable time.
-fn estimated_recovery(trials: &[Vec<FaultRecovery>], said: Said) -> String {
-    if trials.is_empty() {
+/// Describes the recovery in a record before 0.1.5.
+fn estimated_recovery(estimate: Option<Estimate>, said: Said) -> String {
+    let Some(Estimate { faults, unavailable_s, outlasts_phase, rate_s, p95_s, delivery_s }) = estimate else {
         return "too little data before the fault to measure recovery".to_owned();
-    }
-    let over = |of: &dyn Fn(&[FaultRecovery]) -> Option<f64>| {
-        let values: Vec<f64> = trials.iter().filter_map(|found| of(found)).collect();
-        // Report a time only if most trials have one.
-        (values.len() * 2 > trials.len()).then(|| median(&values)).flatten()
     };
-    let worst = |found: &[FaultRecovery], of: fn(&FaultRecovery) -> Option<f64>| {
-        found.iter().map(of).collect::<Option<Vec<f64>>>()?.into_iter().reduce(f64::max)
-    };
-    let unavailable_s =
-        over(&|found| Some(found.iter().map(|after| after.unavailable_s).sum())).unwrap_or(0.0);
-    let rate_s = over(&|found| worst(found, |after| after.rate_back_s));
-    let p95_s = over(&|found| worst(found, |after| after.p95_back_s));
-    let delivery_s = over(&|found| worst(found, |after| after.delivery_back_s));
     if unavailable_s < MIN_OUTAGE_S && [rate_s, p95_s, delivery_s] == [Some(0.0); 3] {
         return "no measurable effect".to_owned();
     }
@@ -256,12 +233,12 @@ fn estimated_recovery(trials: &[Vec<FaultRecovery>], said: Said) -> String {
     let times = times_back(&times, said.recovery);
     let outage = if unavailable_s < MIN_OUTAGE_S {
         "kept answering".to_owned()
-    } else if in_half(trials, |it| it.outlasts_phase) {
+    } else if outlasts_phase {
         format!("unavailable for at least {unavailable_s:.1} s")
     } else {
         format!("unavailable for {unavailable_s:.1} s")
     };
-    match (trials[0].len(), said.outage) {
+    match (faults, said.outage) {
         (1, true) => times,
         (1, false) => format!("{outage}, {times}"),
         (faults, true) => format!("at worst of {faults} faults, {times}"),
@@ -298,7 +275,7 @@ fn delivery_counts(run: &Concluded, subject: &Subject) -> Vec<String> {
         DeliveryState::NoneLost => parts.push("none lost".to_owned()),
         _ => {}
     }
-    if run.counted() == Counted::Messages {
+    if run.counted == Counted::Messages {
         for (messages, label) in
             [(concluded.in_trials.duplicated, "duplicated"), (concluded.in_trials.reordered, "reordered")]
         {

@@ -1,10 +1,8 @@
 //! The words for each metric that subjects are ranked by.
 
-use crate::{
-    run::Counted,
-    statistics::{Direction, Metric},
-    text::capitalized,
-};
+use queuebench_model::{Direction, Metric};
+
+use crate::{run::Counted, text::capitalized};
 
 pub(crate) fn noun(metric: Metric) -> &'static str {
     match metric {

@@ -2,15 +2,14 @@
 
 use std::cmp::Reverse;
 
-use queuebench_model::Subject;
+use queuebench_model::{Direction, Metric};
 
 use super::{Line, phrases};
 use crate::{
-    conclusion::{Entry, Ranking, Rivals, Standing, Unranked},
-    run::Run,
+    conclusion::{Concluded, Entry, Ranking, Rivals, Standing, Subject, Unranked},
     sort::sort_by,
-    statistics::{Direction, Metric, brief_load, column_scale, fault_set, load_of},
     text::{and, capitalized, significant},
+    words::load::{brief_load, column_scale},
 };
 
 /// A line lists at most so many subjects in a row. The table has the others.
@@ -45,7 +44,7 @@ pub(super) struct WordedRanking {
     pub(super) rest: Option<String>,
 }
 
-pub(super) fn by_metric(run: &Run, phase: &str, metric: Metric) -> WordedRanking {
+pub(super) fn by_metric(run: &Concluded, phase: &str, metric: Metric) -> WordedRanking {
     let question = Question { run, phase, metric };
     let ranking = Ranking::of(run, phase, metric);
     // The lines have the order of the table.
@@ -60,14 +59,14 @@ pub(super) fn by_metric(run: &Run, phase: &str, metric: Metric) -> WordedRanking
     WordedRanking { lines: lines.collect(), rest: question.rest(&ranking) }
 }
 
-fn has_gate_line(run: &Run, phase: &str, metric: Metric) -> bool {
+fn has_gate_line(run: &Concluded, phase: &str, metric: Metric) -> bool {
     let mut results = run.gates.iter().filter(|result| !result.holds || result.is_undecided());
     results.any(|result| result.phase == phase && result.metric == metric.key())
 }
 
 /// Who is best by a metric in a phase?
 struct Question<'r> {
-    run: &'r Run,
+    run: &'r Concluded,
     phase: &'r str,
     metric: Metric,
 }
@@ -91,7 +90,7 @@ impl Question<'_> {
     }
 
     fn words(&self, has_rivals: bool) -> String {
-        let question = phrases::question(self.metric, self.run.counted(), has_rivals);
+        let question = phrases::question(self.metric, self.run.counted, has_rivals);
         format!("{question} {}", brief_load(self.run, self.phase))
     }
 
@@ -102,7 +101,7 @@ impl Question<'_> {
         let percent = significant((share * 100.0).min(99.9), 3);
         Line {
             result: format!("not known for {}", entry.name()),
-            rest: format!(" ({percent} % of the {} were never sent)", self.run.counted().many()),
+            rest: format!(" ({percent} % of the {} were never sent)", self.run.counted.many()),
             ..Line::default()
         }
     }
@@ -163,7 +162,7 @@ impl Question<'_> {
     fn why_missing(&self, subject: &Subject) -> &'static str {
         match self.metric {
             _ if subject.trials.is_empty() => "completed no trial",
-            Metric::Recovery if fault_set(subject, self.phase).is_empty() => "no fault hit it",
+            Metric::Recovery if !subject.had_fault(self.phase) => "no fault hit it",
             Metric::Recovery if subject.figure(self.phase, Metric::Unavailable).is_none() => {
                 "its recovery could not be measured"
             }
@@ -177,15 +176,17 @@ impl Question<'_> {
     /// The figures that the lines leave out, and why a subject is not ranked; `None` if the lines say it all.
     fn rest(&self, ranking: &Ranking<'_>) -> Option<String> {
         let unlisted = ranking.groups.iter().flat_map(unlisted).map(|entry| self.named(entry));
-        let unranked = ranking.unranked.iter().map(|unranked| match unranked {
-            Unranked::NoFigure(subject) => format!("{} ({})", subject.name, self.why_missing(subject)),
-            Unranked::Refuses(entry) => format!("{} (did not accept all requests)", self.named(entry)),
+        let unranked = ranking.unranked.iter().filter_map(|unranked| match unranked {
+            Unranked::NoFigure(name) => {
+                Some(format!("{name} ({})", self.why_missing(self.run.subject(name)?)))
+            }
+            Unranked::Refuses(entry) => Some(format!("{} (did not accept all requests)", self.named(entry))),
         });
         let lists = [("of the others", Vec::from_iter(unlisted)), ("not ranked", Vec::from_iter(unranked))];
         let filled = lists.iter().filter(|(_, list)| !list.is_empty());
         let parts: Vec<_> = filled.map(|(what, list)| format!("{what}: {}", list.join(", "))).collect();
         let figure = capitalized(phrases::noun(self.metric));
         (!parts.is_empty())
-            .then(|| format!("{figure} {}, {}.", load_of(self.run, self.phase), parts.join("; ")))
+            .then(|| format!("{figure} {}, {}.", self.run.load_of(self.phase), parts.join("; ")))
     }
 }

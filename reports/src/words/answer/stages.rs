@@ -1,10 +1,10 @@
 //! Says what the figures of the rounds leave out: a load that was cut short, and the counts of probes and holds.
 
-use queuebench_model::{Capacity, Stage, Subject, Verdict};
+use queuebench_model::{Capacity, Stage, Verdict};
 
 use crate::{
-    conclusion::{Concluded, how_cut},
-    run::{Run, highest_held},
+    conclusion::{Concluded, Subject, how_cut},
+    run::highest_held,
     text::{at_rate, capitalized, count, rate},
     words::findings::in_stage,
 };
@@ -15,7 +15,7 @@ pub(super) fn headline(run: &Concluded) -> Vec<String> {
 
 /// A sentence for each stage after the rounds that delivered messages more than once.
 pub(super) fn findings(run: &Concluded) -> Vec<String> {
-    let things = run.counted().many();
+    let things = run.counted.many();
     let mut all = Vec::new();
     for subject in &run.conclusion().subjects {
         let later = subject.stages.iter().filter(|stage| stage.stage != Stage::Rounds);
@@ -31,22 +31,22 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
 
 /// A cut that the sentence on the objective or capacity does not name.
 fn cut(run: &Concluded, subject: &Subject) -> Option<String> {
-    let (name, cause) = (&subject.name, subject.cut_short()?);
+    let (name, cause) = (&subject.name, run.about(subject).cut_short.as_ref()?);
 
     if run.about(subject).verdict == Some(Verdict::CutShort) || run.capacity.is_some() {
         return None;
     }
-    Some(match subject.cut_hold().filter(|_| subject.cut_round().is_none()) {
+    Some(match subject.cut_hold() {
         Some(hold) => format!("{name} was cut short: its {}.", how_cut(hold)),
         None => format!("{name} was cut short, because {cause}."),
     })
 }
 
 /// Why a search has neither a rate nor a miss for a subject, if that is so.
-pub(super) fn open_capacity(run: &Run, found: &Capacity) -> Option<String> {
+pub(super) fn open_capacity(run: &Concluded, found: &Capacity) -> Option<String> {
     let (name, subject) = (&found.subject, run.subject(&found.subject)?);
-    let (verdict, why) = subject.stages.open_search.clone().or_else(|| {
-        let hold = subject.stages.holds.last().filter(|hold| hold.verdict > Some(Verdict::Missed))?;
+    let (verdict, why) = subject.open_search.clone().or_else(|| {
+        let hold = subject.holds.last().filter(|hold| hold.verdict > Some(Verdict::Missed))?;
         let end = match hold.verdict? {
             Verdict::CutShort => how_cut(hold),
             _ => format!("hold{} proves nothing; {}", at_rate(hold.rate_per_s), hold.reasons.join("; ")),

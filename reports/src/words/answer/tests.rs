@@ -2,14 +2,14 @@ use std::fmt::Write as _;
 
 use pretty_assertions::assert_eq;
 use proptest::prelude::*;
-use queuebench_model::{DeliveryVerdict, Durability, LoadVerdict, Provisioner};
+use queuebench_model::{DeliveryVerdict, Durability, LoadVerdict, Metric, Provisioner};
 
 use super::*;
 use crate::{
     answer::{answer, imprecise, undecided},
     record::{ComparisonVerdict, Run, Subject},
     sample,
-    statistics::{Metric, summarize},
+    statistics::summarize,
 };
 
 /// The sample run with the given p95 per round in the headline's phase.
@@ -278,10 +278,10 @@ fn quick_refusals_do_not_win() {
 #[test]
 fn a_varying_rate_is_described_by_its_phase_name() {
     let (mut run, _) = sample::run();
-    let phase = headline_phase(&Concluded::of(&run)).unwrap();
+    let phase = Concluded::of(&run).headline_phase().unwrap();
     run.profile =
         serde_json::json!({ "phase": [{ "name": phase, "rate": { "from": "1k/s", "to": "30k/s" } }] });
-    assert_eq!(load_of(&Concluded::of(&run), &phase), format!("in {phase}"));
+    assert_eq!(Concluded::of(&run).load_of(&phase), format!("in {phase}"));
 }
 
 #[test]
@@ -336,7 +336,7 @@ fn a_subject_without_its_queue_is_not_called_slow() {
     assert!(said.contains("nats came back without its queue"), "{said}");
     assert!(!said.contains("did not keep up") && !said.contains("fell behind"), "{said}");
     let nats = &Concluded::of(&run).subjects[1];
-    assert!(!statistics::fell_behind(nats, &nats.trials[0].phases[2].name), "the page's table would flag it");
+    assert!(!nats.fell_behind(&nats.trials[0].phases[2].name), "the page's table would flag it");
 }
 
 #[test]
@@ -428,7 +428,7 @@ proptest! {
             (is_embedded, durability, is_hit && metric != Metric::Received)
         };
         let named = |text: &str| -> Vec<usize> { text.split([' ', ',', '.', '(']).filter_map(known).collect() };
-        for (metric, phase) in ranking_metrics(&run).1 {
+        for (metric, phase) in run.ranking_metrics().1 {
             for line in ranking::by_metric(&run, &phase, metric).lines {
                 let (brackets, weaker) = line.rest.split_once(';').unwrap_or((&line.rest, ""));
                 let (stronger, weaker) = weaker.split_once("also beats").unwrap_or_default();
@@ -452,7 +452,7 @@ proptest! {
         }
         for comparison in run.comparisons.iter().filter(|c| c.verdict == ComparisonVerdict::NotEnoughData) {
             let lower = run.subject(if comparison.ratio < 1.0 { &comparison.a } else { &comparison.b }).unwrap();
-            prop_assert!(comparison.ci95.is_none() || statistics::is_limited(lower, &comparison.phase));
+            prop_assert!(comparison.ci95.is_none() || lower.is_limited(&comparison.phase));
         }
     }
 }

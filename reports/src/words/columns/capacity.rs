@@ -1,9 +1,9 @@
 //! A subject's highest rate, as the tables of a capacity search show it.
 
-use queuebench_model::{Capacity, CapacityLimit, Subject, Verdict};
+use queuebench_model::{Capacity, CapacityLimit, Verdict};
 
 use crate::{
-    conclusion::{Concluded, verdict_label},
+    conclusion::{Concluded, Subject, verdict_label},
     run::{highest_held, is_unfinished},
     text::rate,
 };

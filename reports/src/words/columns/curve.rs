@@ -1,11 +1,11 @@
 //! The columns of the answer in a run with a curve.
 
-use queuebench_model::{Model, StepLimit, Subject};
+use queuebench_model::{Model, StepLimit, Unit};
 
 use crate::{
-    conclusion::{Concluded, Curves, SubjectCurve},
-    statistics::{Scale, Unit, column_scale, is_limited, megabytes_per_s, rate_metric, throughput_phase},
-    text::{rate, span},
+    conclusion::{Concluded, Curves, Subject, SubjectCurve},
+    text::{Scale, rate, span},
+    words::load::{column_scale, megabytes_per_s},
 };
 
 pub(crate) enum CurveColumn {
@@ -34,7 +34,7 @@ impl CurveColumn {
             columns.push(Self::Held);
         }
         let is_closed = |name: &String| run.phases_named(name).any(|phase| phase.model == Model::Closed);
-        columns.extend(throughput_phase(run).filter(is_closed).map(Self::Burst));
+        columns.extend(run.throughput_phase().filter(is_closed).map(Self::Burst));
         columns
     }
 
@@ -73,10 +73,10 @@ impl CurveColumn {
                 })
             }
             Self::Burst(phase) => {
-                let metric = rate_metric(run, phase);
+                let metric = run.rate_metric(phase);
                 let interval = subject.figure(phase, metric)?;
                 let figure = column_scale(run, phase, metric).figure(&interval);
-                let bound = if is_limited(subject, phase) { "≥" } else { "" };
+                let bound = if subject.is_limited(phase) { "≥" } else { "" };
                 Some(CurveCell {
                     value: format!("{bound}{}/s", figure.value),
                     interval: figure.interval,

@@ -1,10 +1,10 @@
 //! The columns with the CPU and memory of users' programs. The usual columns have those of their servers.
 
-use queuebench_model::{Subject, Usage};
+use queuebench_model::{Unit, Usage};
 
 use crate::{
-    run::Run,
-    statistics::{Scale, Unit, median},
+    conclusion::{Concluded, Subject},
+    text::Scale,
 };
 
 /// One such column. Each cell has its unit.
@@ -32,8 +32,8 @@ const ALL: [ProgramColumn; 2] = [
 
 impl ProgramColumn {
     /// None, unless the run has a program.
-    pub(crate) fn of(run: &Run) -> &'static [Self] {
-        let has_program = run.trials().any(|trial| trial.program.is_some());
+    pub(crate) fn of(run: &Concluded) -> &'static [Self] {
+        let has_program = run.subjects.iter().any(|subject| subject.is_program);
         if has_program { &ALL } else { &[] }
     }
 
@@ -43,7 +43,6 @@ impl ProgramColumn {
 
     /// The median of the subject's trials; `None` unless it is a program.
     pub(crate) fn cell(&self, subject: &Subject) -> Option<String> {
-        let values = subject.trials.iter().filter_map(|trial| trial.program).map(|it| (self.value)(it.usage));
-        Some(Scale::alone(self.unit, median(&values.collect::<Vec<_>>())?))
+        Some(Scale::alone(self.unit, subject.program_usage(self.value)?))
     }
 }

@@ -1,24 +1,23 @@
 //! Whether an objective, its headroom or a capacity lasted through a long trial.
 
-use queuebench_model::{HoldResult, Phase, Subject, Verdict};
+use queuebench_model::{HoldResult, Phase, Verdict};
 
 use crate::{
-    conclusion::how_cut,
-    run::Run,
+    conclusion::{Concluded, Subject, how_cut},
     text::{and, at_rate, span},
 };
 
 /// The hold that met the objective.
 pub(crate) fn held(subject: &Subject) -> Option<&HoldResult> {
-    subject.stages.holds.last().filter(|hold| hold.verdict == Some(Verdict::Met))
+    subject.holds.last().filter(|hold| hold.verdict == Some(Verdict::Met))
 }
 
 /// Says for how long `subjects` met the objective, and which of their rates did not last. `phase` is that of their
 /// short trials.
-pub(crate) fn sentences(run: &Run, subjects: &[&Subject], phase: &str) -> Vec<String> {
+pub(crate) fn sentences(run: &Concluded, subjects: &[&Subject], phase: &str) -> Vec<String> {
     let (mut lasted, mut brief, mut fell) = (Vec::new(), Vec::new(), Vec::new());
     for subject in subjects {
-        let (name, all) = (&subject.name, &subject.stages.holds);
+        let (name, all) = (&subject.name, &subject.holds);
         lasted.extend(
             held(subject).map(|it| format!("{name} for {}{}", span(it.length_s), at_rate(it.rate_per_s))),
         );

@@ -1,14 +1,12 @@
 //! The one table of a run with an objective: verdicts, the judged figures, headroom, and what servers and clients cost.
 
-use queuebench_model::{Subject, Verdict};
+use queuebench_model::{Metric, Unit, Verdict};
 use queuebench_outputs::summary::SummaryTable;
 
 use crate::{
-    conclusion::{Concluded, Judgement, Objective, verdict_label},
-    run::AckPromise,
-    statistics::{Metric, Scale, Unit, column_scale, median},
-    text::{at_rate, or_dash, significant, span},
-    words::{columns::ProgramColumn, hold, summary_table::delivery},
+    conclusion::{Concluded, Judgement, Objective, Subject, verdict_label},
+    text::{Scale, at_rate, or_dash, significant, span},
+    words::{columns::ProgramColumn, hold, load::column_scale, summary_table::delivery},
 };
 
 /// A text, and the smaller one below it.
@@ -82,7 +80,7 @@ impl Objective {
         row.extend([
             self.headroom_cell(subject, judgement),
             cores(usage.cpu_cores.filter(|_| !is_embedded)),
-            cores(self.client_cores(subject)),
+            cores(subject.client_cores(&self.phase)),
             (or_dash(usage.rss_peak_bytes.map(bytes)), memory.unwrap_or_default()),
             plain(or_dash(usage.disk_bytes_per_s.map(|per_s| bytes(per_s) + "/s"))),
         ]);
@@ -93,19 +91,8 @@ impl Objective {
         row.push(plain(if subject.is_function() {
             delivery(run, subject).to_string()
         } else {
-            AckPromise::of(subject).brief()
+            subject.promise.brief()
         }));
         row
-    }
-
-    /// The cores of the process that runs producers, consumers and the load generator, with those of a user's program.
-    pub(super) fn client_cores(&self, subject: &Subject) -> Option<f64> {
-        let trials = subject.counted(&self.phase).filter_map(|(trial, phase)| {
-            let cores: Vec<f64> = trial.windows_within(phase).filter_map(|it| it.harness_cpu_cores).collect();
-            let of_program =
-                trial.program.map_or(0.0, |it| it.usage.cpu_us_per_message * phase.achieved_per_s / 1e6);
-            (!cores.is_empty()).then(|| cores.iter().sum::<f64>() / cores.len() as f64 + of_program)
-        });
-        median(&trials.collect::<Vec<_>>())
     }
 }

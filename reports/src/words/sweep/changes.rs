@@ -1,13 +1,12 @@
 //! In a sweep of a subject's setting, says how each later value differs from the first.
 
-use queuebench_model::Subject;
+use queuebench_model::Direction;
 
 use crate::{
     conclusion::{
-        SubjectConclusion,
+        Subject, SubjectConclusion,
         sweep::{Measure, Point, Slice, Sweep},
     },
-    statistics::Direction,
     words::{answer::Line, change::Pair},
 };
 

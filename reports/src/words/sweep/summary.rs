@@ -1,16 +1,14 @@
 //! The summary and the tables of a sweep.
 
-use queuebench_model::Subject;
 use queuebench_outputs::summary::{Note, Summary, SummaryTable, Weight};
 
 use crate::{
     conclusion::{
-        Caveat, DeliveryState,
+        Caveat, DeliveryState, Subject,
         sweep::{Measure, Point, Sweep},
     },
     run::WarningCode,
-    statistics::Scale,
-    text::{capitalized, or_dash},
+    text::{Scale, capitalized, or_dash},
     words::{
         key_settings::{key_settings, many_changed_defaults},
         summary::{caveats, logs},

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use queuebench_model::{RateStep, Stage, StepLimit, Subject, TRIALS_MIN, Trial};
+use queuebench_reports::conclusion::{Curve, CurvePoint, rate_step};
 use queuebench_reports::run::Run;
-use queuebench_reports::statistics::{Curve, CurvePoint, rate_step};
 
 use super::{Keep, Purpose, Rounds, Schedule, Step, Turn};
 use crate::profile::Profile;

@@ -20,8 +20,8 @@ use std::time::Duration;
 use queuebench_model::TRIALS_MIN;
 use queuebench_reports::answer::Undecided;
 use queuebench_reports::conclusion::undecided::{far_apart, imprecise, undecided};
+use queuebench_reports::conclusion::{behind_in_calm_trials, short_of_calm_trials};
 use queuebench_reports::run::{Run, Warning, WarningCode};
-use queuebench_reports::statistics::{behind_in_calm_trials, short_of_calm_trials};
 
 use super::{Extent, Purpose, Schedule, Step, Turn};
 use crate::profile::Profile;

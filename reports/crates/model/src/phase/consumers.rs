@@ -1,6 +1,5 @@
 //! What working consumers did.
 
-use queuebench_numerics::bootstrap::median;
 use serde::{Deserialize, Serialize};
 
 use crate::{Latency, Phase, Subject};
@@ -73,16 +72,5 @@ impl Subject {
     /// The figures of all phases of all trials.
     pub fn consumer_figures(&self) -> Vec<&ConsumerFigures> {
         self.phases().filter_map(|phase| phase.consumers.as_ref()).collect()
-    }
-
-    /// The median over the trials of a figure of each period that had messages.
-    pub fn by_period(&self, figure: fn(&ConsumerPeriod) -> f64) -> Vec<(String, f64)> {
-        let of_period = |(index, period): (usize, &ConsumerPeriod)| {
-            let all = self.trials.iter().filter_map(|trial| trial.consumer_periods.get(index));
-            let measured = all.filter(|period| period.end_to_end_us.count > 0);
-            Some((period.what.clone(), median(&measured.map(figure).collect::<Vec<_>>())?))
-        };
-        let first = self.trials.iter().take(1).flat_map(|trial| &trial.consumer_periods);
-        first.enumerate().filter_map(of_period).collect()
     }
 }

@@ -6,16 +6,17 @@ use serde_json::json;
 use super::assert_sound;
 use crate::{
     answer::answer,
-    conclusion::{gate::Gate, objective::Objective},
+    conclusion::{
+        gate::Gate,
+        objective::Objective,
+        samples::{long_run, sawtooth},
+    },
     export::{self, Format},
     histograms::Histograms,
     record::{Run, Subject, folder::RunFolder},
     render::{html, html_with_stages},
     sample,
-    statistics::{
-        drift::tests::{long_run, sawtooth},
-        summarize,
-    },
+    statistics::summarize,
     terminal,
 };
 

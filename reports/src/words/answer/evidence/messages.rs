@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_model::{Evidence, Fate, Fault, FaultKind, Trial};
+use queuebench_model::{Evidence, Fate, Fault, FaultKind};
 
 use crate::{
+    conclusion::TrialSeries,
     text::{and, count, plural},
     words::findings::fault_noun,
 };
@@ -24,12 +25,10 @@ struct Place {
 }
 
 /// One sentence for each fate in these trials of a subject. The last names the file.
-pub(super) fn sentences<'a>(name: &str, trials: impl IntoIterator<Item = &'a Trial>) -> Option<String> {
-    let found: Vec<_> =
-        trials.into_iter().filter_map(|trial| Some((trial, trial.evidence.as_ref()?))).collect();
-    let noun = if found.first()?.0.program.is_some() { "job" } else { "message" };
+pub(super) fn sentences(name: &str, is_program: bool, trials: &[TrialSeries]) -> Option<String> {
+    let found: Vec<_> = trials.iter().filter_map(|trial| Some((trial, trial.evidence.as_ref()?))).collect();
     let mut all: Vec<_> =
-        Fate::ALL.into_iter().filter_map(|fate| sentence(name, noun, fate, &found)).collect();
+        Fate::ALL.into_iter().filter_map(|fate| sentence(name, is_program, fate, &found)).collect();
     let gravest = found.iter().min_by_key(|(_, it)| it.gravest());
     all.extend(gravest?.1.file.as_ref().map(|file| match found.len() - 1 {
         0 => format!("See {file}."),
@@ -39,11 +38,12 @@ pub(super) fn sentences<'a>(name: &str, trials: impl IntoIterator<Item = &'a Tri
 }
 
 /// It leaves the total to the sentence that reports these messages.
-fn sentence(name: &str, noun: &str, fate: Fate, found: &[(&Trial, &Evidence)]) -> Option<String> {
+fn sentence(name: &str, is_program: bool, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> Option<String> {
+    let noun = if is_program { "job" } else { "message" };
     let total: u64 = found.iter().map(|(_, evidence)| evidence.count(fate)).sum();
     let (word, verb) = (fate.word(), if fate.is_acknowledged() { "acknowledged" } else { "sent" });
     let were = |messages| if messages == 1 { "was" } else { "were" };
-    Some(match &places(fate, found)[..] {
+    Some(match &places(is_program, fate, found)[..] {
         [] if total == 0 => return None,
         [] => format!("{name} has {word} {noun}s whose times are not known."),
         [place] if total == 1 => format!("The {word} {noun} of {name} was {verb} {}.", place.words()),
@@ -59,7 +59,7 @@ fn sentence(name: &str, noun: &str, fate: Fate, found: &[(&Trial, &Evidence)]) -
 }
 
 /// In the order of the faults.
-fn places(fate: Fate, found: &[(&Trial, &Evidence)]) -> Vec<Place> {
+fn places(is_program: bool, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> Vec<Place> {
     let mut by_fault = BTreeMap::new();
     for (trial, evidence) in found {
         for (count, [from, to]) in evidence.of(fate).filter_map(|it| Some((it.count, it.time_s?))) {
@@ -69,7 +69,7 @@ fn places(fate: Fate, found: &[(&Trial, &Evidence)]) -> Vec<Place> {
             let time_s = [from, to].map(|at| at - nearest.map_or(0.0, |(_, fault)| fault.start_s));
             // Messages from both sides of an outage would seem to fill it.
             let side = nearest.map(|(index, _)| (index, time_s[0] > STRIKE_S));
-            let fault = nearest.map(|(_, fault)| fault_name(trial, fault));
+            let fault = nearest.map(|(_, fault)| fault_name(is_program, trial, fault));
             let place = by_fault.entry(side).or_insert(Place { fault, count: 0, time_s });
             place.count += count;
             place.time_s = [place.time_s[0].min(time_s[0]), place.time_s[1].max(time_s[1])];
@@ -78,9 +78,9 @@ fn places(fate: Fate, found: &[(&Trial, &Evidence)]) -> Vec<Place> {
     by_fault.into_values().collect()
 }
 
-fn fault_name(trial: &Trial, fault: &Fault) -> String {
+fn fault_name(is_program: bool, trial: &TrialSeries, fault: &Fault) -> String {
     let kind = match fault.kind {
-        FaultKind::KillConsumer if trial.program.is_some() => "kill of a worker".to_owned(),
+        FaultKind::KillConsumer if is_program => "kill of a worker".to_owned(),
         _ => fault_noun(fault.name()),
     };
     match trial.faults.iter().filter(|other| other.kind == fault.kind).count() {
@@ -120,7 +120,7 @@ mod tests {
         trial.edit(|trial| {
             trial.add_evidence(Evidence { stretches: stretches.collect(), ..Evidence::default() })
         });
-        sentences("nats", [&trial.decode()]).unwrap()
+        sentences("nats", false, &[TrialSeries::of(&trial.decode())]).unwrap()
     }
 
     #[test]

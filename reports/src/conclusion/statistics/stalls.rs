@@ -1,13 +1,12 @@
 //! Finds what a median over short trials hides: a checkpoint, collection or flush that hits only a few of them.
 
 use hdrhistogram::Histogram;
-use queuebench_model::{Model, Subject};
+use queuebench_model::{Metric, Model, Subject};
 
 use super::calm;
 use crate::{
     histograms::{Histograms, Kind},
     run::{Run, Warning, WarningCode},
-    statistics::Metric,
     text::millis,
 };
 

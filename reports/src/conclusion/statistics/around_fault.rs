@@ -5,7 +5,7 @@ use queuebench_model::{
     recovery::{phase_of, recovery_after},
 };
 
-use crate::statistics::median;
+use crate::conclusion::statistics::median;
 
 /// A backlog of this many messages is normal in transit to consumers that keep up.
 const IN_TRANSIT: f64 = 100.0;

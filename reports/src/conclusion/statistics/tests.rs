@@ -1,11 +1,13 @@
 use pretty_assertions::assert_eq;
 use proptest::prelude::*;
-use queuebench_model::{DeliveryVerdict, Durability, LoadVerdict, Provisioner};
+use queuebench_model::{DeliveryVerdict, Direction, Durability, LoadVerdict, NOISE_THRESHOLD, Provisioner};
 
 use super::*;
 use crate::{
     record::{self, Comparison, ComparisonVerdict, Run},
+    run::WarningCode,
     sample,
+    statistics::summarize,
 };
 
 fn codes(run: &Run) -> Vec<&str> {

@@ -7,8 +7,8 @@
 use queuebench_model::{Drift, Phase, Quantity, Step, Subject, Trend, Trial, Window};
 
 use crate::{
+    conclusion::statistics::{fault_set, median},
     run::{Counted, Run},
-    statistics::{fault_set, median},
 };
 
 mod levels;
@@ -66,14 +66,14 @@ fn is_long(phase: &Phase) -> bool {
 }
 
 /// The trends of the subjects in one phase, or in the hold.
-pub(crate) struct Trends<'r> {
+pub(crate) struct Trends<S> {
     pub(crate) is_hold: bool,
     /// Never empty.
-    pub(crate) subjects: Vec<(&'r Subject, Trend)>,
+    pub(crate) subjects: Vec<(S, Trend)>,
 }
 
 /// The hold, and then each long phase with a constant load.
-pub(crate) fn trends<'r>(run: &'r Run) -> Vec<Trends<'r>> {
+pub(crate) fn trends<'r>(run: &'r Run) -> Vec<Trends<&'r Subject>> {
     let collect = |is_hold, of: &dyn Fn(&Subject) -> Option<Trend>| Trends {
         is_hold,
         subjects: run

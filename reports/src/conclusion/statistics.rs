@@ -1,13 +1,9 @@
-//! Statistics over a record: pure functions of its trials and its seed.
-//!
-//! [`summarize`] fills in what the runner leaves empty: the summary of each subject and measured phase, the paired
-//! comparisons, the warnings and the delivery verdict. It can be called again on a record of any age and gives the same
-//! result for the same trials.
+//! Statistics over a run: pure functions of its trials and its seed. Only the conclusion can reach them.
 
 use std::collections::BTreeMap;
 
 use queuebench_model::{
-    Interval, LoadVerdict, Phase, PhaseSummary, Subject, Trial,
+    Interval, LoadVerdict, Metric, Phase, PhaseSummary, Subject, TRIALS_MIN, Trial,
     recovery::{phase_of, recovery_after},
 };
 
@@ -32,7 +28,6 @@ mod load;
 #[cfg(test)]
 mod recovery_tests;
 mod run_comparison;
-mod scale;
 mod scaling;
 mod stalls;
 
@@ -45,41 +40,23 @@ pub(crate) use drift::{LONG_S, Levels, Trends, step_ranges, trends};
 pub(crate) use failed_requests::failed_shares;
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
-pub(crate) use leading::{
-    PhaseMetric, cost_columns, is_leading, latency_metric, ranking_metrics, rate_metric,
-};
-pub(crate) use load::{
-    brief_load, headline_phase, latency_phase, load_of, megabytes_per_s, message_size, throughput_phase,
-};
+pub(crate) use leading::{PhaseMetric, latency_metric, ranking_metrics, rate_metric};
+pub(crate) use load::{headline_phase, latency_phase, load_of, throughput_phase};
 pub(crate) use run_comparison::{comparisons_across, ratio_across};
-pub(crate) use scale::{Figure, Scale, column_scale};
 pub(crate) use scaling::{Point, Scaling, scalings};
 pub(crate) use stalls::pooled;
 
-#[doc(hidden)]
 pub use calm::{behind_in_calm_trials, short_of_calm_trials};
-#[doc(hidden)]
+pub use changes::Change;
 pub use curve::{Curve, CurvePoint};
-#[doc(hidden)]
 pub use fault_cost::measure_faults;
-#[doc(hidden)]
 pub use hold::attach;
-#[doc(hidden)]
 pub use keeping_up::rate_step;
 pub(crate) use queuebench_numerics::bootstrap::{self, median};
-#[doc(hidden)]
 pub use stalls::add_stall_warnings;
 
 pub use comparison::KEY_METRICS;
-#[doc(inline)]
-pub use queuebench_model::{AUTO, Direction, Metric, NOISE_THRESHOLD, TRIALS_MIN, Unit};
 pub use run_comparison::RunComparison;
-
-// Released paths.
-pub use crate::{
-    entry::{compare_runs, measured_phases, summarize},
-    run::WarningCode,
-};
 
 fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {
     let mut summary = PhaseSummary::new();

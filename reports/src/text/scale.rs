@@ -1,12 +1,8 @@
 //! Writes a metric's figures: one unit per column, and no more digits than the interval supports.
 
-use queuebench_model::Interval;
+use queuebench_model::{Interval, Unit};
 
-use crate::{
-    run::Run,
-    statistics::{Metric, Unit},
-    text::{bounds, magnitude, rounded, significant, with_unit},
-};
+use super::{bounds, magnitude, rounded, significant, with_unit};
 
 /// The unit in which a column or an axis is written.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -85,18 +81,6 @@ fn decimals_for(value: f64, half_width: f64) -> i32 {
     // For a half width of 0.11 the second digit still matters; for 0.49 it does not.
     let decimals = if leading < 3.0 { 1 - width } else { -width };
     decimals.clamp(least, most)
-}
-
-/// The unit of a metric in every table, so that a figure is rounded the same everywhere. p95 and p99 share one unit,
-/// because readers compare them.
-pub(crate) fn column_scale(run: &Run, phase: &str, metric: Metric) -> Scale {
-    let tail = [Metric::ResponseP95, Metric::ResponseP99, Metric::EndToEndP95, Metric::EndToEndP99];
-    let metrics = if tail.contains(&metric) { &tail[..] } else { &[metric] };
-    let figures = run
-        .subjects
-        .iter()
-        .flat_map(|subject| metrics.iter().filter_map(|metric| subject.figure(phase, *metric)));
-    Scale::of(metric.unit(), figures.map(|interval| interval.median))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use queuebench_model::{Phase, Subject, Trial};
 
-use crate::statistics::{measured_as, median};
+use crate::conclusion::statistics::{measured_as, median};
 
 /// A kill cuts off only the requests that are on their way. It does not explain more than this share of a phase.
 const CUT_OFF_SHARE_MAX: f64 = 0.1;

@@ -1,6 +1,6 @@
 #![expect(clippy::cast_possible_truncation, reason = "small invented figures")]
 
-use queuebench_model::Disturbance;
+use queuebench_model::{Disturbance, Metric};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
@@ -8,7 +8,7 @@ use super::*;
 use crate::{
     record::{Run, Trial},
     sample,
-    statistics::{Metric, summarize},
+    statistics::summarize,
 };
 
 /// A run of nats alone with one closed phase. `shape` gives rate, p95 in ms and memory in MiB at each second.

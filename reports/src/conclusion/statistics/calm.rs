@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use queuebench_model::{Disturbance, Phase, Subject};
+use queuebench_model::{Disturbance, Phase, Subject, TRIALS_MIN};
 
 use crate::{
+    conclusion::statistics::measured_as,
     run::{Run, WarningCode},
-    statistics::{TRIALS_MIN, measured_as},
     text::{and, plural},
 };
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::statistics::median;
+use crate::conclusion::statistics::median;
 
 /// The steps of a stretch that has enough windows.
 pub(crate) const STEPS: usize = 30;

@@ -9,12 +9,12 @@
 //! `n / X(n)` is linear in the coefficients, so least squares finds them. Contention and coherency must not be
 //! negative, so the best fit that meets this constraint wins. A fit needs at least three processor counts.
 
-use queuebench_model::{Subject, Trial};
+use queuebench_model::{Metric, Subject, Trial};
 
 use crate::{
+    conclusion::statistics::throughput_phase,
     run::{Run, Tuning, WarningCode},
     sort::sort_by,
-    statistics::{Metric, throughput_phase},
     text::distinct,
 };
 

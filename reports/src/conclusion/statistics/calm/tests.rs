@@ -1,13 +1,14 @@
-use queuebench_model::{DeliveryVerdict, LoadVerdict, Provisioner};
+use queuebench_model::{DeliveryVerdict, LoadVerdict, Metric, Provisioner};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
 use super::*;
 use crate::{
+    conclusion::statistics::{Rule, add_stall_warnings, comparison, is_decided},
     histograms::{Histograms, Key, Kind, Span, new_histogram},
     record::{ComparisonVerdict, Run, Subject, Trial},
     sample::{self, normal},
-    statistics::{Metric, Rule, add_stall_warnings, comparison, is_decided, summarize},
+    statistics::summarize,
 };
 
 const PHASE: &str = "steady-2k";
@@ -104,7 +105,7 @@ fn loss_and_errors_count_in_a_disturbed_trial_but_falling_behind_does_not() {
     let gate: crate::conclusion::gate::Gate = "nats.steady-2k.errors == 0".parse().unwrap();
     assert!(!gate.evaluate(&run, None).unwrap()[0].holds);
     assert!(
-        !crate::statistics::fell_behind(&run.subjects[0].decode(), PHASE)
+        !crate::conclusion::statistics::fell_behind(&run.subjects[0].decode(), PHASE)
             && warnings(&run, "offered-rate-not-reached").is_empty()
     );
 }

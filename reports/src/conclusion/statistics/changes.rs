@@ -3,8 +3,9 @@
 //! Binary segmentation: split the series where the two sides differ most, if the difference is significant and larger
 //! than noise, then repeat on both sides.
 
-use super::difference;
-use crate::statistics::NOISE_THRESHOLD;
+use queuebench_model::NOISE_THRESHOLD;
+
+use super::{difference, median};
 
 /// Fewest runs on either side of a change.
 const STRETCH_MIN: usize = 3;
@@ -12,8 +13,26 @@ const STRETCH_MIN: usize = 3;
 /// Runs on either side of a candidate that the local test uses.
 const NEIGHBOURS: usize = 6;
 
-/// Index of the first run after each change, in order. `values` must be positive.
-pub(crate) fn changes(values: &[f64]) -> Vec<usize> {
+/// A lasting change of a figure.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Change {
+    /// Index of the first run after the change.
+    pub at: usize,
+    /// The median after the change divided by the median before it, each taken up to the neighbouring change.
+    pub ratio: f64,
+}
+
+/// The changes in the figures of a series of runs, in order. `values` must be positive.
+pub(crate) fn changes(values: &[f64]) -> Vec<Change> {
+    let places = places(values);
+    let bounds: Vec<usize> = [0].into_iter().chain(places.iter().copied()).chain([values.len()]).collect();
+    let middle = |stretch: usize| median(&values[bounds[stretch]..bounds[stretch + 1]]).unwrap_or(1.0);
+    let change = |(before, at): (usize, usize)| Change { at, ratio: middle(before + 1) / middle(before) };
+    places.into_iter().enumerate().map(change).collect()
+}
+
+/// Index of the first run after each change.
+fn places(values: &[f64]) -> Vec<usize> {
     let logarithms: Vec<f64> = values.iter().map(|value| value.ln()).collect();
     let mut found = Vec::new();
     cut(&logarithms, 0, &mut found);
@@ -60,10 +79,10 @@ mod tests {
 
     #[test]
     fn a_change_point_is_marked_and_noise_is_not() {
-        assert_eq!(changes(&row(&[(12, 100.0), (10, 130.0)], 0.08, 1)), [12]);
-        assert_eq!(changes(&row(&[(8, 100.0), (8, 200.0), (8, 100.0)], 0.05, 2)), [8, 16]);
-        assert_eq!(changes(&[100.0; 20]), Vec::<usize>::new());
-        let alarms = (0..300).filter(|seed| !changes(&row(&[(30, 100.0)], 0.2, *seed)).is_empty()).count();
+        assert_eq!(places(&row(&[(12, 100.0), (10, 130.0)], 0.08, 1)), [12]);
+        assert_eq!(places(&row(&[(8, 100.0), (8, 200.0), (8, 100.0)], 0.05, 2)), [8, 16]);
+        assert_eq!(places(&[100.0; 20]), Vec::<usize>::new());
+        let alarms = (0..300).filter(|seed| !places(&row(&[(30, 100.0)], 0.2, *seed)).is_empty()).count();
         assert!(alarms <= 9, "{alarms} of 300 rows of noise");
     }
 }

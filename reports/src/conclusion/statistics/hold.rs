@@ -2,12 +2,9 @@
 //!
 //! A hold is a run of its own. Its parent keeps what the answer needs, so that it renders without the hold's folder.
 
-use queuebench_model::{Hold, Subject};
+use queuebench_model::{Hold, Metric, Subject};
 
-use crate::{
-    run::Run,
-    statistics::{Metric, drift::trend_of},
-};
+use crate::{conclusion::statistics::drift::trend_of, run::Run};
 
 /// Records in each subject of `run` what its last trial in `hold` measured.
 pub fn attach(run: &mut Run, hold: &Run) {

@@ -1,11 +1,8 @@
 //! Tells consumers that fall behind from consumers that get their messages after a constant delay.
 
-use queuebench_model::{Bottleneck, Phase, Subject, Trial, growth_of_backlog};
+use queuebench_model::{Bottleneck, NOISE_THRESHOLD, Phase, Subject, Trial, growth_of_backlog};
 
-use crate::{
-    run::{Counted, Run},
-    statistics::NOISE_THRESHOLD,
-};
+use crate::run::{Counted, Run};
 
 /// Whether running consumers got clearly less than was acknowledged, in most trials.
 pub(crate) fn consumers_fell_behind(run: &Run, subject: &Subject, phase: &str) -> bool {

@@ -1,8 +1,8 @@
 //! A subject's curve: its steps gathered by rate, and where it ends.
 
-use queuebench_model::{Interval, RateStep, StepLimit};
+use queuebench_model::{Interval, RateStep, StepLimit, TRIALS_MIN};
 
-use super::{TRIALS_MIN, median};
+use super::median;
 use crate::{sort::sort_by, text::bounds};
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,8 +1,10 @@
 //! Chooses the metrics that the answer ranks by.
 
+use queuebench_model::Metric;
+
 use crate::{
+    conclusion::statistics::{headline_phase, throughput_phase},
     run::{Counted, Run},
-    statistics::{Metric, headline_phase, latency_phase, throughput_phase},
 };
 
 /// A metric in a phase.
@@ -39,24 +41,4 @@ fn reaches_consumers(run: &Run, phase: &str, metric: Metric) -> bool {
 
 fn is_measured(run: &Run, phase: &str, metric: Metric) -> bool {
     run.subjects.iter().any(|subject| subject.figure(phase, metric).is_some())
-}
-
-/// CPU, disk, network and memory. They are those of the latency's phase, in which all subjects have one rate.
-pub(crate) fn cost_columns(run: &Run) -> Vec<PhaseMetric> {
-    // We do not know the server behind a user's function.
-    let Some(phase) = latency_phase(run).filter(|_| !run.has_functions()) else { return Vec::new() };
-    // A very short phase has no samples of its own.
-    let cpu = if is_measured(run, &phase, Metric::PhaseCpuPerMessage) {
-        Metric::PhaseCpuPerMessage
-    } else {
-        Metric::CpuPerMessage
-    };
-    [cpu, Metric::DiskPerMessage, Metric::NetworkPerMessage, Metric::RssPeak]
-        .map(|metric| (metric, phase.clone()))
-        .into()
-}
-
-/// Whether a metric is the latency or the rate that a user gets in a phase.
-pub(crate) fn is_leading(run: &Run, phase: &str, metric: Metric) -> bool {
-    metric == latency_metric(run, phase) || metric == rate_metric(run, phase)
 }

@@ -4,10 +4,8 @@
 //! deliver the same. But only the first has a latency that rises all the time.
 
 use queuebench_model::{
-    Bottleneck, LoadVerdict, Phase, RateStep, StepLimit, Trial, Window, growth_of_backlog,
+    Bottleneck, LoadVerdict, NOISE_THRESHOLD, Phase, RateStep, StepLimit, Trial, Window, growth_of_backlog,
 };
-
-use super::NOISE_THRESHOLD;
 
 /// The share of the requests that may be rejected or unknown.
 const FAILED_SHARE_MAX: f64 = 0.01;

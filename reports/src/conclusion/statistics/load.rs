@@ -1,11 +1,11 @@
 //! Selects the phases for the headline and describes their load.
 
-use queuebench_model::{Model, Subject, spelling};
+use queuebench_model::{Model, Subject};
 
 use crate::{
+    conclusion::statistics::{consumers_fell_behind, fault_set, fell_behind, is_limited},
     run::{Counted, Run},
-    statistics::{consumers_fell_behind, fault_set, fell_behind, is_limited},
-    text::{rate, significant},
+    text::rate,
 };
 
 /// Selects the measured open phase for comparing latency: the one with the highest rate that all subjects sustained
@@ -76,30 +76,6 @@ pub(crate) fn load_of(run: &Run, phase: &str) -> String {
         (Model::Closed, ..) => "at full load".to_owned(),
         (Model::Open, ..) => format!("in {phase}"),
     }
-}
-
-/// The same for a short line: "at 2,000/s".
-pub(crate) fn brief_load(run: &Run, phase: &str) -> String {
-    load_of(run, phase).replace(" messages/s", "/s")
-}
-
-/// The size of every message of a phase, or of all phases, as a number and its unit. `None` if the profile states none.
-pub(crate) fn message_size<'r>(run: &'r Run, phase: Option<&str>) -> Option<(f64, &'r str)> {
-    let mut own = run.profile.phases.iter().filter(|planned| phase.is_none_or(|name| planned.name == name));
-    let payload = match own.find_map(|planned| planned.as_written.get("payload")) {
-        Some(_) if phase.is_none() => return None,
-        Some(payload) => payload,
-        None => &run.profile.as_written["workload"]["payload"],
-    };
-    let size = payload.get("size").unwrap_or(payload).as_str()?;
-    let (number, unit) = size.split_at(size.find(char::is_alphabetic)?);
-    Some((number.parse().ok()?, unit))
-}
-
-/// A rate of messages as one of bytes, like `12.8 MB/s`.
-pub(crate) fn megabytes_per_s(run: &Run, phase: Option<&str>, per_s: f64) -> Option<String> {
-    let (number, unit) = message_size(run, phase).filter(|_| run.counted() == Counted::Messages)?;
-    Some(format!("{} MB/s", significant(per_s * number * spelling::bytes(unit)? / 1e6, 3)))
 }
 
 fn is_overloaded(run: &Run, subject: &Subject, phase: &str) -> bool {

@@ -5,13 +5,13 @@
 //! a fixed number of trials, a verdict needs the whole interval to be more than [`NOISE_THRESHOLD`] away from 1. With
 //! sequential trials the interval accounts for the stopping rule, and excluding 1 is enough.
 
-use queuebench_model::{NOISE_THRESHOLD, Subject};
+use queuebench_model::{Direction, Metric, NOISE_THRESHOLD, Subject, TRIALS_MIN};
 
 use super::{bootstrap, calm, difference};
 use crate::{
+    conclusion::statistics::{by_round, is_limited, measured_as},
     record::{Comparison, ComparisonVerdict},
     run::Run,
-    statistics::{Direction, Metric, TRIALS_MIN, by_round, is_limited, measured_as},
 };
 
 /// The metrics on which subjects are compared.

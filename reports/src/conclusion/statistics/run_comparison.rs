@@ -3,13 +3,13 @@
 //! Rounds of different runs share no disturbances, so they are not paired. The interval is that of the difference
 //! between the means of the logarithms.
 
-use queuebench_model::{Interval, Subject};
+use queuebench_model::{Interval, Metric, NOISE_THRESHOLD, Subject, TRIALS_MIN};
 
 use super::{bootstrap, comparison, difference};
 use crate::{
+    conclusion::statistics::{KEY_METRICS, by_round},
     record::ComparisonVerdict,
     run::Run,
-    statistics::{KEY_METRICS, Metric, NOISE_THRESHOLD, TRIALS_MIN, by_round},
 };
 
 /// A figure of one subject in two runs.

@@ -1,0 +1,39 @@
+//! What a chart or a list shows of one trial. It has no ledger.
+
+use queuebench_model::{Backlog, Evidence, Fault, Phase, Series, Trial, Window};
+
+/// A field without a comment is that of [`Trial`].
+#[derive(Debug)]
+pub(crate) struct TrialSeries {
+    pub(crate) index: u32,
+    pub(crate) phases: Vec<Phase>,
+    pub(crate) series: Series,
+    pub(crate) faults: Vec<Fault>,
+    pub(crate) evidence: Option<Evidence>,
+    pub(crate) backlog: Option<Backlog>,
+    /// Whether the load went on until a rolling fault was over.
+    pub(crate) is_extended: bool,
+}
+
+impl TrialSeries {
+    pub(crate) fn of(trial: &Trial) -> Self {
+        Self {
+            index: trial.index,
+            phases: trial.phases.clone(),
+            series: trial.series.clone(),
+            faults: trial.faults.clone(),
+            evidence: trial.evidence.clone(),
+            backlog: trial.backlog,
+            is_extended: trial.extension_s.is_some(),
+        }
+    }
+
+    pub(crate) fn phase(&self, name: &str) -> Option<&Phase> {
+        self.phases.iter().find(|phase| phase.name == name)
+    }
+
+    /// The windows that lie within a phase.
+    pub(crate) fn windows_within(&self, phase: &Phase) -> impl Iterator<Item = &Window> + use<'_> {
+        self.series.within(phase.start_s, phase.end_s)
+    }
+}

@@ -1,0 +1,236 @@
+//! A subject as the words and the views get it: its description, its figures and its series.
+
+use std::sync::Arc;
+
+use hdrhistogram::Histogram;
+use indexmap::IndexMap;
+use queuebench_model::{
+    self as model, CapacityLimit, ConsumerFigures, ConsumerPeriod, Deployment, Durability, Failover, Fate,
+    Fault, Hold, HoldResult, Interval, Metric, PhaseSummary, Provisioner, Settings, Setup, Usage, Verdict,
+};
+
+use super::TrialSeries;
+use crate::{
+    conclusion::{
+        consumers,
+        ranking::has_high_error_share,
+        statistics::{self, FailoverFigure, median},
+    },
+    histograms::{Histograms, Kind},
+    run::{AckPromise, Run, Tuning},
+};
+
+/// A field without a comment is that of [`model::Subject`], or what its method of that name returns.
+#[derive(Debug)]
+pub(crate) struct Subject {
+    pub(crate) name: String,
+    pub(crate) backend: String,
+    pub(crate) version: String,
+    pub(crate) provisioner: Provisioner,
+    pub(crate) durability: Durability,
+    /// All that the record lists.
+    pub(crate) settings: Settings,
+    pub(crate) setup: Setup,
+    pub(crate) deployment: Deployment,
+    pub(crate) promise: AckPromise,
+    pub(crate) tuning: Tuning,
+    pub(crate) is_durability_stated: bool,
+    pub(crate) flush_time_us: Option<f64>,
+    pub(crate) ignored_keys: Vec<String>,
+    pub(crate) summary: IndexMap<String, PhaseSummary>,
+    pub(crate) headroom: Option<(Option<f64>, CapacityLimit)>,
+    pub(crate) hold: Option<Hold>,
+    pub(crate) holds: Vec<HoldResult>,
+    pub(crate) open_search: Option<(Verdict, String)>,
+    /// The gravest fate of a message outside the rounds, and a file of evidence that has it.
+    pub(crate) evidence_of_stages: Option<(Fate, String)>,
+    pub(crate) is_program: bool,
+    pub(crate) trials: Vec<TrialSeries>,
+    run: Arc<Run>,
+    index: usize,
+}
+
+impl Subject {
+    pub(super) fn of(run: &Arc<Run>, index: usize) -> Self {
+        let subject = &run.subjects[index];
+        Self {
+            name: subject.name.clone(),
+            backend: subject.backend.clone(),
+            version: subject.version.clone(),
+            provisioner: subject.provisioner,
+            durability: subject.durability,
+            settings: subject.recorded.settings.clone(),
+            setup: subject.setup.clone(),
+            deployment: subject.deployment.clone(),
+            promise: AckPromise::of(subject),
+            tuning: Tuning::of(subject),
+            is_durability_stated: subject.is_durability_stated,
+            flush_time_us: subject.flush_time_us,
+            ignored_keys: subject.ignored_keys.clone(),
+            summary: subject.summary.clone(),
+            headroom: subject.headroom,
+            hold: subject.hold.clone(),
+            holds: subject.stages.holds.clone(),
+            open_search: subject.stages.open_search.clone(),
+            evidence_of_stages: subject.stages.evidence.clone(),
+            is_program: subject.trials.iter().any(|trial| trial.program.is_some()),
+            trials: subject.trials.iter().map(TrialSeries::of).collect(),
+            run: Arc::clone(run),
+            index,
+        }
+    }
+
+    pub(in crate::conclusion) fn measured(&self) -> &model::Subject {
+        &self.run.subjects[self.index]
+    }
+
+    pub(crate) fn is_embedded(&self) -> bool {
+        self.measured().is_embedded()
+    }
+
+    pub(crate) fn is_function(&self) -> bool {
+        self.measured().is_function()
+    }
+
+    pub(crate) fn memory_note(&self) -> Option<&'static str> {
+        self.measured().memory_note()
+    }
+
+    /// The faults of all its trials.
+    pub(crate) fn faults(&self) -> impl Iterator<Item = &Fault> {
+        self.measured().faults()
+    }
+
+    /// Its last hold, if only that ended early or never began.
+    pub(crate) fn cut_hold(&self) -> Option<&HoldResult> {
+        self.measured().cut_hold().filter(|_| self.measured().cut_round().is_none())
+    }
+}
+
+/// Its figures in one phase. The statistics explain each.
+impl Subject {
+    pub(crate) fn figure(&self, phase: &str, metric: Metric) -> Option<Interval> {
+        self.measured().figure(phase, metric)
+    }
+
+    pub(crate) fn median(&self, phase: &str, metric: Metric) -> Option<f64> {
+        self.measured().median(phase, metric)
+    }
+
+    pub(crate) fn is_limited(&self, phase: &str) -> bool {
+        statistics::is_limited(self.measured(), phase)
+    }
+
+    pub(crate) fn fell_behind(&self, phase: &str) -> bool {
+        statistics::fell_behind(self.measured(), phase)
+    }
+
+    pub(crate) fn consumers_fell_behind(&self, phase: &str) -> bool {
+        statistics::consumers_fell_behind(&self.run, self.measured(), phase)
+    }
+
+    pub(crate) fn consumer_limit_in(&self, phase: &str) -> Option<String> {
+        consumers::consumer_limit_in(&self.run, self.measured(), phase)
+    }
+
+    pub(crate) fn had_fault(&self, phase: &str) -> bool {
+        !statistics::fault_set(self.measured(), phase).is_empty()
+    }
+
+    pub(crate) fn unsent_share(&self, phase: &str) -> Option<f64> {
+        statistics::unsent_share(self.measured(), phase)
+    }
+
+    pub(crate) fn has_high_error_share(&self, phase: &str) -> bool {
+        has_high_error_share(self.measured(), phase)
+    }
+
+    pub(crate) fn pooled(&self, histograms: &Histograms, phase: &str, kind: Kind) -> Option<Histogram<u64>> {
+        statistics::pooled(histograms, self.measured(), phase, kind)
+    }
+
+    /// The cores of the process that runs producers, consumers and the load generator, with those of a user's program.
+    pub(crate) fn client_cores(&self, phase: &str) -> Option<f64> {
+        let trials = self.measured().counted(phase).filter_map(|(trial, phase)| {
+            let cores: Vec<f64> =
+                trial.windows_within(phase).filter_map(|window| window.harness_cpu_cores).collect();
+            let of_program = trial
+                .program
+                .map_or(0.0, |program| program.usage.cpu_us_per_message * phase.achieved_per_s / 1e6);
+            (!cores.is_empty()).then(|| cores.iter().sum::<f64>() / cores.len() as f64 + of_program)
+        });
+        median(&trials.collect::<Vec<_>>())
+    }
+}
+
+/// Its figures over whole trials. Each is a median, unless it says otherwise.
+impl Subject {
+    fn median_of(&self, figure: impl Fn(&model::Trial) -> Option<f64>) -> Option<f64> {
+        median(&self.measured().trials.iter().filter_map(figure).collect::<Vec<_>>())
+    }
+
+    /// What held its consumers back in the first phase where something did.
+    pub(crate) fn consumer_limit(&self) -> Option<String> {
+        consumers::consumer_limit(&self.run, self.measured())
+    }
+
+    /// The CPU time of the harness and its client for one message.
+    pub(crate) fn client_cpu_us(&self) -> Option<f64> {
+        self.median_of(|trial| Some(trial.resources.harness.cpu_us_per_message))
+    }
+
+    /// `None` unless it is a program.
+    pub(crate) fn program_usage(&self, figure: fn(Usage) -> f64) -> Option<f64> {
+        self.median_of(|trial| Some(figure(trial.program?.usage)))
+    }
+
+    /// How much longer than planned its load went on.
+    pub(crate) fn extension_s(&self) -> Option<f64> {
+        self.median_of(|trial| trial.extension_s)
+    }
+
+    /// The errors that its client went on after in all trials, the most in one, and that trial's most frequent one.
+    pub(crate) fn client_errors(&self) -> Option<(u64, u64, &str)> {
+        let errors = || self.measured().trials.iter().flat_map(|trial| &trial.client_errors);
+        let (most, text) = errors().max()?;
+        Some((errors().map(|(count, _)| count).sum(), *most, text))
+    }
+
+    /// Those of all phases of all trials.
+    pub(crate) fn consumer_figures(&self) -> Vec<&ConsumerFigures> {
+        self.measured().consumer_figures()
+    }
+
+    /// How many times its plan the consumers' work took.
+    pub(crate) fn work_stretch(&self) -> Option<f64> {
+        let worked = self.consumer_figures().into_iter().filter(|figures| figures.planned_work_s > 0.0);
+        median(&worked.map(|figures| figures.work_s / figures.planned_work_s).collect::<Vec<_>>())
+    }
+
+    /// A figure of each period of the consumers' timeline that had messages.
+    pub(crate) fn by_period(&self, figure: fn(&ConsumerPeriod) -> f64) -> Vec<(String, f64)> {
+        let trials = &self.measured().trials;
+        let of_period = |(index, period): (usize, &ConsumerPeriod)| {
+            let of_trial = |trial: &model::Trial| {
+                trial.consumer_periods.get(index).filter(|period| period.end_to_end_us.count > 0).map(figure)
+            };
+            Some((period.what.clone(), self.median_of(of_trial)?))
+        };
+        trials
+            .iter()
+            .take(1)
+            .flat_map(|trial| &trial.consumer_periods)
+            .enumerate()
+            .filter_map(of_period)
+            .collect()
+    }
+
+    /// Every death of its nodes with its round, in order.
+    pub(crate) fn failovers(&self) -> impl Iterator<Item = (u32, &Failover)> {
+        statistics::failovers(self.measured())
+    }
+
+    pub(crate) fn failover_median(&self, figure: FailoverFigure) -> Option<Interval> {
+        statistics::failover_median(&self.run, self.measured(), figure)
+    }
+}

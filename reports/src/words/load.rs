@@ -1,0 +1,76 @@
+//! Names a run's load, and chooses the units and columns that all tables share.
+
+use queuebench_model::{Metric, spelling};
+
+use crate::{
+    conclusion::Concluded,
+    run::Counted,
+    text::{Scale, significant},
+};
+
+/// The unit of a metric in every table, so that a figure is rounded the same everywhere. p95 and p99 share one unit,
+/// because readers compare them.
+pub(crate) fn column_scale(run: &Concluded, phase: &str, metric: Metric) -> Scale {
+    let tail = [Metric::ResponseP95, Metric::ResponseP99, Metric::EndToEndP95, Metric::EndToEndP99];
+    let metrics = if tail.contains(&metric) { &tail[..] } else { &[metric] };
+    let figures = run
+        .subjects
+        .iter()
+        .flat_map(|subject| metrics.iter().filter_map(|metric| subject.figure(phase, *metric)));
+    Scale::of(metric.unit(), figures.map(|interval| interval.median))
+}
+
+/// Whether a metric is the latency or the rate that a user gets in a phase.
+pub(crate) fn is_leading(run: &Concluded, phase: &str, metric: Metric) -> bool {
+    metric == run.latency_metric(phase) || metric == run.rate_metric(phase)
+}
+
+/// The same for a short line: "at 2,000/s".
+pub(crate) fn brief_load(run: &Concluded, phase: &str) -> String {
+    run.load_of(phase).replace(" messages/s", "/s")
+}
+
+/// The size of every message of a phase, or of all phases, as a number and its unit. `None` if the profile states none.
+pub(crate) fn message_size<'r>(run: &'r Concluded, phase: Option<&str>) -> Option<(f64, &'r str)> {
+    let mut own = run.profile.phases.iter().filter(|planned| phase.is_none_or(|name| planned.name == name));
+    let payload = match own.find_map(|planned| planned.as_written.get("payload")) {
+        Some(_) if phase.is_none() => return None,
+        Some(payload) => payload,
+        None => &run.profile.as_written["workload"]["payload"],
+    };
+    let size = payload.get("size").unwrap_or(payload).as_str()?;
+    let (number, unit) = size.split_at(size.find(char::is_alphabetic)?);
+    Some((number.parse().ok()?, unit))
+}
+
+/// A rate of messages as one of bytes, like `12.8 MB/s`.
+pub(crate) fn megabytes_per_s(run: &Concluded, phase: Option<&str>, per_s: f64) -> Option<String> {
+    let (number, unit) = message_size(run, phase).filter(|_| run.counted == Counted::Messages)?;
+    Some(format!("{} MB/s", significant(per_s * number * spelling::bytes(unit)? / 1e6, 3)))
+}
+
+/// The unit of the run's rates: `messages/s`, `put operations/s`, or `operations/s` if there are several kinds.
+pub(crate) fn rate_unit(run: &Concluded) -> String {
+    match run.counted {
+        Counted::Operations if let Some(name) = only_operation(run) => format!("{name} operations/s"),
+        counted => format!("{}/s", counted.many()),
+    }
+}
+
+/// The operation of a run of stores or clusters, if it measured only one.
+pub(crate) fn only_operation(run: &Concluded) -> Option<&str> {
+    if run.has_functions() {
+        return None;
+    }
+    let mut phases: Vec<_> = run.profile.phases.iter().filter(|phase| phase.is_measured).collect();
+    // A search repeats the first open phase, or else the first phase.
+    if run.capacity.is_some() {
+        phases = vec![phases.into_iter().min_by_key(|phase| !phase.is_open)?];
+    }
+    let names = run.subjects.iter().flat_map(|subject| {
+        let default = if subject.backend == "cluster" { "lookup" } else { "put" };
+        phases.iter().map(move |&phase| phase.operation.as_deref().unwrap_or(default))
+    });
+    let names: Vec<&str> = names.collect();
+    names.first().copied().filter(|first| names.iter().all(|name| name == first))
+}
