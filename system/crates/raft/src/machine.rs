@@ -29,6 +29,10 @@ use super::{
     types::{LogId, Payload, Reply, SnapshotMeta, StoredMembership, Types},
 };
 
+mod any;
+
+pub(crate) use any::AnyMachine;
+
 /// Snapshots below this size are taken as often as the settings say.
 const SMALL_BYTES: u64 = 16 << 20;
 /// A larger snapshot waits until the log has grown by its size divided by this.

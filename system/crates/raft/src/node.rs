@@ -22,7 +22,7 @@ use super::{
     identity::Identity,
     instruments::Instruments,
     log::LogHandle,
-    machine::{Machine, Replica},
+    machine::{AnyMachine, Machine, Replica},
     network::{Network, server::PeerServer, wire::Connection},
     snapshot::SnapshotFile,
     types::{NodeId, Types},
@@ -70,11 +70,13 @@ pub struct Leader {
     pub url: String,
 }
 
-type Core<M> = Raft<Types, Replica<M>>;
+/// The same type for every machine. Its large futures are boxed in functions that are not generic, because the compiler
+/// would otherwise build them again in each crate that awaits them.
+pub(crate) type Core = Raft<Types, Replica<AnyMachine>>;
 
 /// A running member.
 pub struct Node<M: Machine> {
-    raft: Core<M>,
+    raft: Core,
     machine: Arc<M>,
     identity: Arc<Identity>,
     reads: ReadIndexes,
@@ -83,7 +85,7 @@ pub struct Node<M: Machine> {
     forwards: Network,
     /// When the leader was last heard, while another node leads.
     liveness: LeaderLiveness,
-    peers: Arc<PeerServer<M>>,
+    peers: Arc<PeerServer>,
     log: parking_lot::Mutex<Option<LogHandle>>,
     applied: watch::Receiver<u64>,
     writes: Arc<Semaphore>,

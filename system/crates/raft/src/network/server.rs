@@ -8,7 +8,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use openraft::{Raft, raft::AppendEntriesResponse, type_config::alias::SnapshotOf};
+use futures_util::future::BoxFuture;
+use openraft::{raft::AppendEntriesResponse, type_config::alias::SnapshotOf};
 use serde::Serialize;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -19,12 +20,12 @@ use super::{
     transfer::{SnapshotOffer, SnapshotProgress},
     wire::{Connection, Frame, FrameKind, Greeting, Hello, Sender, Welcome, WireError},
 };
+use crate::node::Core;
 use crate::{
     codec,
     identity::Identity,
     instruments::Instruments,
     json_repr::{self, JsonRepr},
-    machine::{Machine, Replica},
     node::{
         forward::{self, Forwarded},
         leader_liveness::LeaderLiveness,
@@ -41,8 +42,8 @@ const REQUESTS_MAX: usize = 256;
 const ANSWERS_MAX: usize = 1024;
 
 /// Serves requests from peers.
-pub(crate) struct PeerServer<M: Machine> {
-    pub(crate) raft: Raft<Types, Replica<M>>,
+pub(crate) struct PeerServer {
+    pub(crate) raft: Core,
     pub(crate) identity: Arc<Identity>,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) reads: ReadIndexes,
@@ -51,17 +52,23 @@ pub(crate) struct PeerServer<M: Machine> {
     pub(crate) stop: CancellationToken,
 }
 
-impl<M: Machine> PeerServer<M> {
+impl PeerServer {
     /// Serves one upgraded connection to its end.
-    pub(crate) async fn serve(self: Arc<Self>, connection: Connection, application: Arc<dyn Forwarded>) {
-        let stop = self.stop.clone();
-        let served = tokio::select! {
-            () = stop.cancelled() => return,
-            served = self.serve_connection(connection, application) => served,
-        };
-        if let Err(error) = served {
-            tracing::debug!(%error, "a peer connection ended");
-        }
+    pub(crate) fn serve(
+        self: Arc<Self>,
+        connection: Connection,
+        application: Arc<dyn Forwarded>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let stop = self.stop.clone();
+            let served = tokio::select! {
+                () = stop.cancelled() => return,
+                served = self.serve_connection(connection, application) => served,
+            };
+            if let Err(error) = served {
+                tracing::debug!(%error, "a peer connection ended");
+            }
+        })
     }
 
     async fn serve_connection(
@@ -137,8 +144,8 @@ struct Appends {
     task: AbortOnDropHandle<()>,
 }
 
-struct Session<M: Machine> {
-    server: Arc<PeerServer<M>>,
+struct Session {
+    server: Arc<PeerServer>,
     application: Arc<dyn Forwarded>,
     answers: mpsc::Sender<Frame>,
     appends: Option<Appends>,
@@ -146,7 +153,7 @@ struct Session<M: Machine> {
     snapshot: Option<(SnapshotOffer, PartialSnapshot)>,
 }
 
-impl<M: Machine> Session<M> {
+impl Session {
     async fn take(&mut self, frame: Frame) -> Result<(), WireError> {
         match frame.kind {
             FrameKind::Append => self.append(frame.payload).await,
@@ -243,7 +250,7 @@ impl<M: Machine> Session<M> {
     }
 }
 
-impl<M: Machine> PeerServer<M> {
+impl PeerServer {
     async fn answer(&self, frame: &Frame, application: &dyn Forwarded) -> Result<Bytes, WireError> {
         let refused = |error: &dyn std::fmt::Display| WireError::Refused(error.to_string());
         if matches!(frame.kind, FrameKind::Vote | FrameKind::PreVote | FrameKind::Transfer) {

@@ -7,21 +7,19 @@
 
 use std::{sync::Arc, time::Duration};
 
-use openraft::{Raft, rt::WatchReceiver};
+use openraft::rt::WatchReceiver;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::status;
+use super::{Core, status};
 use crate::{
     instruments::Instruments,
-    machine::{Machine, Replica},
     network::{
         Network,
         quorum_acks::{BootInstant, Since},
         wire::FrameKind,
     },
-    types::Types,
 };
 
 const WAITING_MAX: usize = 65_536;
@@ -84,8 +82,8 @@ pub struct ReadIndexes {
 }
 
 /// Starts the task that runs the rounds; it ends with `stop`.
-pub(crate) fn start<M: Machine>(
-    raft: Raft<Types, Replica<M>>,
+pub(crate) fn start(
+    raft: Core,
     network: Network,
     applied: watch::Receiver<u64>,
     instruments: Arc<Instruments>,
@@ -151,8 +149,8 @@ impl ReadIndexes {
     }
 }
 
-struct ReadRounds<M: Machine> {
-    raft: Raft<Types, Replica<M>>,
+struct ReadRounds {
+    raft: Core,
     network: Network,
     instruments: Arc<Instruments>,
     timeout: Duration,
@@ -160,7 +158,7 @@ struct ReadRounds<M: Machine> {
     lease: Duration,
 }
 
-impl<M: Machine> ReadRounds<M> {
+impl ReadRounds {
     async fn run(self, mut queued: mpsc::Receiver<PendingRead>) {
         let mut batch = Vec::new();
         while queued.recv_many(&mut batch, ROUND_MAX).await > 0 {

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::future::BoxFuture;
 use openraft::storage::RaftLogStorage as _;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -18,10 +19,11 @@ use crate::{
     identity::{Identity, IdentityError, Membership},
     instruments::{Instruments, Timeline},
     log::{LogConfig, LogStore, OpenError},
-    machine::{Machine, Replica},
+    machine::{AnyMachine, Machine, Replica},
     network::{Network, server::PeerServer},
     snapshot::SnapshotStore,
     tls::TlsError,
+    types::NodeId,
 };
 
 /// Why a node does not start.
@@ -85,7 +87,8 @@ impl<M: Machine> Node<M> {
         // Another thread reads and flushes the log while this one loads the state. The state stays here because the
         // main thread gets memory from the system in larger pieces than other threads do.
         let log = tokio::task::spawn_blocking(|| LogStore::open(disk, log_config));
-        let replica = Replica::open(machine.clone(), snapshots.clone(), instruments.clone());
+        let replica =
+            Replica::open(Arc::new(AnyMachine::new(machine.clone())), snapshots.clone(), instruments.clone());
         let (mut log, log_handle) =
             log.await.map_err(|error| StartError::Raft(format!("opening the log: {error}")))??;
         identity.begin()?;
@@ -104,9 +107,7 @@ impl<M: Machine> Node<M> {
         let log_state = log.get_log_state().await.map_err(|error| StartError::Raft(error.to_string()))?;
         let began_at = log_state.last_log_id.max(snapshot).map_or(0, |last| last.index + 1);
         let network = Network::new(identity.clone(), config.dial.clone(), config.election_timeout * 4);
-        let raft = Core::<M>::new(identity.node(), raft_config, network.clone(), log, replica)
-            .await
-            .map_err(|error| StartError::Raft(error.to_string()))?;
+        let raft = start_core(identity.node(), raft_config, network.clone(), log, replica).await?;
 
         let stop = CancellationToken::new();
         let timeout = config.election_timeout * 2;
@@ -169,4 +170,18 @@ impl<M: Machine> Node<M> {
         }
         Ok(node)
     }
+}
+
+fn start_core(
+    node: NodeId,
+    config: Arc<openraft::Config>,
+    network: Network,
+    log: LogStore,
+    replica: Replica<AnyMachine>,
+) -> BoxFuture<'static, Result<Core, StartError>> {
+    Box::pin(async move {
+        Core::new(node, config, network, log, replica)
+            .await
+            .map_err(|error| StartError::Raft(error.to_string()))
+    })
 }
