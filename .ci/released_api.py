@@ -15,6 +15,9 @@ from typing import Any
 
 Json = dict[str, Any]
 
+# It may change at any time, except for the items that other crates export.
+INTERNAL_CRATE = "queuebench_model"
+
 
 @dataclass(frozen=True)
 class Item:
@@ -95,6 +98,8 @@ class Workspace:
                     walk(f"{path}::{name}", item, ancestors | {item})
 
         for name, crate in self.crates.items():
+            if for_list and name == INTERNAL_CRATE:
+                continue
             root = Item(name, crate["root"])
             walk(name, root, {root})
         return found

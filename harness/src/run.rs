@@ -1,10 +1,9 @@
 //! A run: all trials of all subjects, into one folder.
 //!
 //! Servers are started once and serve all trials, unless one damages them. Every trial is a fresh process
-//! ([`shard`](crate::shard)), or a thread in a user's test, over a fresh stream or topic.
-//! Trials of the subjects are interleaved, in an
-//! order that rotates from round to round. The record is written after every trial, so a run that is killed
-//! leaves what it measured.
+//! ([`shard`](crate::shard)), or a thread in a user's test, over a fresh stream or topic. Trials of the subjects are
+//! interleaved, in an order that rotates from round to round. The record is written after every trial, so a run that is
+//! killed leaves what it measured.
 //!
 //! An *experiment* says what to measure. The *engine* tries its *benchmarks* on a *testbed*, in the order that a *schedule*
 //! chooses, and a *journal* takes each result. The folders import in one direction: `engine` uses `testbed`, which uses

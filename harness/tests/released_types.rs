@@ -1,18 +1,6 @@
 //! The shapes of the types of release 0.1.1 (commit 7393414), as complete literals and exhaustive matches. If this file
-//! stops compiling, so do users' programs. Never change a line of this code. Extend a type as this table says:
-//!
-//! | to add | frozen types | use |
-//! |---|---|---|
-//! | a key or table in a profile | the types of `profile`, except `Profile` | a private field of `Profile` and of `profile/table.rs`, with a method that reads it |
-//! | a kind or a key of a fault | `Fault`, `FaultKind` | a variant of `FaultAction` or a field of `ScheduledFault`, its key in `profile/fault/table.rs`, and an arm in `Timeline::inject` |
-//! | a backend's setting | each backend's configuration | a key in `Client::OPTIONS`, read from `Options` in `connect_with` |
-//! | a subject's setting | `Subject` | a type that is read apart from the configuration, as `Deployment` is |
-//! | a figure of a phase or trial | `record::{Phase, Trial, Window, Delivery}` | a key in `Phase::extra` |
-//! | a fact about a subject | `record::Subject`, `Durability`, `Provisioner` | a key in `Subject::settings` |
-//! | a finding or an outcome | `Run`, `Verdicts`, `DeliveryVerdict`, `LoadVerdict` | a `FindingKind`, or a `WarningCode` in `Run::warnings` |
-//! | much data of a run | `Run` | a file of its own in the run's folder |
-//! | an option of a run, trial or server | `RunSpec`, `ShardSpec`, `TrialSpec`, `StartOptions` | a new options type, and a function that takes both; the old function passes the default |
-//! | a message between runner and shard | `Event`, `Order`, `ShardResult` | a private type that wraps the old one |
+//! stops compiling, so do users' programs. Never change a line of this code. Add to the internal type instead, and
+//! convert it in the `compat` module beside it.
 
 #![expect(unused_variables, reason = "the patterns only have to compile")]
 

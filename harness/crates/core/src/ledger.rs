@@ -290,7 +290,8 @@ mod tests {
     #[test]
     fn a_server_that_may_lose_data_may_repeat_a_message_late_but_not_reorder_one() {
         let verdict = |received: &[&[u64]]| {
-            let mut trial = Trial::new(ledger(&[0, 1], received).judge(PROMISE, 1));
+            let mut trial = Trial::new(Ledger::default().judge(PROMISE, 1));
+            ledger(&[0, 1], received).give_counts(&mut trial, PROMISE, 1, true);
             assert_eq!(trial.delivery.verdict, DeliveryVerdict::Violated);
             allow_loss(&mut trial);
             trial.delivery.verdict

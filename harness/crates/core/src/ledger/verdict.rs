@@ -50,7 +50,7 @@ impl Ledger {
         }
     }
 
-    fn give_counts(&self, trial: &mut Trial, promise: Promise, groups: u16, saw_end: bool) {
+    pub(super) fn give_counts(&self, trial: &mut Trial, promise: Promise, groups: u16, saw_end: bool) {
         trial.reset_delivery(self.count(promise, groups));
         for violation in self.violations(&trial.delivery, promise, groups, saw_end) {
             trial.add_violation(violation.kind, violation.sentence);

@@ -49,7 +49,7 @@ pub(crate) struct PhaseOrder {
     pub(crate) slack_ns: Nanos,
     /// Triggered when the trial must end early.
     pub(crate) halt: Halt,
-    /// Present in the last phase, whose overtime it ends.
+    /// Present in the last phase, whose extension it ends.
     load_end: Option<LoadEnd>,
 }
 
