@@ -47,7 +47,7 @@ test-production *ARGS:
 # Pauses and kills each of three replicas, and holds our client's outage against a fresh client's; ten minutes.
 [group('longer checks')]
 test-outages BACKENDS="nats,kafka,rabbitmq,postgres":
-    QUEUEBENCH_OUTAGES={{quote(BACKENDS)}} cargo test -p queuebench-testcontainers --test outages -- --ignored --nocapture
+    QUEUEBENCH_OUTAGES={{quote(BACKENDS)}} cargo test -p queuebench-testcontainers --test queues outages:: -- --ignored --nocapture
 
 # Overhead of the link proxies and the FUSE disk without faults; three minutes.
 [group('measurements')]

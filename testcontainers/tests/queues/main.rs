@@ -2,7 +2,10 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
+mod kafka;
 mod managed_postgres;
+mod nats;
+mod outages;
 mod postgres;
 mod rabbitmq;
 mod redis;

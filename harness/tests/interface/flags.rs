@@ -10,7 +10,7 @@ use queuebench::cli::Cli;
 
 const HEAD: &str = "# Flags and exit codes
 
-<!-- Made by: QUEUEBENCH_GENERATE=1 cargo test -p queuebench --test flags -->
+<!-- Made by: QUEUEBENCH_GENERATE=1 cargo test -p queuebench --test interface flags -->
 
 | exit code | meaning |
 |---|---|

@@ -1,6 +1,6 @@
 //! The NATS backend against the conformance suite, on servers started as a run starts them: natively and in
 //! a container.
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![expect(clippy::print_stdout, reason = "tests")]
 
 use std::time::{Duration, Instant};
 

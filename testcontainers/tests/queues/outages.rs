@@ -2,7 +2,7 @@
 //! if a fresh client of the other members does.
 //!
 //! It runs on NATS. `QUEUEBENCH_OUTAGES` names other backends, and then also limits how much later our client may be.
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![expect(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
 

@@ -2,8 +2,6 @@
 //!
 //! Most tests share one broker and have topics of their own; those that break a broker start another one.
 
-#![expect(clippy::unwrap_used, reason = "what a test sets up fails by panicking")]
-
 mod common;
 mod composite;
 mod conforms;

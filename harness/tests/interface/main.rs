@@ -1,0 +1,6 @@
+//! What users rely on: the flags, the manual, and the items of the releases.
+
+mod flags;
+mod manual;
+mod released_api;
+mod released_types;
