@@ -67,7 +67,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
         curves => curve_charts(sweep),
         leading => charts(sweep, &sweep.leading(), "sweep"),
         secondary => charts(sweep, &sweep.secondary(), "more"),
-        load => sweep.each().next().map(|run| page::load(run)),
+        load => sweep.each().next().map(page::load),
         subjects => subjects.collect::<Value>(),
         points => points.collect::<Value>(),
     }

@@ -63,6 +63,7 @@ pub use workload::Workload;
 /// A load that can be run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(from = "table::ProfileTable", into = "table::ProfileTable")]
+#[allow(clippy::disallowed_fields, reason = "the derived traits read every field")]
 pub struct Profile {
     /// Part of the run's folder name: letters, digits, `-`, `_`, `.`.
     pub name: String,

@@ -290,8 +290,7 @@ fn pause(truth: &Truth, at: usize, trial: &mut Trial) {
 fn pause_each_message(truth: &Truth, faults: &[ScheduledFault], trial: &mut Trial) {
     let periods: Vec<_> =
         faults.iter().map(|fault| fault.at.0..fault.at.0 + fault.duration.unwrap().0).collect();
-    let mut times = MessageTimes::default();
-    times.groups = 1;
+    let mut times = MessageTimes { groups: 1, ..MessageTimes::default() };
     let length = Duration::from_secs_f64(trial.phases[0].end_s);
     let messages = u32::try_from(trial.delivery.attempted).unwrap();
     for number in 0..messages {

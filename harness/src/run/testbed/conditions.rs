@@ -106,7 +106,7 @@ fn faults_left_out(servers: &Servers, Benchmark { request, profile, .. }: &Bench
     };
     let left_out = profile.timeline().iter().filter(|fault| !hits(fault)).count();
     (left_out > 0).then(|| {
-        let (name, all) = (&request.name, profile.faults.len());
+        let (name, all) = (&request.name, profile.timeline().len());
         let text = format!(
             "{name} ran its trials without {left_out} of {all} faults: this run started no server that they target."
         );

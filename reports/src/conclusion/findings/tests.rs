@@ -224,7 +224,7 @@ fn a_log_is_quoted_in_whole_lines() {
 
 #[test]
 fn restarts_of_a_consumer_are_told_and_can_be_gated() {
-    let mut run = nats(1, |run| trial(run).edit(|trial| trial.consumer_restarts = 2.clone()));
+    let mut run = nats(1, |run| trial(run).edit(|trial| trial.consumer_restarts = 2));
     assert!(answer(&run).headline.starts_with("A consumer of nats ended 2 times and was started again"));
     judge("nats.delivery.consumer_restarts == 0", &mut run, None);
     assert_eq!(kinds(&run), [FindingKind::ConsumerRestarts, FindingKind::GateFailed]);

@@ -96,7 +96,7 @@ pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
         found.push(format!("it was made on another machine ({}, here {})", machine(there), machine(here)));
     }
     for subject in run.subjects.iter().filter(|subject| !subject.trials.is_empty()) {
-        let other = counterpart(&run, subject, &baseline).filter(|other| !other.trials.is_empty());
+        let other = counterpart(run, subject, baseline).filter(|other| !other.trials.is_empty());
         if let Some(other) = other.filter(|other| !is_as_durable(other, subject)) {
             found.push(format!(
                 "acknowledgements of {} survived: {}, here: {}",

@@ -228,6 +228,7 @@ fn an_unknown_profile_names_the_known_ones() {
 }
 
 #[test]
+#[expect(clippy::disallowed_fields, reason = "users read the released field")]
 fn faults_are_read_and_impossible_ones_refused_with_their_line() {
     let with = |fault: &str| Profile::parse(&format!("{GOOD}[[fault]]\n{fault}\n"), "mine.toml");
     let profile = with("at = \"3s\"\nkind = \"kill\"\ntarget = \"nats\"\nduration = \"1s\"").unwrap();

@@ -18,7 +18,7 @@ fn released_trial(extras: &[Value]) -> compat::Trial {
     trial
 }
 
-fn released_subject(settings: &Value, trial: compat::Trial) -> compat::Subject {
+fn released_subject(settings: &Value, trial: &compat::Trial) -> compat::Subject {
     let subject = json!({
         "name": "nats", "backend": "nats", "version": "2", "provisioner": "native", "durability": "process-crash",
         "settings": settings, "trials": [trial],
@@ -46,7 +46,7 @@ fn known_unknown_and_unreadable_keys_all_come_back() {
         "stream": "s", "durability.replication": "none", "message_ids": "none", "deployment.cores": 2,
         "objective.highest_per_s": null, "objective.limited_by": "time",
     });
-    let released = released_subject(&settings, trial);
+    let released = released_subject(&settings, &trial);
 
     let subject = released.decode();
     assert_eq!(subject.replication, Some(When::Never));
@@ -64,7 +64,7 @@ fn known_unknown_and_unreadable_keys_all_come_back() {
 #[test]
 fn an_unreadable_count_is_not_taken_for_zero() {
     let subject =
-        Subject::from(released_subject(&json!({}), released_trial(&[json!({ "not_received": "x" })])));
+        Subject::from(released_subject(&json!({}), &released_trial(&[json!({ "not_received": "x" })])));
     assert!(subject.not_verified().unwrap().contains("`not_received` cannot be read"));
 }
 
