@@ -24,7 +24,7 @@ use crate::install::{Installer, Program};
 use crate::machine::{Invocation, on_path};
 use crate::recipe::limit::{Effect, Limit};
 use crate::recipe::probe::Target;
-use crate::recipe::releases::Releases;
+use crate::recipe::releases::{Releases, numbers};
 use crate::recipe::setup::dialect::Dialect;
 use crate::recipe::upgrade::{Attempt, UpgradeRules};
 use crate::recipe::{
@@ -375,8 +375,9 @@ impl Installer for Kafka {
                 fs::write(&pom, project(version))
                     .map_err(StartError::io(format!("write {}", pom.display())))?;
                 let output = format!("-DoutputDirectory={}", directory.join("jars").display());
-                let goal =
-                    ["--batch-mode", "--quiet", "dependency:copy-dependencies", "-DincludeScope=runtime"];
+                // With the short name of the plugin, Maven would not say why it cannot download that.
+                let copy = "org.apache.maven.plugins:maven-dependency-plugin:copy-dependencies";
+                let goal = ["--batch-mode", "--quiet", copy, "-DincludeScope=runtime"];
                 Ok(Invocation {
                     program: mvn,
                     args: goal.map(str::to_owned).into_iter().chain([output]).collect(),
@@ -449,11 +450,12 @@ fn config(layout: &Layout) -> String {
     let mut advertised = format!("PLAINTEXT://127.0.0.1:{port}");
     if voters.len() > 1 {
         let _ = write!(listeners, ",REPLICATION://127.0.0.1:{peer_port}");
-        let _ = write!(
-            advertised,
-            ",CONTROLLER://{},REPLICATION://{}",
-            membership.own.side_address, membership.own.peer_address
-        );
+        // Earlier releases refuse an advertised controller. They take its address from the voters.
+        let version = layout.needs.setup.version.as_deref().and_then(numbers);
+        if version.is_none_or(|version| version[..] >= [3, 9][..]) {
+            let _ = write!(advertised, ",CONTROLLER://{}", membership.own.side_address);
+        }
+        let _ = write!(advertised, ",REPLICATION://{}", membership.own.peer_address);
     }
     let mut text = String::new();
     for (key, value) in [
@@ -555,6 +557,18 @@ mod tests {
         assert!(text.contains("advertised.listeners=PLAINTEXT://127.0.0.1:9092\n"));
         assert!(!text.contains("flush.interval"));
         assert!(config(&layout(Durability::PowerLoss)).contains("log.flush.interval.messages=1\n"));
+    }
+
+    #[test]
+    fn a_controller_is_advertised_only_to_a_release_that_allows_it() {
+        for (version, is_advertised) in [(Some("3.8.1"), false), (Some("3.9.0"), true), (None, true)] {
+            let mut layout = layout(Durability::ProcessCrash);
+            layout.membership.others.push(layout.membership.own.clone());
+            layout.needs.setup.version = version.map(str::to_owned);
+            let text = config(&layout);
+            let advertised = text.lines().find(|line| line.starts_with("advertised.")).unwrap();
+            assert_eq!(advertised.contains("CONTROLLER"), is_advertised, "{version:?}");
+        }
     }
 
     #[test]

@@ -29,6 +29,8 @@ use crate::request::{External, StartError, StartOptions, of_url};
 mod dialect;
 mod upgrade;
 
+/// Makes an Erlang node listen for its peers on loopback only.
+const ON_LOOPBACK: &str = "-kernel inet_dist_use_interface {127,0,0,1}";
 /// What is installed if no server is found. Its start scripts do not quote their own paths.
 const PACKAGE: CondaPackage =
     CondaPackage { name: PROGRAM, version: "4.2", program: PROGRAM, takes_spaces: false };
@@ -81,7 +83,6 @@ impl Recipe for Rabbitmq {
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
         let mut text = format!(
             "listeners.tcp.default = {bind}:{port}\n\
-             distribution.listener.interface = 127.0.0.1\n\
              cluster_name = {identity}\n\
              loopback_users = none\n\
              log.console.use_colors = off\n\
@@ -133,12 +134,13 @@ impl Recipe for Rabbitmq {
             ("RABBITMQ_MNESIA_BASE", layout.data_dir.clone()),
             ("RABBITMQ_LOG_BASE", layout.data_dir.clone()),
             ("RABBITMQ_LOGS", "-".to_owned()),
+            // 3.9 does not know the setting `distribution.listener.interface`.
+            ("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", ON_LOOPBACK.to_owned()),
             // Its tools are Erlang nodes too, and would listen on every interface. Several schedulers spin on
             // the cores that the load needs.
             (
                 "RABBITMQ_CTL_ERL_ARGS",
-                "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
-                    .to_owned(),
+                format!("+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none {ON_LOOPBACK}"),
             ),
             // Makes the start script exec the server instead of forking it, so that signals reach it.
             ("RUNNING_UNDER_SYSTEMD", "true".to_owned()),
