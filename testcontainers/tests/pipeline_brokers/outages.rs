@@ -62,13 +62,17 @@ impl Broker {
     }
 }
 
-/// Removes all files, and keeps the folder itself.
+/// Removes the data. Kafka does not start without the files that formatting wrote, so those stay.
 fn empty(folder: &Path) {
+    const FORMATTED: [&str; 3] =
+        ["meta.properties", "bootstrap.checkpoint", "00000000000000000000-0000000000.checkpoint"];
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            std::fs::remove_dir_all(&path).unwrap();
-        } else {
+            empty(&path);
+            // It may hold one of those files.
+            let _ = std::fs::remove_dir(&path);
+        } else if !FORMATTED.iter().any(|name| path.ends_with(name)) {
             std::fs::remove_file(&path).unwrap();
         }
     }
@@ -155,6 +159,7 @@ impl Processors {
 
 #[allow(clippy::print_stdout, reason = "a failure shows its seed and its outages")]
 async fn suffer(seed: u64, queues: &[(&str, &str, &str)], outages: usize) {
+    let _ = tracing_subscriber::fmt().with_test_writer().with_ansi(false).try_init();
     let mut draws = Draws(DefaultHasher::new());
     seed.hash(&mut draws.0);
     let nats = Broker::start(Server::Nats).await;
@@ -201,9 +206,7 @@ async fn suffer(seed: u64, queues: &[(&str, &str, &str)], outages: usize) {
             // The first outage is the worst: the owner of the messages loses its data.
             let broker = if outage == 0 { brokers[0] } else { brokers[draws.below(brokers.len())] };
             let server = broker.running.backend();
-            // A processor does not create a lost topic again.
-            let may_lose = std::ptr::eq(broker, &raw const nats);
-            let loses_data = may_lose && (outage == 0 || draws.below(2) == 0);
+            let loses_data = outage == 0 || draws.below(2) == 0;
             println!(
                 "seed {seed}: {count} over {children}, {strategy}; {server} dies, loses its data: {loses_data}"
             );
@@ -231,6 +234,12 @@ async fn suffer(seed: u64, queues: &[(&str, &str, &str)], outages: usize) {
 async fn processors_come_back_from_outages() {
     // Kafka's groups need minutes after a kill on a busy machine, so only the long check kills it.
     suffer(1, &[QUEUES[0], QUEUES[2]], 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS and Kafka"]
+async fn processors_come_back_from_an_empty_kafka() {
+    suffer(1, &[QUEUES[1]], 1).await;
 }
 
 /// `QUEUEBENCH_SEED` repeats a failure.

@@ -9,8 +9,7 @@ use crate::config::{ConfigError, KafkaAccess, ProcessorConfig};
 pub(super) const KIND: Kind = Kind {
     queues,
     destination: Some(|config| config.kafka_topic.clone()),
-    // A new client would create a lost topic again. With one, the seeded outages left accepted messages unprocessed.
-    replace: Replace::Never,
+    replace: Replace::WhileFailing,
     drops_repeated_ids: false,
 };
 
