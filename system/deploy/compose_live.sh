@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Starts each compose file once and uses it. Images are stand-ins, made of the prebuilt programs ($PROGRAMS, target/debug)
-# and of $QUEUEBENCH_NATS_SERVER, so no registry is needed. Kafka and the monitoring services have no stand-in.
+# and of $QUEUEBENCH_NATS_SERVER, so no registry is needed. With $KAFKA_IMAGE, an image that has Kafka in /opt/kafka, it also
+# starts the profiles `kafka` and `composite`. With $JAEGER, that program, it looks for a trace. Other monitoring is not started.
 # Ports, volumes and images are its own, so it does not disturb a deployment from the same files.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -11,7 +12,8 @@ images=()
 
 engine=(docker compose)
 "${engine[@]}" version >/dev/null 2>&1 || engine=(docker-compose)
-compose() { "${engine[@]}" --project-name "$project" --file "$work/compose.yaml" --profile memory --profile nats "$@"; }
+profiles=(--profile={memory,nats,kafka,composite,monitoring})
+compose() { "${engine[@]}" --project-name "$project" --file "$work/compose.yaml" "${profiles[@]}" "$@"; }
 down() { compose down --volumes --timeout 5 >/dev/null 2>&1 || true; }
 finish() {
     down
@@ -33,16 +35,34 @@ image() {
         install -D "$(realpath "$file")" "$root$file"
     done
     tar -C "$root" -c . | docker import --change "ENTRYPOINT [\"/usr/local/bin/${2##*/}\"]" --change 'USER 10001' \
-        --change 'ENV PATH=/usr/local/bin' - "$project-$1" >/dev/null
+        --change 'ENV PATH=/usr/local/bin JAEGER_LISTEN_HOST=0.0.0.0' - "$project-$1" >/dev/null
     images+=("$project-$1")
     rm -r "$root"
+}
+
+# Starts Kafka as the official image does: Kafka's own wrapper turns the variables into its configuration.
+kafka_image() {
+    mkdir "$work/kafka"
+    cat >"$work/kafka/Dockerfile" <<END
+FROM $KAFKA_IMAGE
+RUN mkdir -p /defaults /opt/kafka/config && cd /defaults && touch server.properties log4j2.yaml tools-log4j2.yaml
+RUN printf '#!/bin/sh\\nexec /opt/kafka/bin/kafka-run-class.sh org.apache.kafka.tools.TopicCommand "\$@"\\n' \\
+    >/opt/kafka/bin/kafka-topics.sh && chmod +x /opt/kafka/bin/kafka-topics.sh
+ENV CLUSTER_ID=queuebench-compose-00A
+ENTRYPOINT /opt/kafka/bin/kafka-run-class.sh kafka.docker.KafkaDockerWrapper setup --default-configs-dir /defaults \\
+    --mounted-configs-dir /none --final-configs-dir /opt/kafka/config; \\
+    exec /opt/kafka/bin/kafka-server-start.sh /opt/kafka/config/server.properties
+END
+    docker build --quiet --network none --tag "$project-kafka" "$work/kafka" >/dev/null
+    images+=("$project-kafka")
 }
 
 # up FILE SERVICE…: ports are published on any free host port, but for those that a variable names.
 up() {
     # Compose v1 does not support a project name in the file.
     sed -E -e '/^name:/d' -e 's/"127.0.0.1:([0-9]+|\$\{[A-Z_]*(TLS_PORT|PORTS)[^}]*\}):/"127.0.0.1::/g' \
-        -e "s#image: (queuebench/([a-z-]+)|(nats):.*)#image: $project-\2\3#" "$here/$1" >"$work/compose.yaml"
+        -e "s#image: (queuebench/([a-z-]+)|([a-z]+/)?(nats|kafka|jaeger):.*)#image: $project-\2\4#" \
+        "$here/$1" >"$work/compose.yaml"
     compose up --detach --no-build "${@:2}" >"$work/up.log" 2>&1 || { cat "$work/up.log" >&2; exit 1; }
     for service in "${@:2}"; do
         wait_for "$service is healthy" is_healthy "$(compose ps -q "$service")"
@@ -59,7 +79,7 @@ wait_for() {
     compose logs --tail 20 >&2
     exit 1
 }
-is_healthy() { [[ $(docker inspect --format '{{.State.Health.Status}}' "$1") == healthy ]]; }
+is_healthy() { [[ $(docker inspect --format '{{with .State.Health}}{{.Status}}{{else}}healthy{{end}}' "$1") == healthy ]]; }
 free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
 ingest() { curl --fail --silent --max-time 5 -d '{"data":"x"}' "http://127.0.0.1:$API_PORT/api/v1/ingest"; }
 has_processed() { curl --silent --max-time 5 "http://127.0.0.1:$API_PORT/api/v1/status" | grep '"ProcessedCount":[1-9]'; }
@@ -100,3 +120,26 @@ has_restarted() { [[ $(docker inspect --format '{{.RestartCount}}' "$processor")
 wait_for "the processor restarts" has_restarted
 wait_for "the gateway takes a record again" ingest
 echo "the pipeline over $queue processes a record, and restarts its processor"
+down
+
+if [[ -n ${KAFKA_IMAGE-} ]]; then
+    kafka_image
+    for profile in kafka composite; do
+        [[ $profile == kafka || $queue == nats ]] || continue
+        up compose.yaml "processor-$profile" ingest api-gateway
+        wait_for "the gateway takes a record" ingest
+        wait_for "the record is processed" has_processed
+        down
+        echo "the pipeline over $profile processes a record"
+    done
+fi
+
+if [[ -n ${JAEGER-} ]]; then
+    image jaeger "$JAEGER"
+    OTEL_EXPORTER_OTLP_ENDPOINT=http://jaeger:4317 up compose.yaml jaeger processor-memory ingest api-gateway
+    has_trace() {
+        ingest && curl --fail --silent "http://$(compose port jaeger 16686)/api/traces?service=api-gateway" | grep '"processor"'
+    }
+    wait_for "Jaeger has a trace from the gateway to the processor" has_trace
+    echo "Jaeger has a trace from the gateway to the processor"
+fi
