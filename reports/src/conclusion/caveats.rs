@@ -120,8 +120,8 @@ fn is_method(run: &Concluded, warning: &Warning) -> bool {
         Some(WarningCode::OfferedRateNotReached | WarningCode::ConsumersFellBehind) => {
             run.curves().is_some() && run.measured_phases().iter().all(|phase| run.has_curve_for(phase))
         }
-        // A search confirms its rate in its own way.
-        Some(WarningCode::TooFewTrials) => run.capacity.is_some(),
+        // A search confirms its rate in its own way. Without any trial, the answer says that nothing was measured.
+        Some(WarningCode::TooFewTrials) => run.capacity.is_some() || run.trials().next().is_none(),
         _ => false,
     }
 }
@@ -197,7 +197,9 @@ impl<'r> Question<'r> {
                 ""
             }
 
-            WarningCode::TooFewTrials if run.capacity.is_none() && !run.partial => {
+            WarningCode::TooFewTrials
+                if run.capacity.is_none() && !run.partial && run.trials().next().is_some() =>
+            {
                 "Use `--trials 3` or more."
             }
             WarningCode::MachineBusy if self.phases().any(|phase| is_busy(run, phase)) => {

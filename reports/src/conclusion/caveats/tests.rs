@@ -140,3 +140,12 @@ fn subjects_share_a_caveat_only_if_the_same_remedy_helps() {
             .ends_with("`linger_ms`. This applies to composite too.")
     );
 }
+
+#[test]
+fn a_run_that_measured_nothing_is_not_told_to_use_more_trials() {
+    let (mut run, _) = sample::raw(1);
+    assert!(titles(&mut run).contains(&"Too few trials".to_owned()));
+    run.subjects.iter_mut().for_each(|subject| subject.trials.clear());
+    assert!(!titles(&mut run).contains(&"Too few trials".to_owned()));
+    assert!(!notes(&run).contains(&"too-few-trials".to_owned()));
+}
