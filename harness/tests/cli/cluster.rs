@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::{assert_exit, assert_fails, page, queuebench, record, with_profile};
+use super::{assert_exit, assert_fails, page, queuebench, record, with_profile, words};
 
 fn profile(fault: &str) -> String {
     format!(
@@ -127,4 +127,15 @@ fn what_a_cluster_cannot_do_is_refused_before_anything_starts() {
     refused(&profile(fault).replace("nodes = 3", "nodes = 2"), &["run", "quick.toml"], "replication_factor");
     let queues = ["compare", "queues", "--backends", "cluster", "--profile", "quick.toml"];
     refused(super::QUICK, &queues, "run cluster");
+}
+
+#[test]
+#[ignore = "needs more than ten seconds"]
+fn replicas_are_the_number_of_nodes() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let line =
+        "compare cluster --backends cluster --replicas 2 --rate 50/s --duration 1s --trials 1 --via native";
+    assert_exit(&queuebench(dir.path(), &words(line)), 0);
+    let settings = &record(dir.path())["subjects"][0]["settings"];
+    assert_eq!((&settings["nodes"], &settings["replication_factor"]), (&2.into(), &2.into()));
 }

@@ -1,6 +1,6 @@
 //! The pipeline with several processors, and a soak: what each leaves in the record.
 
-use super::{assert_exit, assert_fails, page, queuebench, record, text, with_profile};
+use super::{assert_exit, assert_fails, files_with, page, queuebench, record, text, with_profile, words};
 
 fn pipeline<'a>(more: &[&'a str]) -> Vec<&'a str> {
     ["compare", "pipeline", "--backends", "memory"].iter().chain(more).copied().collect()
@@ -56,4 +56,17 @@ fn a_soak_checks_for_resource_growth() {
         assert!(gate["value"].is_number() && gate["limit"].is_number(), "{gate}");
     }
     assert_eq!(record["subjects"][0]["trials"][0]["delivery"]["lost"], 0);
+}
+
+#[test]
+#[ignore = "needs NATS and Kafka"]
+fn a_sweep_gives_each_strategy_to_the_processors() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let line = "compare pipeline --backends composite --rate 50/s --duration 1s --trials 1 --require all \
+                --sweep strategy=fail-fast,best-effort";
+    assert_exit(&queuebench(dir.path(), &words(line)), 0);
+    for (point, strategy) in [(1, "FailFast"), (2, "BestEffort")] {
+        let logs = dir.path().join(format!("reports/runs/latest/points/{point}/logs"));
+        assert_eq!(files_with(&logs, &format!("strategy={strategy}")).len(), 1, "the processor logs it");
+    }
 }

@@ -23,3 +23,18 @@ pub fn summary_within(run: &record::Run, report: Option<&Path>, width: usize) ->
     let run = Concluded::of(run);
     of_run(&summary::of_run(&run), &narrowing_tables(&run), report, width)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn a_narrow_table_keeps_the_memory_of_a_pipeline() {
+        let (mut run, _) = sample::run();
+        assert!(!summary_within(&run, None, 80).contains("MiB"));
+        run.compared = "pipeline".to_owned();
+        let text = summary_within(&run, None, 80);
+        assert!(text.contains("MiB"), "{text}");
+    }
+}

@@ -132,9 +132,10 @@ pub(super) fn logs<'r>(runs: impl IntoIterator<Item = &'r Concluded>) -> Vec<Log
     all.into_iter().map(|LogQuote { title, lines }| Log { title, lines }).collect()
 }
 
-/// The run's table for a terminal, the fullest first. Memory goes first, then CPU. After a hold, memory stays.
+/// The run's table for a terminal, the fullest first. Memory goes first, then CPU. After a hold and for a
+/// pipeline, memory stays.
 pub(crate) fn narrowing_tables(run: &Concluded) -> Vec<SummaryTable> {
-    let columns: &[fn(Metric) -> bool] = if hold::held(run).is_some() {
+    let columns: &[fn(Metric) -> bool] = if hold::held(run).is_some() || run.compared == "pipeline" {
         &[|_| true, |metric| metric == Metric::RssPeak || !metric.is_cost()]
     } else {
         &[|_| true, |metric| metric != Metric::RssPeak, |metric| !metric.is_cost()]

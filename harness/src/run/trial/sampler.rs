@@ -13,6 +13,7 @@ use rustix::process::{Resource, getrlimit};
 use crate::clock::{self, Nanos};
 
 mod disk;
+mod memory;
 
 use disk::DiskWrites;
 
@@ -99,36 +100,21 @@ impl Sampler {
             self.is_out_of_files |= getrlimit(Resource::Nofile).current.is_some_and(is_reached);
         }
         let mut sample = Sample { at: clock::now(), ..Sample::default() };
-        // Children of one parent map the same shared memory, which must count once.
-        let mut shared_by_parent = HashMap::<i32, u64>::new();
-        // Our own servers are copies of this program, which is several times the size of theirs. It counts once too.
-        let mut of_this_program = 0;
+        let mut memory = Vec::new();
         let mut readings = Vec::new();
         for &pid in &self.pids {
             let Ok(process) = Process::new(pid) else { continue };
             if let Ok(stat) = process.stat() {
                 self.last.insert(pid, cpu_s(&stat));
                 readings.extend(disk::Reading::of(&process, &stat));
-                let mut pages = stat.rss;
-                if self.pids.contains(&stat.ppid)
-                    && let Ok(memory) = process.statm()
-                {
-                    self.has_forks = true;
-                    let counted = shared_by_parent.entry(stat.ppid).or_default();
-                    pages = pages.saturating_sub(memory.shared.min(*counted));
-                    *counted = memory.shared.max(*counted);
-                } else if runs_this_program(pid)
-                    && let Ok(memory) = process.statm()
-                {
-                    pages = pages.saturating_sub(memory.shared.min(of_this_program));
-                    of_this_program = memory.shared.max(of_this_program);
-                }
-                sample.rss_bytes += pages * procfs::page_size();
+                memory.push(memory::Reading::of(&process, &stat, &self.pids));
             }
             if let Ok(count) = process.fd_count() {
                 *sample.open_files.get_or_insert(0) += count as u64;
             }
         }
+        self.has_forks |= memory.iter().any(memory::Reading::is_of_a_fork);
+        sample.rss_bytes = memory::total_pages(&memory) * procfs::page_size();
         sample.tasks = self.tasks.as_ref().map_or(0, |tasks| tasks.load(Ordering::Relaxed));
         sample.cpu_s = self.last.values().sum();
         sample.harness_cpu_s = self.harness.values().sum();
@@ -148,12 +134,6 @@ impl Sampler {
     pub(crate) fn finish(self) -> TrialUsage {
         TrialUsage { samples: self.samples, subject_observed: !self.last.is_empty() }
     }
-}
-
-fn runs_this_program(pid: i32) -> bool {
-    use std::os::unix::fs::MetadataExt as _;
-    let file = |path: &str| std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    file(&format!("/proc/{pid}/exe")).is_some_and(|program| Some(program) == file("/proc/self/exe"))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "CPU ticks of one process stay far below 2^53")]

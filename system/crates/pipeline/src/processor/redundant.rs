@@ -39,6 +39,7 @@ impl Redundant {
             queues.push(Supervised::spawn(plan, Some(&queues)));
         }
         wait_for_start(&queues, strategy).await?;
+        tracing::info!(?strategy, "the composite is open");
         let config = CompositeConfig { strategy, ..CompositeConfig::new(queues.clone()) };
         let merged = Composite::open(config, |queue| std::future::ready(Ok(queue))).await?;
         Ok(Self { merged, children: Arc::new(Children::open(queues, strategy).await?) })
