@@ -1,11 +1,13 @@
 //! A running server and its fault injection.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 
+use parking_lot::Mutex;
 use queuebench_faults::Disk;
 
 use crate::machine::Cores;
@@ -35,6 +37,8 @@ pub struct Running {
     direct: Option<String>,
     facts: ServerInfo,
     pub(crate) container_failure: Option<String>,
+    /// The `server_settings` of the upgrade that it last went through.
+    step_settings: Mutex<BTreeMap<String, String>>,
     inner: Inner,
 }
 
@@ -67,6 +71,7 @@ impl Running {
             direct: None,
             facts,
             container_failure: None,
+            step_settings: Mutex::default(),
             inner: Inner::Native(Box::new(server)),
         }
     }
@@ -80,6 +85,7 @@ impl Running {
             direct,
             facts,
             container_failure: None,
+            step_settings: Mutex::default(),
             inner: Inner::Docker(Box::new(server)),
         }
     }
@@ -92,6 +98,7 @@ impl Running {
             direct: None,
             facts,
             container_failure: None,
+            step_settings: Mutex::default(),
             inner: Inner::External(Box::new(external)),
         }
     }

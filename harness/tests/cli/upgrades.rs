@@ -44,6 +44,11 @@ fn a_step_is_refused_if_its_release_cannot_run_the_load_or_its_settings_are_not_
         ("version = '2.11.9'", "[consumer]\ndelay = '1s'\n[subjects.'nats@2.12.1']", "needs 2.12 or newer"),
         ("version = '8.8', server_settings.port = 1", "[subjects.'redis@7.2']", "cannot be set"),
         (
+            "version = '8.8', server_settings.appendonly = false",
+            "[subjects.'redis@7.2']\ndurability = 'process-crash'",
+            "make the class volatile",
+        ),
+        (
             "version = '18.1', server_settings.archive_command = 'true'",
             "[subjects.'postgres@18.0']",
             "could run a command",
@@ -129,4 +134,27 @@ fn a_release_that_refuses_the_data_is_the_result_and_each_trial_begins_on_the_ol
         assert_eq!(trial["faults"][0]["kind"], "rollback");
         assert_eq!(trial["delivery"]["lost"], 0, "the old release has the data back");
     }
+}
+
+#[test]
+#[ignore = "needs Redis from conda-forge"]
+fn a_wrong_setting_of_a_step_is_quoted() {
+    let step = "{ at = '500ms', kind = 'upgrade', version = '8.8', server_settings.appendfsnyc = 1 }";
+    let dir = load(step, 20, 2, "[subjects.'redis@7.2.4']");
+    let run = queuebench(dir.path(), &words(RUN));
+    assert_exit(&run, 1);
+    let refusal = first_trial(&dir).1["upgrades"][0]["refusal"].to_string();
+    assert!(refusal.contains("correct the step's") && refusal.contains("appendfsnyc"), "{refusal}");
+}
+
+#[test]
+#[ignore = "needs NATS and Go"]
+fn a_limit_that_a_step_sets_is_not_a_full_disk() {
+    let step = "{ at = '500ms', kind = 'upgrade', version = '2.15.2', server_settings.jetstream.max_file_store = 100000 }";
+    let dir =
+        load(step, 200, 4, "[subjects.'nats@2.15.1']\nserver_settings.lame_duck_grace_period = '100ms'");
+    let run = queuebench(dir.path(), &words(RUN));
+    let notes = first_trial(&dir).1;
+    assert_eq!(notes["server_limits"][0]["setting"], "jetstream.max_file_store = 100000", "{notes}");
+    assert!(!text(&run.stdout).contains("disk was full"), "{notes}");
 }

@@ -9,10 +9,10 @@ use crate::request::{Server, ServerSetup, StartError};
 mod tests;
 
 impl Server {
-    /// The first of these lines of its log in which the server refuses a setting.
+    /// Those lines of its log in which the server refuses a setting.
     #[doc(hidden)]
-    pub fn complaint_in(self, lines: &[String]) -> Option<&String> {
-        lines.iter().find(|line| !complaints(self, line).is_empty())
+    pub fn complaints_in(self, lines: &[String]) -> impl Iterator<Item = &String> {
+        lines.iter().filter(move |line| !complaints(self, line).is_empty())
     }
 }
 

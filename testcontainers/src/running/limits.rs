@@ -14,11 +14,18 @@ impl Running {
     /// The limits that `evidence` shows.
     #[doc(hidden)]
     pub fn limits_in(&self, evidence: &LimitEvidence) -> Vec<ReachedLimit> {
-        let configuration = self.facts().configuration.first().map_or("", |(_, text)| text);
         let limits = self.backend().recipe().limits().iter();
-        limits
-            .filter_map(|limit| limit.find(evidence, || settings_in(self.backend(), configuration)))
-            .collect()
+        limits.filter_map(|limit| limit.find(evidence, || self.current_settings())).collect()
+    }
+
+    /// The settings that it was started with, and those of an upgrade over them.
+    fn current_settings(&self) -> Vec<(String, String)> {
+        let configuration = self.facts().configuration.first().map_or("", |(_, text)| text);
+        let of_step = self.step_settings.lock().clone();
+        let mut settings = settings_in(self.backend(), configuration);
+        settings.retain(|(key, _)| !of_step.contains_key(key));
+        settings.extend(of_step);
+        settings
     }
 
     /// The lines that raised an alarm which still stands at the end of the log. `read_log` is called only for a server
@@ -63,6 +70,9 @@ mod tests {
         assert_eq!(own[0].lines, ["[ERR] JetStream file resource limits exceeded for server"]);
         assert!(found("nats", "", log)[0].is_full_disk);
         assert_eq!(found("nats", "jetstream {\n max_file_store: 1MB\n}", "[1] started"), []);
+        let unlogged = found("nats", "jetstream {\n max_file_store: 1MB\n}", "insufficient resources");
+        assert_eq!(unlogged[0].setting, "jetstream.max_file_store = 1MB");
+        assert_eq!(found("nats", "", "insufficient resources"), []);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::catalog::Release;
 use crate::machine::log;
 use crate::recipe::upgrade::{Attempt, Tool};
 use crate::recipe::{Endpoint, Recipe};
-use crate::request::{FaultError, Progress, Request, Server, StartError, StartOptions, Via};
+use crate::request::{FaultError, Progress, Request, Server, ServerSetup, StartError, StartOptions, Via};
 use crate::running::Running;
 
 /// RabbitMQ's check gives up by itself after two minutes, and then says what it has waited for.
@@ -52,6 +52,8 @@ impl Running {
         release: Option<&'a Release>,
     ) -> LocalBoxFuture<'a, Result<String, FaultError>> {
         Box::pin(async move {
+            let setup = release.map(|release| release.setup(ServerSetup::default()));
+            *self.step_settings.lock() = setup.unwrap_or_default().settings;
             match &self.inner {
                 Inner::Native(server) => server.upgrade(release).await,
                 Inner::Docker(server) => server.upgrade(release).await,

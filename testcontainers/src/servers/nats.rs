@@ -191,6 +191,13 @@ impl Recipe for Nats {
                 keys: &["jetstream.max_file_store", "jetstream.max_file"],
                 effect: Effect::GuardsDisk,
             },
+            // 2.11 can refuse messages at that limit without a line in its log.
+            Limit {
+                what: "its limit on stored bytes",
+                signs: &["insufficient resources"],
+                keys: &["jetstream.max_file_store", "jetstream.max_file"],
+                effect: Effect::RefusesWithoutReason,
+            },
             Limit {
                 what: "its limit on bytes in memory",
                 signs: &["jetstream memory resource limits exceeded for server"],

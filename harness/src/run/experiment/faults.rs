@@ -32,12 +32,16 @@ pub(crate) struct Target {
     pub(crate) child: Option<String>,
     pub(crate) server: Server,
     pub(crate) deployment: Deployment,
+    /// Whether the user has asked for the class of `deployment`.
+    states_durability: bool,
 }
 
 pub(crate) fn targets(subject: &SubjectRequest) -> Vec<Target> {
     let target = |part: Part| Target {
         child: part.child().map(str::to_owned),
         server: part.server,
+        states_durability: part.request.durability.is_some()
+            || part.request.overrides.contains_key("durability"),
         deployment: part.deployment,
     };
     subject.parts().into_iter().map(target).collect()

@@ -159,16 +159,19 @@ impl Upgrading<'_> {
         let mut last_lines = member.last_lines(QUOTED_LINES);
         let how = match &failure {
             Cause::Server(FaultError::Restart(error)) => match &**error {
-                StartError::Exited { status, tail, .. } => match member.backend().complaint_in(&tail.lines) {
-                    Some(line) => {
-                        // A page of usage may follow that line.
-                        last_lines = vec![line.replace(char::is_control, " ")];
-                        format!(
-                            "it refused a setting, and ended with {status}; give the step its own `server_settings`"
-                        )
+                StartError::Exited { status, tail, .. } => {
+                    let complaints = member.backend().complaints_in(&tail.lines).take(QUOTED_LINES);
+                    let complaints: Vec<_> =
+                        complaints.map(|line| line.replace(char::is_control, " ")).collect();
+                    if complaints.is_empty() {
+                        format!("it ended with {status}")
+                    } else {
+                        // A page of usage may follow those lines.
+                        last_lines = complaints;
+                        let advice = "correct the step's `server_settings`, or give it some of its own";
+                        format!("it refused a setting, and ended with {status}; {advice}")
                     }
-                    None => format!("it ended with {status}"),
-                },
+                }
                 StartError::NotReady { waited, last, .. } => {
                     format!("it was not ready within {waited:.0?}: {last}")
                 }

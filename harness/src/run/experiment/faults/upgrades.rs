@@ -32,6 +32,14 @@ impl Target {
         let own = &self.deployment.setup;
         let setup = release.setup(own.clone());
         setup.settings_for(self.server).map_err(|error| error.to_string())?;
+        if self.states_durability
+            && let Some(class) = self.weakened_class(std::slice::from_ref(release))
+        {
+            return Err(format!(
+                "its settings make the class {}; change them, or leave `durability` out",
+                lower_class_name(class)
+            ));
+        }
         for (key, value) in setup.settings_that_need_consent(self.server) {
             if own.settings.get(key) != Some(value) || secrets::masked(value) != *value {
                 return Err(format!(
@@ -65,7 +73,7 @@ impl Target {
     pub(crate) fn cautions(&self, first: &Release, path: &[Release]) -> Vec<String> {
         let mut cautions = first.advice(path);
         if let Some(class) = self.weakened_class(path) {
-            let class = if class == Durability::Volatile { "volatile" } else { "process-crash" };
+            let class = lower_class_name(class);
             cautions.push(format!(
                 "The change of release lowers the durability class of {} to {class}, because of the server's settings.",
                 self.server
@@ -73,6 +81,11 @@ impl Target {
         }
         cautions
     }
+}
+
+/// Settings can lower a class only to these two.
+fn lower_class_name(class: Durability) -> &'static str {
+    if class == Durability::Volatile { "volatile" } else { "process-crash" }
 }
 
 /// The cautions that are known before any server starts.
