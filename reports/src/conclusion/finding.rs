@@ -282,10 +282,11 @@ impl Gathered {
 
     fn can_take(&self, other: &Finding) -> bool {
         let is_new_point = other.point.is_some_and(|point| !self.points.contains(&point));
-        // A metric has no sum, and a limit may be the very setting that is swept.
+        // A metric has no sum, and a limit or a release may be the very thing that is swept.
+        let names_its_point = matches!(other.kind, FindingKind::ServerLimit | FindingKind::UpgradeRefused);
         let is_alike = other.metric.is_none()
             && other.kind != FindingKind::ChildrenDiffer
-            && (other.kind != FindingKind::ServerLimit || other.cause == self.finding.cause);
+            && (!names_its_point || other.cause == self.finding.cause);
         is_new_point && is_alike && other.kind == self.finding.kind && other.subject == self.finding.subject
     }
 

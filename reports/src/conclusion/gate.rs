@@ -125,7 +125,7 @@ impl GateResult {
     pub(crate) fn figures(&self) -> [String; 2] {
         let metric: Option<Metric> = self.metric.parse().ok();
         [self.value, self.limit].map(|value| match (value, metric) {
-            (None, _) => "nothing".to_owned(),
+            (None, _) => "not known".to_owned(),
             (Some(value), Some(metric)) => Scale::alone(metric.unit(), value),
             (Some(value), None) if value.fract() == 0.0 => whole(value),
             (Some(value), None) => significant(value, 6),

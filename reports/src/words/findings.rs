@@ -344,7 +344,7 @@ impl Located<'_> {
                 }
             }
             (FindingKind::ConsumerRestarts, _) => {
-                format!("; the gate {}.delivery.consumer_restarts == 0 forbids that", self.name())
+                format!("; a gate can forbid that: {}.delivery.consumer_restarts == 0", self.name())
             }
             (FindingKind::ServerEnded | FindingKind::ServerLimit, _)
             | (_, Detail::BrokenByLoss | Detail::Gate(_)) => String::new(),

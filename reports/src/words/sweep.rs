@@ -279,7 +279,14 @@ impl Sweep {
                 level.filter(|_| axis.numbers.is_some() && measure.metric.better() == Direction::Higher);
             let level =
                 level.map(|below| format!(", level from {} on", line[below + 1].0)).unwrap_or_default();
-            Some(format!("{name} goes from {} at {from} to {} at {to}{level}", shown(first), shown(last)))
+            let is_in_doubt =
+                slice.points.iter().filter_map(|it| it.about(name)).any(|it| it.not_verified().is_some());
+            let doubt = if is_in_doubt { " (not verified)" } else { "" };
+            Some(format!(
+                "{name} goes from {} at {from} to {} at {to}{level}{doubt}",
+                shown(first),
+                shown(last)
+            ))
         };
         let clauses: Vec<_> = self.subjects().iter().filter_map(clause).collect();
         let text = format!(

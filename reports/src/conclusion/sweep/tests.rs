@@ -180,3 +180,15 @@ fn a_sweep_of_one_subjects_setting_gives_its_change() {
     );
     assert!(text(&sweep).contains("kafka goes from 200/s at 1 to 300/s at 4"), "{}", text(&sweep));
 }
+
+#[test]
+fn a_trend_says_that_a_point_is_not_verified() {
+    let sweep = changed(&sweep(&[("consumers", "1,2")], &[[500.0, 100.0], [500.0, 200.0]]), |index, run| {
+        if index == 1 {
+            run.subjects[1].trials[0].edit(|trial| trial.set_not_verified("a reason".to_owned()));
+            summarize(run);
+        }
+    });
+    let text = text(&sweep);
+    assert!(text.contains("500/s at 2; kafka goes from 100/s at 1 to 200/s at 2 (not verified)"), "{text}");
+}
