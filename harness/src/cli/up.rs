@@ -143,6 +143,11 @@ impl Up {
                 progress: step.progress(),
                 ..self.options(backend)
             };
+            if options.external.is_some()
+                && let Some(variable) = backend.address_variable()
+            {
+                ui.say(&format!("{variable} is set, so this waits for that server and starts none"));
+            }
             let starting = async {
                 let server = start_with(backend, options.clone(), self.needs()).await?;
                 Extension::install_all(&[&self.subject.name], &server, &options).await.map(|()| server)

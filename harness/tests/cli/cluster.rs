@@ -132,9 +132,11 @@ fn what_a_cluster_cannot_do_is_refused_before_anything_starts() {
 #[test]
 #[ignore = "needs more than ten seconds"]
 fn replicas_are_the_number_of_nodes() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let line =
-        "compare cluster --backends cluster --replicas 2 --rate 50/s --duration 1s --trials 1 --via native";
+    let load = "phase = [{ name = 'steady', model = 'open', rate = '50/s', duration = '1s' }]";
+    let dir = with_profile(&format!(
+        "name = 'two'\ntrials = 1\nworkload.payload = '64B'\n{load}\n[subjects.cluster]"
+    ));
+    let line = "run quick.toml --replicas 2 --via native";
     assert_exit(&queuebench(dir.path(), &words(line)), 0);
     let settings = &record(dir.path())["subjects"][0]["settings"];
     assert_eq!((&settings["nodes"], &settings["replication_factor"]), (&2.into(), &2.into()));

@@ -23,7 +23,7 @@ impl KnownPeer {
         };
         let name = &self.name;
         Err(WireError::Refused(format!(
-            "node {node} ({name}) {what}; remove it and add it again with --join"
+            "node {node} ({name}) {what}; remove it, and let it join again with an empty directory"
         )))
     }
 }
