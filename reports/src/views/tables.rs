@@ -280,9 +280,14 @@ fn short_load(run: &Concluded, phase: &str) -> String {
     }
     let offered = run.phases_named(phase).find_map(|phase| phase.offered_per_s);
     match offered.filter(|_| run.counted == Counted::Messages && !run.rate_varies(phase)) {
-        Some(offered) => format!("at {}", rate_tick(offered)),
+        Some(offered) => format!("at {}", rate_tick(to_four_digits(offered))),
         None => run.load_of(phase),
     }
+}
+
+/// The offered rate of a phase that was extended is no round number.
+fn to_four_digits(value: f64) -> f64 {
+    format!("{value:.3e}").parse().unwrap_or(value)
 }
 
 /// A warning label for a figure. Of the figures of one phase, only the leading ones carry it.

@@ -100,7 +100,9 @@ impl Worded {
                 Place::First if is_loss => worded.first.push(Line::from(allowed_losses(&all, spared.take()))),
                 Place::First => worded.add_first(kind, &all),
                 Place::Gates => worded.gates.extend(gate_lines(kind, &all)),
-                Place::Results => worded.gates.extend(all.iter().map(|one| Line::from(one.sentence()))),
+                Place::Results => {
+                    worded.gates.extend(all.iter().map(|one| led_by_first_clause(one.sentence())))
+                }
                 Place::Details => worded.details.extend(all.iter().map(Located::sentence)),
                 Place::Elsewhere => {}
             }
@@ -124,6 +126,12 @@ impl Worded {
         self.first.push(Line::from(text + "."));
         self.details.extend(all.iter().filter(|one| !one.cause().is_empty()).map(Located::explanation));
     }
+}
+
+/// Only the words before the first semicolon stand out.
+fn led_by_first_clause(mut sentence: String) -> Line {
+    let rest = sentence.split_off(sentence.find(';').unwrap_or(sentence.len()));
+    Line { rest, ..Line::from(sentence) }
 }
 
 /// One sentence for all subjects, like `In a power cut, nats lost 598 of 900 acknowledged messages, as allowed.`

@@ -127,6 +127,17 @@ mod tests {
     }
 
     #[test]
+    fn the_page_stresses_the_outage_and_rounds_the_rate_of_an_extended_load() {
+        let mut run = upgraded(None);
+        for phase in &mut run.subjects[0].trials[0].phases {
+            phase.offered_per_s = phase.offered_per_s.map(|rate| rate + 0.095);
+        }
+        let page = crate::render::html(&run, &crate::histograms::Histograms::default()).unwrap();
+        assert!(page.contains("steps</b>; response p95"));
+        assert!(page.contains("at 10k") && !page.contains("at 10.000"));
+    }
+
+    #[test]
     fn a_member_that_refuses_the_data_is_the_one_finding_with_its_log() {
         let how = "it ended with exit status: 1".to_owned();
         let run = upgraded(Some(EndedServer {

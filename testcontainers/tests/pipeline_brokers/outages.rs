@@ -232,7 +232,6 @@ async fn suffer(seed: u64, queues: &[(&str, &str, &str)], outages: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs NATS and Kafka"]
 async fn processors_come_back_from_outages() {
-    // Kafka's groups need minutes after a kill on a busy machine, so only the long check kills it.
     suffer(1, &[QUEUES[0], QUEUES[2]], 1).await;
 }
 
