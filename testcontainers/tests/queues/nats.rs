@@ -260,3 +260,23 @@ async fn timed_a_subscriber_goes_on_as_soon_as_its_consumer_has_a_new_leader() {
         member.kill().await.ok();
     }
 }
+
+/// The server's race is too rare for a test. A file in the place of the stream's folder gets the same refusal, and the
+/// server removes it when it cleans up.
+#[tokio::test]
+#[ignore = "needs NATS"]
+async fn a_stream_is_asked_for_again_if_the_server_cannot_make_its_folder() {
+    let data = tempfile::tempdir().unwrap();
+    let data_dir = Some(data.path().to_owned());
+    let server = open(StartOptions { via: Via::Native, data_dir, ..StartOptions::default() }).await;
+    let streams = Streams { server };
+    let store = data.path().join("jetstream");
+    std::fs::create_dir_all(store.join("$G/streams")).unwrap();
+    std::fs::write(store.join("$G/streams/ONCE"), "").unwrap();
+    publish(&Nats::open(streams.config("ONCE")).await.unwrap(), 1).await;
+
+    std::fs::rename(&store, data.path().join("elsewhere")).unwrap();
+    std::fs::write(&store, "").unwrap();
+    let error = Nats::open(streams.config("NEVER")).await.unwrap_err().to_string();
+    assert!(error.contains("refused stream `NEVER`: error creating store"), "{error}");
+}

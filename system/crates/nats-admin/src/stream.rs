@@ -1,6 +1,8 @@
 //! Streams.
 
-use async_nats::jetstream::context::{CreateStreamErrorKind, GetStreamErrorKind};
+use std::time::Duration;
+
+use async_nats::jetstream::context::{CreateStreamError, CreateStreamErrorKind, GetStreamErrorKind};
 use async_nats::jetstream::stream::Config;
 use async_nats::jetstream::{self, Context, ErrorCode};
 use serde_json::Value;
@@ -23,6 +25,9 @@ const CHANGEABLE: [&str; 13] = [
     "sealed",
     "persist_mode",
 ];
+
+/// The pauses before [`create`] asks again, in milliseconds.
+const CREATE_PAUSES_MS: [u64; 4] = [10, 40, 160, 640];
 
 /// What [`ensure`] met.
 #[derive(Debug)]
@@ -51,7 +56,7 @@ pub fn ensure<'a>(js: &'a Context, wanted: &'a Config) -> Answer<'a, Ensured> {
                 _ => return Err(not_shown(name, &with_causes(&error))),
             },
         }
-        let Err(error) = js.create_stream(wanted).await else { return Ok(Ensured::Created) };
+        let Err(error) = create(js, wanted).await else { return Ok(Ensured::Created) };
         let CreateStreamErrorKind::JetStream(answer) = error.kind() else {
             return Err(format!("creating stream `{name}`: {}", with_causes(&error)));
         };
@@ -64,6 +69,24 @@ pub fn ensure<'a>(js: &'a Context, wanted: &'a Config) -> Answer<'a, Ensured> {
             _ => Err(refused(answer)),
         }
     })
+}
+
+/// Asks again if the server fails to create the stream. When an account's last stream is deleted, the server removes the
+/// account's folder in the background. That can take the folder away from the next stream.
+async fn create(js: &Context, wanted: &Config) -> Result<(), CreateStreamError> {
+    let mut pauses = CREATE_PAUSES_MS.into_iter().map(Duration::from_millis);
+    loop {
+        match (js.create_stream(wanted).await, pauses.next()) {
+            (Err(error), Some(pause)) if is_create_failure(&error) => tokio::time::sleep(pause).await,
+            (answer, _) => return answer.map(drop),
+        }
+    }
+}
+
+/// The server had nothing against the request, but could not carry it out.
+fn is_create_failure(error: &CreateStreamError) -> bool {
+    let CreateStreamErrorKind::JetStream(answer) = error.kind() else { return false };
+    answer.error_code() == ErrorCode::STREAM_CREATE
 }
 
 /// How many messages the stream holds.
