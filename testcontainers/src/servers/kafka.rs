@@ -1,16 +1,14 @@
 //! Apache Kafka in KRaft mode: each node is broker and controller.
 
-use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use queuebench_queue::Durability;
 
-use crate::install::{self};
-
+mod configuration;
 mod dialect;
+mod jars;
 mod jvm;
 mod ready;
 mod toolchains;
@@ -18,13 +16,14 @@ mod upgrade;
 mod version;
 mod wire;
 
-use toolchains::{JAVA, MAVEN, java_home};
+use configuration::{CONFIG_FILE, LOG_CONFIG_FILE};
+use toolchains::JAVA;
 
 use crate::install::{Installer, Program};
-use crate::machine::{Invocation, on_path};
+use crate::machine::Invocation;
 use crate::recipe::limit::{Effect, Limit};
 use crate::recipe::probe::Target;
-use crate::recipe::releases::{Releases, numbers};
+use crate::recipe::releases::Releases;
 use crate::recipe::setup::dialect::Dialect;
 use crate::recipe::upgrade::{Attempt, UpgradeRules};
 use crate::recipe::{
@@ -33,22 +32,10 @@ use crate::recipe::{
 };
 use crate::request::{Credentials, External, StartError, StartOptions};
 
-/// The version that is fetched where none is cached.
-const VERSION: &str = "4.4.0";
-/// The logging binding that this version's distribution ships and its Maven artifacts leave out.
-const LOG_BINDING_VERSION: &str = "2.25.5";
-/// The same for Kafka 3.
-const OLD_LOG_BINDING_VERSION: &str = "1.7.36";
 /// The official image.
 const IMAGE: &str = "apache/kafka:4.4.0";
 /// The image that `testcontainers/images/build-local.sh` builds when no registry is reachable.
 const LOCAL_IMAGE: &str = "queuebench/kafka:4.4.0";
-/// The configuration's file name.
-const CONFIG_FILE: &str = "server.properties";
-/// The logging configuration's file name.
-const LOG_CONFIG_FILE: &str = "log4j2.properties";
-/// The same for Kafka 3, which finds it on the class path.
-const OLD_LOG_CONFIG_FILE: &str = "log4j.properties";
 /// The variables with the credentials for an external broker. The pipeline's processor reads the same ones.
 const LOGIN_VARIABLES: [&str; 7] = [
     "KAFKA_SASL_USERNAME",
@@ -194,11 +181,7 @@ impl Recipe for Kafka {
     }
 
     fn configuration(&self, layout: &Layout) -> Vec<(&'static str, String)> {
-        vec![
-            (CONFIG_FILE, config(layout)),
-            (LOG_CONFIG_FILE, LOG_CONFIG.to_owned()),
-            (OLD_LOG_CONFIG_FILE, OLD_LOG_CONFIG.to_owned()),
-        ]
+        configuration::files(layout)
     }
 
     /// A data directory that was formatted before keeps its cluster id.
@@ -224,8 +207,7 @@ impl Recipe for Kafka {
     }
 
     fn find<'a>(&self, options: &'a StartOptions) -> Lookup<'a> {
-        let there = Some(cached(VERSION, options)).filter(|jars| jars.is_dir());
-        let jars = distribution_on_path().or(there);
+        let jars = jars::find(options);
         let found = JAVA.find(options).zip(jars).map(|(java, jars)| Program::with_files(java, jars));
         Box::pin(std::future::ready(Ok(found)))
     }
@@ -342,69 +324,6 @@ impl Recipe for Kafka {
     }
 }
 
-impl Installer for Kafka {
-    fn version(&self) -> &'static str {
-        VERSION
-    }
-
-    fn tool(&self, options: &StartOptions) -> Result<PathBuf, StartError> {
-        let java = JAVA.provider("kafka", options)?;
-        if cached(VERSION, options).is_dir() { Ok(java) } else { MAVEN.provider("kafka", options) }
-    }
-
-    fn lacking(&self, version: &str, options: &StartOptions) -> Vec<&'static str> {
-        let maven = MAVEN.lacking(options).filter(|_| !cached(version, options).is_dir());
-        JAVA.lacking(options).into_iter().chain(maven).collect()
-    }
-
-    fn install<'a>(
-        &'a self,
-        version: &'a str,
-        options: &'a StartOptions,
-    ) -> LocalBoxFuture<'a, Result<Program, StartError>> {
-        Box::pin(async move {
-            let java = JAVA.obtain("kafka", options).await?;
-            let target = cached(version, options);
-            if target.is_dir() {
-                return Ok(Program::with_files(java, target));
-            }
-            let mvn = MAVEN.obtain("kafka", options).await?;
-            let step = format!("fetching kafka {version} with maven, once");
-            let jars = install::once(options, &step, &target, "jars", |directory| {
-                let pom = directory.join("pom.xml");
-                fs::write(&pom, project(version))
-                    .map_err(StartError::io(format!("write {}", pom.display())))?;
-                let output = format!("-DoutputDirectory={}", directory.join("jars").display());
-                // With the short name of the plugin, Maven would not say why it cannot download that.
-                let copy = "org.apache.maven.plugins:maven-dependency-plugin:copy-dependencies";
-                let goal = ["--batch-mode", "--quiet", copy, "-DincludeScope=runtime"];
-                Ok(Invocation {
-                    program: mvn,
-                    args: goal.map(str::to_owned).into_iter().chain([output]).collect(),
-                    env: java_home(&java)
-                        .map(|home| ("JAVA_HOME".to_owned(), home.display().to_string()))
-                        .into_iter()
-                        .collect(),
-                    directory: Some(directory.to_owned()),
-                })
-            });
-            let jars = jars.await?;
-            Ok(Program::with_files(java, jars))
-        })
-    }
-}
-
-fn cached(version: &str, options: &StartOptions) -> PathBuf {
-    options.cache_dir.join(format!("kafka-{version}"))
-}
-
-/// The jars of a distribution whose `bin` directory is on `PATH`.
-fn distribution_on_path() -> Option<PathBuf> {
-    let script = on_path("kafka-server-start.sh")?.canonicalize().ok()?;
-    let jars = script.parent()?.parent()?.join("libs");
-    jars.is_dir().then_some(jars)
-}
-
 fn java_call(program: &Program, config_dir: &Path, options: &str, call: &[&str]) -> Invocation {
     let log = format!("-Dlog4j2.configurationFile={}", config_dir.join(LOG_CONFIG_FILE).display());
     // Java expands the star itself; no shell is involved.
@@ -413,101 +332,10 @@ fn java_call(program: &Program, config_dir: &Path, options: &str, call: &[&str])
     program.call(before.chain(call.iter().map(|&word| word.to_owned())))
 }
 
-/// The Maven POM that lists the jars to fetch.
-fn project(version: &str) -> String {
-    let dependency = |group: &str, artifact: &str, version: &str| {
-        format!(
-            "    <dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>\
-             <version>{version}</version></dependency>\n"
-        )
-    };
-    format!(
-        "<project xmlns=\"http://maven.apache.org/POM/4.0.0\">\n  <modelVersion>4.0.0</modelVersion>\n  \
-         <groupId>queuebench</groupId><artifactId>kafka-jars</artifactId><version>1</version>\n  \
-         <dependencies>\n{}{}{}  </dependencies>\n</project>\n",
-        dependency("org.apache.kafka", "kafka_2.13", version),
-        dependency("org.apache.kafka", "kafka-tools", version),
-        if version.starts_with("3.") {
-            dependency("org.slf4j", "slf4j-reload4j", OLD_LOG_BINDING_VERSION)
-        } else {
-            dependency("org.apache.logging.log4j", "log4j-slf4j-impl", LOG_BINDING_VERSION)
-        },
-    )
-}
-
 fn formatted_as(data_dir: &Path) -> Option<String> {
     let text = fs::read_to_string(data_dir.join("meta.properties")).ok()?;
     text.lines().find_map(|line| line.strip_prefix("cluster.id=").map(str::to_owned))
 }
-
-/// `server.properties`. Internal topics get few partitions, because one node creates them all on first use.
-fn config(layout: &Layout) -> String {
-    let Layout { bind, port, side_port, peer_port, data_dir, membership, .. } = layout;
-    let voters: Vec<_> =
-        membership.all().iter().map(|peer| format!("{}@{}", peer.number + 1, peer.side_address)).collect();
-    let (replicas, in_sync) = (voters.len().to_string(), (voters.len() / 2 + 1).to_string());
-    let mut listeners = format!("PLAINTEXT://{bind}:{port},CONTROLLER://127.0.0.1:{side_port}");
-    let mut advertised = format!("PLAINTEXT://127.0.0.1:{port}");
-    if voters.len() > 1 {
-        let _ = write!(listeners, ",REPLICATION://127.0.0.1:{peer_port}");
-        // Earlier releases refuse an advertised controller. They take its address from the voters.
-        let version = layout.needs.setup.version.as_deref().and_then(numbers);
-        if version.is_none_or(|version| version[..] >= [3, 9][..]) {
-            let _ = write!(advertised, ",CONTROLLER://{}", membership.own.side_address);
-        }
-        let _ = write!(advertised, ",REPLICATION://{}", membership.own.peer_address);
-    }
-    let mut text = String::new();
-    for (key, value) in [
-        ("process.roles", "broker,controller"),
-        ("node.id", &(membership.own.number + 1).to_string()),
-        ("controller.quorum.voters", &voters.join(",")),
-        ("listeners", &listeners),
-        ("advertised.listeners", &advertised),
-        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT"),
-        ("controller.listener.names", "CONTROLLER"),
-        ("inter.broker.listener.name", if voters.len() > 1 { "REPLICATION" } else { "PLAINTEXT" }),
-        ("default.replication.factor", &replicas),
-        ("min.insync.replicas", &in_sync),
-        ("log.dirs", &escape(data_dir)),
-        ("auto.create.topics.enable", "false"),
-        ("group.initial.rebalance.delay.ms", "0"),
-        ("offsets.topic.replication.factor", &replicas),
-        ("offsets.topic.num.partitions", "8"),
-        ("transaction.state.log.replication.factor", &replicas),
-        ("transaction.state.log.min.isr", &in_sync),
-        ("transaction.state.log.num.partitions", "8"),
-        ("share.coordinator.state.topic.replication.factor", &replicas),
-        ("share.coordinator.state.topic.min.isr", &in_sync),
-        ("share.coordinator.state.topic.num.partitions", "8"),
-        // These change no default. They widen what a subject's `group_settings` may ask for.
-        ("group.share.min.heartbeat.interval.ms", "100"),
-        ("group.share.min.record.lock.duration.ms", "1000"),
-        // A deleted topic's files otherwise stay for a minute, and the kernel writes them out during other trials.
-        ("log.segment.delete.delay.ms", "100"),
-        ("log.initial.task.delay.ms", "100"),
-        ("message.max.bytes", &layout.needs.message_limit().to_string()),
-    ] {
-        let _ = writeln!(text, "{key}={value}");
-    }
-    if layout.durability == Durability::PowerLoss {
-        text.push_str("log.flush.interval.messages=1\n");
-    }
-    text
-}
-
-/// Logs everything to standard output, which the provisioner redirects.
-const LOG_CONFIG: &str = "rootLogger.level = INFO\n\
-     rootLogger.appenderRefs = stdout\n\
-     rootLogger.appenderRef.stdout.ref = stdout\n\
-     appender.stdout.type = Console\n\
-     appender.stdout.name = stdout\n\
-     appender.stdout.layout.type = PatternLayout\n\
-     appender.stdout.layout.pattern = %d{ISO8601} %p %m (%c{1})%n\n";
-const OLD_LOG_CONFIG: &str = "log4j.rootLogger = INFO, stdout\n\
-     log4j.appender.stdout = org.apache.log4j.ConsoleAppender\n\
-     log4j.appender.stdout.layout = org.apache.log4j.PatternLayout\n\
-     log4j.appender.stdout.layout.ConversionPattern = %d{ISO8601} %p %m (%c{1})%n\n";
 
 /// A cluster id in Kafka's form: 16 bytes in URL-safe base64 without padding, 22 characters. The last
 /// character carries two bits, hence always `A`; none starts with a dash, which would look like a flag.
@@ -522,54 +350,11 @@ fn cluster_id(random: u128) -> String {
     id
 }
 
-/// A properties file is read as Latin-1, and a backslash starts an escape in it.
-fn escape(path: &str) -> String {
-    let escaped = |unit: u16| match u8::try_from(unit) {
-        Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    path.encode_utf16().map(escaped).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use queuebench_system::pipeline::config::ProcessorConfig;
 
     use super::*;
-    use crate::recipe::Membership;
-    use crate::recipe::sample;
-
-    fn layout(durability: Durability) -> Layout {
-        Layout {
-            bind: "0.0.0.0",
-            port: 9092,
-            side_port: 9093,
-            durability,
-            membership: Membership::alone("a".to_owned(), 9092, 9093, 9094),
-            ..sample()
-        }
-    }
-
-    #[test]
-    fn clients_are_sent_to_loopback_whatever_is_bound() {
-        let text = config(&layout(Durability::ProcessCrash));
-        assert!(text.contains("listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://127.0.0.1:9093\n"));
-        assert!(text.contains("advertised.listeners=PLAINTEXT://127.0.0.1:9092\n"));
-        assert!(!text.contains("flush.interval"));
-        assert!(config(&layout(Durability::PowerLoss)).contains("log.flush.interval.messages=1\n"));
-    }
-
-    #[test]
-    fn a_controller_is_advertised_only_to_a_release_that_allows_it() {
-        for (version, is_advertised) in [(Some("3.8.1"), false), (Some("3.9.0"), true), (None, true)] {
-            let mut layout = layout(Durability::ProcessCrash);
-            layout.membership.others.push(layout.membership.own.clone());
-            layout.needs.setup.version = version.map(str::to_owned);
-            let text = config(&layout);
-            let advertised = text.lines().find(|line| line.starts_with("advertised.")).unwrap();
-            assert_eq!(advertised.contains("CONTROLLER"), is_advertised, "{version:?}");
-        }
-    }
 
     #[test]
     fn the_least_number_of_partitions_is_the_default_of_the_processor() {
@@ -599,14 +384,5 @@ mod tests {
         assert_ne!(Kafka.identity(1, data.path()), Kafka.identity(2, data.path()));
         fs::write(data.path().join("meta.properties"), "#\nnode.id=1\ncluster.id=abc\n").unwrap();
         assert_eq!(Kafka.identity(1, data.path()), "abc");
-    }
-
-    #[test]
-    fn the_local_image_has_the_version_that_is_fetched() {
-        let script = include_str!("../../images/build-local.sh");
-        assert!(script.contains(&format!("kafka_version={VERSION}\n")));
-        assert!(script.contains(&format!("log_binding_version={LOG_BINDING_VERSION}\n")));
-        assert_eq!(LOCAL_IMAGE, format!("queuebench/kafka:{VERSION}"));
-        assert_eq!(IMAGE, format!("apache/kafka:{VERSION}"));
     }
 }
