@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use queuebench_harness::user_code::UserCode;
+use queuebench_queue::Durability;
 use queuebench_reports::objective::Objective;
 use queuebench_reports::run::Warning;
 use queuebench_reports::sweep::Axis;
@@ -165,6 +166,16 @@ pub(crate) fn quoted(text: &str) -> String {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// A class as flags and profiles spell it.
+fn class_name(class: Durability) -> &'static str {
+    match class {
+        Durability::Volatile => "volatile",
+        Durability::ProcessCrash => "process-crash",
+        Durability::PowerLoss => "power-loss",
+        Durability::NodeLoss => "node-loss",
+    }
 }
 
 #[cfg(test)]

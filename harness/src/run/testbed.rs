@@ -151,6 +151,9 @@ impl Testbed {
         }
         admission.describe(&mut subject);
         setup::describe_members(&self.servers, benchmark, &mut subject);
+        if self.servers.upgrade_stops_flushing(benchmark) {
+            subject.withdraw_flushing();
+        }
         subject.deployment = deployment;
         subject.setup = setup::of(&self.servers, benchmark, &config);
         warnings.extend(conditions::of(&self.servers, benchmark));

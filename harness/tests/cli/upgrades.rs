@@ -94,6 +94,17 @@ fn a_step_can_drop_a_setting_that_the_next_release_refuses() {
 }
 
 #[test]
+#[ignore = "needs Redis from conda-forge"]
+fn a_subject_is_not_called_flushed_if_a_step_turns_that_off() {
+    let subject = "[subjects.'redis@7.2.4']\nack_wait_ms = 2000\nserver_settings.appendfsync = 'always'";
+    let upgrade = "{ at = '500ms', kind = 'upgrade', version = '8.8', server_settings.appendfsync = 'no' }";
+    let dir = load(upgrade, 20, 2, subject);
+    let run = queuebench(dir.path(), &words(&format!("{RUN} --allow-programs")));
+    assert_exit(&run, 0);
+    assert!(text(&run.stdout).contains("redis@7.2.4: not flushed"), "{}", text(&run.stdout));
+}
+
+#[test]
 #[ignore = "needs NATS and Go"]
 fn three_replicas_of_nats_are_upgraded_while_the_load_goes_on() {
     let subject = "[subjects.nats]\nversion = '2.15.1'\nreplicas = 3\nack_wait_ms = 3000\n\

@@ -1,13 +1,12 @@
 //! The command line that repeats a run.
 
-use queuebench_queue::Durability;
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::compare::given_servers;
 use super::folder_profile::Repeat;
 use super::options::{RunOptions, trials_word};
 use super::resolve::Draft;
-use super::{Task, quoted};
+use super::{Task, class_name, quoted};
 use crate::subject::{Deployment, SubjectRequest};
 
 /// The whole command, but for `--sweep`.
@@ -72,7 +71,7 @@ fn outside_the_profile(options: &RunOptions, subjects: &[SubjectRequest]) -> Str
         if options.place.allow_harm { " --allow-harm".to_owned() } else { String::new() },
         if options.allow_programs { " --allow-programs".to_owned() } else { String::new() },
         flag("seed", [options.seed]),
-        flag("durability", options.place.durability.and_then(class_name)),
+        flag("durability", options.place.durability.map(class_name)),
         flag("via", Some(options.via).filter(|via| *via != Via::Auto)),
         flag("at", own.chain(shared)),
         options.placement.words(),
@@ -82,11 +81,6 @@ fn outside_the_profile(options: &RunOptions, subjects: &[SubjectRequest]) -> Str
 
 fn flag(name: &str, values: impl IntoIterator<Item = impl ToString>) -> String {
     values.into_iter().map(|value| format!(" --{name} {}", quoted(&value.to_string()))).collect()
-}
-
-/// A class as flags and profiles spell it.
-fn class_name(durability: Durability) -> Option<String> {
-    Some(serde_json::to_value(durability).ok()?.as_str()?.to_owned())
 }
 
 /// Names the program that runs. Under cargo that is the alias of this build, since another alias would compile again.

@@ -6,7 +6,7 @@ use queuebench_testcontainers::{Release, ServerSetup};
 
 use super::{Target, targets};
 use crate::profile::Profile;
-use crate::run::experiment::{Point, secrets};
+use crate::run::experiment::{Point, class_name, secrets};
 
 impl Target {
     /// As [`upgrade_path`](Self::upgrade_path), if every release can run the load and take its settings.
@@ -37,7 +37,7 @@ impl Target {
         {
             return Err(format!(
                 "its settings make the class {}; change them, or leave `durability` out",
-                lower_class_name(class)
+                class_name(class)
             ));
         }
         for (key, value) in setup.settings_that_need_consent(self.server) {
@@ -58,22 +58,33 @@ impl Target {
         (weakest < self.class_with(own)).then_some(weakest)
     }
 
+    /// Whether the server begins with a flush before each acknowledgement, and a release of `path` has none.
+    pub(crate) fn stops_flushing(&self, path: &[Release]) -> bool {
+        let own = &self.deployment.setup;
+        let flushes = |setup: &ServerSetup| self.class_of_settings(setup) == Durability::PowerLoss;
+        flushes(own) && !path.iter().all(|release| flushes(&release.setup(own.clone())))
+    }
+
     fn class_with(&self, setup: &ServerSetup) -> Durability {
-        let ours = self.deployment.durability;
-        let settings = setup.settings_for(self.server).ok().flatten();
-        match settings.and_then(|settings| settings.durability(ours)).unwrap_or(ours) {
+        match self.class_of_settings(setup) {
             Durability::Volatile => Durability::Volatile,
             // Replicas do not rely on a flush.
-            _ if ours == Durability::NodeLoss => ours,
+            _ if self.deployment.durability == Durability::NodeLoss => Durability::NodeLoss,
             class => class,
         }
+    }
+
+    fn class_of_settings(&self, setup: &ServerSetup) -> Durability {
+        let ours = self.deployment.durability;
+        let settings = setup.settings_for(self.server).ok().flatten();
+        settings.and_then(|settings| settings.durability(ours)).unwrap_or(ours)
     }
 
     /// The makers' advice against a step from `first` along `path`, and a class that the path weakens.
     pub(crate) fn cautions(&self, first: &Release, path: &[Release]) -> Vec<String> {
         let mut cautions = first.advice(path);
         if let Some(class) = self.weakened_class(path) {
-            let class = lower_class_name(class);
+            let class = class_name(class);
             cautions.push(format!(
                 "The change of release lowers the durability class of {} to {class}, because of the server's settings.",
                 self.server
@@ -81,11 +92,6 @@ impl Target {
         }
         cautions
     }
-}
-
-/// Settings can lower a class only to these two.
-fn lower_class_name(class: Durability) -> &'static str {
-    if class == Durability::Volatile { "volatile" } else { "process-crash" }
 }
 
 /// The cautions that are known before any server starts.

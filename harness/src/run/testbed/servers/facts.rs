@@ -90,7 +90,7 @@ impl Facts {
                 subject.flush_time_us = Some((flush.as_secs_f64() * 1e7).round() / 10.0);
             }
             if memory.is_some() {
-                subject.set_data_in_memory();
+                subject.withdraw_flushing();
             }
         }
         let text = format!(

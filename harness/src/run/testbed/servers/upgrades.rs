@@ -117,6 +117,12 @@ impl Servers {
         }
     }
 
+    /// Whether an upgrade turns off the flushes of the subject's own server.
+    pub(crate) fn upgrade_stops_flushing(&self, Benchmark { request, profile, .. }: &Benchmark) -> bool {
+        let upgraded = self.upgraded(request, profile);
+        upgraded.iter().any(|(target, _, path)| target.child.is_none() && target.stops_flushing(path))
+    }
+
     pub(crate) fn lacks_upgrade(&self, request: &SubjectRequest) -> bool {
         self.without_upgrade.contains(&request.name)
     }

@@ -61,8 +61,8 @@ impl Subject {
         self.is_durability_stated |= facts.is_stated;
     }
 
-    /// Withdraws what the subject's flushes promise, because they reach no disk.
-    pub fn set_data_in_memory(&mut self) {
+    /// Withdraws what the subject's flushes promise, because they reach no disk or an upgrade turns them off.
+    pub fn withdraw_flushing(&mut self) {
         self.flushing = Some(When::AfterAck);
         if self.durability == Durability::PowerLoss {
             self.durability = Durability::ProcessCrash;
