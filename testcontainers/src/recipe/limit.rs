@@ -56,8 +56,25 @@ pub struct LimitEvidence {
     pub had_fault: bool,
 }
 
+/// Those of `limits` that `evidence` shows.
+pub(crate) fn reached(
+    limits: &[Limit],
+    evidence: &LimitEvidence,
+    configuration: impl Fn() -> Vec<(String, String)>,
+) -> Vec<ReachedLimit> {
+    let shown: Vec<_> =
+        limits.iter().filter_map(|limit| Some((limit, limit.find(evidence, &configuration)?))).collect();
+    let with_reason = shown.iter().filter(|(limit, _)| limit.effect != Effect::RefusesWithoutReason);
+    let named: Vec<_> = with_reason.flat_map(|(limit, _)| limit.keys).collect();
+    // A refusal without a reason only suggests its settings. If the server names one of them, that is the limit.
+    let is_explained = |limit: &Limit| {
+        limit.effect == Effect::RefusesWithoutReason && limit.keys.iter().any(|key| named.contains(&key))
+    };
+    shown.into_iter().filter(|(limit, _)| !is_explained(limit)).map(|(_, reached)| reached).collect()
+}
+
 impl Limit {
-    pub(crate) fn find(
+    fn find(
         &self,
         LimitEvidence { said, reported, had_fault }: &LimitEvidence,
         configuration: impl Fn() -> Vec<(String, String)>,

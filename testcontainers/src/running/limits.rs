@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 
 use crate::catalog::settings_in;
-use crate::recipe::limit::{LimitEvidence, ReachedLimit};
+use crate::recipe::limit::{self, LimitEvidence, ReachedLimit};
 use crate::running::Running;
 
 const COUNT_LIMIT: Duration = Duration::from_secs(5);
@@ -14,8 +14,7 @@ impl Running {
     /// The limits that `evidence` shows.
     #[doc(hidden)]
     pub fn limits_in(&self, evidence: &LimitEvidence) -> Vec<ReachedLimit> {
-        let limits = self.backend().recipe().limits().iter();
-        limits.filter_map(|limit| limit.find(evidence, || self.current_settings())).collect()
+        limit::reached(self.backend().recipe().limits(), evidence, || self.current_settings())
     }
 
     /// The settings that it was started with, and those of an upgrade over them.
@@ -58,8 +57,7 @@ mod tests {
 
     fn found_in(server: &str, configuration: &str, evidence: &LimitEvidence) -> Vec<ReachedLimit> {
         let server = Server::named(server);
-        let limits = server.recipe().limits().iter();
-        limits.filter_map(|limit| limit.find(evidence, || settings_in(server, configuration))).collect()
+        limit::reached(server.recipe().limits(), evidence, || settings_in(server, configuration))
     }
 
     #[test]
@@ -73,6 +71,19 @@ mod tests {
         let unlogged = found("nats", "jetstream {\n max_file_store: 1MB\n}", "insufficient resources");
         assert_eq!(unlogged[0].setting, "jetstream.max_file_store = 1MB");
         assert_eq!(found("nats", "", "insufficient resources"), []);
+    }
+
+    #[test]
+    fn nats_is_not_said_to_lack_files_when_it_lacks_memory() {
+        let both = "jetstream {\n max_file_store: 1GB\n max_memory_store: 1MB\n}";
+        let settings =
+            |said: &str| Vec::from_iter(found("nats", both, said).into_iter().map(|it| it.setting));
+        let logged = "[ERR] JetStream memory resource limits exceeded for server\ninsufficient resources";
+        assert_eq!(settings(logged), ["jetstream.max_memory_store = 1MB"]);
+        assert_eq!(
+            settings("insufficient resources"),
+            ["jetstream.max_file_store = 1GB, jetstream.max_memory_store = 1MB"]
+        );
     }
 
     #[test]

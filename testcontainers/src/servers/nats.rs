@@ -191,18 +191,23 @@ impl Recipe for Nats {
                 keys: &["jetstream.max_file_store", "jetstream.max_file"],
                 effect: Effect::GuardsDisk,
             },
-            // 2.11 can refuse messages at that limit without a line in its log.
-            Limit {
-                what: "its limit on stored bytes",
-                signs: &["insufficient resources"],
-                keys: &["jetstream.max_file_store", "jetstream.max_file"],
-                effect: Effect::RefusesWithoutReason,
-            },
             Limit {
                 what: "its limit on bytes in memory",
                 signs: &["jetstream memory resource limits exceeded for server"],
                 keys: &["jetstream.max_memory_store", "jetstream.max_mem"],
                 effect: Effect::Refuses,
+            },
+            // 2.11 does not say which of those two limits it has reached.
+            Limit {
+                what: "its limit on stored bytes",
+                signs: &["insufficient resources"],
+                keys: &[
+                    "jetstream.max_file_store",
+                    "jetstream.max_file",
+                    "jetstream.max_memory_store",
+                    "jetstream.max_mem",
+                ],
+                effect: Effect::RefusesWithoutReason,
             },
             Limit {
                 what: "its limit on connections",

@@ -10,7 +10,7 @@ pub(super) const JAVA: Toolchain = Toolchain {
     name: "Java",
     package: CondaPackage { name: "openjdk", version: "17", program: "java", takes_spaces: true },
     on_machine: java_of_machine,
-    hint: "install Java 17 or newer, or micromamba, which brings it",
+    hint: "install Java 17 or newer, and Maven to fetch Kafka; micromamba brings both",
 };
 
 pub(super) const MAVEN: Toolchain = Toolchain {
