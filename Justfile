@@ -18,7 +18,7 @@ test-all $FEATURES="queuebench/journeys,queuebench/kafka-tls":
     .ci/test-servers --long
     .ci/test-servers --kafka
     .ci/test-servers --timed
-    cargo test --workspace --features "$FEATURES" --test orders --test shop
+    .ci/example
     .ci/kubernetes --long
 
 # Run COUNT generated scenarios from SEED on, with real servers; see docs/CONTRIBUTING.md.

@@ -229,8 +229,9 @@ impl<D: Driver> Client for Driven<D> {
 
     async fn connect_with(config: D::Config, options: Options) -> Result<Self, QueueError> {
         let connections = Connections::new(D::NAME);
-        let opening =
-            as_error("open", &connections.counters.errors, async { D::open_with(config, options).await });
+        let opening = as_error("open", &connections.counters.errors, async {
+            Box::pin(D::open_with(config, options)).await
+        });
         let driver = Arc::new(in_time(D::NAME, opening).await?);
         Ok(Self { driver, connections })
     }
@@ -260,6 +261,8 @@ impl<D: Driver> Client for Driven<D> {
     }
 }
 
+// A library's future can be large, and an unoptimised build copies it so often that the stack overflows. So every call
+// that is not made for each message is boxed, here and in the tasks.
 impl<D: Driver> Queue for Driven<D> {
     type Publisher = OutboxPublisher;
     type Subscriber = DrivenSubscriber<D>;
@@ -274,7 +277,7 @@ impl<D: Driver> Queue for Driven<D> {
 
     async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<OutboxPublisher, QueueError> {
         self.connections.check_open()?;
-        let opening = as_error("producer", self.errors(), async { self.driver.producer().await });
+        let opening = as_error("producer", self.errors(), async { Box::pin(self.driver.producer()).await });
         let producer = in_time(D::NAME, opening).await?;
         let counters = Arc::clone(&self.connections.counters);
         self.connections.publisher(MAX_IN_FLIGHT, usize::MAX, completions, |outbox, stop| {
@@ -284,22 +287,24 @@ impl<D: Driver> Queue for Driven<D> {
 
     async fn subscriber(&self, options: SubscribeOptions) -> Result<DrivenSubscriber<D>, QueueError> {
         self.connections.check_open()?;
-        let opening = as_error("consumer", self.errors(), async { self.driver.consumer(&options).await });
+        let opening =
+            as_error("consumer", self.errors(), async { Box::pin(self.driver.consumer(&options)).await });
         let consumer = in_time(D::NAME, opening).await?;
         Ok(DrivenSubscriber::start(self, consumer, options))
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
-        as_queue_error(D::NAME, "depth", self.errors(), async { self.driver.depth().await }).await
+        as_queue_error(D::NAME, "depth", self.errors(), async { Box::pin(self.driver.depth()).await }).await
     }
 
     async fn depth_or_gone(&self) -> Result<Depth, DepthError> {
-        let depth = caught("depth", self.errors(), async { self.driver.depth_or_gone().await }).await;
+        let depth =
+            caught("depth", self.errors(), async { Box::pin(self.driver.depth_or_gone()).await }).await;
         depth.map_err(|reason| DepthError::decode(QueueError::Failed { backend: D::NAME, reason }))?
     }
 
     async fn assignments_at_server(&self, group: &str) -> Vec<crate::Assignment> {
-        self.driver.assignments_at_server(group).await
+        Box::pin(self.driver.assignments_at_server(group)).await
     }
 
     fn client_errors(&self) -> crate::ClientErrors {
@@ -311,7 +316,7 @@ impl<D: Driver> Queue for Driven<D> {
     }
 
     async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
-        let reading = async { self.driver.effective_settings().await };
+        let reading = async { Box::pin(self.driver.effective_settings()).await };
         as_queue_error(D::NAME, "effective_settings", self.errors(), reading).await
     }
 
@@ -320,6 +325,6 @@ impl<D: Driver> Queue for Driven<D> {
     }
 
     async fn remove(&self) -> Result<(), QueueError> {
-        as_queue_error(D::NAME, "remove", self.errors(), async { self.driver.remove().await }).await
+        as_queue_error(D::NAME, "remove", self.errors(), async { Box::pin(self.driver.remove()).await }).await
     }
 }

@@ -66,7 +66,6 @@ pub(super) async fn run<D: Driver>(
                 continue;
             }
             drop(in_flight);
-            // A library's future can be large. An unoptimised build copies it so often that the stack overflows.
             let connect = || as_error("producer", log, async { Box::pin(driver.producer()).await });
             match outbox.reconnect(&stop, TIME_LIMIT, connect).await {
                 Some(new) => producer = new,

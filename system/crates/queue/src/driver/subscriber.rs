@@ -116,7 +116,8 @@ async fn receive<D: Driver>(
                 *consumer = None;
                 *consumer = loop {
                     sleep(PAUSE).await;
-                    let opening = as_error("consumer", log, async { driver.consumer(&options).await });
+                    let opening =
+                        as_error("consumer", log, async { Box::pin(driver.consumer(&options)).await });
                     match in_time(D::NAME, opening).await {
                         Ok(consumer) => break Some(consumer),
                         Err(error) => log.note("subscribing", &error),
