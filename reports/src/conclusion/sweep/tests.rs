@@ -1,4 +1,4 @@
-use queuebench_model::{DeliveryVerdict, Durability, LoadVerdict, Setup};
+use queuebench_model::{DeliveryVerdict, Durability, EndedServer, LoadVerdict, Setup, Upgrade, UpgradeStep};
 
 use super::*;
 use crate::{export::Format, record::Run, statistics::summarize};
@@ -191,4 +191,31 @@ fn a_trend_says_that_a_point_is_not_verified() {
     });
     let text = text(&sweep);
     assert!(text.contains("500/s at 2; kafka goes from 100/s at 1 to 200/s at 2 (not verified)"), "{text}");
+}
+
+#[test]
+fn each_failed_upgrade_of_a_sweep_names_its_own_release() {
+    let releases = ["2.12.1", "2.15.2"];
+    let sweep = changed(&sweep(&[("fault.1.version", "a,b")], &[[500.0, 100.0]; 2]), |index, run| {
+        let upgrade = Upgrade {
+            from: "2.11.9".to_owned(),
+            to: releases[index].to_owned(),
+            members: 1,
+            steps: vec![UpgradeStep { member: "nats".to_owned(), start_s: 1.0, end_s: 2.0 }],
+            refusal: Some(EndedServer {
+                name: "nats".to_owned(),
+                how: "it ended".to_owned(),
+                last_lines: Vec::new(),
+            }),
+            ..Upgrade::default()
+        };
+        let trial = &mut run.subjects[0].trials[0];
+        trial.set_not_verified(upgrade.failure().unwrap());
+        trial.edit(|trial| trial.upgrades = vec![upgrade]);
+        summarize(run);
+    });
+    let text = text(&sweep);
+    for release in releases {
+        assert!(text.contains(&format!("did not serve as {release}")), "{text}");
+    }
 }
