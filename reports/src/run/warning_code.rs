@@ -43,7 +43,7 @@ macro_rules! warning_codes {
     };
 }
 
-// The first sixteen keep their places, the most serious first. A new code may go anywhere after them.
+// The first sixteen have the most serious first. A new code goes last, so that the released ones keep their numbers.
 warning_codes! {
     /// The run ended early, or a part of it failed.
     Partial: "partial", "Incomplete";
@@ -95,8 +95,6 @@ warning_codes! {
     BudgetSpent: "budget-spent", "Budget spent";
     /// More trials may change the answer. A report derives this from the comparisons, so no record has it.
     NotDecided: "not-decided", "Not decided";
-    /// The record's `calibration` is from a short measurement.
-    ShortCalibration: "short-calibration", "Short calibration";
     /// A trial gave no result.
     TrialFailed: "trial-failed", "Trial failed";
     /// A subject that the user expects was skipped.
@@ -159,6 +157,8 @@ warning_codes! {
     OwnMessagesTimed: "own-messages-timed", "Own messages timed";
     /// The offsets between the shards' clocks are less certain than `--clock-tolerance` asks.
     ClockToleranceExceeded: "clock-tolerance-exceeded", "Clock tolerance exceeded";
+    /// The record's `calibration` is from a short measurement.
+    ShortCalibration: "short-calibration", "Short calibration";
 }
 
 impl WarningCode {
