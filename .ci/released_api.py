@@ -64,6 +64,9 @@ class Workspace:
             if item is None:
                 continue
             child = self.json_of(item)
+            # Variants, impl blocks and the items of a trait have the default.
+            if child["visibility"] not in ("public", "default"):
+                continue
             if not with_hidden and "doc(hidden)" in str(child["attrs"]):
                 continue
             if use := child["inner"].get("use"):
