@@ -23,7 +23,10 @@ pub(crate) enum Effect {
     /// The server refuses or holds back clients.
     Refuses,
     /// The same, but a fault gives the same signs. So they count only without one, and only if a setting gives the limit.
-    RefusesWithoutReason,
+    RefusesWithoutReason {
+        /// A key and a value with which the queue reports that this limit is not its own.
+        unless: Option<(&'static str, &'static str)>,
+    },
     /// The server refuses clients. Without a setting the limit follows from the free space on the disk.
     GuardsDisk,
     /// The server drops messages that it has acknowledged.
@@ -56,25 +59,8 @@ pub struct LimitEvidence {
     pub had_fault: bool,
 }
 
-/// Those of `limits` that `evidence` shows.
-pub(crate) fn reached(
-    limits: &[Limit],
-    evidence: &LimitEvidence,
-    configuration: impl Fn() -> Vec<(String, String)>,
-) -> Vec<ReachedLimit> {
-    let shown: Vec<_> =
-        limits.iter().filter_map(|limit| Some((limit, limit.find(evidence, &configuration)?))).collect();
-    let with_reason = shown.iter().filter(|(limit, _)| limit.effect != Effect::RefusesWithoutReason);
-    let named: Vec<_> = with_reason.flat_map(|(limit, _)| limit.keys).collect();
-    // A refusal without a reason only suggests its settings. If the server names one of them, that is the limit.
-    let is_explained = |limit: &Limit| {
-        limit.effect == Effect::RefusesWithoutReason && limit.keys.iter().any(|key| named.contains(&key))
-    };
-    shown.into_iter().filter(|(limit, _)| !is_explained(limit)).map(|(_, reached)| reached).collect()
-}
-
 impl Limit {
-    fn find(
+    pub(crate) fn find(
         &self,
         LimitEvidence { said, reported, had_fault }: &LimitEvidence,
         configuration: impl Fn() -> Vec<(String, String)>,
@@ -92,8 +78,12 @@ impl Limit {
         let mut settings = configuration();
         settings.retain(|(key, _)| self.is_set_by(key));
         let is_configured = !settings.is_empty();
-        if self.effect == Effect::RefusesWithoutReason && (*had_fault || !is_configured) {
-            return None;
+        if let Effect::RefusesWithoutReason { unless } = self.effect {
+            let is_ruled_out =
+                unless.is_some_and(|(key, value)| values_of(key, reported).any(|it| it == value));
+            if *had_fault || !is_configured || is_ruled_out {
+                return None;
+            }
         }
         self.add_reported(&mut settings, reported);
         let mut named: Vec<_> = settings.iter().map(|(key, value)| format!("{key} = {value}")).collect();
@@ -120,12 +110,17 @@ impl Limit {
     /// Adds what the configuration does not say: a default, or the value of one topic.
     fn add_reported(&self, settings: &mut Vec<(String, String)>, reported: &BTreeMap<String, String>) {
         for &key in self.keys {
-            let is_its_path = |path: &str| path == key || path.ends_with(&format!(".{key}"));
-            for (_, value) in reported.iter().filter(|(path, _)| is_its_path(path)) {
+            for value in values_of(key, reported) {
                 if !settings.iter().any(|(known_key, known_value)| known_key == key || known_value == value) {
                     settings.push((key.to_owned(), value.clone()));
                 }
             }
         }
     }
+}
+
+/// What is reported under `key`, or under a path that ends with it.
+fn values_of<'a>(key: &'a str, reported: &'a BTreeMap<String, String>) -> impl Iterator<Item = &'a String> {
+    let is_its_path = move |path: &str| path == key || path.ends_with(&format!(".{key}"));
+    reported.iter().filter(move |(path, _)| is_its_path(path)).map(|(_, value)| value)
 }

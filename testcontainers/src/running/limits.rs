@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 
 use crate::catalog::settings_in;
-use crate::recipe::limit::{self, LimitEvidence, ReachedLimit};
+use crate::recipe::limit::{LimitEvidence, ReachedLimit};
 use crate::running::Running;
 
 const COUNT_LIMIT: Duration = Duration::from_secs(5);
@@ -14,7 +14,8 @@ impl Running {
     /// The limits that `evidence` shows.
     #[doc(hidden)]
     pub fn limits_in(&self, evidence: &LimitEvidence) -> Vec<ReachedLimit> {
-        limit::reached(self.backend().recipe().limits(), evidence, || self.current_settings())
+        let limits = self.backend().recipe().limits().iter();
+        limits.filter_map(|limit| limit.find(evidence, || self.current_settings())).collect()
     }
 
     /// The settings that it was started with, and those of an upgrade over them.
@@ -57,7 +58,8 @@ mod tests {
 
     fn found_in(server: &str, configuration: &str, evidence: &LimitEvidence) -> Vec<ReachedLimit> {
         let server = Server::named(server);
-        limit::reached(server.recipe().limits(), evidence, || settings_in(server, configuration))
+        let limits = server.recipe().limits().iter();
+        limits.filter_map(|limit| limit.find(evidence, || settings_in(server, configuration))).collect()
     }
 
     #[test]
@@ -74,16 +76,21 @@ mod tests {
     }
 
     #[test]
-    fn nats_is_not_said_to_lack_files_when_it_lacks_memory() {
+    fn the_storage_of_a_stream_tells_which_limit_of_nats_it_has_reached() {
         let both = "jetstream {\n max_file_store: 1GB\n max_memory_store: 1MB\n}";
-        let settings =
-            |said: &str| Vec::from_iter(found("nats", both, said).into_iter().map(|it| it.setting));
-        let logged = "[ERR] JetStream memory resource limits exceeded for server\ninsufficient resources";
-        assert_eq!(settings(logged), ["jetstream.max_memory_store = 1MB"]);
-        assert_eq!(
-            settings("insufficient resources"),
-            ["jetstream.max_file_store = 1GB, jetstream.max_memory_store = 1MB"]
-        );
+        for (storage, setting) in
+            [("file", "jetstream.max_file_store = 1GB"), ("memory", "jetstream.max_memory_store = 1MB")]
+        {
+            let evidence = LimitEvidence {
+                said: "insufficient resources".to_owned(),
+                reported: [("stream.storage".to_owned(), storage.to_owned())].into(),
+                had_fault: false,
+            };
+            assert_eq!(
+                Vec::from_iter(found_in("nats", both, &evidence).into_iter().map(|it| it.setting)),
+                [setting]
+            );
+        }
     }
 
     #[test]

@@ -197,17 +197,18 @@ impl Recipe for Nats {
                 keys: &["jetstream.max_memory_store", "jetstream.max_mem"],
                 effect: Effect::Refuses,
             },
-            // 2.11 does not say which of those two limits it has reached.
+            // The log of 2.11 does not say which of those two it has reached, so the stream's storage decides.
             Limit {
                 what: "its limit on stored bytes",
                 signs: &["insufficient resources"],
-                keys: &[
-                    "jetstream.max_file_store",
-                    "jetstream.max_file",
-                    "jetstream.max_memory_store",
-                    "jetstream.max_mem",
-                ],
-                effect: Effect::RefusesWithoutReason,
+                keys: &["jetstream.max_file_store", "jetstream.max_file"],
+                effect: Effect::RefusesWithoutReason { unless: Some(("stream.storage", "memory")) },
+            },
+            Limit {
+                what: "its limit on bytes in memory",
+                signs: &["insufficient resources"],
+                keys: &["jetstream.max_memory_store", "jetstream.max_mem"],
+                effect: Effect::RefusesWithoutReason { unless: Some(("stream.storage", "file")) },
             },
             Limit {
                 what: "its limit on connections",

@@ -193,7 +193,7 @@ impl Recipe for Rabbitmq {
                 what: "its limit on a queue's length",
                 signs: &["the server sent a nack"],
                 keys: &["*.max_length", "*.max_length_bytes"],
-                effect: Effect::RefusesWithoutReason,
+                effect: Effect::RefusesWithoutReason { unless: None },
             },
             Limit {
                 what: "its limit on the size of a message",
