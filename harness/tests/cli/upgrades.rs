@@ -30,6 +30,26 @@ fn an_upgrade_that_cannot_be_done_is_refused_with_the_reason() {
 }
 
 #[test]
+fn a_step_that_ends_the_flushes_of_replicas_is_planned_with_a_warning() {
+    let subject =
+        "[subjects.'nats@2.11.9']\nreplicas = 3\nserver_settings.jetstream.sync_interval = 'always'";
+    for (settings, is_warned) in [(", server_settings = {}", true), ("", false)] {
+        let step = format!("{{ at = '1s', kind = 'upgrade', version = '2.12.1'{settings} }}");
+        let planned = queuebench(
+            load(&step, 50, 4, subject).path(),
+            &words("run quick.toml --dry-run --allow-programs"),
+        );
+        assert_exit(&planned, 0);
+        assert_eq!(
+            text(&planned.stderr).contains("no longer flushes"),
+            is_warned,
+            "{}",
+            text(&planned.stderr)
+        );
+    }
+}
+
+#[test]
 fn a_step_that_the_makers_advise_against_is_planned_with_a_warning() {
     let dir = load("", 50, 4, "");
     let line = words("compare queues --dry-run --backends nats@2.12.1 --upgrade-to 2.11.3");

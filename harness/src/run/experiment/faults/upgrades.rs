@@ -80,13 +80,18 @@ impl Target {
         settings.and_then(|settings| settings.durability(ours)).unwrap_or(ours)
     }
 
-    /// The makers' advice against a step from `first` along `path`, and a class that the path weakens.
+    /// The makers' advice against a step from `first` along `path`, and durability that the path weakens.
     pub(crate) fn cautions(&self, first: &Release, path: &[Release]) -> Vec<String> {
         let mut cautions = first.advice(path);
         if let Some(class) = self.weakened_class(path) {
             let class = class_name(class);
             cautions.push(format!(
                 "The change of release lowers the durability class of {} to {class}, because of the server's settings.",
+                self.server
+            ));
+        } else if self.stops_flushing(path) {
+            cautions.push(format!(
+                "After the change of release, {} no longer flushes before it acknowledges, because of the server's settings.",
                 self.server
             ));
         }
