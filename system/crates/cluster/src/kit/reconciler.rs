@@ -124,8 +124,11 @@ async fn execute(kit: &ClusterKit, action: Action) -> Result<(), String> {
     }
 }
 
-/// The minimum pause between two exports. Longer pauses keep exporting below a tenth of the time.
-const EXPORT_PAUSE: Duration = Duration::from_millis(100);
+/// Keeps exporting below a tenth of the time, unless an export `took` very long. That is mostly a frozen process or a
+/// stalled disk, and the file must not stay out of date for nine times as long.
+fn pause_after_export(took: Duration) -> Duration {
+    (took * 9).clamp(Duration::from_millis(100), Duration::from_secs(5))
+}
 
 /// Keeps the export file in step with the applied state, including custom data. Coalesces rapid changes.
 pub(super) async fn export(kit: ClusterKit) {
@@ -134,7 +137,7 @@ pub(super) async fn export(kit: ClusterKit) {
         applied.mark_unchanged();
         let began = Instant::now();
         write_export(&kit).await;
-        tokio::time::sleep(EXPORT_PAUSE.max(began.elapsed() * 9)).await;
+        tokio::time::sleep(pause_after_export(began.elapsed())).await;
         if applied.changed().await.is_err() {
             return;
         }
@@ -158,5 +161,16 @@ pub(super) async fn write_export(kit: &ClusterKit) {
     });
     if let Ok(Err(error)) = written.await {
         warn!(%error, "the exported file is out of date");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stall_in_one_export_delays_the_next_by_seconds_at_most() {
+        let pauses_ms = [1, 200, 60_000].map(|ms| pause_after_export(Duration::from_millis(ms)).as_millis());
+        assert_eq!(pauses_ms, [100, 1_800, 5_000]);
     }
 }
