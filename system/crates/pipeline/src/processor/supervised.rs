@@ -4,6 +4,7 @@
 //! queue (`supervisor`) and replaces the client. The publisher and the subscribers move to the new client.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -74,6 +75,17 @@ struct Shared {
 struct Client {
     queue: AnyQueue,
     publisher: AnyPublisher,
+    /// It must be replaced, even if the broker answers it. Kafka's producer fails for good once the broker has
+    /// forgotten its sequence numbers, and the depth does not show that.
+    is_broken: AtomicBool,
+}
+
+impl Client {
+    fn note(&self, error: &PublishError) {
+        if matches!(error, PublishError::Client { .. }) {
+            self.is_broken.store(true, Ordering::Relaxed);
+        }
+    }
 }
 
 /// Passes the outcomes of every client to the sink, which is known only after the first client is open.
@@ -246,11 +258,13 @@ impl Queue for Supervised {
 
 impl Publisher for Supervised {
     async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
-        self.client_to_publish()?.publisher.publish(message, token).await
+        let client = self.client_to_publish()?;
+        client.publisher.publish(message, token).await.inspect_err(|error| client.note(error))
     }
 
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
-        self.client_to_publish()?.publisher.publish_batch(batch).await
+        let client = self.client_to_publish()?;
+        client.publisher.publish_batch(batch).await.inspect_err(|error| client.note(error))
     }
 
     async fn flush(&self, deadline: Duration) -> usize {

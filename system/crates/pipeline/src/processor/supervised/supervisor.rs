@@ -1,6 +1,7 @@
 //! Opens a queue, probes it, and replaces its client. Logs the beginning and the end of each outage once.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::{Client, Replace, Shared, add};
@@ -21,6 +22,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let failure = until_down(&shared, &client).await;
         let is_gone = matches!(failure, DepthError::Gone { .. });
+        client.is_broken.fetch_or(is_gone, Ordering::Relaxed);
         report(&shared, Err(failure));
         let Some(new) = recover(&shared, &client, is_gone).await else { continue };
         install(&shared, &new);
@@ -34,7 +36,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn open(shared: &Shared) -> Result<Arc<Client>, QueueError> {
     let queue = shared.plan.config.clone().open().await?;
     let publisher = queue.publisher(Arc::clone(&shared.outcomes) as Arc<dyn Completions>).await?;
-    Ok(Arc::new(Client { queue, publisher }))
+    Ok(Arc::new(Client { queue, publisher, is_broken: AtomicBool::new(false) }))
 }
 
 async fn open_at_last(shared: &Shared) -> Arc<Client> {
@@ -60,7 +62,13 @@ fn install(shared: &Shared, client: &Arc<Client>) {
 }
 
 async fn probe(shared: &Shared, client: &Client) -> Result<(), DepthError> {
-    shared.ask(client, shared.plan.patience.max(PAUSE)).await.map(drop)
+    shared.ask(client, shared.plan.patience.max(PAUSE)).await?;
+    if client.is_broken.load(Ordering::Relaxed) && shared.plan.replace != Replace::Never {
+        return Err(shared
+            .failed("the client cannot go on, and a new one is being opened".to_owned())
+            .into());
+    }
+    Ok(())
 }
 
 /// Returns once the queue has failed two probes in a row.
@@ -80,6 +88,8 @@ async fn until_up(shared: &Shared, client: &Client) {
         tokio::time::sleep(PAUSE_WHILE_DOWN).await;
         let answer = probe(shared, client).await;
         let is_up = answer.is_ok();
+        // Another processor may create the queue again before our new client is open.
+        client.is_broken.fetch_or(matches!(answer, Err(DepthError::Gone { .. })), Ordering::Relaxed);
         report(shared, answer);
         if is_up {
             return;
