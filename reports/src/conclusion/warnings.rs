@@ -14,6 +14,7 @@ use crate::{
 };
 
 pub(super) mod bottleneck;
+mod waits;
 
 /// Trials of one subject whose highest figure exceeds the lowest by more than this factor are unstable.
 const UNSTABLE_SPREAD: f64 = 1.5;
@@ -33,6 +34,9 @@ pub(super) fn find(run: &Run) -> Vec<Warning> {
         found.about_load(subject);
         found.about_consumers(run, subject);
         found.about_cost(subject);
+        if let Some(text) = waits::describe(run, subject) {
+            found.push(WarningCode::LoadWaited, Some(subject), text);
+        }
     }
     found.about_spread(run);
     sort_by(&mut found.warnings, |a, b| a.0.cmp(&b.0));

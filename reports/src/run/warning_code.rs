@@ -159,6 +159,8 @@ warning_codes! {
     ClockToleranceExceeded: "clock-tolerance-exceeded", "Clock tolerance exceeded";
     /// The record's `calibration` is from a short measurement.
     ShortCalibration: "short-calibration", "Short calibration";
+    /// The load waited for over a second between two phases, so the later one took over no backlog.
+    LoadWaited: "load-waited", "The load waited";
 }
 
 impl WarningCode {
@@ -190,7 +192,10 @@ impl WarningCode {
     /// Whether the warning follows from the trials alone. Only the runner can know the others.
     pub(crate) fn is_derived(self) -> bool {
         Self::ALL.contains(&self)
-            || matches!(self, Self::NotVerified | Self::ConsumersFellBehind | Self::DisturbedTrials)
+            || matches!(
+                self,
+                Self::NotVerified | Self::ConsumersFellBehind | Self::DisturbedTrials | Self::LoadWaited
+            )
     }
 }
 
