@@ -193,17 +193,6 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_that_reaches_the_end_of_a_phase_counts_in_the_next_too() {
-        let end_s = paused(2, [14_000, 15_000]).subjects[0].trials[0].phases[1].end_s;
-        let boundary_ms = u64::try_from(std::time::Duration::from_secs_f64(end_s).as_millis()).unwrap();
-        let outage_us = |stall| {
-            paused(2, stall).subjects[0].summary["steady-10k"].get("unavailable_us").map(|it| it.median)
-        };
-        assert!(outage_us([boundary_ms - 1_000, boundary_ms]) > Some(0.9e6));
-        assert_eq!(outage_us([boundary_ms - 3_000, boundary_ms - 2_000]), None);
-    }
-
-    #[test]
     fn a_missing_recovery_is_a_finding() {
         let run = paused(2, [15_000, 18_900]);
         assert_eq!(Conclusion::of(&run, &[]).findings[0].kind(), FindingKind::NotRecovered);

@@ -6,8 +6,9 @@
 //! # The path of one message
 //!
 //! 1. The *plan* fixes each message's due time, key and body. It is a pure function of profile, seed and shard.
-//! 2. In an open phase, a producer's *pacer* takes the next messages from a shared counter, and sleeps until they are
-//!    due. In a closed phase, the producer sends whenever its in-flight table has room.
+//! 2. The *driver* gives the producers a *segment*: the phases that follow each other on one clock. In an open phase,
+//!    a producer's *pacer* takes the next messages from a shared counter, and sleeps until they are due. In a closed
+//!    phase, the producer sends whenever its in-flight table has room.
 //! 3. The *sender* writes the envelope and notes the message in the in-flight table. Its place there is the token of
 //!    the publish.
 //! 4. The *queue* reports the outcome with that token, on the thread that read the response. That thread takes the time.
@@ -40,6 +41,8 @@ pub mod line;
 pub mod messages;
 pub mod operation;
 pub mod plan;
+#[doc(hidden)]
+pub mod plan_clock;
 pub mod profile;
 pub mod recorder;
 #[doc(hidden)]

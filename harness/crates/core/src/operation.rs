@@ -8,7 +8,8 @@
 //! *lane*: a sequential client that does one operation at a time.
 //!
 //! A subject implements [`Operate`] and [`Worker`]; [`run`] does the rest. The subject must end each operation within
-//! its own timeout. An operation that still runs [`SETTLE_DEADLINE`] after its phase is dropped and counted as unknown.
+//! its own timeout. An operation that still runs [`SETTLE_DEADLINE`] after the load has paused or
+//! ended is dropped and counted as unknown.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ pub use compat::{OperationOutcome, run};
 #[cfg(test)]
 mod tests;
 
-/// How long a phase waits for operations in flight after its last slot.
+/// How long a trial waits for operations in flight, where its load pauses or ends.
 pub const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// How an operation ended.

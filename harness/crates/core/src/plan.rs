@@ -20,6 +20,10 @@ pub use body::Bodies;
 pub use key_choice::KeyChoice;
 pub use schedule::Schedule;
 
+/// The bounds on how long a late schedule may go on after its planned end.
+const OVERRUN_MIN: Duration = Duration::from_secs(2);
+pub(crate) const OVERRUN_MAX: Duration = Duration::from_secs(30);
+
 /// One part of a plan that is cut into `of` parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Shard {
@@ -57,13 +61,14 @@ pub struct PhasePlan {
 }
 
 impl PhasePlan {
-    /// The latest end of a phase that starts at `start` and is planned to last `duration`. A late schedule gets half
-    /// the duration to catch up, at least 2 and at most 30 seconds. Slots that remain then are never sent.
+    /// The latest end of a phase, or of several on one clock, that starts at `start` and is planned to last `duration`.
+    /// A late schedule gets half the duration to catch up, at least 2 and at most 30 seconds. Slots that remain then are
+    /// never sent.
     pub fn end_ns(&self, start: Nanos, duration: Duration) -> Nanos {
         let span = clock::nanos(duration);
         let overrun = match self.schedule {
             None => 0,
-            Some(_) => (span / 2).clamp(2_000_000_000, 30_000_000_000),
+            Some(_) => (span / 2).clamp(clock::nanos(OVERRUN_MIN), clock::nanos(OVERRUN_MAX)),
         };
         start + span + overrun
     }

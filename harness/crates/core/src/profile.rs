@@ -3,6 +3,7 @@
 //! [`Profile::parse`] parses a profile, fills in defaults and validates it, so its result is ready to run. Every error
 //! names the line, the key and the valid values ([`ProfileError`]).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -30,6 +31,7 @@ mod pacing;
 mod payload;
 mod phase;
 mod rate;
+mod segments;
 mod table;
 mod text;
 mod trace;
@@ -53,6 +55,8 @@ pub use payload::Payload;
 pub(crate) use payload::fitted;
 pub use phase::{Arrivals, Consumers, Model, Phase};
 pub use rate::{RateShape, TracePace};
+#[doc(hidden)]
+pub use segments::CATCH_UP_MAX;
 #[doc(hidden)]
 pub use table::ProfileSection;
 pub(crate) use trace::Recording;
@@ -93,6 +97,8 @@ pub struct Profile {
     consumer: Option<Consumer>,
     /// The phases, in time order.
     pub phases: Vec<Phase>,
+    /// The names of the phases that have this key. The released [`Phase`] has no room for it.
+    drain_first: BTreeSet<String>,
     /// Whether the run fails its gate if the subject's memory, open files or tasks grow under constant load. Applies to
     /// subjects whose processes can be monitored.
     pub judge_growth: bool,

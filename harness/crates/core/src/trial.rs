@@ -1,6 +1,7 @@
 //! One trial: one pass of a profile over one queue, in this process.
 //!
-//! The coordinator ([`run`]) opens the phases one after another. A producer is a thread with its own runtime, which
+//! The coordinator ([`run`]) starts the threads, has the driver take them through the phases, and drains.
+//! A producer is a thread with its own runtime, which
 //! paces the load and runs its client. A consumer is such a thread too. The thread that receives a response timestamps
 //! it. While the load runs, threads share only single-writer counters, the next open slot, and each producer's table of
 //! messages in flight. Consumers that work on their messages also share a tally.
@@ -22,6 +23,7 @@ mod consumer;
 mod coordinator;
 mod delivery_limit;
 mod drain;
+mod driver;
 mod evidence;
 mod holdings;
 mod in_flight;
@@ -31,6 +33,7 @@ mod measurement;
 mod pacer;
 mod phase;
 mod producer;
+mod queue_phases;
 mod resubscribe;
 mod sender;
 mod topic;
@@ -50,6 +53,8 @@ pub use config::TrialConfig;
 #[doc(hidden)]
 pub use consumer::subscription;
 pub(crate) use coordinator::run_erased;
+#[doc(hidden)]
+pub use driver::LEAD_NS;
 pub(crate) use jobs::first_work;
 #[doc(hidden)]
 pub use measurement::Measurement;
@@ -57,11 +62,12 @@ pub(crate) use topic::{Topic, erase, erase_with};
 
 /// What trials of operated subjects ([`operation`](crate::operation)) share with those of queues.
 pub(crate) mod parts {
-    pub(crate) use super::assemble::{Collected, PhaseMark, assemble};
-    pub(crate) use super::bottleneck::ThreadTimes;
+    pub(crate) use super::assemble::{Collected, assemble};
+    pub(crate) use super::barrier::Barrier;
+    pub(crate) use super::driver::{Driver, Threads};
     pub(crate) use super::pacer::Pacer;
     pub(crate) use super::phase::{
-        Halt, Inbox, LEAD_NS, Orders, PhaseOrder, ReplySender, all_answered, client_runtime, with_progress,
+        Halt, Inbox, Orders, PhaseOrder, ReplySender, all_answered, client_runtime,
     };
     pub(crate) use super::producer::ProducerResult;
     pub(crate) use super::usage::OwnUsage;

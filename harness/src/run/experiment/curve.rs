@@ -151,11 +151,13 @@ impl CurveTask {
     pub(crate) fn steps_of<'p>(&self, profile: &'p Profile) -> Vec<(&'p str, f64)> {
         let has_events = profile.has_faults() || !profile.consumer_events().is_empty();
         let has_backlog = profile.phases.iter().any(|phase| phase.consumers != Consumers::Running);
-        let step = |phase: &'p Phase| {
+        let step = |(index, phase): (usize, &'p Phase)| {
             let per_s = self.rate_of_like(phase).filter(|per_s| ladder().any(|rung| rung.per_s == *per_s))?;
-            (phase.duration.0 >= self.step_at(per_s)).then_some((phase.name.as_str(), per_s))
+            // A phase that takes over a backlog says little about its own rate.
+            let is_step = phase.duration.0 >= self.step_at(per_s) && profile.waits_before(index);
+            is_step.then_some((phase.name.as_str(), per_s))
         };
-        profile.phases.iter().filter(|_| !has_events && !has_backlog).filter_map(step).collect()
+        profile.phases.iter().enumerate().filter(|_| !has_events && !has_backlog).filter_map(step).collect()
     }
 
     pub(crate) fn step_at(&self, per_s: f64) -> Duration {
@@ -175,6 +177,7 @@ impl CurveTask {
         profile.window = Span(self.step / WINDOWS_PER_STEP);
         // The last step may be three times too fast.
         profile.drain_deadline.0 = profile.drain_deadline.0.max(self.step_at(rates_per_s[0]) * 4);
+        profile.drain_before_each_phase();
         profile.set_stop_when_behind(profile.shards == 1);
         profile
     }

@@ -206,6 +206,7 @@ fn warm_up_profile(base: &Profile) -> Option<Profile> {
     is_usable.then(|| {
         let mut profile = base.clone();
         (profile.phases, profile.judge_growth) = (phases, false);
+        profile.drain_before_each_phase();
         profile.clear_timeline();
         profile
     })

@@ -1,19 +1,18 @@
-//! Coordinates the shards of one trial: which phase begins when, and when the trial is over.
+//! Coordinates the shards of one trial: which segment of phases begins when, and when the trial is over.
 //!
 //! A shard knows only its own counts, and another shard's consumers may receive its messages. So the shards wait for
-//! orders between phases and at the end, and the coordinator decides. It does no I/O: it takes events and the time, and
+//! orders between segments and at the end, and the coordinator decides. It does no I/O: it takes events and the time, and
 //! returns orders.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use crate::event::{Event, Order, Snapshot};
-use crate::profile::Profile;
+use crate::profile::{CATCH_UP_MAX, Profile};
 use crate::trial::Arrival;
 
-/// How far ahead a phase is announced, so that every shard gets the order in time.
+/// How far ahead a segment is announced, so that every shard gets the order in time.
 const LEAD_NS: u64 = 30_000_000;
-/// Between phases, consumers may catch up this long.
-const CATCH_UP: Duration = Duration::from_secs(10);
 
 /// How long partitions may still move after the last consumer has joined. Members notice the second round of a rebalance
 /// at their next heartbeat, after up to 3 s.
@@ -22,6 +21,8 @@ const REBALANCE: Duration = Duration::from_secs(4);
 /// The coordinator of one trial.
 pub(super) struct ShardCoordinator {
     phases: usize,
+    /// The first phase of each segment that is still to begin.
+    to_begin: VecDeque<usize>,
     groups: u64,
     /// Whether the trial has faults, so that messages may arrive twice.
     has_faults: bool,
@@ -29,8 +30,6 @@ pub(super) struct ShardCoordinator {
     /// The pause before the first phase.
     settling: Duration,
     shards: Vec<Shard>,
-    /// The phase that was announced last.
-    announced: Option<usize>,
     /// Since when all shards have been waiting for the next order.
     all_wait_since: Option<Instant>,
     received: u64,
@@ -49,12 +48,12 @@ impl ShardCoordinator {
     pub(super) fn new(profile: &Profile, shards: u16, now: Instant) -> Self {
         Self {
             phases: profile.phases.len(),
+            to_begin: profile.segments().into_iter().map(|phases| phases.start).collect(),
             groups: u64::from(profile.workload.groups),
             has_faults: profile.has_faults(),
             drain_deadline: profile.drain_deadline.0,
             settling: Duration::ZERO,
             shards: vec![Shard::default(); usize::from(shards)],
-            announced: None,
             all_wait_since: None,
             received: 0,
             received_at: now,
@@ -90,7 +89,7 @@ impl ShardCoordinator {
 
     /// The next order, if one is due; `clock_ns` is the machine's monotonic clock.
     pub(super) fn decide(&mut self, now: Instant, clock_ns: u64) -> Option<Order> {
-        let next = self.announced.map_or(0, |phase| phase + 1);
+        let next = self.to_begin.front().copied().unwrap_or(self.phases);
         if self.ended || self.shards.iter().any(|shard| shard.waits_for != Some(next)) {
             self.all_wait_since = None;
             return None;
@@ -98,10 +97,10 @@ impl ShardCoordinator {
         let waited = now.duration_since(*self.all_wait_since.get_or_insert(now));
         let outstanding = self.outstanding();
         if next < self.phases {
-            if next > 0 && outstanding > 0 && waited < CATCH_UP || next == 0 && waited < self.settling {
+            if next > 0 && outstanding > 0 && waited < CATCH_UP_MAX || next == 0 && waited < self.settling {
                 return None;
             }
-            self.announced = Some(next);
+            self.to_begin.pop_front();
             self.all_wait_since = None;
             return Some(Order::Begin { phase: next, at_ns: clock_ns + LEAD_NS });
         }
@@ -166,6 +165,7 @@ name = "b"
 model = "open"
 rate = "1k/s"
 duration = "1s"
+drain_first = true
 "#;
 
     fn totals(acknowledged: u64, received: u64, unknown: u64) -> Snapshot {
@@ -189,6 +189,19 @@ duration = "1s"
         coordinator.observe(1, &waiting(0, 0, 0), now);
         assert_eq!(coordinator.decide(now, 5), Some(Order::Begin { phase: 0, at_ns: 5 + LEAD_NS }));
         assert_eq!(coordinator.decide(now, 5), None, "once");
+    }
+
+    #[test]
+    fn shards_get_no_order_between_phases_on_one_clock() {
+        let profile = Profile::parse(&PROFILE.replace("drain_first = true", ""), "test").unwrap();
+        let now = Instant::now();
+        let mut coordinator = ShardCoordinator::new(&profile, 2, now);
+        (0..2).for_each(|shard| coordinator.observe(shard, &waiting(0, 0, 0), now));
+        coordinator.decide(now, 0).unwrap();
+        (0..2).for_each(|shard| coordinator.observe(shard, &waiting(2, 0, 0), now));
+        coordinator.decide(now, 0);
+        coordinator.decide(now + Duration::from_secs(1), 0);
+        assert!(coordinator.has_ended());
     }
 
     #[test]

@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use queuebench_harness::plan_clock::PlanClock;
+use queuebench_harness::trial::LEAD_NS;
 use queuebench_harness::user_code::UserCode;
 use queuebench_model::histograms::Histograms;
 use queuebench_testcontainers::Cores;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::extension::LoadExtension;
@@ -129,15 +131,8 @@ pub(crate) async fn run_shards(
     let mut sampler = Sampler::new(pids(), tasks.clone());
     sampler.watch_harness(shards[0].local_pid());
     let mut warnings = Vec::new();
-    let (origin, started) = oneshot::channel();
-    let mut origin = Some(origin);
-    let play = async {
-        match started.await {
-            Ok(origin) => timeline.play(origin, bar).await,
-            // The trial ended before its load began.
-            Err(_) => Ok(()),
-        }
-    };
+    let plan_clock = PlanClock::new(&spec.profile);
+    let play = timeline.play(&plan_clock, bar);
     tokio::pin!(play);
     let mut played = timeline.is_empty();
     let of_program = match ClientSettings::from_json(&spec.config) {
@@ -193,13 +188,20 @@ pub(crate) async fn run_shards(
                         warnings.push(text);
                     }
                     Event::Started { at_ns, .. } => {
-                        if let Some(origin) = origin.take() {
+                        if plan_clock.origin().is_none() {
                             sampler.follow(pids());
                             sampler.begin();
                             started_ns = at_ns;
-                            let _ = origin.send(at_ns);
+                            plan_clock.begin(0, at_ns);
                             bar.event(&event);
                         }
+                    }
+                    // A single shard begins a segment by itself, just after it says so.
+                    Event::Phase { ref name, .. } if index == 0 => {
+                        if let Some(phase) = spec.profile.phases.iter().position(|phase| phase.name == *name) {
+                            plan_clock.begin(phase, clock::now() + LEAD_NS);
+                        }
+                        bar.event(&event);
                     }
                     // Take a last sample while the connections that carried the load are still open.
                     Event::Draining { outstanding } => {
@@ -213,8 +215,7 @@ pub(crate) async fn run_shards(
                         Some(coordinator) => bar.event(&Event::Progress(coordinator.totals())),
                         None => bar.event(&event),
                     },
-                    event if index == 0 => bar.event(&event),
-                    _ => {}
+                    Event::Phase { .. } => {}
                 }
             },
             _ = order_tick.tick(), if coordinator.is_some() && !stopping => {
@@ -226,7 +227,13 @@ pub(crate) async fn run_shards(
                     send_order(&mut shards[1..], order).await;
                     last_order = Some(order);
                 }
-                Ok(order) => send_order(&mut shards, order).await,
+                Ok(order @ Order::Begin { phase, at_ns }) => {
+                    // The start of the load is noted when the first shard confirms it.
+                    if phase > 0 {
+                        plan_clock.begin(phase, at_ns);
+                    }
+                    send_order(&mut shards, order).await;
+                }
                 Err(error) => failure = failure.or(Some(error)),
             },
             _ = sample.tick() => {
@@ -259,7 +266,6 @@ pub(crate) async fn run_shards(
         }
     }
     sampler.sample();
-    drop(origin);
     while due_orders.next().await.is_some() {}
     timeline.close();
     // Undo the faults before the next trial. After a stop there is none, and the servers are about to be stopped.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use queuebench_harness::plan_clock::PlanClock;
 use queuebench_model::{self as model, Durability, Failover, Fault, Trial, Upgrade};
 use queuebench_reports::conclusion::measure_faults;
 use queuebench_testcontainers::{Disk, FaultError, Running, StartError};
@@ -149,17 +150,21 @@ impl<'a> Timeline<'a> {
         self.targets.iter().any(|target| target.set.members().len() > 1)
     }
 
-    /// Injects each fault at its time, counted from `origin`.
-    pub(crate) async fn play(&self, origin: Nanos, bar: &TrialBar) -> Result<(), TimelineError> {
+    /// Injects each fault when the plan reaches its time.
+    pub(crate) async fn play(&self, plan_clock: &PlanClock, bar: &TrialBar) -> Result<(), TimelineError> {
+        // The trial may end before its load begins.
+        let Some(origin) = self.over.run_until_cancelled(plan_clock.until_begun()).await else {
+            return Ok(());
+        };
         // As in production, the server and its queue are on the disk long before the power fails.
         let servers = self.targets.iter().flat_map(|target| target.set.members());
         servers.filter_map(Running::disk).for_each(Disk::sync);
         let failed = |at: Duration| move |cause| TimelineError { at_s: at.as_secs_f64(), cause };
         let servers = self.server_faults().map(async |(fault, target)| {
-            self.inject(fault, target, origin, bar).await.map_err(failed(fault.at.0))
+            self.inject(fault, target, plan_clock, origin, bar).await.map_err(failed(fault.at.0))
         });
         let clients = self.client_kills.iter().map(async |(fault, victim)| {
-            self.kill_client(fault, victim, origin, bar).await.map_err(failed(fault.at.0))
+            self.kill_client(fault, victim, plan_clock, origin, bar).await.map_err(failed(fault.at.0))
         });
         // Wait for all faults before reporting the first failure, so that none is left half done.
         let (servers, clients) = tokio::join!(join_all(servers), join_all(clients));
@@ -210,14 +215,14 @@ impl<'a> Timeline<'a> {
         &self,
         fault: &ScheduledFault,
         target: &Target<'_>,
+        plan_clock: &PlanClock,
         origin: Nanos,
         bar: &TrialBar,
     ) -> Result<(), Cause> {
-        let at = clock::nanos(fault.at.0);
-        let seed = mix(self.seed, at);
+        let seed = mix(self.seed, clock::nanos(fault.at.0));
         // The queue is deleted when the trial is over, and then has no leader to find.
         let due = async {
-            sleep_until(origin + at).await;
+            plan_clock.until(fault.at.0).await;
             let progress = target.turn.lock().await;
             sleep_until(progress.calm_until).await;
             (progress, target.set.choose(fault, self.queue, seed).await)
@@ -302,12 +307,13 @@ impl<'a> Timeline<'a> {
         &self,
         fault: &ScheduledFault,
         victim: &Victim,
+        plan_clock: &PlanClock,
         origin: Nanos,
         bar: &TrialBar,
     ) -> Result<(), Cause> {
         let Some(kind) = fault.action.basic_kind() else { return Ok(()) };
         let at_work = async {
-            sleep_until(origin + clock::nanos(fault.at.0)).await;
+            plan_clock.until(fault.at.0).await;
             victim.start(kind).await.map_err(Cause::Victim)
         };
         let too_late = Cause::Victim(anyhow::anyhow!("the load ended first"));

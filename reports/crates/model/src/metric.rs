@@ -4,9 +4,7 @@ use std::str::FromStr;
 
 use crate::{
     Latency, Phase, Provisioner, Trial, Usage,
-    recovery::{
-        FaultRecovery, outlasted_phase_before, phase_of, recovery_after, recovery_after_client_fault,
-    },
+    recovery::{FaultRecovery, phase_of, recovery_after, recovery_after_client_fault},
 };
 
 /// Declares each metric once: its meaning, its variant, its key and its title.
@@ -239,14 +237,10 @@ fn drained_in(trial: &Trial) -> Option<&Phase> {
     trial.phases.get(built + 1).or(trial.phases.last())
 }
 
-/// The recovery from each fault that began in a phase or reached into it; `None` if there is no fault or one cannot be
-/// evaluated.
+/// The recovery from each fault that began in a phase; `None` if there is no fault or one cannot be evaluated.
 fn after_faults(trial: &Trial, phase: &Phase) -> Option<Vec<FaultRecovery>> {
-    let felt = trial
-        .faults
-        .iter()
-        .filter(|fault| phase_of(trial, fault) == Some(phase) || outlasted_phase_before(trial, fault, phase));
-    let found = felt.map(|fault| recovery_after(trial, fault)).collect::<Option<Vec<_>>>()?;
+    let began = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));
+    let found = began.map(|fault| recovery_after(trial, fault)).collect::<Option<Vec<_>>>()?;
     (!found.is_empty()).then_some(found)
 }
 

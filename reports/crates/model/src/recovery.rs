@@ -55,16 +55,6 @@ pub fn phase_of<'t>(trial: &'t Trial, fault: &Fault) -> Option<&'t Phase> {
     trial.phases.iter().find(|phase| (phase.start_s..phase.end_s).contains(&fault.start_s))
 }
 
-/// Whether a fault of an earlier phase still kept the subject away when this phase was to begin. A phase waits for the
-/// answers of the one before, so such an outage may seem to end just before it.
-pub fn outlasted_phase_before(trial: &Trial, fault: &Fault, phase: &Phase) -> bool {
-    let before = trial.phases.iter().rfind(|other| other.start_s < phase.start_s);
-    let lasted = |(before, (cost, _)): (&Phase, (&FaultCost, bool))| {
-        cost.outages_s.last().is_some_and(|[_, end_s]| end_s + cost.resolution_s >= before.end_s)
-    };
-    fault.start_s < phase.start_s && before.zip(cost_of(trial, fault)).is_some_and(lasted)
-}
-
 /// `None` if there is too little data before the fault to establish what is normal.
 pub fn recovery_after(trial: &Trial, fault: &Fault) -> Option<FaultRecovery> {
     if !trial.fault_costs.is_empty() {

@@ -150,7 +150,12 @@ fn remove_defaults(value: &mut Value, table: &str) {
     match value {
         Value::Object(entries) => entries.retain(|key, value| {
             remove_defaults(value, key);
-            let is_load = !table.is_empty() || !NON_LOAD_KEYS.contains(&key.as_str());
+            let is_load = match table {
+                "" => !NON_LOAD_KEYS.contains(&key.as_str()),
+                // Up to 0.1.5 every phase waited, and no profile said so.
+                "phase" => key != "drain_first",
+                _ => true,
+            };
             is_load && !value.is_null() && *value != meaning_of_absence(table, key)
         }),
         Value::Array(items) => items.iter_mut().for_each(|item| remove_defaults(item, table)),

@@ -1,4 +1,4 @@
-//! Opens the phases one after another and collects what the workers recorded.
+//! Starts the workers, has the driver take them through the phases, and collects what they recorded.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,11 +11,8 @@ use super::{Leaves, Operate};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
-use crate::profile::BehindWatch;
 use crate::recorder::{Progress, WindowClock};
-use crate::trial::parts::{
-    self, Collected, Halt, LEAD_NS, OwnUsage, PhaseMark, PhaseOrder, ThreadTimes, all_answered, with_progress,
-};
+use crate::trial::parts::{self, Barrier, Collected, Driver, Halt, Orders, OwnUsage, Threads, all_answered};
 use crate::trial::{Measurement, TrialConfig, TrialError};
 
 /// The workers without their threads, so that the code of a phase is compiled once for all subjects.
@@ -24,8 +21,17 @@ struct WorkerPool {
     halt: Halt,
 }
 
-impl WorkerPool {
-    /// The trial's current totals; the caller computes the rate.
+impl Threads for WorkerPool {
+    const SENDER: &str = "worker";
+
+    fn senders(&self) -> Vec<&Orders> {
+        self.workers.iter().map(|worker| &worker.orders).collect()
+    }
+
+    fn halt(&self) -> &Halt {
+        &self.halt
+    }
+
     fn totals(&self, origin: Nanos) -> Snapshot {
         Snapshot {
             elapsed_s: clock::seconds(clock::now().saturating_sub(origin)),
@@ -36,7 +42,9 @@ impl WorkerPool {
             ..Snapshot::default()
         }
     }
+}
 
+impl WorkerPool {
     fn sum(&self, of: impl Fn(&LiveCounters) -> &AtomicU64) -> u64 {
         self.workers.iter().map(|w| Progress::read(of(&w.live))).sum()
     }
@@ -59,32 +67,8 @@ pub(super) async fn run_phases<O: Operate>(
     let window_ns = profile.window_ns();
     let windows = WindowClock::of(profile);
     let (pool, threads) = spawn(subject, plan, spec, &windows).await?;
-    let before = OwnUsage::now().with_network();
-    let origin = clock::now() + LEAD_NS;
-    windows.start(origin);
-    events(Event::Started { at_ns: origin, planned_s: profile.planned_duration().as_secs_f64() });
-
-    let mut marks = Vec::new();
-    let mut failure = None;
-    let mut behind = BehindWatch::new(profile);
-    for index in 0..profile.phases.len() {
-        if stop.is_cancelled() || spec.skips_phase(index) {
-            break;
-        }
-        match phase(&pool, index, origin, plan, spec, stop, events).await {
-            Ok(mark) => {
-                let late_ns = mark.sent_by.saturating_sub(mark.planned_end);
-                marks.push(mark);
-                if behind.ends_trial(&profile.phases[index], Some(late_ns)) {
-                    break;
-                }
-            }
-            Err(error) => {
-                failure = Some(error);
-                break;
-            }
-        }
-    }
+    let driver = Driver { threads: &pool, plan, spec, windows: &windows, stop };
+    let driven = driver.run(&mut Barrier::new(None), events).await;
     let after = OwnUsage::now().with_network();
     let (mut producers, mut leaves, mut attempted) = (Vec::new(), Vec::new(), 0);
     for (WorkerHandle { orders, .. }, thread) in pool.workers.into_iter().zip(threads) {
@@ -97,19 +81,19 @@ pub(super) async fn run_phases<O: Operate>(
         producers.push(result);
         leaves.push(left);
     }
-    if let Some(error) = failure {
+    if let Some(error) = driven.failure {
         return Err(error);
     }
     let collected = Collected {
-        origin,
-        marks,
+        origin: driven.origin,
+        marks: driven.marks,
         producers,
         consumers: Vec::new(),
         backlog: None,
         window_ns,
         drain_deadline_passed: false,
         partial: stop.is_cancelled(),
-        before,
+        before: driven.usage_before,
         after,
     };
     // There are no consumer groups.
@@ -140,32 +124,4 @@ async fn spawn<O: Operate>(
     // Each worker applies its own connect timeout.
     all_answered(ready, "worker").await?;
     Ok((pool, threads))
-}
-
-async fn phase(
-    pool: &WorkerPool,
-    index: usize,
-    origin: Nanos,
-    plan: &Plan,
-    spec: &TrialConfig,
-    stop: &CancellationToken,
-    events: &mut dyn FnMut(Event),
-) -> Result<PhaseMark, TrialError> {
-    let phase = &spec.profile.phases[index];
-    events(Event::Phase { name: phase.name.clone(), measured: phase.measured });
-    let start = if index == 0 { origin } else { clock::now() + LEAD_NS };
-    let usage = OwnUsage::now();
-    let order = PhaseOrder::new(index, start, spec.profile.workload.producers, plan, spec, &pool.halt);
-    let answers = order.broadcast(pool.workers.iter().map(|w| &w.orders)).await;
-    let threads = ThreadTimes::of_phase(spec, index);
-    let working = order.until_done(answers, "worker");
-    with_progress(working, || pool.totals(origin), &pool.halt, stop, events).await?;
-    Ok(PhaseMark {
-        start,
-        planned_end: order.planned_end.min(pool.halt.triggered_at()),
-        sent_by: clock::now(),
-        received_while: 0,
-        own_cpu_s: OwnUsage::now().cpu_s - usage.cpu_s,
-        saturated_thread: threads.saturated(),
-    })
 }

@@ -1,6 +1,6 @@
 //! Which lanes are free. One thread uses it, so there is nothing to lock.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use tokio::sync::Notify;
 
@@ -8,16 +8,30 @@ use tokio::sync::Notify;
 #[derive(Debug)]
 pub(super) struct Lanes {
     free: RefCell<Vec<u32>>,
+    count: u32,
+    /// So many lanes stay unused in the current phase.
+    spare: Cell<usize>,
     freed: Notify,
 }
 
 impl Lanes {
     pub(super) fn new(count: u32) -> Self {
-        Self { free: RefCell::new((0..count).rev().collect()), freed: Notify::new() }
+        Self {
+            free: RefCell::new((0..count).rev().collect()),
+            count,
+            spare: Cell::new(0),
+            freed: Notify::new(),
+        }
+    }
+
+    /// Sets how many lanes may be busy. Operations of an earlier phase count too.
+    pub(super) fn set_bound(&self, bound: u32) {
+        self.spare.set(self.count.saturating_sub(bound) as usize);
     }
 
     pub(super) fn try_take(&self) -> Option<u32> {
-        self.free.borrow_mut().pop()
+        let mut free = self.free.borrow_mut();
+        if free.len() > self.spare.get() { free.pop() } else { None }
     }
 
     pub(super) async fn take(&self) -> u32 {

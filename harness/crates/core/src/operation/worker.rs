@@ -14,7 +14,7 @@ use super::lanes::Lanes;
 use super::{Leaves, Operate, Operation, OperationStatus, SETTLE_DEADLINE, Worker};
 use crate::clock::{self, Nanos};
 use crate::ledger::ProducerLedger;
-use crate::plan::Plan;
+use crate::plan::{Plan, Schedule};
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
 use crate::runtime::{block_on_local, spawn_thread};
 use crate::trial::TrialError;
@@ -116,24 +116,32 @@ async fn work<O: Operate>(
         live,
     });
     let _ = ready.send(Ok(()));
-    while let Some((order, done)) = inbox.recv().await {
+    while let Some((segment, done)) = inbox.recv().await {
         let mut tasks = JoinSet::new();
-        let result = match &plan.phases[usize::from(order.index)].schedule {
-            Some(_) => open_phase(&shared, &plan, &order, &mut tasks).await.map_err(TrialError::from),
-            None => {
-                closed_phase(&shared, &order, &spec, &mut tasks);
-                Ok(())
+        let lanes = Rc::new(Lanes::new(segment.most_in_flight()));
+        let mut result = Ok(());
+        for order in segment.phases() {
+            match &plan.phases[usize::from(order.index)].schedule {
+                Some(schedule) => result = open_phase(&shared, schedule, order, &lanes, &mut tasks).await,
+                None => closed_phase(&shared, order, &spec, &mut tasks),
             }
-        };
-        // A closed phase lasts until its end; then, as in an open one, every outcome is awaited, so that
-        // phases do not bleed into each other.
-        let left = order.end.saturating_sub(clock::now());
-        let phase_left = std::time::Duration::from_nanos(if tasks.is_empty() { 0 } else { left });
-        let all = async { while tasks.join_next().await.is_some() {} };
-        if timeout(phase_left + SETTLE_DEADLINE, all).await.is_err() {
-            tasks.shutdown().await;
+            if result.is_err() {
+                break;
+            }
         }
-        shared.abandon(usize::from(order.index));
+        // The next segment is a separate measurement, so every outcome is awaited before it begins.
+        let overdue = async {
+            segment.last().until_over().await;
+            tokio::time::sleep(SETTLE_DEADLINE).await;
+        };
+        tokio::select! {
+            () = async { while tasks.join_next().await.is_some() {} } => {}
+            () = overdue => {}
+        }
+        tasks.shutdown().await;
+        for order in segment.phases() {
+            shared.abandon(usize::from(order.index));
+        }
         if done.send(result).is_err() {
             break;
         }
@@ -211,14 +219,13 @@ fn closed_phase<W: Worker>(
 /// Runs an open phase: starts each operation at its due time, in the first free lane.
 async fn open_phase<W: Worker>(
     shared: &Rc<Shared<W>>,
-    plan: &Plan,
+    schedule: &Schedule,
     order: &PhaseOrder,
+    lanes: &Rc<Lanes>,
     tasks: &mut JoinSet<()>,
-) -> std::io::Result<()> {
-    let phase = &plan.phases[usize::from(order.index)];
-    let Some(schedule) = &phase.schedule else { return Ok(()) };
+) -> Result<(), TrialError> {
     let mut pacer = Pacer::new(schedule, order)?;
-    let lanes = Rc::new(Lanes::new(order.in_flight));
+    lanes.set_bound(order.in_flight);
     while let Some(slot) = pacer.next().await? {
         let lane = match lanes.try_take() {
             Some(lane) => lane,
@@ -227,7 +234,7 @@ async fn open_phase<W: Worker>(
                 lanes.take().await
             }
         };
-        let (shared, lanes, index) = (Rc::clone(shared), Rc::clone(&lanes), order.index);
+        let (shared, lanes, index) = (Rc::clone(shared), Rc::clone(lanes), order.index);
         tasks.spawn_local(async move {
             shared.one(index, slot.number, lane, Some(slot.due)).await;
             lanes.give_back(lane);

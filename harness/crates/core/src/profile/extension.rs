@@ -45,6 +45,11 @@ impl LoadEnd {
         self.order.get()
     }
 
+    /// Whether the last phase was added as an extension, and the faults have ended without it.
+    pub(crate) fn leaves_out_last_phase(&self) -> bool {
+        self.order().is_some_and(|order| order.last_phase.is_zero())
+    }
+
     /// Waits for the order, and returns how long the last phase lasts at least.
     pub(crate) async fn last_phase(&self) -> Duration {
         self.has_come.cancelled().await;
@@ -98,9 +103,6 @@ impl Profile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::profile::builtin;
-    use crate::trial::TrialConfig;
-    use crate::trial::tests::spec;
 
     #[test]
     fn a_constant_rate_goes_on_and_a_ramp_keeps_its_shape() {
@@ -115,9 +117,10 @@ mod tests {
         let added = planned.phases.len();
         assert_eq!(ramp.phases[..added], planned.phases);
         assert!(!ramp.phases[added].measured);
-        let trial = TrialConfig { profile: Arc::new(ramp), ..spec(builtin::text("ramp").unwrap()).into() };
-        assert!(!trial.skips_phase(added));
-        trial.load_end.announce(EndOrder { last_phase, upgrades: Vec::new() });
-        assert!(trial.skips_phase(added) && !trial.skips_phase(added - 1));
+        assert!(!ramp.waits_before(added), "the extension takes over the backlog");
+        let load_end = LoadEnd::default();
+        assert!(!load_end.leaves_out_last_phase());
+        load_end.announce(EndOrder { last_phase, upgrades: Vec::new() });
+        assert!(load_end.leaves_out_last_phase());
     }
 }

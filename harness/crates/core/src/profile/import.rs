@@ -45,6 +45,7 @@ pub(super) fn profile(name: &str, description: String, workload: Workload) -> Pr
         stamp: crate::envelope::Stamp::default(),
         consumer: None,
         phases: Vec::new(),
+        drain_first: Default::default(),
         judge_growth: false,
         gates: Vec::new(),
         users: Vec::new(),

@@ -43,6 +43,96 @@ pub struct Phase {
     pub keys: Option<Keys>,
 }
 
+/// The TOML form of `[[phase]]`, which has a key more than the released struct.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Phase", expecting = "struct Phase", deny_unknown_fields)]
+pub(super) struct PhaseTable {
+    pub(super) name: String,
+    #[serde(deserialize_with = "any_case::word")]
+    model: Model,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rate: Option<RateShape>,
+    #[serde(default, deserialize_with = "any_case::word")]
+    arrivals: Arrivals,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    in_flight: Option<u32>,
+    duration: Span,
+    #[serde(default = "yes")]
+    measured: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) drain_first: bool,
+    #[serde(default, deserialize_with = "any_case::word")]
+    consumers: Consumers,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    operation: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    payload: Option<Payload>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    keys: Option<Keys>,
+}
+
+impl PhaseTable {
+    pub(super) fn join(phase: Phase, drain_first: bool) -> Self {
+        let Phase {
+            name,
+            model,
+            rate,
+            arrivals,
+            in_flight,
+            duration,
+            measured,
+            consumers,
+            operation,
+            payload,
+            keys,
+        } = phase;
+        Self {
+            name,
+            model,
+            rate,
+            arrivals,
+            in_flight,
+            duration,
+            measured,
+            drain_first,
+            consumers,
+            operation,
+            payload,
+            keys,
+        }
+    }
+
+    pub(super) fn into_phase(self) -> Phase {
+        let Self {
+            name,
+            model,
+            rate,
+            arrivals,
+            in_flight,
+            duration,
+            measured,
+            consumers,
+            operation,
+            payload,
+            keys,
+            ..
+        } = self;
+        Phase {
+            name,
+            model,
+            rate,
+            arrivals,
+            in_flight,
+            duration,
+            measured,
+            consumers,
+            operation,
+            payload,
+            keys,
+        }
+    }
+}
+
 /// The default in-flight bound of an open phase: two seconds at 10,000 messages/s.
 const OPEN_IN_FLIGHT: u32 = 20_000;
 

@@ -5,6 +5,7 @@ use queuebench_queue::fields;
 use serde::{Deserialize, Serialize};
 
 use super::compat::FaultDetails;
+use super::phase::PhaseTable;
 use super::workload::WorkloadTable;
 use super::{
     Consumer, Phase, Profile, ScheduledFault, User, any_case, default_budget, default_drain_deadline,
@@ -40,7 +41,7 @@ pub(super) struct ProfileTable {
     workload: WorkloadTable,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     consumer: Option<Consumer>,
-    phase: Vec<Phase>,
+    phase: Vec<PhaseTable>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     judge_growth: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -56,6 +57,8 @@ pub(super) struct ProfileTable {
 impl From<ProfileTable> for Profile {
     fn from(table: ProfileTable) -> Self {
         let (workload, stamp) = table.workload.split();
+        let drained = table.phase.iter().filter(|phase| phase.drain_first);
+        let drain_first = drained.map(|phase| phase.name.clone()).collect();
         let mut profile = Self {
             name: table.name,
             description: table.description,
@@ -71,7 +74,8 @@ impl From<ProfileTable> for Profile {
             workload,
             stamp,
             consumer: table.consumer,
-            phases: table.phase,
+            phases: table.phase.into_iter().map(PhaseTable::into_phase).collect(),
+            drain_first,
             judge_growth: table.judge_growth,
             gates: table.gates,
             users: table.user,
@@ -87,8 +91,10 @@ impl From<ProfileTable> for Profile {
 
 impl From<Profile> for ProfileTable {
     fn from(profile: Profile) -> Self {
+        let with_key = |phase: &Phase| PhaseTable::join(phase.clone(), profile.drains_first(&phase.name));
         Self {
             fault: profile.timeline(),
+            phase: profile.phases.iter().map(with_key).collect(),
             name: profile.name,
             description: profile.description,
             trials: profile.trials,
@@ -102,7 +108,6 @@ impl From<Profile> for ProfileTable {
             drain_deadline: profile.drain_deadline,
             workload: WorkloadTable::join(profile.workload, profile.stamp),
             consumer: profile.consumer,
-            phase: profile.phases,
             judge_growth: profile.judge_growth,
             gates: profile.gates,
             user: profile.users,
@@ -128,7 +133,7 @@ impl ProfileSection {
             Self::Top => fields::of::<ProfileTable>(),
             Self::Workload => fields::of::<WorkloadTable>(),
             Self::Consumer => fields::of::<Consumer>(),
-            Self::Phase => fields::of::<Phase>(),
+            Self::Phase => fields::of::<PhaseTable>(),
         };
         keys.is_some_and(|keys| keys.contains(&key))
     }

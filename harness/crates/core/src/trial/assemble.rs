@@ -57,24 +57,6 @@ pub(crate) struct Collected {
     pub(crate) after: OwnUsage,
 }
 
-/// A phase waits for the answers of the one before. So a fault at the end of a phase stops the load, and hits fewer messages.
-fn warn_of_held_up_phases(marks: &[PhaseMark], spec: &TrialConfig, events: &mut dyn FnMut(Event)) {
-    const HELD_UP_S: f64 = 0.5;
-    if !spec.profile.has_faults() {
-        return;
-    }
-    for (before, phase) in marks.iter().take(marks.len().saturating_sub(1)).zip(&spec.profile.phases[1..]) {
-        if seconds(before.sent_by.saturating_sub(before.planned_end)) >= HELD_UP_S {
-            let text = format!(
-                "phase {} began late, because the phase before still waited for answers. No load was due meanwhile, so \
-                 its latencies leave that time out. Keep a fault and its recovery within one phase",
-                phase.name
-            );
-            events(Event::Warning { text });
-        }
-    }
-}
-
 /// Builds the outcome. Each of the `groups` consumer groups must receive every message; `judge` derives the delivery
 /// verdict from the ledger.
 pub(crate) fn assemble(
@@ -111,7 +93,6 @@ pub(crate) fn assemble(
         phases.push(phase);
     }
 
-    warn_of_held_up_phases(&collected.marks, spec, events);
     let failed_acks: u64 = collected.consumers.iter().map(|c| c.failed_acks).sum();
     if failed_acks > 0 {
         events(Event::Warning {

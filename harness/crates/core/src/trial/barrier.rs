@@ -1,4 +1,4 @@
-//! Makes the shards of one trial begin and end their phases together, on the order of the runner's coordinator.
+//! Makes the shards of one trial begin each segment together and end together, on the order of the runner's coordinator.
 //!
 //! A shard without a shard coordinator never waits here, and decides by its own counts.
 
@@ -19,12 +19,12 @@ const OTHERS_END: Duration = Duration::from_secs(5);
 const ORDER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Receives the shard coordinator's orders, if there is one.
-pub(super) struct Barrier {
+pub(crate) struct Barrier {
     orders: Option<mpsc::Receiver<Order>>,
 }
 
 impl Barrier {
-    pub(super) fn new(orders: Option<mpsc::Receiver<Order>>) -> Self {
+    pub(crate) fn new(orders: Option<mpsc::Receiver<Order>>) -> Self {
         Self { orders }
     }
 

@@ -24,11 +24,3 @@ pub struct TrialConfig {
     /// Ends a load that is extended until its faults are over.
     pub load_end: LoadEnd,
 }
-
-impl TrialConfig {
-    /// Whether this phase was added as an extension, and the faults ended without it.
-    pub(crate) fn skips_phase(&self, index: usize) -> bool {
-        index + 1 == self.profile.phases.len()
-            && self.load_end.order().is_some_and(|order| order.last_phase.is_zero())
-    }
-}

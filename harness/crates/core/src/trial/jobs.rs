@@ -14,13 +14,14 @@ use parking_lot::Mutex;
 use queuebench_model::{Latency, Trial};
 use queuebench_queue::message::Message;
 use queuebench_queue::{Abilities, QueueError};
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::consumer::{ConsumerResult, RETRY_PAUSE};
+use super::phase::PhaseOrder;
 use super::{Topic, TrialConfig};
-use crate::clock::{self, Nanos};
+use crate::clock;
 use crate::plan::Plan;
+use crate::plan_clock::PlanClock;
 use crate::profile::{Consumer, EventKind, Member, Model};
 
 pub(super) mod client;
@@ -48,8 +49,10 @@ pub(super) struct Jobs {
     tally: Mutex<Tally>,
     server_moves_dead_letters: bool,
     dead_letters: OnceLock<Box<dyn Sink>>,
-    /// When the load began.
-    origin: watch::Sender<Option<Nanos>>,
+    /// Tells when consumers join, leave, slow down and are killed.
+    plan_clock: PlanClock,
+    /// When each phase begins by the plan.
+    planned_starts: Vec<Duration>,
     phases_begun: AtomicUsize,
     phases_ended: AtomicUsize,
     is_closed: Vec<bool>,
@@ -85,8 +88,10 @@ impl Jobs {
         }
         let abilities = queues[0].abilities();
         let members = settings.members(profile.workload.consumers);
+        let tally = Tally::new(settings, members.len(), abilities.delivery_limit, plan, trial);
         Ok(Some(Arc::new(Self {
-            tally: Mutex::new(Tally::new(settings, members.len(), abilities.delivery_limit, plan, trial)),
+            plan_clock: tally.plan_clock.clone(),
+            tally: Mutex::new(tally),
             settings: settings.clone(),
             members,
             abilities,
@@ -94,7 +99,7 @@ impl Jobs {
             keys: if trial.user_code.handler.is_some() { plan.keys.clone() } else { Vec::new() },
             server_moves_dead_letters,
             dead_letters: OnceLock::new(),
-            origin: watch::Sender::new(None),
+            planned_starts: (0..profile.phases.len()).map(|index| profile.planned_start(index)).collect(),
             phases_begun: AtomicUsize::new(0),
             phases_ended: AtomicUsize::new(0),
             is_closed: profile.phases.iter().map(|phase| phase.model == Model::Closed).collect(),
@@ -108,10 +113,10 @@ impl Jobs {
         Ok(())
     }
 
-    pub(super) fn begin_phase(&self, origin: Nanos) {
-        self.tally.lock().begin_phase(origin, clock::now());
-        self.origin.send_replace(Some(origin));
+    pub(super) fn begin_phase(&self, order: &PhaseOrder) {
+        self.tally.lock().begin_phase(clock::now());
         self.phases_begun.fetch_add(1, Relaxed);
+        self.plan_clock.begin(order.index.into(), order.start);
     }
 
     pub(super) fn end_phase(&self) {
@@ -132,16 +137,6 @@ impl Jobs {
         self.clears(self.is_closed.len() - 1)
     }
 
-    /// Waits until the load has run for `time`, and returns when it began.
-    async fn wait_until(&self, time: Duration) -> Nanos {
-        let origin = self.origin.subscribe().wait_for(Option::is_some).await.ok().and_then(|origin| *origin);
-        let origin = origin.expect("`self` holds the sender");
-        if !time.is_zero() {
-            sleep(Duration::from_nanos((origin + clock::nanos(time)).saturating_sub(clock::now()))).await;
-        }
-        origin
-    }
-
     /// Returns when the dead-letter queue has the message. The end of the trial bounds the attempts.
     async fn dead_letter(&self, message: &Message) {
         let sink = self.dead_letters.get().expect("consumers that fail have a dead-letter queue");
@@ -154,7 +149,7 @@ impl Jobs {
         let events = self.settings.events.iter().zip(self.settings.periods());
         let transactions =
             events.filter(|(event, _)| event.kind == EventKind::LongTransaction).map(async |(_, period)| {
-                self.wait_until(period.start).await;
+                self.plan_clock.until(period.start).await;
                 topic.hold_snapshot(period.end - period.start).await
             });
         try_join_all(transactions).await.map(drop)
@@ -180,8 +175,9 @@ impl Jobs {
     /// Adds the consumers' figures to the record.
     pub(super) fn describe(&self, trial: &mut Trial) {
         let tally = self.tally.lock();
-        for (phase, counted) in trial.phases.iter_mut().zip(&tally.phases) {
-            let period = Duration::from_secs_f64(phase.start_s)..Duration::from_secs_f64(phase.end_s);
+        for ((phase, counted), start) in trial.phases.iter_mut().zip(&tally.phases).zip(&self.planned_starts)
+        {
+            let period = *start..*start + Duration::try_from_secs_f64(phase.length_s()).unwrap_or_default();
             let busy = counted.busy_s.iter().zip(self.members.iter().cycle()).map(|(busy_s, member)| {
                 let available_s =
                     member.presence(&period).as_secs_f64() * f64::from(self.settings.concurrency);

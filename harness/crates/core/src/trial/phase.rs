@@ -1,44 +1,50 @@
-//! How a coordinator opens a phase, watches it and ends it early, for any kind of worker.
+//! What a sending thread is told to do, for any kind of worker: the phases of one segment, each with its times.
 
-use std::sync::Arc;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use tokio::sync::{mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
 
-use super::{SETTLE_DEADLINE, TrialConfig, TrialError};
+use super::{TrialConfig, TrialError};
 use crate::clock::{self, Nanos, Pacing, SLICE_NS};
-use crate::event::{Event, Snapshot};
-use crate::plan::Plan;
+use crate::plan::{OVERRUN_MAX, Plan};
 use crate::profile::LoadEnd;
 
-/// How often progress is reported to the runner.
-const TICK: Duration = Duration::from_millis(200);
 /// How soon a producer that waits for a stalled queue notices a halt.
 const HALT_CHECK: Duration = Duration::from_millis(100);
-/// A sending thread waits for the last answers of a phase, and has as long again to reply.
-const REPLY_DEADLINE: Duration = SETTLE_DEADLINE.saturating_mul(2);
-/// How far ahead a phase's first slot is due, so that every thread gets the order in time.
-pub(crate) const LEAD_NS: u64 = 5_000_000;
 
-/// A thread reports on this channel that it is ready, has finished a phase, or has failed.
+/// A thread reports on this channel that it is ready, has finished a segment, or has failed.
 pub(crate) type ReplySender = oneshot::Sender<Result<(), TrialError>>;
-/// The coordinator's end of that channel.
+/// The driver's end of that channel.
 pub(crate) type ReplyReceiver = oneshot::Receiver<Result<(), TrialError>>;
-/// The coordinator's end of the channel that sends phases to a thread.
-pub(crate) type Orders = mpsc::Sender<(PhaseOrder, ReplySender)>;
+/// The driver's end of the channel that sends segments to a thread.
+pub(crate) type Orders = mpsc::Sender<(Arc<SegmentOrder>, ReplySender)>;
 /// The thread's end.
-pub(crate) type Inbox = mpsc::Receiver<(PhaseOrder, ReplySender)>;
+pub(crate) type Inbox = mpsc::Receiver<(Arc<SegmentOrder>, ReplySender)>;
 
-/// A phase, as the coordinator opens it.
+/// The phases that follow each other on one clock. A thread goes from one to the next by itself, and awaits the
+/// outcomes of its messages only after the last.
+#[derive(Debug)]
+pub(crate) struct SegmentOrder {
+    /// At least one.
+    phases: Vec<PhaseOrder>,
+    /// Present if the segment has the trial's last phase, whose extension it ends.
+    load_end: Option<LoadEnd>,
+    /// Whether that phase is an extension which the faults did not need. The first thread to get there decides for all.
+    skips_last: OnceLock<bool>,
+}
+
+/// One phase of a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct PhaseOrder {
     pub(crate) index: u16,
     pub(crate) start: Nanos,
     /// When it ends by the profile, however early its last message was sent.
     pub(crate) planned_end: Nanos,
-    /// When a closed phase ends, and when an open one gives up what is still unsent.
+    /// When a closed phase ends. The open phases of a segment all give up what is still unsent at the same time.
     pub(crate) end: Nanos,
     /// The next open slot of this phase, shared by all sending threads.
     pub(crate) next_slot: Arc<AtomicU64>,
@@ -49,97 +55,99 @@ pub(crate) struct PhaseOrder {
     pub(crate) slack_ns: Nanos,
     /// Triggered when the trial must end early.
     pub(crate) halt: Halt,
-    /// Present in the last phase, whose extension it ends.
-    load_end: Option<LoadEnd>,
 }
 
-impl PhaseOrder {
-    /// Phase `index`, from `start` on, shared by `of` threads that send.
-    pub(crate) fn new(
-        index: usize,
+impl SegmentOrder {
+    /// The phases at `indices`, from `start` on, shared by `of` threads that send.
+    pub(super) fn new(
+        indices: Range<usize>,
         start: Nanos,
         of: u16,
         plan: &Plan,
         spec: &TrialConfig,
         halt: &Halt,
     ) -> Self {
-        let part = &plan.phases[index];
-        let duration = spec.profile.phases[index].duration.0;
-        Self {
-            index: u16::try_from(index).expect("validated: at most 64 phases"),
-            start,
-            planned_end: start + clock::nanos(duration),
-            end: part.end_ns(start, duration),
-            next_slot: Arc::default(),
-            in_flight: part.in_flight_each(of),
-            pacing: spec.profile.pacing,
-            slack_ns: clock::nanos(spec.profile.pacing_slack()),
-            halt: halt.clone(),
-            load_end: (index + 1 == plan.phases.len()).then(|| spec.load_end.clone()),
+        let profile = &spec.profile;
+        let duration = profile.phases[indices.clone()].iter().map(|phase| phase.duration.0).sum();
+        let end = plan.phases[indices.start].end_ns(start, duration);
+        let load_end = (indices.end == plan.phases.len()).then(|| spec.load_end.clone());
+        let mut phases = Vec::new();
+        let mut start = start;
+        for index in indices {
+            let planned_end = start + clock::nanos(profile.phases[index].duration.0);
+            phases.push(PhaseOrder {
+                index: u16::try_from(index).expect("validated: at most 64 phases"),
+                start,
+                planned_end,
+                end,
+                next_slot: Arc::default(),
+                in_flight: plan.phases[index].in_flight_each(of),
+                pacing: profile.pacing,
+                slack_ns: clock::nanos(profile.pacing_slack()),
+                halt: halt.clone(),
+            });
+            start = planned_end;
         }
+        Self { phases, load_end, skips_last: OnceLock::new() }
     }
 
-    /// Waits until the phase ends or gives up, or until a halt.
-    pub(crate) async fn until_over(&self) {
-        while !self.halt.is_triggered()
-            && let Some(left) = self.end.checked_sub(clock::now())
-        {
-            tokio::time::sleep(Duration::from_nanos(left).min(HALT_CHECK)).await;
-        }
+    /// The phases to run. Ask for each when it is its turn, since a halt or the end of the faults leaves out the rest.
+    pub(crate) fn phases(&self) -> impl Iterator<Item = &PhaseOrder> {
+        let first = &self.phases[0];
+        self.phases.iter().take_while(move |phase| {
+            let is_halted = phase.index > first.index && phase.halt.triggered_at() <= phase.start;
+            !is_halted && !self.skips(phase)
+        })
     }
 
-    /// Sends the order to all threads; each replies when it is done.
-    pub(crate) async fn broadcast<'a>(&self, all: impl Iterator<Item = &'a Orders>) -> Vec<ReplyReceiver> {
-        let mut answers = Vec::new();
-        for orders in all {
-            let (answer, answered) = oneshot::channel();
-            // A thread that has ended reports its error when it is joined.
-            let _ = orders.send((self.clone(), answer)).await;
-            answers.push(answered);
-        }
-        answers
+    fn skips(&self, phase: &PhaseOrder) -> bool {
+        let Some(load_end) = self.load_end.as_ref().filter(|_| phase.index == self.last().index) else {
+            return false;
+        };
+        *self.skips_last.get_or_init(|| load_end.leaves_out_last_phase())
     }
 
-    /// Waits until all sending threads are done and the phase has lasted its planned duration: later phases and the
-    /// fault timeline rely on that length. A halt or an error ends the wait.
-    pub(crate) async fn until_done(&self, answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
-        tokio::select! {
-            done = self.until_sent(answers, who) => done,
-            never = self.end_extension() => never,
-        }
+    pub(crate) fn last(&self) -> &PhaseOrder {
+        self.phases.last().expect("a segment has a phase")
     }
 
-    async fn end_extension(&self) -> ! {
+    /// The highest bound on one thread's messages in flight.
+    pub(crate) fn most_in_flight(&self) -> u32 {
+        self.phases.iter().map(|phase| phase.in_flight).max().unwrap_or(1)
+    }
+
+    /// Halts a load that was extended, once its faults are over.
+    pub(super) async fn end_extension(&self) -> ! {
         if let Some(load_end) = &self.load_end {
-            let at_least = load_end.last_phase().await;
-            let elapsed = Duration::from_nanos(clock::now().saturating_sub(self.start));
-            tokio::time::sleep(at_least.saturating_sub(elapsed)).await;
-            self.halt.trigger();
+            let last = self.last();
+            let ordered = load_end.last_phase().await;
+            // If the faults ended before the extension was to begin, the earlier phases may still overrun.
+            let after_start = if self.skips(last) { OVERRUN_MAX } else { ordered };
+            let halt_at = last.start.saturating_add(clock::nanos(after_start));
+            tokio::time::sleep(Duration::from_nanos(halt_at.saturating_sub(clock::now()))).await;
+            last.halt.trigger();
         }
         std::future::pending().await
     }
+}
 
-    async fn until_sent(&self, answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
-        let overdue = async {
-            self.until_over().await;
-            tokio::time::sleep(REPLY_DEADLINE).await;
-        };
-        tokio::select! {
-            biased;
-            answered = all_answered(answers, who) => answered?,
-            () = overdue => {
-                let what = format!("get a {who} to end its phase");
-                return Err(TrialError::NotReady { what, waited: REPLY_DEADLINE });
-            }
+impl PhaseOrder {
+    /// Waits until the phase ends or gives up, or until a halt.
+    pub(crate) async fn until_over(&self) {
+        self.until(self.end, HALT_CHECK).await;
+    }
+
+    /// Waits until the phase has lasted its planned duration, or until a halt.
+    pub(super) async fn until_planned_end(&self) {
+        self.until(self.planned_end, Duration::from_nanos(SLICE_NS)).await;
+    }
+
+    async fn until(&self, time: Nanos, halt_check: Duration) {
+        while !self.halt.is_triggered()
+            && let Some(left) = time.checked_sub(clock::now())
+        {
+            tokio::time::sleep(Duration::from_nanos(left).min(halt_check)).await;
         }
-        while !self.halt.is_triggered() {
-            let left = self.planned_end.saturating_sub(clock::now());
-            if left == 0 {
-                break;
-            }
-            tokio::time::sleep(Duration::from_nanos(left.min(SLICE_NS))).await;
-        }
-        Ok(())
     }
 }
 
@@ -158,10 +166,9 @@ pub(crate) fn client_runtime(ready: ReplySender) -> std::io::Result<(tokio::runt
 
 /// Waits for all replies, or for the first error. A dropped channel is reported as a panic of a `who` thread.
 pub(crate) async fn all_answered(answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
-    for answered in answers {
-        answered.await.map_err(|_| TrialError::Panicked(who.to_owned()))??;
-    }
-    Ok(())
+    let reply =
+        async |answer: ReplyReceiver| answer.await.map_err(|_| TrialError::Panicked(who.to_owned()))?;
+    try_join_all(answers.into_iter().map(reply)).await.map(drop)
 }
 
 /// Ends the load early in every thread that has a clone. Holds the time of the halt, or `Nanos::MAX` before it.
@@ -183,32 +190,5 @@ impl Halt {
 
     pub(crate) fn is_triggered(&self) -> bool {
         self.triggered_at() != Nanos::MAX
-    }
-}
-
-/// Waits for `work`, and reports progress to the runner several times a second. A `stop` meanwhile triggers `halt`.
-pub(crate) async fn with_progress<T>(
-    work: impl Future<Output = T>,
-    totals: impl Fn() -> Snapshot,
-    halt: &Halt,
-    stop: &CancellationToken,
-    events: &mut dyn FnMut(Event),
-) -> T {
-    let mut work = std::pin::pin!(work);
-    let mut tick = tokio::time::interval(TICK);
-    let mut last = (clock::now(), totals().acknowledged);
-    loop {
-        tokio::select! {
-            result = &mut work => return result,
-            () = stop.cancelled(), if !halt.is_triggered() => halt.trigger(),
-            _ = tick.tick() => {
-                let (now, totals) = (clock::now(), totals());
-                let span_s = clock::seconds(now - last.0);
-                #[expect(clippy::cast_precision_loss, reason = "a count of messages")]
-                let rate_per_s = if span_s > 0.05 { (totals.acknowledged - last.1) as f64 / span_s } else { 0.0 };
-                last = (now, totals.acknowledged);
-                events(Event::Progress(Snapshot { rate_per_s, ..totals }));
-            }
-        }
     }
 }

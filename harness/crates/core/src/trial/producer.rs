@@ -109,23 +109,27 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ProducerTask) -> Result<Prod
         &trial,
     );
     let _ = ready.send(Ok(()));
-    while let Some((order, done)) = inbox.recv().await {
-        settlement.in_flight.set_bound(order.in_flight);
-        // Simulated users choose their slots by themselves.
-        if trial.profile.workload.has_keys() && trial.profile.users.is_empty() {
-            let first = sender.attempted();
-            sender.sends.begin_phase(&plan, trial.shard, (spec.index, spec.of), first);
+    while let Some((segment, done)) = inbox.recv().await {
+        let mut result = Ok(());
+        for order in segment.phases() {
+            settlement.in_flight.set_bound(order.in_flight);
+            // Simulated users choose their slots by themselves.
+            if trial.profile.workload.has_keys() && trial.profile.users.is_empty() {
+                let first = sender.attempted();
+                sender.sends.begin_phase(&plan, trial.shard, (spec.index, spec.of), first);
+            }
+            if !trial.profile.users.is_empty() {
+                (sender, result) = users::phase(sender, queue, &trial.profile, order.clone()).await?;
+            } else if let Some(schedule) = &plan.phases[usize::from(order.index)].schedule {
+                result = open_phase(&mut sender, schedule, order).await;
+            } else {
+                result = closed_phase(&mut sender, order, &spec).await;
+            }
+            if result.is_err() {
+                break;
+            }
         }
-        let result = if !trial.profile.users.is_empty() {
-            let (back, result) = users::phase(sender, queue, &trial.profile, order).await?;
-            sender = back;
-            result
-        } else if let Some(schedule) = &plan.phases[usize::from(order.index)].schedule {
-            open_phase(&mut sender, schedule, &order).await
-        } else {
-            closed_phase(&mut sender, &order, &spec).await
-        };
-        // Every outcome is known before the phase counts as over, so phases do not bleed into each other.
+        // The next segment is a separate measurement, so every outcome is known before it begins.
         publisher.flush(SETTLE_DEADLINE).await;
         if done.send(result).is_err() {
             break;

@@ -277,7 +277,7 @@ fn a_generator_that_skips_is_caught_with_the_exact_count() {
         let end = start + 1_000_000_000;
         let collected = parts::Collected {
             origin: start,
-            marks: vec![parts::PhaseMark {
+            marks: vec![assemble::PhaseMark {
                 start,
                 planned_end: end,
                 sent_by: end,
@@ -305,4 +305,21 @@ fn a_generator_that_skips_is_caught_with_the_exact_count() {
     assert_eq!(liar.phases[0].unsent, 3);
     assert_eq!(liar.phases[0].load_verdict, LoadVerdict::OfferedRateNotReached);
     assert_eq!(liar.delivery.lost, 0, "what was never sent is not lost");
+}
+
+#[test]
+fn open_phases_follow_each_other_by_the_plan_while_consumers_are_behind() {
+    let phases = |drains: bool| {
+        format!(
+            "[[phase]]\nname = 'rush'\nmodel = 'open'\nrate = '500/s'\nduration = '200ms'\n\
+             [[phase]]\nname = 'after'\nmodel = 'open'\nrate = '20/s'\nduration = '200ms'\ndrain_first = {drains}\n\
+             [consumer]\nwork = '20ms'\n"
+        )
+    };
+    // The rush leaves at least 0.8 s of work.
+    let [on_one_clock, drained] =
+        [false, true].map(|drains| run_bounded(1_000, &phases(drains)).0.trial.phases);
+    assert!((on_one_clock[1].start_s - 0.2).abs() < 1e-9, "{:?}", on_one_clock[1]);
+    assert!(on_one_clock[1].end_to_end_us.min > 500e3, "{:?}", on_one_clock[1]);
+    assert!(drained[1].start_s > 0.9, "{:?}", drained[1]);
 }

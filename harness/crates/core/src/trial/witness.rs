@@ -24,6 +24,8 @@ const POWER_CUT_RATE_PER_S: u64 = 200;
 const RATE_PER_S: u64 = 20;
 /// A long trial lowers the rate, so that the queue can be read within the drain deadline.
 const MESSAGES_MAX: u64 = 50_000;
+/// How long the load can wait between two segments. Its faults come so much later, and the witness must still be there.
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Whether a server starts again after consumers have subscribed. An upgrade may last until they do.
 pub(crate) fn is_needed(profile: &Profile) -> bool {
@@ -58,6 +60,8 @@ pub(crate) fn run_beside(
     let highest_rate = if has_power_cut { POWER_CUT_RATE_PER_S } else { RATE_PER_S };
     let rate = (MESSAGES_MAX / spec.profile.planned_duration().as_secs().max(1)).clamp(1, highest_rate);
     let mut own_profile = profile(&spec.profile, rate);
+    let waits = u32::try_from(spec.profile.segments().len() - 1).expect("validated: at most 64 phases");
+    own_profile.phases[0].duration.0 += WAIT_MAX * waits;
     own_profile.workload.topics = queues.len().try_into().unwrap_or(u16::MAX);
     let own = TrialConfig {
         profile: Arc::new(own_profile),
@@ -90,9 +94,9 @@ pub(crate) fn run_beside(
                 let _ = begin.try_send(Order::Begin { phase: 0, at_ns });
             }
             if let Event::Draining { .. } = event
-                && spec.profile.has_rolling_fault()
+                && (waits > 0 || spec.profile.has_rolling_fault())
             {
-                // Its extension ends with that of the load.
+                // It goes on for as long as the load does.
                 load_end.announce(EndOrder { last_phase: Duration::ZERO, upgrades: Vec::new() });
             }
             events(event);

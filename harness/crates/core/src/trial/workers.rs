@@ -15,7 +15,7 @@ use super::arrival::Arrival;
 use super::clocks::{ConsumerClock, ShardClocks};
 use super::consumer::{self, ConsumerHandle, ConsumerResult, ConsumerSpec};
 use super::jobs::Jobs;
-use super::phase::{Halt, PhaseOrder, ReplyReceiver, all_answered};
+use super::phase::{Halt, Orders, ReplyReceiver, all_answered};
 use super::producer::{self, ProducerHandle, ProducerResult, ProducerSpec};
 use super::resubscribe::Resubscriber;
 use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError};
@@ -28,8 +28,6 @@ use crate::recorder::{Progress, ReceiveRecorder, WindowClock, Windows};
 
 /// The polling interval while waiting for the threads.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// Producers that make no progress for this long after the end of their phase count as blocked on a full queue.
-const STUCK: Duration = Duration::from_secs(1);
 
 /// Threads and signals of a trial under way.
 pub(super) struct WorkerPool {
@@ -164,9 +162,8 @@ impl WorkerPool {
         result
     }
 
-    /// Opens a phase; every producer answers when it is done.
-    pub(super) async fn open(&self, order: &PhaseOrder) -> Vec<ReplyReceiver> {
-        order.broadcast(self.producers.iter().map(|producer| &producer.orders)).await
+    pub(super) fn producer_orders(&self) -> Vec<&Orders> {
+        self.producers.iter().map(|producer| &producer.orders).collect()
     }
 
     fn sum(&self, of: impl Fn(&ProducerHandle) -> &AtomicU64) -> u64 {
@@ -237,18 +234,11 @@ impl WorkerPool {
         }
     }
 
-    /// Waits until the phase that ends at `end` is over or stopped, and its producers make no more progress.
-    pub(super) async fn wait_until_stalled(&self, end: Nanos) {
-        let mut before = None;
-        loop {
-            tokio::time::sleep(STUCK).await;
-            let is_over = clock::now() >= end.min(self.halt.triggered_at());
-            let now = is_over.then(|| (self.sent(), self.acknowledged(), self.unknown()));
-            if now.is_some() && now == before {
-                return;
-            }
-            before = now;
-        }
+    /// How many messages were sent and how many have an outcome; `None` if all have.
+    pub(super) fn progress_of_waiting_producers(&self) -> Option<[u64; 2]> {
+        let settled = self.acknowledged() + self.unknown() + self.sum(|p| &p.settlement.progress.failed);
+        let sent = self.sent();
+        (settled < sent).then_some([sent, settled])
     }
 
     /// Waits until only the live load is outstanding: fifty milliseconds of it, or a hundred messages.

@@ -33,7 +33,7 @@ impl Offset {
     }
 }
 
-/// The largest error of a latency between two shards, given their offsets before and after a phase. The phase used the
+/// The largest error of a latency between two shards, given their offsets before and after a segment. The segment used the
 /// estimates from before. Drift that all shards share, such as that of the runner's own clock, cancels out.
 pub(super) fn uncertainty_ns(before: &[Offset], after: &[Offset]) -> u64 {
     let mut largest = 0;

@@ -23,7 +23,7 @@ use crate::run::trial::shards::Finished;
 use crate::shard::{self, HISTOGRAMS_FILE, Input, OWN_LATENCIES_FILE, RECORD_FILE, ShardSpec};
 use crate::subject::SubjectRequest;
 
-/// How far ahead a phase is announced, beyond two round trips to the farthest shard.
+/// How far ahead a segment is announced, beyond two round trips to the farthest shard.
 const LEAD_NS: Nanos = 150_000_000;
 
 pub(crate) struct RemoteTrial {
@@ -32,8 +32,10 @@ pub(crate) struct RemoteTrial {
     specs: Vec<serde_json::Value>,
     target: Option<Target>,
     tolerance: Option<Duration>,
-    /// All shards' offsets: at the start, before each phase, and at the end.
+    /// All shards' offsets: at the start, before each segment, and at the end.
     offsets: RefCell<Vec<Vec<Offset>>>,
+    /// How many phases each segment has.
+    segment_lengths: Vec<usize>,
     /// By shard, once its results are here.
     cpu: RefCell<Vec<CpuUse>>,
 }
@@ -64,6 +66,7 @@ impl Machines {
             target: subject.map(|(request, queue)| self.target(request, queue)),
             tolerance: self.placement.clock_tolerance,
             offsets: RefCell::default(),
+            segment_lengths: spec.profile.segments().iter().map(ExactSizeIterator::len).collect(),
             cpu: RefCell::default(),
         };
         trial.measure_clocks().await?;
@@ -94,7 +97,7 @@ impl RemoteTrial {
         RemoteShard { trial: self, index, out: out.join(index.to_string()), listener, cpu: None }
     }
 
-    /// Measures the clocks before an order goes out, and moves a phase's start to when all shards will have heard of it.
+    /// Measures the clocks before an order goes out, and moves a segment's start to when all shards will have heard of it.
     pub(crate) async fn synchronise(&self, order: Order) -> anyhow::Result<Order> {
         let round_trip_ns = self.measure_clocks().await?;
         let Order::Begin { phase, .. } = order else { return Ok(order) };
@@ -137,7 +140,10 @@ impl RemoteTrial {
             own.merge(&shard::read_histograms(&folder.join(OWN_LATENCIES_FILE))?)?;
         }
         let offsets = self.offsets.borrow();
-        let by_phase = offsets[1..].windows(2).map(|around| uncertainty_ns(&around[0], &around[1]));
+        let by_segment = offsets[1..].windows(2).map(|around| uncertainty_ns(&around[0], &around[1]));
+        let by_phase = by_segment
+            .zip(&self.segment_lengths)
+            .flat_map(|(uncertainty, phases)| std::iter::repeat_n(uncertainty, *phases));
         figures::add_clocks(finished, by_phase, &own, self.links.len(), self.tolerance)
     }
 }

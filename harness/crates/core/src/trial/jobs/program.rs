@@ -56,8 +56,6 @@ struct Supervisor<'a> {
     spec: ConsumerSpec,
     finished: &'a Progress,
     ready: Option<ReplySender>,
-    /// When the load began.
-    origin: Option<Nanos>,
     state: State,
     in_work: BTreeMap<WorkKey, InWork>,
     starts: u64,
@@ -73,7 +71,6 @@ pub(in crate::trial) async fn run(program: &Program, jobs: &Jobs, task: Consumer
         spec,
         finished: &received,
         ready: Some(ready),
-        origin: None,
         state: State::Running,
         in_work: BTreeMap::new(),
         starts: 0,
@@ -114,8 +111,7 @@ impl Supervisor<'_> {
             match stop.run_until_cancelled(self.follow(&mut process)).await {
                 Some(Ok(())) => {
                     self.interrupt(|_| true);
-                    let at =
-                        Duration::from_nanos(self.origin.map_or(0, |it| clock::now().saturating_sub(it)));
+                    let at = self.jobs.plan_clock.planned_at(clock::now());
                     if self.state == State::Running {
                         match restarts.take(at) {
                             Ok(rest) => rest_of_fault = Some(rest),
@@ -154,7 +150,7 @@ impl Supervisor<'_> {
     async fn until_joined(&mut self) {
         if let Some(time) = self.jobs.members[usize::from(self.spec.index)].joins {
             self.release_load();
-            self.jobs.wait_until(time).await;
+            self.jobs.plan_clock.until(time).await;
         } else if self.spec.absent {
             self.release_load();
             let _ = self.spec.paused.wait_for(|paused| !paused).await;
@@ -162,13 +158,15 @@ impl Supervisor<'_> {
     }
 
     fn leaves(&self) -> Option<Nanos> {
-        Some(self.origin? + clock::nanos(self.jobs.members[usize::from(self.spec.index)].leaves?))
+        self.jobs.plan_clock.time_of(self.jobs.members[usize::from(self.spec.index)].leaves?)
     }
 
     /// Follows a process until it has ended.
     async fn follow(&mut self, process: &mut Process) -> Result<(), String> {
         let (jobs, program) = (self.jobs, self.program);
         loop {
+            // The time of a signal is known once its segment has begun.
+            let next_segment = jobs.plan_clock.until_next_segment();
             let wake = self.signal_if_due(process);
             let woken = async {
                 sleep(Duration::from_nanos(wake?.saturating_sub(clock::now()))).await;
@@ -176,7 +174,7 @@ impl Supervisor<'_> {
             };
             tokio::select! {
                 biased;
-                origin = jobs.wait_until(Duration::ZERO), if self.origin.is_none() => self.origin = Some(origin),
+                () = next_segment => {}
                 () = program.failure.stop.cancelled(), if self.ready.is_some() => self.release_load(),
                 heard = process.next() => match heard? {
                     Heard::Exited if self.ready.is_none() => return Ok(()),
@@ -212,8 +210,9 @@ impl Supervisor<'_> {
     /// A kill hits the first worker that is in the middle third of a job. Earlier, a framework that acknowledges at the
     /// start might not have done so. Later, the job might end first.
     fn kill_if_due(&mut self, process: &Process, now: Nanos) -> Option<Nanos> {
-        let (origin, mut activity) = (self.origin?, self.program.activity.lock());
-        let due = origin + clock::nanos(*activity.kills_due.last()?);
+        let origin = self.jobs.plan_clock.origin()?;
+        let mut activity = self.program.activity.lock();
+        let due = self.jobs.plan_clock.time_of(*activity.kills_due.last()?)?;
         if now < due {
             return Some(due);
         }

@@ -14,6 +14,7 @@ use crate::clock::{self, Nanos};
 use crate::envelope::Envelope;
 use crate::ledger::SeqSet;
 use crate::plan::{Plan, mix};
+use crate::plan_clock::PlanClock;
 use crate::profile::Consumer;
 use crate::trial::TrialConfig;
 
@@ -97,7 +98,7 @@ struct Period {
 }
 
 pub(super) struct Tally {
-    origin: Nanos,
+    pub(super) plan_clock: PlanClock,
     pub(super) phases: Vec<PhaseTally>,
     settings: Consumer,
     seed: u64,
@@ -143,7 +144,7 @@ impl Tally {
         let periods =
             before.into_iter().chain(settings.events.iter().map(ToString::to_string).zip(settings.periods()));
         Self {
-            origin: 0,
+            plan_clock: PlanClock::new(&trial.profile),
             phases: phases.collect(),
             settings: settings.clone(),
             seed: trial.seed,
@@ -163,8 +164,8 @@ impl Tally {
         }
     }
 
-    pub(super) fn begin_phase(&mut self, origin: Nanos, now: Nanos) {
-        (self.origin, self.idle_since) = (origin, None);
+    pub(super) fn begin_phase(&mut self, now: Nanos) {
+        self.idle_since = None;
         self.retrying_at_start = self.retrying(now);
     }
 
@@ -303,15 +304,16 @@ impl Tally {
 
     /// The periods in which a measured message was due.
     fn periods_of(&mut self, message: &Envelope) -> impl Iterator<Item = &mut Period> {
-        let due = Duration::from_nanos(message.due.saturating_sub(self.origin));
+        let due = self.plan_clock.planned_at(message.due);
         let is_measured = self.phases[usize::from(message.phase)].is_measured;
         self.periods.iter_mut().filter(move |period| is_measured && period.time.contains(&due))
     }
 
     pub(super) fn periods(&self) -> Vec<ConsumerPeriod> {
+        let since_origin = |planned| Some(self.plan_clock.time_of(planned)? - self.plan_clock.origin()?);
         let recorded = |period: &Period| ConsumerPeriod {
             what: period.what.clone(),
-            start_s: period.time.start.as_secs_f64(),
+            start_s: since_origin(period.time.start).map_or(period.time.start.as_secs_f64(), clock::seconds),
             end_to_end_us: Latency::from_nanoseconds(&period.until_done),
             longest_pause_us: clock::seconds(period.longest_pause) * 1e6,
         };

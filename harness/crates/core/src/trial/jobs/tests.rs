@@ -5,6 +5,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::tally::{Attempt, Ending};
 use super::*;
+use crate::clock::Nanos;
 use crate::envelope::Envelope;
 use crate::subject::null::Null;
 use crate::trial::tests::{plan, spec};

@@ -132,7 +132,7 @@ impl<'a> Workers<'a> {
         let subscribe = || topic.subscribe(options.clone());
         if let Some(time) = self.member.joins {
             let _ = ready.send(Ok(()));
-            self.jobs.wait_until(time).await;
+            self.jobs.plan_clock.until(time).await;
         } else if spec.absent {
             let _ = ready.send(topic.declare_group(&options.group).await.map_err(Into::into));
             let _ = spec.paused.wait_for(|paused| !paused).await;
@@ -156,9 +156,8 @@ impl<'a> Workers<'a> {
         may_resubscribe: bool,
     ) -> Result<(), TrialError> {
         let timer = PreciseTimer::new(Pacing::Sleep)?;
-        let origin = self.jobs.wait_until(Duration::ZERO).await;
-        let leaves = self.member.leaves.map(|time| origin + clock::nanos(time));
-        let hangs_up = leaves.map(|at| at + clock::nanos(LAST_FETCH));
+        let plan_clock = &self.jobs.plan_clock;
+        plan_clock.until_begun().await;
         let (mut idle_source, mut fetching) = (Some(source), Fuse::terminated());
         let mut subscribing = Fuse::<LocalBoxFuture<'_, Result<_, QueueError>>>::terminated();
         loop {
@@ -166,6 +165,9 @@ impl<'a> Workers<'a> {
             tokio::task::coop::consume_budget().await;
             let now = clock::now();
             self.end_work(now);
+            // It is known once its segment has begun. Each phase sets `paused`, which wakes this loop.
+            let leaves = self.member.leaves.and_then(|time| plan_clock.time_of(time));
+            let hangs_up = leaves.map(|at| at + clock::nanos(LAST_FETCH));
             let has_passed = |time: Option<Nanos>| time.is_some_and(|time| time <= now);
             let in_work = self.working.len() + self.handling.len();
             let busy = in_work + self.answering.len();
@@ -193,7 +195,7 @@ impl<'a> Workers<'a> {
                 (source, fetched) = &mut fetching, if !is_paused => {
                     idle_source = Some(source);
                     match fetched {
-                        Ok(batch) => batch.into_iter().for_each(|job| self.begin_work(job, origin)),
+                        Ok(batch) => batch.into_iter().for_each(|job| self.begin_work(job)),
                         Err(SubscribeError::Closed) => return Ok(()),
                         // The jobs in work go on meanwhile, so they are not lost if the queue is gone.
                         Err(error) if self.spec.resubscriber.forgives(&error) => {
@@ -219,7 +221,7 @@ impl<'a> Workers<'a> {
         }
     }
 
-    fn begin_work(&mut self, job: Box<dyn Job>, origin: Nanos) {
+    fn begin_work(&mut self, job: Box<dyn Job>) {
         let Some(message) = self.open(&*job) else { return self.answering.push(job.ack()) };
         let (began, is_cleared) = (clock::now(), self.jobs.clears(message.phase.into()));
         if is_cleared && self.jobs.only_clears() {
@@ -243,7 +245,7 @@ impl<'a> Workers<'a> {
         if let Some(handler) = self.jobs.handler.as_ref().filter(|_| !is_cleared) {
             return self.begin_handling(handler, attempt, job);
         }
-        let slowdown = self.member.slowdown(Duration::from_nanos(began.saturating_sub(origin)));
+        let slowdown = self.member.slowdown(self.jobs.plan_clock.planned_at(began));
         let work = clock::nanos(work.mul_f64(slowdown));
         let waited = began.saturating_sub(message.due + clock::nanos(self.jobs.settings.delay.0));
         let end = began + self.overrun.shorten(work, waited);

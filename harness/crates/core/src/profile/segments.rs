@@ -1,0 +1,102 @@
+//! Which phases run on one clock.
+//!
+//! An open phase begins when the one before ends by the plan, and takes over its backlog. Such phases form a *segment*.
+//! Between two segments the load waits, because they are separate measurements.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::{Model, Profile};
+
+/// How long consumers may catch up between two segments.
+#[doc(hidden)]
+pub const CATCH_UP_MAX: Duration = Duration::from_secs(10);
+
+impl Profile {
+    /// The key `drain_first` of the phase with this name: whether the load waits before it, until the subject has
+    /// caught up.
+    pub fn drains_first(&self, phase: &str) -> bool {
+        self.drain_first.contains(phase)
+    }
+
+    /// Sets the key `drain_first` of the phase with this name.
+    pub fn set_drain_first(&mut self, phase: &str, drains: bool) {
+        if drains {
+            self.drain_first.insert(phase.to_owned());
+        } else {
+            self.drain_first.remove(phase);
+        }
+    }
+
+    /// Makes each phase a separate measurement.
+    #[doc(hidden)]
+    pub fn drain_before_each_phase(&mut self) {
+        self.drain_first = self.phases.iter().skip(1).map(|phase| phase.name.clone()).collect();
+    }
+
+    /// When the phase at `index` begins, if the load never waits.
+    pub(crate) fn planned_start(&self, index: usize) -> Duration {
+        self.phases[..index].iter().map(|phase| phase.duration.0).sum()
+    }
+
+    /// The indices of the phases of each segment, in time order.
+    #[doc(hidden)]
+    pub fn segments(&self) -> Vec<Range<usize>> {
+        let mut segments: Vec<Range<usize>> = Vec::new();
+        for index in 0..self.phases.len() {
+            match segments.last_mut() {
+                Some(segment) if !self.waits_before(index) => segment.end = index + 1,
+                _ => segments.push(index..index + 1),
+            }
+        }
+        segments
+    }
+
+    /// Whether the phase at `index` inherits no backlog.
+    #[doc(hidden)]
+    pub fn waits_before(&self, index: usize) -> bool {
+        let earlier = &self.phases[..index];
+        let Some(before) = earlier.last() else { return true };
+        let phase = &self.phases[index];
+        let is_beside_closed = before.model == Model::Closed || phase.model == Model::Closed;
+        let ends_warm_up = phase.measured && earlier.iter().all(|earlier| !earlier.measured);
+        // `stop_when_behind` goes by how long the subject takes to catch up.
+        is_beside_closed || ends_warm_up || self.drains_first(&phase.name) || self.stop_when_behind
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OPEN: &str = "model = 'open', rate = '10/s'";
+    const WARM_UP: &str = "model = 'open', rate = '10/s', measured = false";
+    const CLOSED: &str = "model = 'closed', in_flight = 1";
+    const DRAINED: &str = "model = 'open', rate = '10/s', drain_first = true";
+
+    fn profile(phases: &[&str]) -> Profile {
+        let mut text = "name = 'p'\nworkload.payload = '128B'\nphase = [".to_owned();
+        for (index, keys) in phases.iter().enumerate() {
+            text += &format!("{{ name = 'p{index}', duration = '1s', {keys} }},");
+        }
+        Profile::parse(&(text + "]"), "p.toml").unwrap()
+    }
+
+    #[test]
+    fn the_load_waits_only_between_separate_measurements() {
+        assert_eq!(profile(&[OPEN, OPEN, DRAINED, OPEN]).segments(), [0..2, 2..4]);
+        assert_eq!(profile(&[OPEN, CLOSED, CLOSED, OPEN, OPEN]).segments(), [0..1, 1..2, 2..3, 3..5]);
+        assert_eq!(profile(&[WARM_UP, WARM_UP, OPEN, WARM_UP, OPEN]).segments(), [0..2, 2..5]);
+    }
+
+    #[test]
+    fn the_key_reaches_a_shard() {
+        let written = profile(&[OPEN, DRAINED, OPEN]);
+        let json = serde_json::json!(written);
+        assert_eq!(
+            [&json["phase"][1]["drain_first"], &json["phase"][2]["drain_first"]],
+            [&serde_json::Value::Bool(true), &serde_json::Value::Null]
+        );
+        assert_eq!(serde_json::from_value::<Profile>(json).unwrap().segments(), [0..1, 1..3]);
+    }
+}

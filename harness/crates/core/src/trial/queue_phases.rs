@@ -1,0 +1,260 @@
+//! What a phase means for the consumers of a queue: they pause and resume, and a backlog is built and drained.
+
+use std::cell::{Cell, RefCell};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use queuebench_model::{Backlog, Trial};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::consumer::PREFETCH;
+use super::driver::{PhaseEnd, Threads};
+use super::phase::{Halt, Orders, PhaseOrder};
+use super::workers::WorkerPool;
+use super::{Topic, TrialConfig, assignment, drain};
+use crate::clock::{self, Nanos};
+use crate::event::{Event, Snapshot};
+use crate::plan::Plan;
+use crate::profile::Consumers;
+
+/// Producers that wait and make no progress for this long count as blocked on a full queue.
+const STUCK: Duration = Duration::from_secs(1);
+/// So long before paused consumers resume, the server is asked what they have prefetched. Their resumption must not wait
+/// for its answer.
+const PREFETCH_LOOK_NS: Nanos = 300_000_000;
+
+/// The threads of a queue's trial, with what its phases have shown.
+pub(super) struct QueuePhases<'a> {
+    pool: &'a WorkerPool,
+    topics: &'a [Arc<dyn Topic>],
+    plan: &'a Plan,
+    spec: &'a TrialConfig,
+    stop: &'a CancellationToken,
+    /// Present from when paused consumers resume until they have caught up, which may take several phases.
+    resumed: Cell<Option<Resumed>>,
+    found: RefCell<Found>,
+}
+
+#[derive(Clone, Copy)]
+struct Resumed {
+    at: Nanos,
+    received_before: u64,
+}
+
+/// What the phases add to the record.
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) backlog: Option<Backlog>,
+    /// The phase that built it, and how many messages were received by its end.
+    built: Option<(usize, u64)>,
+    /// By phase: how many consumers had no partition at its end, and how many there were.
+    unassigned: Vec<Option<(usize, usize)>>,
+}
+
+impl Found {
+    pub(super) fn describe(self, trial: &mut Trial, groups: u16) {
+        // The backlog was counted just after its phase, when the next one may have sent its first messages.
+        if let (Some(backlog), Some((index, received))) = (&mut trial.backlog, self.built) {
+            let acknowledged: u64 = trial.phases[..=index].iter().map(|phase| phase.response_us.count).sum();
+            backlog.messages =
+                backlog.messages.min((acknowledged * u64::from(groups)).saturating_sub(received));
+        }
+        for (phase, counts) in trial.phases.iter_mut().zip(self.unassigned) {
+            phase.unassigned = counts.map(|(idle, all)| (idle as u64, all as u64));
+        }
+    }
+}
+
+impl Threads for QueuePhases<'_> {
+    const SENDER: &'static str = "producer";
+
+    fn senders(&self) -> Vec<&Orders> {
+        self.pool.producer_orders()
+    }
+
+    fn halt(&self) -> &Halt {
+        &self.pool.halt
+    }
+
+    fn totals(&self, origin: Nanos) -> Snapshot {
+        self.pool.totals(origin)
+    }
+
+    async fn during(
+        &self,
+        order: &PhaseOrder,
+        load: impl Future<Output = PhaseEnd>,
+        emit: &dyn Fn(Event),
+    ) -> PhaseEnd {
+        let jobs = self.pool.jobs.as_deref();
+        if let Some(jobs) = jobs {
+            jobs.begin_phase(order);
+        }
+        let load = async {
+            let end = load.await;
+            if let Some(jobs) = jobs {
+                jobs.end_phase();
+            }
+            self.found.borrow_mut().unassigned.push(assignment::unassigned(self.topics, self.spec));
+            end
+        };
+        match self.spec.profile.phases[usize::from(order.index)].consumers {
+            Consumers::Running => self.consume(order, load).await,
+            Consumers::Paused | Consumers::Absent => self.build_backlog(order, load, emit).await,
+        }
+    }
+
+    async fn until_received(&self) {
+        self.pool.until_received().await;
+    }
+}
+
+impl<'a> QueuePhases<'a> {
+    pub(super) fn new(
+        pool: &'a WorkerPool,
+        topics: &'a [Arc<dyn Topic>],
+        plan: &'a Plan,
+        spec: &'a TrialConfig,
+        stop: &'a CancellationToken,
+    ) -> Self {
+        Self { pool, topics, plan, spec, stop, resumed: Cell::new(None), found: RefCell::default() }
+    }
+
+    pub(super) fn finish(self) -> Found {
+        self.found.into_inner()
+    }
+
+    /// A phase in which consumers receive. It times how they drain a backlog that was built on purpose.
+    async fn consume(&self, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>) -> PhaseEnd {
+        let resumed = Resumed { at: clock::now(), received_before: self.pool.received() };
+        let was_paused = self.pool.paused.send_replace(false);
+        if was_paused {
+            self.resumed.set(Some(resumed));
+        }
+        let mut load = pin!(load);
+        let mut parity = pin!(self.time_parity(order));
+        tokio::select! {
+            biased;
+            end = &mut load => {
+                if !end.is_followed {
+                    let _ = timeout(self.spec.profile.drain_deadline.0, parity).await;
+                    self.resumed.set(None);
+                }
+                end
+            }
+            () = &mut parity => load.await,
+        }
+    }
+
+    async fn time_parity(&self, order: &PhaseOrder) {
+        let Some(Resumed { at: resumed, received_before }) = self.resumed.get() else { return };
+        let live_per_s = self.plan.phases[usize::from(order.index)].mean_rate_per_s();
+        let (messages, at) = self.pool.wait_until_caught_up(received_before, live_per_s, self.stop).await;
+        self.resumed.set(None);
+        if let Some(backlog) = &mut self.found.borrow_mut().backlog {
+            backlog.time_to_parity_s = clock::seconds(at.saturating_sub(resumed));
+            #[expect(clippy::cast_precision_loss, reason = "a count of messages")]
+            let drained = messages as f64;
+            backlog.drain_per_s = drained / backlog.time_to_parity_s.max(1e-9);
+        }
+    }
+
+    /// A phase in which consumers receive nothing.
+    async fn build_backlog(
+        &self,
+        order: &PhaseOrder,
+        load: impl Future<Output = PhaseEnd>,
+        emit: &dyn Fn(Event),
+    ) -> PhaseEnd {
+        let profile = &self.spec.profile;
+        let phase = &profile.phases[usize::from(order.index)];
+        self.pool.paused.send_replace(true);
+        let is_full = Cell::new(false);
+        let prefetched = Cell::new(None);
+        let watch = async {
+            tokio::join!(
+                self.watch_for_full_queue(order, &is_full),
+                self.look_at_prefetch(order, &prefetched)
+            );
+            std::future::pending().await
+        };
+        let end = tokio::select! {
+            biased;
+            end = load => end,
+            never = watch => never,
+        };
+        if is_full.get() {
+            self.pool.paused.send_replace(true);
+            let doubt = if profile.has_faults() { ", unless a fault held the producers up" } else { "" };
+            let name = &phase.name;
+            let text = format!(
+                "phase {name}: the queue was full and took no more until consumers received again; it needs room for \
+                 the whole backlog{doubt}"
+            );
+            emit(Event::Warning { text });
+        }
+        let messages = self.pool.outstanding();
+        let build_s = clock::seconds(end.mark.sent_by.saturating_sub(order.start));
+        let mut found = self.found.borrow_mut();
+        found.backlog = Some(Backlog { messages, build_s, ..Backlog::default() });
+        found.built = Some((order.index.into(), self.pool.received()));
+        if let Some(text) = self.prefetch_warning(order, messages, prefetched.get()) {
+            emit(Event::Warning { text });
+        }
+        end
+    }
+
+    /// Keeps `is_full` up to date. Producers that are still blocked when their segment is over could never end, so then
+    /// the consumers must make room.
+    async fn watch_for_full_queue(&self, order: &PhaseOrder, is_full: &Cell<bool>) {
+        let mut before = None;
+        loop {
+            sleep(STUCK).await;
+            let progress = self.pool.progress_of_waiting_producers();
+            is_full.set(progress.is_some() && progress == before);
+            if is_full.get() && clock::now() >= order.end.min(order.halt.triggered_at()) {
+                self.pool.paused.send_replace(false);
+                return;
+            }
+            before = progress;
+        }
+    }
+
+    /// A paused consumer's client goes on fetching. That part of a backlog drains from memory, not from the server.
+    async fn look_at_prefetch(&self, order: &PhaseOrder, prefetched: &Cell<Option<u64>>) {
+        if self.may_prefetch(order) {
+            let ahead_ns = PREFETCH_LOOK_NS.min((order.planned_end - order.start) / 4);
+            sleep(Duration::from_nanos((order.planned_end - ahead_ns).saturating_sub(clock::now()))).await;
+            prefetched.set(drain::depth(self.topics).await.ok().and_then(|depth| depth.unacknowledged));
+        }
+    }
+
+    fn may_prefetch(&self, order: &PhaseOrder) -> bool {
+        self.spec.profile.phases[usize::from(order.index)].consumers == Consumers::Paused
+            && !self.spec.embedded
+    }
+
+    fn prefetch_warning(&self, order: &PhaseOrder, messages: u64, prefetched: Option<u64>) -> Option<String> {
+        let profile = &self.spec.profile;
+        let workload = &profile.workload;
+        let backlog = messages / u64::from(workload.groups);
+        let prefetch = profile.consumer().map_or(PREFETCH as u64, |consumer| consumer.prefetch().into());
+        let most = backlog.min(prefetch * u64::from(workload.consumers) * u64::from(workload.topics));
+        // A hundredth of the backlog does not change the time to drain it.
+        if !self.may_prefetch(order) || most * 100 <= backlog {
+            return None;
+        }
+        let held = match prefetched {
+            Some(held @ 1..) => format!("had prefetched {}", held.min(backlog)),
+            // A log's server does not know what its readers have buffered.
+            _ => "may have prefetched some".to_owned(),
+        };
+        let phase = &profile.phases[usize::from(order.index)].name;
+        Some(format!(
+            "phase {phase}: paused consumers {held} of the {backlog} waiting messages, which shortens the drain; \
+             consumers = \"absent\" leaves them all at the server"
+        ))
+    }
+}
