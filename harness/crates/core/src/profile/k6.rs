@@ -120,8 +120,10 @@ fn scenarios<'a>(options: &Table<'a>) -> Result<Vec<Scenario<'a>>, ProfileError>
 /// Sorts scenarios by start and rejects overlaps, because phases run one after another.
 fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, ProfileError> {
     scenarios.sort_by_key(|scenario| scenario.start);
-    let (mut end, mut last) = (Duration::ZERO, "");
-    for scenario in &scenarios {
+    let mut end = Duration::ZERO;
+    let mut last = String::new();
+    let mut last_model = None;
+    for scenario in &mut scenarios {
         if scenario.start < end {
             let message = format!(
                 "is {}, when scenario `{last}` runs until {}: phases follow one another, so start it then, or put \
@@ -131,12 +133,14 @@ fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, Pr
             );
             return Err(scenario.table.about("startTime", &message));
         }
-        if scenario.start > end {
-            let pause = Span(scenario.start - end);
+        let pause = Span(scenario.start - end);
+        if !pause.0.is_zero() && !scenario.keep_pause_before(pause, last_model) {
             let message = format!("leaves a pause of {pause}, which is left out: phases follow one another");
             scenario.table.remark("startTime", &message);
         }
-        (end, last) = (scenario.start + scenario.length, &scenario.name);
+        end = scenario.start + scenario.length;
+        last.clone_from(&scenario.name);
+        last_model = scenario.phases.last().map(|phase| phase.model);
     }
     Ok(scenarios)
 }

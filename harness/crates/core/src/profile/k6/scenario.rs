@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::profile::document::{Item, Table};
 use crate::profile::import::{closed_phase, open_phase, slug};
-use crate::profile::{Phase, ProfileError, RateShape};
+use crate::profile::{Model, Phase, ProfileError, RateShape};
 use crate::units::{Rate, Span};
 
 /// Scenario keys without effect here: they configure the script and how k6 stops it.
@@ -14,6 +14,7 @@ const WITHOUT_EFFECT: [&str; 6] = ["exec", "env", "tags", "options", "gracefulSt
 const RAMP_STEPS: u32 = 4;
 /// Replaces a rate of zero at the start or end of a ramp.
 const MIN_RATE_PER_S: f64 = 1.0 / 60.0;
+const SHORTEST_PHASE: Duration = Duration::from_millis(10);
 /// Leaves room for the stage's number within the 40 characters of a phase name.
 const NAME_LEN: usize = 32;
 
@@ -129,14 +130,20 @@ impl<'a> Scenario<'a> {
         let unit_s = self.unit_s()?;
         let per_s = |count: u32| Rate::per_second((f64::from(count) / unit_s).max(MIN_RATE_PER_S));
         let mut from = self.table.number("startRate")?.unwrap_or(0);
-        for (index, Stage { duration, target }) in self.stages()?.into_iter().enumerate() {
+        let stages = self.stages()?;
+        let last_with_load = stages.iter().rposition(|stage| stage.target > 0).unwrap_or(0);
+        for (index, Stage { duration, target }) in stages.into_iter().enumerate() {
             let rate = if from == target {
                 RateShape::Constant(per_s(target))
             } else {
                 RateShape::Ramp { from: per_s(from), to: per_s(target) }
             };
-            if from == 0 && target == 0 {
+            let is_pause = from == 0 && target == 0;
+            if is_pause && (self.phases.is_empty() || index > last_with_load) {
                 self.pause(duration);
+            } else if is_pause && !duration.0.is_zero() {
+                self.length += duration.0;
+                self.phases.push(idle_phase(&self.stage_name(index), duration));
             } else if !duration.0.is_zero() {
                 self.open(&self.stage_name(index), rate, duration)?;
             }
@@ -204,7 +211,16 @@ impl<'a> Scenario<'a> {
         self.phases.push(closed_phase(name, users, duration));
     }
 
-    /// Skips a stage without load, which a phase cannot express.
+    /// Begins it with a pause. Returns false, and leaves the pause out, if no backlog could carry over it.
+    pub(super) fn keep_pause_before(&mut self, pause: Span, earlier: Option<Model>) -> bool {
+        let is_kept = earlier == Some(Model::Open) && self.phases[0].model == Model::Open;
+        if is_kept {
+            self.phases.insert(0, idle_phase(&format!("{}-pause", slug(&self.name, NAME_LEN)), pause));
+        }
+        is_kept
+    }
+
+    /// Skips a stage without load, over which no backlog carries.
     fn pause(&mut self, duration: Span) {
         if !duration.0.is_zero() {
             self.length += duration.0;
@@ -241,6 +257,13 @@ impl<'a> Scenario<'a> {
         let stages = self.table.items("stages")?.into_iter().map(stage).collect::<Result<Vec<_>, _>>()?;
         if stages.is_empty() { Err(refuse()) } else { Ok(stages) }
     }
+}
+
+/// A pause between two open phases, in which the subject works off its backlog. A phase cannot have a rate of zero.
+fn idle_phase(name: &str, duration: Span) -> Phase {
+    let rate = RateShape::Constant(Rate::per_second(MIN_RATE_PER_S));
+    let duration = Span(duration.0.max(SHORTEST_PHASE));
+    Phase { measured: false, ..open_phase(name, rate, duration) }
 }
 
 /// The user counts that approximate a ramp. Each is the midpoint of its step, which preserves the average.

@@ -85,6 +85,31 @@ fn shortcuts_stand_for_one_scenario() {
 }
 
 #[test]
+fn open_stages_and_their_pauses_stay_on_one_clock() {
+    let text = r#"{ "thresholds": { "http_req_failed": ["rate<0.01"] }, "scenarios": {
+        "rush": { "executor": "ramping-arrival-rate", "startRate": 50, "stages": [
+            { "duration": "2s", "target": 0 }, { "duration": "3s", "target": 0 }, { "duration": "2s", "target": 50 } ] },
+        "calm": { "executor": "constant-arrival-rate", "rate": 5, "duration": "4s", "startTime": "12s" } } }"#;
+    let profile = imported(text).profile;
+    let phases: Vec<_> = profile
+        .phases
+        .iter()
+        .map(|phase| (&*phase.name, phase.duration.0.as_secs(), phase.measured))
+        .collect();
+    assert_eq!(
+        phases,
+        [
+            ("rush-1", 2, true),
+            ("rush-2", 3, false),
+            ("rush-3", 2, true),
+            ("calm-pause", 5, false),
+            ("calm", 4, true)
+        ]
+    );
+    assert_eq!((profile.segments().len(), profile.gates.len()), (1, 3));
+}
+
+#[test]
 fn options_are_read_as_people_write_them() {
     let text = "\u{feff}".to_owned()
         + "// the smoke test\n{\n\t\"vus\": 10.0, /* few\n users */\n\t'duration': '5s', // https://k6.io\n\t\"tags\": { \"url\": \

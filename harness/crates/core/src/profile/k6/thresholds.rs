@@ -63,8 +63,8 @@ fn phases<'s>(tags: &str, scenarios: &'s [Scenario<'_>]) -> Option<Vec<&'s str>>
             _ => return None,
         }
     }
-    let phases: Vec<_> =
-        chosen.iter().flat_map(|s| s.phases.iter().map(|phase| phase.name.as_str())).collect();
+    let measured = chosen.iter().flat_map(|scenario| &scenario.phases).filter(|phase| phase.measured);
+    let phases: Vec<_> = measured.map(|phase| phase.name.as_str()).collect();
     (!phases.is_empty()).then_some(phases)
 }
 
