@@ -1,7 +1,7 @@
 //! A server's TLS certificate, reloaded when its files change.
 //!
 //! Handshakes trigger the check, at most once a second, so a new certificate needs no restart and no background task.
-//! An unusable certificate is an error at startup. On reload it is logged, and the previous one stays in use. From two
+//! An unusable or missing certificate is an error at startup. On reload it is logged, and the previous one stays in use. From two
 //! weeks before expiry the log warns once a day, and [`Certificate::show`] exports the expiry as a metric.
 
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ struct Loaded {
 #[derive(Debug)]
 struct LastCheck {
     at: Instant,
-    contents: [Vec<u8>; 2],
+    contents: Result<[Vec<u8>; 2], CertificateError>,
     warned: Option<Instant>,
 }
 
@@ -79,7 +79,7 @@ impl Certificate {
         let files = Files { chain: chain.to_owned(), key: key.to_owned(), authority };
         let contents = files.read()?;
         let current = RwLock::new(files.parse(&contents)?);
-        let last_check = Mutex::new(LastCheck { at: Instant::now(), contents, warned: None });
+        let last_check = Mutex::new(LastCheck { at: Instant::now(), contents: Ok(contents), warned: None });
         let certificate = Self { files, current, last_check };
         certificate.warn_of_expiry(&mut certificate.last_check.lock());
         Ok(Arc::new(certificate))
@@ -107,10 +107,9 @@ impl Certificate {
             return;
         }
         last_check.at = Instant::now();
-        // A file may be missing while it is replaced. The next check tries again.
-        let Ok(contents) = self.files.read() else { return };
+        let contents = self.files.read();
         if contents != last_check.contents {
-            match self.files.parse(&contents) {
+            match contents.clone().and_then(|contents| self.files.parse(&contents)) {
                 Ok(new) => {
                     tracing::info!(file = %self.files.chain.display(), until = date(new.ends), "new certificate");
                     *self.current.write() = new;
