@@ -69,6 +69,45 @@ async fn timed_a_dead_leader_is_replaced_within_a_few_election_timeouts() {
     assert!(median <= median_max && most <= most_max, "{gaps:?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopping_leader_hands_over_to_a_member_that_is_alive() {
+    let mut cluster = Cluster::start(5, &["--election-ms=2000"]).await;
+    let old = cluster.leader().await;
+    cluster.write(Method::PUT, "/kv/before", "x").await;
+    let mut live: Vec<_> = (0..5).filter(|member| *member != old).collect();
+    // Both have all of the log, and one of them wins any tie by name.
+    cluster.kill(live.remove(3));
+    cluster.kill(live.remove(0));
+    cluster.stop(old).await;
+    // Two of five cannot elect anybody, so only a hand-over can have made a new leader.
+    let mut roles = Vec::new();
+    for member in live {
+        roles.push(cluster.json(member, "/raft/state").await.unwrap()["role"].clone());
+    }
+    assert!(roles.contains(&"leader".into()), "{roles:?}: {}", cluster.log_of(old));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a calm machine"]
+async fn timed_a_rolling_restart_needs_no_election_timeout() {
+    let mut cluster = Cluster::start(3, &["--election-ms=2000"]).await;
+    let mut gaps = Vec::new();
+    for _ in 0..long_form().unwrap_or(5) {
+        let leader = cluster.leader().await;
+        let began = Instant::now();
+        cluster.signal(leader, "TERM");
+        gaps.push(first_write(&cluster, &others(leader), began).await);
+        cluster.until_ended(leader).await;
+        cluster.spawn(leader);
+        cluster.wait_until_whole(leader).await;
+    }
+    gaps.sort_unstable();
+    let median = gaps[gaps.len() / 2];
+    eprintln!("from SIGTERM to a write at the next leader: median {median:?} of {gaps:?}");
+    let median_max = if long_form().is_some() { Duration::from_millis(50) } else { ELECTION };
+    assert!(median < median_max, "{gaps:?}");
+}
+
 /// Mean time to write and flush the log, as one member measured it.
 async fn flush_time(cluster: &Cluster, member: usize) -> Duration {
     let sum = cluster.metric(member, "raft_log_flush_seconds_sum").await.unwrap();

@@ -186,8 +186,10 @@ impl KvServer {
         self.address
     }
 
-    /// Stops accepting requests, finishes those in flight and closes the log, within ten seconds.
+    /// Stops accepting requests, finishes those in flight and closes the log, within ten seconds. A leader first hands
+    /// over to another member.
     pub async fn shutdown(mut self) {
+        self.kv.node().hand_over().await;
         self.stop.cancel();
         let ended = async { while self.listeners.join_next().await.is_some() {} };
         // Dropping the set aborts the remaining tasks.

@@ -37,6 +37,7 @@ mod config;
 pub(crate) mod exclusion;
 mod force_new_cluster;
 pub mod forward;
+mod hand_over;
 pub(crate) mod leader_liveness;
 mod member_names;
 mod membership;

@@ -74,6 +74,28 @@ impl<M: Machine> Node<M> {
         ended(self.begin(|this| async move { this.remove(node).await })?).await
     }
 
+    /// Checks that these voters could be removed now, and changes nothing.
+    ///
+    /// # Errors
+    /// [`MembershipError::Unreachable`] if no majority that answers would remain.
+    #[doc(hidden)]
+    pub async fn check_removal(&self, voters: BTreeSet<NodeId>) -> Change {
+        if self.status().members.iter().all(|member| !member.voter || voters.contains(&member.node)) {
+            return Err(MembershipError::Unreachable("no voter would remain".into()));
+        }
+        self.must_keep_majority(&ChangeMembers::RemoveVoters(voters)).await
+    }
+
+    /// The members that have acknowledged this node as their leader within the last election timeout.
+    #[doc(hidden)]
+    pub fn followers(&self) -> BTreeSet<NodeId> {
+        let status = self.status();
+        let since = BootInstant::now().before(self.election_timeout);
+        let acks = self.network.quorum_acks();
+        let members = status.members.iter().map(|member| member.node);
+        members.filter(|member| acks.has_acknowledged(*member, status.term, since)).collect()
+    }
+
     /// Completes a change that was left in joint consensus, if there is one.
     pub(super) fn finish_change(self: &Arc<Self>) {
         let halfway = {
@@ -215,6 +237,7 @@ impl<M: Machine> Node<M> {
             _ => {}
         }
         configs.push(after);
+        self.raft.trigger().heartbeat().await.map_err(|_| MembershipError::NotLeader(None))?;
 
         let status = self.status();
         let acks = self.network.quorum_acks();
