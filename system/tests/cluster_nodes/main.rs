@@ -16,6 +16,7 @@ mod order;
 mod processes;
 mod program;
 mod released;
+mod removals;
 mod security;
 mod storm;
 mod support;

@@ -18,7 +18,7 @@ async fn members_that_have_all_moved_find_each_other() {
     let known = [moved[0].http.clone()];
     moved[1].start(directory.path(), &known);
     eventually("it answers, and is not ready without a leader", async || {
-        moved[1].not_ready().await.is_some_and(|why| why.contains("nodes"))
+        moved[1].not_ready().await.is_some_and(|why| why.contains("knows no leader"))
     })
     .await;
     moved[2].start(directory.path(), &known);

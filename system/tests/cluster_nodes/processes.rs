@@ -11,8 +11,8 @@ use std::{
 
 use serde_json::Value;
 
-use crate::common::{ChildProcess, free_port};
-use crate::support::{HEALTH, PATIENCE, ask_at, eventually};
+use crate::common::{ChildProcess, free_port, wait_for};
+use crate::support::{HEALTH, PATIENCE, ask_at, eventually, status_of};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first line of each start in a node's log.
@@ -131,6 +131,12 @@ impl Process {
         matches!(put.await, Ok(Ok((head, _))) if head.contains(" 200 "))
     }
 
+    /// Asks this node to remove a member, and returns the status code.
+    pub(crate) async fn remove(&self, member: &Self) -> String {
+        let body = format!(r#"{{"node_id":"{}"}}"#, member.id());
+        status_of(&ask_at(&self.http, "POST", "/remove-node", "", &body).await.unwrap().0)
+    }
+
     /// The node's view of the cluster: member ids and partition assignment.
     pub(crate) async fn view(&self) -> Option<(BTreeSet<String>, Value)> {
         let shown = self.json("/cluster").await?;
@@ -138,6 +144,15 @@ impl Process {
         let ids = nodes.iter().filter_map(|node| node["id"].as_str().map(str::to_owned)).collect();
         Some((ids, shown["cluster"]["partition_map"]["partitions"].clone()))
     }
+}
+
+/// Waits until one of the nodes at these positions leads, and returns its position.
+pub(crate) async fn leader_among(nodes: &[Process], positions: &[usize]) -> usize {
+    wait_for("a leader", PATIENCE, async || {
+        let leader = nodes[positions[0]].json("/consensus/leader").await?;
+        positions.iter().copied().find(|position| leader["leader_id"] == nodes[*position].id())
+    })
+    .await
 }
 
 /// Whether each partition has min(3, members) distinct members.

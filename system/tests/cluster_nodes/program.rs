@@ -187,8 +187,10 @@ async fn a_node_that_was_removed_while_it_was_paused_is_not_ready() {
     let (head, answer) = ask_at(&leads.http, "POST", "/remove-node", "", &body).await.unwrap();
     assert!(head.contains(" 200 "), "{head}{answer}");
     victim.resume();
-    eventually("the removed node says that it is not ready", async || victim.not_ready().await.is_some())
-        .await;
+    eventually("the removed node says why it is not ready", async || {
+        victim.not_ready().await.is_some_and(|why| why.contains("was removed from the cluster"))
+    })
+    .await;
     eventually("the others are two and ready", async || {
         leads.json("/ready").await.is_some_and(|ready| ready["nodes"] == 2)
     })

@@ -1,5 +1,5 @@
-//! A storm on real processes: nodes are killed, paused and started again while values are written; in the
-//! end all agree, and nothing acknowledged is lost.
+//! A storm on real processes: nodes are killed, paused and started again while values are written and
+//! members are removed; in the end all agree, and nothing acknowledged is lost.
 //!
 //! `QUEUEBENCH_STORM_SECONDS=300` runs the long form, `QUEUEBENCH_STORM_SEED=n` the same faults again, and
 //! `QUEUEBENCH_STORM_KEEP=1` keeps logs and data.
@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::{
     common::wait_for,
     order,
-    processes::{Process, agree},
+    processes::{Process, agree, leader_among},
     support::{HEALTH, PATIENCE, eventually},
 };
 
@@ -108,6 +108,7 @@ async fn fault(
     for victim in &victims {
         if paused { nodes[*victim].pause() } else { nodes[*victim].kill() }
     }
+    let removed = remove_a_survivor(nodes, &victims, random).await;
     writer.write_until(nodes, Instant::now() + lasts).await;
     for victim in &victims {
         if paused {
@@ -117,8 +118,34 @@ async fn fault(
             nodes[*victim].start(directory, &known);
         }
     }
+    if let Some(removed) = removed {
+        // A member that was removed on purpose stays out until it is restarted.
+        let known = others(nodes, nodes[removed].number);
+        nodes[removed].kill();
+        nodes[removed].start(directory, &known);
+    }
     let took = agree(nodes, directory).await;
-    format!("{} {victims:?} for {lasts:?}, agreed {took:?} later", if paused { "paused" } else { "killed" })
+    let fault = if paused { "paused" } else { "killed" };
+    format!("{fault} {victims:?} for {lasts:?}, removed {removed:?}, agreed {took:?} later")
+}
+
+/// Asks for the removal of a live member right after a fault, and returns that member unless the leader refused.
+async fn remove_a_survivor(nodes: &[Process], victims: &[usize], random: &mut impl Rng) -> Option<usize> {
+    let survivors: Vec<_> = (0..nodes.len()).filter(|position| !victims.contains(position)).collect();
+    let offset = random.random_range(1..survivors.len());
+    let leader = leader_among(nodes, &survivors).await;
+    let member = *survivors.iter().cycle().skip_while(|position| **position != leader).nth(offset).unwrap();
+    match nodes[leader].remove(&nodes[member]).await.as_str() {
+        "200" => {
+            let (members, _) = nodes[leader].view().await.unwrap();
+            let live = survivors.iter().filter(|position| members.contains(&nodes[**position].id())).count();
+            assert!(live * 2 > members.len(), "only {live} of {members:?} answer after a removal");
+            Some(member)
+        }
+        "409" => None,
+        // The leader has changed meanwhile, so the outcome may be unknown.
+        _ => Some(member),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

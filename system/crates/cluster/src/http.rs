@@ -234,7 +234,13 @@ async fn starting(path: &str) -> Response {
     let unavailable = StatusCode::SERVICE_UNAVAILABLE;
     let mut answer = match path {
         "/health" => query::health().await,
-        "/ready" => json_with(unavailable, json!({ "ready": false, "message": "cluster not ready" })),
+        "/ready" => {
+            let reason = "this node is starting";
+            json_with(
+                unavailable,
+                json!({ "ready": false, "message": "cluster not ready", "reason": reason }),
+            )
+        }
         _ => ([(header::RETRY_AFTER, "1")], text(unavailable, "this node is starting\n")).into_response(),
     };
     // Raft id 0 matches no member, so health probes keep failing until the node has started.

@@ -63,7 +63,7 @@ use queuebench_service::listen::listen_at;
 /// How long a change may take.
 pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 const ABANDON_TIMEOUT: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -106,6 +106,8 @@ pub(super) struct Inner {
     pub(super) client: PeerClient,
     pub(super) incarnation: u64,
     pub(super) joining: Mutex<BTreeSet<u64>>,
+    /// Held from the check of a removal until it is applied, so that the next check sees it.
+    removing: tokio::sync::Mutex<()>,
     /// HTTP addresses, by Raft id, that members announced while there was no leader.
     learned_addrs: Mutex<BTreeMap<u64, String>>,
     /// Whether a leader has confirmed since the start that this node is up to date.
@@ -209,6 +211,7 @@ impl ClusterKit {
             certificate: tls.map(|tls| tls.certificate),
             incarnation: uuid::Uuid::new_v4().as_u64_pair().0 >> 1,
             joining: Mutex::default(),
+            removing: tokio::sync::Mutex::default(),
             learned_addrs: Mutex::default(),
             caught_up: AtomicBool::new(false),
             joined: AtomicBool::new(false),
@@ -261,7 +264,10 @@ impl ClusterKit {
 
     /// Stops this node within ten seconds without leaving the cluster, and writes the export file a last time. Hooks
     /// receive their queued events for at most [`HOOKS_TIMEOUT`], and the rest after the next start. Idempotent.
+    ///
+    /// A leader first hands over to another member.
     pub async fn stop(&self) {
+        self.0.raft.hand_over().await;
         self.0.stop.cancel();
         self.0.tasks.close();
         self.0.raft.shutdown(STOP_TIMEOUT).await;
@@ -304,6 +310,7 @@ impl ClusterKit {
     ///
     /// When the removal fails. The node then keeps running.
     pub async fn leave(&self) -> Result<(), ChangeError> {
+        self.0.raft.hand_over().await;
         let id = self.node_id().clone();
         self.remove(RemoveNode::new(id, LeaveReason::GracefulShutdown)).await?;
         let mine = self.0.raft.identity().node();
@@ -396,13 +403,15 @@ impl Inner {
         self.unlisted.load(Ordering::Relaxed) || self.replaced.load(Ordering::Relaxed)
     }
 
-    /// Raft ids of this node and of the members whose last probe succeeded.
+    /// Raft ids of this node, of the members whose last probe succeeded, and of its followers. Nobody probes a removed
+    /// member, but its vote counts until it is removed too.
     pub(super) fn answering(&self) -> BTreeSet<u64> {
+        let followers = self.raft.followers();
         let watch = self.watch.lock();
         self.machine.read(|state| {
             let answers = |id: &NodeId| *id == self.settings.node.id || watch.answers(id);
             let members = state.members().iter().filter(|(id, _)| answers(id));
-            members.map(|(_, record)| record.member.raft_id).collect()
+            members.map(|(_, record)| record.member.raft_id).chain(followers).collect()
         })
     }
 

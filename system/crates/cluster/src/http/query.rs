@@ -27,7 +27,7 @@ pub(super) async fn health() -> Response {
     json(&StatusBody { success: true, message: "healthy".to_owned(), data: None })
 }
 
-/// The `/ready` body of a node that knows why it is not ready.
+/// The `/ready` body of a node that is not ready.
 #[derive(Serialize)]
 struct NotReady {
     #[serde(flatten)]
@@ -36,17 +36,15 @@ struct NotReady {
 }
 
 pub(super) async fn ready(State(kit): State<ClusterKit>) -> Response {
-    let mut readiness = kit.readiness();
-    let mut reason = kit.0.raft.refusal().or_else(|| kit.read(missing_members));
-    if readiness.ready && !kit.0.raft.reaches_majority().await {
-        readiness = readiness.denied();
-        reason = Some("no majority of the members confirms the leader".to_owned());
-    }
-    let status = if readiness.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    match reason {
-        Some(reason) => json_with(status, NotReady { readiness, reason }),
-        None => json_with(status, readiness),
-    }
+    let readiness = kit.readiness();
+    let reason = if !readiness.ready {
+        kit.why_not_ready(&readiness)
+    } else if kit.0.raft.reaches_majority().await {
+        return json(&readiness);
+    } else {
+        "no majority of the members confirms the leader".to_owned()
+    };
+    json_with(StatusCode::SERVICE_UNAVAILABLE, NotReady { readiness: readiness.denied(), reason })
 }
 
 fn cache_fields(version: u64) -> [(header::HeaderName, String); 2] {

@@ -13,10 +13,10 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join};
 use tracing::info;
 
-use super::{CHANGE_TIMEOUT, ClusterKit, RETRY_PAUSE, watcher};
+use super::{CHANGE_TIMEOUT, ClusterKit, RETRY_PAUSE};
 use crate::{
     bytes64::Base64Bytes,
     changes::RebalancePlan,
@@ -24,10 +24,9 @@ use crate::{
     error::ChangeError,
     machine::decode,
     name::{NodeId, check_key},
-    reconcile::can_spare,
     state::MAX_VALUE_BYTES,
 };
-use queuebench_raft::node::{WriteError, forward::Forwarded};
+use queuebench_raft::node::{MembershipError, WriteError, forward::Forwarded};
 
 impl ClusterKit {
     /// Sets one value; the last writer wins.
@@ -249,13 +248,14 @@ impl ClusterKit {
     }
 
     async fn propose(&self, mut operation: Operation) -> Result<CommandOutput, ChangeError> {
-        if let Operation::RemoveNode(remove) = &operation
-            && self.check_spare(&remove.id).is_err()
-        {
-            // A member that was never probed counts as unresponsive. Probe all members, then check again.
-            watcher::round(self, self.0.settings.options.health.timeout).await;
-            self.check_spare(&remove.id)?;
-        }
+        let _one_removal = match &operation {
+            Operation::RemoveNode(remove) => {
+                let turn = self.0.removing.lock().await;
+                self.check_removal(&remove.id).await?;
+                Some(turn)
+            }
+            _ => None,
+        };
         // There is no leader time until this node has announced its term, which it is about to do.
         let term = self.0.raft.status().term;
         let now = self.0.leader_time(term).ok_or(ChangeError::NoLeader)?;
@@ -276,11 +276,26 @@ impl ClusterKit {
         Ok(decode(&answer).map_err(|error| ChangeError::Unknown(error.to_string()))??)
     }
 
-    fn check_spare(&self, id: &NodeId) -> Result<(), ChangeError> {
+    /// Asks Raft whether it could take the member's vote away. Health probes cannot tell: the last one may be older than
+    /// the death of another member.
+    async fn check_removal(&self, id: &NodeId) -> Result<(), ChangeError> {
+        // Until a new leader has announced its term, its list of members may be out of date.
+        self.0.leader_time(self.term()).ok_or(ChangeError::NoLeader)?;
         let vote = self.read(|state| state.raft_id_of(id)).ok_or_else(|| Refusal::UnknownNode(id.clone()))?;
-        let (voters, answering) = (self.0.voters(), self.0.answering());
-        let spare = !voters.contains(&vote) || can_spare(vote, &voters, &answering);
-        spare.then_some(()).ok_or_else(|| ChangeError::Majority(id.clone()))
+        let mut leaving = self.0.voters();
+        if !leaving.contains(&vote) {
+            return Ok(());
+        }
+        // Members that were removed a moment ago are about to lose their votes too.
+        self.read(|state| {
+            leaving.retain(|voter| *voter == vote || state.node_with_raft_id(*voter).is_none())
+        });
+        let raft = &self.0.raft;
+        let checked = try_join(raft.check_removal([vote].into()), raft.check_removal(leaving)).await;
+        checked.map(drop).map_err(|error| match error {
+            MembershipError::NotLeader(_) => ChangeError::NoLeader,
+            _ => ChangeError::Majority(id.clone()),
+        })
     }
 }
 

@@ -34,7 +34,7 @@ use crate::{
     state::State,
     status::{HealthStatus, Metrics, NodeHealth},
     topology::{Topology, TopologyRef},
-    view::{Cluster, PartitionMap, PartitionStats, Readiness, Show},
+    view::{Cluster, PartitionMap, PartitionStats, Readiness, Show, missing_members},
 };
 use queuebench_raft::node::{ReadPolicy, Role};
 
@@ -356,6 +356,35 @@ impl ClusterKit {
         let takes_part =
             !self.0.is_excluded() && self.0.raft.leader().is_some() && self.0.raft.refusal().is_none();
         if takes_part { readiness } else { readiness.denied() }
+    }
+
+    /// Why [`ClusterKit::readiness`] gave this denial.
+    pub(crate) fn why_not_ready(&self, readiness: &Readiness) -> String {
+        if let Some(reason) = self.0.raft.refusal().or_else(|| self.read(missing_members)) {
+            return reason;
+        }
+        let id = self.node_id();
+        let is_member = self.read(|state| state.members().contains_key(id));
+        let has_departed = self.read(|state| state.departed().contains_key(id));
+        let known = &self.0.settings.options.join_addrs;
+        if self.0.replaced.load(Ordering::Relaxed) {
+            format!("another machine has joined under the id {id}")
+        } else if self.0.is_excluded() || has_departed && !is_member {
+            "this node was removed from the cluster".to_owned()
+        } else if !is_member && !known.is_empty() {
+            format!("this node has not joined a cluster yet; it asks {}", known.join(", "))
+        } else if !is_member {
+            "this node has not founded or joined a cluster yet".to_owned()
+        } else if self.0.raft.leader().is_none() {
+            "this node knows no leader; an election needs a majority of the members".to_owned()
+        } else if readiness.partitions == 0 {
+            "the leader has not assigned the partitions yet".to_owned()
+        } else if readiness.valid_partitions < readiness.partitions {
+            let waiting = readiness.partitions - readiness.valid_partitions;
+            format!("{waiting} partitions still name a removed member, and wait for a rebalance")
+        } else {
+            "this node has only just found its leader".to_owned()
+        }
     }
 
     /// This node's health.
