@@ -182,7 +182,7 @@ fn print_table(options: &Options, subject: &Subject) -> Result<()> {
 }
 
 fn print_end(options: &Options, subject: &Subject) -> Result<()> {
-    let curve = Curve::of(&subject.decode().curve.steps);
+    let curve = Curve::reported(&subject.decode().curve);
     let kept = curve.last_kept().context("the server kept up with no rate")?.offered_per_s;
     let behind = curve.first_behind().context("the curve has no end")?.offered_per_s;
     let capacity = options.capacity_per_s();

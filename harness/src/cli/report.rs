@@ -182,7 +182,7 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<bool> {
     {
         say(&difference);
     }
-    folder.write_record(&run)?;
+    folder.write_concluded_record(&run)?;
     let failed: IndexSet<_> =
         results.iter().filter(|result| !result.holds).map(|result| &result.gate).collect();
     if !failed.is_empty() {
@@ -220,6 +220,6 @@ fn forget(gates: &[String], folder: &RunFolder) -> anyhow::Result<()> {
     }
     let verdict = if run.gates.iter().all(|result| result.holds) { "passed" } else { "failed" };
     run.verdicts.gate = (!run.gates.is_empty()).then(|| verdict.to_owned());
-    folder.write_record(&run)?;
+    folder.write_concluded_record(&run)?;
     Ok(())
 }

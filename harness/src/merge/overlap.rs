@@ -38,6 +38,8 @@ impl Overlap {
                 self.earliest_and_latest.get(&phase.name).map_or(0.0, |(earliest, latest)| latest - earliest);
             if apart_s > APART_SHARE_MAX * (phase.end_s - phase.start_s) {
                 phase.load_verdict = LoadVerdict::GeneratorLimited;
+                // It would show a load that never ran together.
+                phase.timeline = None;
                 warnings.push(format!(
                     "By their machines' clocks, the shards began phase {} {apart_s:.1} s apart, so the subject did not \
                      get the planned load. Rates cover the time from the first start to the last end. With --on, \

@@ -12,6 +12,11 @@ use crate::liar::{Liar, Lie};
 
 /// The outcome, and the number of injected faults.
 pub(crate) fn trial(lie: Lie, profile: &str) -> (TrialOutcome, u64) {
+    trial_as(lie, profile, true)
+}
+
+/// The same. Unless it is `embedded`, the queue passes for a server.
+pub(crate) fn trial_as(lie: Lie, profile: &str, embedded: bool) -> (TrialOutcome, u64) {
     let profile = Arc::new(Profile::parse(profile, "test").expect("the profile is right"));
     let spec = TrialSpec {
         subject: "liar".to_owned(),
@@ -23,7 +28,7 @@ pub(crate) fn trial(lie: Lie, profile: &str) -> (TrialOutcome, u64) {
         first_topic: 0,
         trial_id: 99,
         message_ids: MessageIds::Unique,
-        embedded: true,
+        embedded,
     };
     let plan = Arc::new(Plan::new(&profile, spec.seed, spec.shard).expect("the plan needs no files"));
     let liar = Arc::new(Liar::new(lie));

@@ -74,6 +74,15 @@ fn every_duplicate_is_counted() {
 }
 
 #[test]
+fn a_message_that_reaches_two_consumers_counts_once_in_the_figures() {
+    let profile = PROFILE.replace("consumers = 1", "consumers = 4").replace("20k/s", "2k/s");
+    let (outcome, _) = common::trial_as(Lie::DuplicateLate { every: 2 }, &profile, false);
+    let phase = &outcome.trial.phases[0];
+    assert_eq!((outcome.trial.delivery.duplicated, phase.end_to_end_us.count), (1_000, 2_000));
+    assert!(phase.received_per_s < 2_001.0, "{}", phase.received_per_s);
+}
+
+#[test]
 fn a_duplicate_that_comes_after_everything_else_is_counted() {
     let (delivery, told) = caught(Lie::DuplicateLate { every: 20_000 });
     assert_eq!((told, counts(&delivery)), (1, [0, 1, 0, 0, 0, 0]));

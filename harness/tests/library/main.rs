@@ -17,6 +17,7 @@ mod broker;
 mod calls;
 mod guest;
 mod handler;
+mod keeping_up;
 mod messages;
 mod operation;
 mod own_client;

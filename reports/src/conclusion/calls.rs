@@ -54,7 +54,7 @@ impl Calls {
     fn with_warm_up(trial: &Trial, phase: &Phase) -> Self {
         let phases = || trial.phases.iter().filter(|other| !other.measured).chain([phase]);
         let failed = phases().map(|phase| phase.errors + phase.unknown).sum();
-        Self { failed, all: failed + phases().map(|phase| phase.response_us.count).sum::<u64>() }
+        Self { failed, all: phases().map(Phase::ended).sum() }
     }
 
     fn figure(&self, metric: Metric) -> f64 {

@@ -225,7 +225,9 @@ impl<'r> Question<'r> {
             WarningCode::RareStalls if self.has_limit && subject?.hold.as_ref().is_none() => {
                 "Add `--hold 2m` to measure across the stalls."
             }
-            WarningCode::OfferedRateNotReached if fell_behind(subject?, &self.steady_phase()?) => LOWER_RATE,
+            WarningCode::OfferedRateNotReached if fell_behind(run, subject?, &self.steady_phase()?) => {
+                LOWER_RATE
+            }
             WarningCode::ConsumersFellBehind if is_about(&self.steady_phase()?) => LOWER_RATE,
             WarningCode::PacedOtherwise => {
                 "Measure the baseline again, with this version and the same `pacing_slack`."

@@ -36,6 +36,20 @@ pub(crate) struct SubjectCurve {
     pub(crate) holds: Vec<RateStep>,
     pub(crate) ended_early: Option<String>,
     pub(crate) conditions: Conditions,
+    /// The queues that it writes to, if it is a composite.
+    children: Vec<String>,
+}
+
+/// What a composite costs beside its children, which the run also measured alone.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Price<'c> {
+    pub(crate) composite: &'c str,
+    /// The lowest rate that all of them kept up with.
+    pub(crate) rate_per_s: f64,
+    /// The child with the lowest p95 at that rate, and the composite's p95 as a multiple of it.
+    pub(crate) fastest: (&'c str, f64),
+    /// The child that carries the least, and the composite's throughput as a share of it.
+    pub(crate) weakest: (&'c str, f64),
 }
 
 /// Subjects that may be ranked against each other.
@@ -59,7 +73,7 @@ impl Curves {
         let curve = |subject: &Subject| SubjectCurve {
             holds: subject.curve.holds.clone(),
             ended_early: subject.curve.ended_early.clone(),
-            ..SubjectCurve::new(subject, Curve::of(&subject.curve.steps).without_tries())
+            ..SubjectCurve::new(subject, Curve::reported(&subject.curve))
         };
         Self::ranked(run.subjects.iter().map(curve).collect(), run.counted())
     }
@@ -67,7 +81,10 @@ impl Curves {
     fn ranked(mut subjects: Vec<SubjectCurve>, counted: Counted) -> Option<Self> {
         subjects.retain(|subject| !subject.curve.points.is_empty() || subject.ended_early.is_some());
         let mut groups: Vec<Vec<&SubjectCurve>> = Vec::new();
-        for subject in subjects.iter().filter(|subject| !subject.curve.points.is_empty()) {
+        // A composite is no rival of its own children.
+        let is_rival =
+            |subject: &&SubjectCurve| !subject.curve.points.is_empty() && subject.price(&subjects).is_none();
+        for subject in subjects.iter().filter(is_rival) {
             match groups.iter_mut().find(|group| group[0].conditions.ranks_with(&subject.conditions)) {
                 Some(group) => group.push(subject),
                 None => groups.push(vec![subject]),
@@ -87,6 +104,10 @@ impl Curves {
 
     pub(crate) fn subject(&self, name: &str) -> Option<&SubjectCurve> {
         self.subjects.iter().find(|subject| subject.name == name)
+    }
+
+    pub(crate) fn prices(&self) -> impl Iterator<Item = Price<'_>> {
+        self.subjects.iter().filter_map(|subject| subject.price(&self.subjects))
     }
 
     /// The points of all subjects.
@@ -148,7 +169,32 @@ impl SubjectCurve {
     fn new(subject: &Subject, curve: Curve) -> Self {
         // A curve has no faults, so no phase is named.
         let conditions = Conditions::of(subject, "");
-        Self { name: subject.name.clone(), curve, holds: Vec::new(), ended_early: None, conditions }
+        let holdings = subject.trials.iter().take(1).flat_map(|trial| &trial.holdings);
+        let children = holdings.map(|holding| holding.child.clone()).collect();
+        Self { name: subject.name.clone(), curve, holds: Vec::new(), ended_early: None, conditions, children }
+    }
+
+    /// `None` unless it is a composite whose children are among `all`.
+    fn price<'c>(&'c self, all: &'c [Self]) -> Option<Price<'c>> {
+        let find = |name: &String| all.iter().find(|subject| subject.name == *name);
+        let children: Vec<&Self> = self.children.iter().map(find).collect::<Option<_>>()?;
+        let p95_us = |subject: &Self, per_s: f64| {
+            Some(subject.curve.at(per_s).filter(|point| point.kept_up())?.p95_us()?.median)
+        };
+        let is_shared =
+            |per_s: &f64| children.iter().chain([&self]).all(|subject| p95_us(subject, *per_s).is_some());
+        let rate_per_s = self.curve.points.iter().map(|point| point.offered_per_s).find(is_shared)?;
+        let against_least = |figure: &dyn Fn(&Self) -> Option<f64>| {
+            let of_children = children.iter().filter_map(|child| Some((child.name.as_str(), figure(child)?)));
+            let (name, least) = of_children.min_by(|a, b| a.1.total_cmp(&b.1))?;
+            Some((name, figure(self)? / least))
+        };
+        Some(Price {
+            composite: &self.name,
+            rate_per_s,
+            fastest: against_least(&|subject| p95_us(subject, rate_per_s))?,
+            weakest: against_least(&|subject| Some(subject.curve.last_kept()?.offered_per_s))?,
+        })
     }
 }
 
@@ -166,6 +212,8 @@ impl Serialize for SubjectCurve {
         json!({
             "name": self.name,
             "kept_up_to_per_s": self.curve.last_kept().map(|point| point.offered_per_s),
+            "kept_up_for_s": self.curve.lasted().map(|check| check.length_s),
+            "kept_up_p95_us": self.curve.last_kept().map(|point| point.median(|step| step.p95_us)),
             "falls_behind_between_per_s": self.curve.end_per_s(),
             "held_per_s": self.holds.last().filter(|hold| hold.kept_up).map(|hold| hold.offered_per_s),
             "ended_early": self.ended_early,
@@ -209,7 +257,7 @@ impl Sweep {
             // A promise that broke at one rate keeps the subject out of the ranking at all of them.
             let worst =
                 runs().filter_map(|run| run.run.subject(name)).max_by_key(|subject| subject.outcome())?;
-            subjects.push(SubjectCurve::new(worst, Curve::of(&steps)));
+            subjects.push(SubjectCurve::new(worst, Curve::of(&steps).decided()));
         }
         Curves::ranked(subjects, runs().next()?.counted)
     }

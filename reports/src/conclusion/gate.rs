@@ -5,6 +5,7 @@
 //! - `kafka.steady.response_p95_us < 5ms`
 //! - `*.steady.throughput_per_s >= 2000`
 //! - `*.steady.error_share < 1%`
+//! - `*.sale.kept_up == 1`
 //! - `*.delivery.lost == 0` (the ledger over all trials of all stages)
 //! - `nats.steady.response_p95_us <= 1.1x baseline` (against another run)
 //!
@@ -15,7 +16,7 @@ use std::{fmt, str::FromStr};
 
 use queuebench_model::{
     Holding, Metric, Subject,
-    condition::{self, Condition, LedgerCount, Limit, Operator, Target},
+    condition::{self, Condition, KEPT_UP, LedgerCount, Limit, Operator, Target},
     recovery::may_hide_outage,
 };
 
@@ -203,7 +204,7 @@ impl Gate {
         let mut named = subjects.iter();
         let matches = match &self.target {
             Target::Delivery(subject, _) => named.any(|name| matches_name(subject, name)),
-            Target::Phase(pair, _) => {
+            Target::Phase(pair, _) | Target::KeptUp(pair) => {
                 named.any(|name| phases.iter().any(|phase| matches_pair(pair, name, phase)))
             }
         };
@@ -219,12 +220,12 @@ impl Gate {
         matches!(self.limit, Limit::Baseline(_))
     }
 
-    /// The metric that it limits; `None` for a count of the ledger.
+    /// The metric that it limits; `None` for a count of the ledger, and for `kept_up`.
     #[doc(hidden)]
     pub fn metric(&self) -> Option<Metric> {
         match self.target {
             Target::Phase(_, metric) => Some(metric),
-            Target::Delivery(..) => None,
+            Target::Delivery(..) | Target::KeptUp(_) => None,
         }
     }
 
@@ -288,11 +289,34 @@ impl Gate {
                     results.push(self.judge(subject, "delivery", count.key(), before, read));
                 }
                 Target::Delivery(..) => {}
+                Target::KeptUp(pattern) => {
+                    for phase in phases.iter().filter(|phase| matches_pair(pattern, &subject.name, phase)) {
+                        // `*` means the phases that have a rate to keep up with.
+                        if pattern.ends_with(".*")
+                            && run.phases_named(phase).any(|phase| phase.offered_per_s.is_none())
+                        {
+                            continue;
+                        }
+                        let read = |one: &Subject| {
+                            let own_run = if std::ptr::eq(one, subject) { run } else { baseline? };
+                            Reading::of_keeping_up(own_run, one, phase)
+                        };
+                        results.push(self.judge(subject, phase, KEPT_UP, before, read));
+                    }
+                }
                 Target::Phase(pattern, metric) => {
                     let named = phases.iter().filter(|phase| matches_pair(pattern, &subject.name, phase));
                     results.extend(named.map(|phase| self.judge_phase(subject, phase, *metric, before)));
                 }
             }
+        }
+        if results.is_empty() {
+            let phases = format!("{}, of which none is open", phases.join(", "));
+            return Err(GateError::MatchesNothing {
+                gate: self.text.clone(),
+                subjects: names.join(", "),
+                phases,
+            });
         }
         Ok(results)
     }

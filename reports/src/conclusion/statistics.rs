@@ -10,7 +10,6 @@ use queuebench_model::{
 use crate::{run::Run, text::distinct};
 
 mod around_fault;
-mod backlog;
 mod calm;
 mod changes;
 mod comparison;
@@ -25,6 +24,7 @@ mod hold;
 mod keeping_up;
 mod leading;
 mod load;
+mod rate_step;
 #[cfg(test)]
 mod recovery_tests;
 mod run_comparison;
@@ -32,7 +32,6 @@ mod scaling;
 mod stalls;
 
 pub(crate) use around_fault::{drained_s, p95s, recovered_s, windows};
-pub(crate) use backlog::consumers_fell_behind;
 pub(crate) use calm::{describe_disturbance, is_busy};
 pub(crate) use changes::changes;
 pub(crate) use comparison::{Rule, compare, is_decided, judge, verdict};
@@ -40,6 +39,7 @@ pub(crate) use drift::{LONG_S, Levels, Trends, step_ranges, trends};
 pub(crate) use failed_requests::failed_shares;
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
+pub(crate) use keeping_up::{consumers_fell_behind, fell_behind, keeping_up, keeping_up_in, reading_groups};
 pub(crate) use leading::{PhaseMetric, latency_metric, ranking_metrics, rate_metric};
 pub(crate) use load::{headline_phase, latency_phase, load_of, throughput_phase};
 pub(crate) use run_comparison::{comparisons_across, ratio_across};
@@ -51,8 +51,8 @@ pub use changes::Change;
 pub use curve::{Curve, CurvePoint};
 pub use fault_cost::measure_faults;
 pub use hold::attach;
-pub use keeping_up::rate_step;
 pub(crate) use queuebench_numerics::bootstrap::{self, median};
+pub use rate_step::rate_step;
 pub use stalls::add_stall_warnings;
 
 pub use comparison::KEY_METRICS;
@@ -110,9 +110,7 @@ pub(crate) fn is_limited(subject: &Subject, phase: &str) -> bool {
 
 /// The median share of a phase's messages that were never sent, if there are any. They would have been the slowest.
 pub(crate) fn unsent_share(subject: &Subject, phase: &str) -> Option<f64> {
-    let share = |it: &Phase| {
-        it.unsent as f64 / (it.unsent + it.response_us.count + it.errors + it.unknown).max(1) as f64
-    };
+    let share = |phase: &Phase| phase.unsent as f64 / (phase.unsent + phase.ended()).max(1) as f64;
     median(&subject.counted(phase).map(|(_, phase)| share(phase)).collect::<Vec<_>>())
         .filter(|share| *share > 0.0)
 }
@@ -143,17 +141,6 @@ fn interval(values: &[f64], seed: u64) -> Option<Interval> {
     let median = median(values)?;
     let ci95 = (values.len() >= TRIALS_MIN).then(|| bootstrap::interval95(values, seed));
     Some(Interval { median, ci95, trials: u32::try_from(values.len()).unwrap_or(u32::MAX) })
-}
-
-/// Whether the subject did not keep up with a phase's offered rate in at least one of five trials that count. Among
-/// many short trials, some end during a pause of the server. A trial without its server or queue says nothing of speed.
-pub(crate) fn fell_behind(subject: &Subject, phase: &str) -> bool {
-    let behind = subject.counted(phase).filter(|(trial, it)| {
-        it.load_verdict == LoadVerdict::OfferedRateNotReached
-            && !trial.lost_server_or_queue()
-            && !it.is_short_by_failures()
-    });
-    behind.count() * 5 >= subject.counted(phase).count().max(1)
 }
 
 /// Fills in the summary of each subject and measured phase, and the paired comparisons.

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use indexmap::IndexMap;
 use queuebench_model::{
-    Capacity, CapacityLimit, Count, Delivery, HoldResult, Outcome, Promise, Stage, Subject, Verdict,
+    Capacity, CapacityLimit, Count, Delivery, HoldResult, KeepingUp, Outcome, Promise, Stage, Subject,
+    Verdict,
 };
 use serde::Serialize;
 
 use super::{
     jobs::{ConsumerJobs, LimitedJobs, ProgramJobs},
+    statistics::keeping_up,
     upgrade::messages_carried_over,
 };
 use crate::{
@@ -23,6 +26,8 @@ pub struct SubjectConclusion {
     /// Over all stages, without the requests that it refused in an overload.
     pub counts: Counts,
     pub stages: Vec<StageCounts>,
+    /// How it carried each measured open phase.
+    pub(crate) phases: IndexMap<String, KeepingUp>,
     /// Whether it kept its promise; `None` if it had no trial.
     #[serde(skip)]
     pub outcome: Option<Outcome>,
@@ -37,7 +42,7 @@ pub struct SubjectConclusion {
     pub holds: Vec<HoldResult>,
     /// Why it did not get all of its load.
     pub cut_short: Option<String>,
-    /// Its rejections or failed calls by their text, over the trials that give its figures.
+    /// Its rejections or failed calls by their text, over the trials that give its figures and those of its curve.
     #[serde(skip)]
     pub errors: BTreeMap<String, u64>,
     /// Over the trials that give its figures. Only these have faults and events.
@@ -137,6 +142,13 @@ impl Counts {
     }
 }
 
+impl StageCounts {
+    /// Whether there is a duplicate for every twentieth message. Consumers then spend a noticeable time on them.
+    pub(crate) fn has_many_duplicates(&self) -> bool {
+        self.counts.duplicated.saturating_mul(20) >= self.counts.received.max(1)
+    }
+}
+
 impl DeliveryState {
     fn of(run: &Run, subject: &Subject, outcome: Option<&Outcome>) -> Self {
         match outcome {
@@ -176,11 +188,15 @@ impl SubjectConclusion {
         let in_trials: Vec<Delivery> = subject.trials.iter().map(|trial| trial.delivery.clone()).collect();
         let violations = distinct(in_trials.iter().flat_map(|ledger| &ledger.violations));
         let mut errors = BTreeMap::new();
-        for (text, count) in subject.trials.iter().flat_map(|trial| &trial.rejections) {
+        for (text, count) in
+            subject.trials.iter().flat_map(|trial| &trial.rejections).chain(&subject.curve.errors)
+        {
             *errors.entry(text.clone()).or_default() += count;
         }
+        let carried = |phase: String| keeping_up(run, subject, &phase).map(|found| (phase, found));
         let mut found = Self {
             errors,
+            phases: run.measured_phases().into_iter().filter_map(carried).collect(),
             name: subject.name.clone(),
             stages,
             counts,
@@ -234,6 +250,12 @@ impl SubjectConclusion {
     /// Acknowledged messages that did not arrive and are not proven lost, over all stages.
     pub(crate) fn not_received(&self) -> u64 {
         self.stages.iter().map(|stage| stage.not_received).sum()
+    }
+
+    /// The requests that failed at a rate which the run chose itself, and which proved too high.
+    pub(crate) fn failed_in_overload(&self) -> u64 {
+        let overloads = self.stages.iter().filter(|stage| stage.overload);
+        overloads.map(|stage| stage.counts.rejected + stage.counts.unknown).sum()
     }
 
     fn take_judgement(&mut self, judgement: Judgement, rate_per_s: f64) {

@@ -1,6 +1,10 @@
 //! Fills in all that a record leaves to its reader.
 
-use super::warnings;
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use super::{Conclusion, warnings};
 use crate::{
     conclusion::statistics::fill_in,
     record::{
@@ -23,6 +27,22 @@ impl RunFolder {
             run.judge_with(summarize);
         }
         Ok(run)
+    }
+
+    /// Writes `result.json` with the conclusion, for scripts that read the file. Our own readers conclude anew.
+    ///
+    /// The statistics must be filled in. A sweep's own record has no subjects, and gets no conclusion.
+    #[doc(hidden)]
+    pub fn write_concluded_record(&self, run: &record::Run) -> Result<PathBuf, FolderError> {
+        #[derive(Serialize)]
+        struct Concluded<'r> {
+            #[serde(flatten)]
+            record: &'r record::Run,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            conclusion: Option<Conclusion>,
+        }
+        let conclusion = (!run.subjects.is_empty()).then(|| Conclusion::of(run, &[]));
+        self.write_as_record(&Concluded { record: run, conclusion })
     }
 
     /// Adds the hold's counts to a run of 0.1.2. A hold with a damaged record does not keep the run from opening.

@@ -6,11 +6,12 @@ use queuebench_model::{LoadVerdict, Metric, Model, Phase, Provisioner, Subject, 
 
 use crate::{
     conclusion::statistics::{
-        by_round, consumers_fell_behind, describe_disturbance, fell_behind, is_busy, skips_limited_trials,
+        by_round, consumers_fell_behind, describe_disturbance, fell_behind, is_busy, keeping_up,
+        skips_limited_trials,
     },
     run::{AckPromise, Counted, Run, Warning, WarningCode},
     sort::sort_by,
-    text::{and, capitalized, distinct, plural},
+    text::{and, capitalized, count, distinct, plural},
 };
 
 pub(super) mod bottleneck;
@@ -31,7 +32,7 @@ pub(super) fn find(run: &Run) -> Vec<Warning> {
     found.about_run(run);
     for subject in &run.subjects {
         found.about_promises(subject, run.counted());
-        found.about_load(subject);
+        found.about_load(run, subject);
         found.about_consumers(run, subject);
         found.about_cost(subject);
         if let Some(text) = waits::describe(run, subject) {
@@ -204,8 +205,8 @@ impl Warnings {
         let unknown = subject.total(|delivery| delivery.unknown);
         if errors + unknown > 0 && !subject.is_function() {
             let text = format!(
-                "{} rejected {errors} {} and left {unknown} without a clear answer; neither has a response \
-                 time.",
+                "{} rejected {errors} {} and left {unknown} without a clear answer; only those that timed out \
+                 are in the response times.",
                 subject.name,
                 counted.many()
             );
@@ -213,7 +214,7 @@ impl Warnings {
         }
     }
 
-    fn about_load(&mut self, subject: &Subject) {
+    fn about_load(&mut self, run: &Run, subject: &Subject) {
         for phase in phases_of(subject, LoadVerdict::GeneratorLimited) {
             let trials: Vec<&Phase> = measured_of(subject).filter(|other| other.name == phase).collect();
             let limited =
@@ -232,11 +233,11 @@ impl Warnings {
             let code = WarningCode::GeneratorLimited;
             self.warnings.push((code, Warning::of_phase(code, subject, phase, text)));
         }
-        let mut behind = phases_of(subject, LoadVerdict::OfferedRateNotReached);
-        behind.retain(|phase| fell_behind(subject, phase));
+        let mut behind = run.measured_phases();
+        behind.retain(|phase| fell_behind(run, subject, phase));
         if !behind.is_empty() {
             let text = format!(
-                "{} fell behind the offered rate in {}, so its response times grow with the length of the phase.",
+                "{} fell behind the offered rate in {}, so its response times grow for as long as that load lasts.",
                 subject.name,
                 and(&behind)
             );
@@ -258,11 +259,11 @@ impl Warnings {
             let median = |metric| subject.median(phase, metric).unwrap_or(0.0);
             let share =
                 median(Metric::Received) / run.profile.consumer_groups as f64 / median(Metric::Throughput);
-            let text = format!(
-                "The consumers of {} fell behind in {phase}: they got {:.0} % of what it acknowledged.",
-                subject.name,
-                share * 100.0
-            );
+            let how_far = match keeping_up(run, subject, phase).filter(|found| found.is_only_at_peak) {
+                Some(found) => format!("up to {} messages waited at its peak", count(found.largest_backlog)),
+                None => format!("they got {:.0} % of what it acknowledged", share * 100.0),
+            };
+            let text = format!("The consumers of {} fell behind in {phase}: {how_far}.", subject.name);
             let warning = Warning::of_phase(WarningCode::ConsumersFellBehind, subject, phase, text);
             // It is as serious as producers that fall behind.
             self.warnings.push((WarningCode::OfferedRateNotReached, warning));

@@ -203,7 +203,11 @@ impl RunFolder {
     /// # Errors
     /// When it cannot be written.
     pub fn write_record(&self, run: &Run) -> Result<PathBuf, FolderError> {
-        let mut json = serde_json::to_vec_pretty(run).map_err(|source| FolderError::Io {
+        self.write_as_record(run)
+    }
+
+    pub(crate) fn write_as_record(&self, record: &impl serde::Serialize) -> Result<PathBuf, FolderError> {
+        let mut json = serde_json::to_vec_pretty(record).map_err(|source| FolderError::Io {
             action: "cannot encode",
             path: self.path.join(RECORD_FILE),
             source: source.into(),

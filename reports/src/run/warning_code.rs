@@ -57,7 +57,7 @@ warning_codes! {
     TooFewTrials: "too-few-trials", "Too few trials";
     /// The harness, not the subject, was the limit.
     GeneratorLimited: "generator-limited", "Limited by the harness";
-    /// The subject did not keep up with the plan.
+    /// The subject did not keep up: its backlog grew before the acknowledgement, or messages were never sent.
     OfferedRateNotReached: "offered-rate-not-reached", "Did not keep up";
     /// Trials of one subject differ widely.
     UnstableTrials: "unstable-trials", "Trials disagree";
@@ -79,7 +79,7 @@ warning_codes! {
     MachineBusy: "machine-busy", "Busy machine";
     /// The run proves neither that a subject kept its promise nor that it broke it.
     NotVerified: "not-verified", "Not verified";
-    /// The consumer lag grew: consumers got clearly less than was acknowledged.
+    /// The consumer lag kept growing, so later messages waited longer.
     ConsumersFellBehind: "consumers-fell-behind", "Consumers fell behind";
     /// The machine was disturbed during some trials.
     DisturbedTrials: "disturbed-trials", "Disturbed trials";

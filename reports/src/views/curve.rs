@@ -10,7 +10,7 @@ use super::palette::Palette;
 use crate::{
     conclusion::{CurvePoint, Curves, SubjectCurve},
     run::Counted,
-    text::{Scale, millis, or_dash, rate},
+    text::{Scale, millis, or_dash, rate, span},
     views::chart::estimate,
     words::curve::limit_label,
 };
@@ -68,7 +68,7 @@ fn mark(name: &str, point: &CurvePoint) -> Option<LoadPoint> {
         format!("{name} at {}/s", rate(point.offered_per_s)),
         format!("p95 {}{range}", scale.labelled(&p95)),
         format!("delivered {}/s", rate(point.median(|step| step.delivered_per_s))),
-        format!("kept up in {} of {} trials", point.kept_trials(), point.steps.len()),
+        format!("kept up in {} of {} trials", point.kept_trials(), point.judged().len()),
     ];
     hint.extend(remark(point));
     Some(LoadPoint {
@@ -82,7 +82,9 @@ fn mark(name: &str, point: &CurvePoint) -> Option<LoadPoint> {
 
 fn remark(point: &CurvePoint) -> Option<String> {
     let disturbed = point.is_disturbed().then_some("disturbed");
-    let remarks: Vec<&str> = point.limited_by().map(limit_label).into_iter().chain(disturbed).collect();
+    let length = point.check.map(|check| format!("trial of {}", span(check.length_s)));
+    let others = point.limited_by().map(limit_label).into_iter().chain(disturbed);
+    let remarks: Vec<&str> = length.as_deref().into_iter().chain(others).collect();
     (!remarks.is_empty()).then(|| remarks.join(", "))
 }
 
@@ -96,7 +98,7 @@ fn row(name: &str, point: &CurvePoint) -> Vec<String> {
         millis(point.median(|step| step.p95_us)),
         or_dash(range),
         millis(point.median(|step| step.p99_us)),
-        format!("{} of {}", point.kept_trials(), point.steps.len()),
+        format!("{} of {}", point.kept_trials(), point.judged().len()),
         remark(point).unwrap_or_default(),
     ]
 }

@@ -253,8 +253,14 @@ fn delivery_in_words(run: &Concluded) -> String {
         return "nothing was measured".to_owned();
     }
     if run.has_functions() {
-        return if conclusion.has(FindingKind::CallsFailed) { "calls failed" } else { "no call failed" }
-            .to_owned();
+        let words = if conclusion.has(FindingKind::CallsFailed) {
+            "calls failed"
+        } else if conclusion.subjects.iter().any(|subject| subject.failed_in_overload() > 0) {
+            "calls failed only in overload"
+        } else {
+            "no call failed"
+        };
+        return words.to_owned();
     }
     if conclusion.has(FindingKind::NotVerified) && !is_broken {
         let checked = if counted == Counted::Messages { "delivery" } else { "consistency" };
@@ -292,9 +298,7 @@ fn duration(run: &Concluded) -> Option<String> {
 
 fn interval_note(run: &Concluded) -> String {
     if run.curves().is_some() {
-        return "Figures are medians, with the range of their trials or their confidence interval below. A burst keeps a \
-                fixed number in flight, which can hold it below a rate that the subject keeps up with."
-            .to_owned();
+        return "Figures are medians, with the range of their trials below.".to_owned();
     }
     let mut note = match trial_counts(run) {
         (_, 0..3, _) => "Medians over trials, without intervals: those need three trials.".to_owned(),

@@ -238,8 +238,10 @@ impl Sections<'_> {
         let saturated: Vec<String> = measured
             .iter()
             .filter(|name| {
-                self.run.phases_named(name).any(|phase| phase.model == Model::Closed || phase.fell_short())
-                    || self.run.subjects.iter().any(|subject| subject.consumers_fell_behind(name))
+                self.run.phases_named(name).any(|phase| phase.model == Model::Closed)
+                    || self.run.subjects.iter().any(|subject| {
+                        subject.keeping_up(name).is_some_and(|found| found.shortfall.is_some())
+                    })
             })
             .cloned()
             .collect();

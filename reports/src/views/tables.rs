@@ -191,15 +191,10 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
             Cell { figure: column.cell(subject).map(plain), href: of_trial(), ..Cell::default() }
         }
         Column::Curve(column) => {
-            let href = if let CurveColumn::Burst(phase) = column {
-                row_id(run, subject, phase)
-            } else {
-                "curve".to_owned()
-            };
             let Some(CurveCell { value, interval, aside }) = column.cell(run, subject) else {
                 return Cell::default();
             };
-            Cell { figure: Some(Figure { value, interval }), href, aside, flag: None }
+            Cell { figure: Some(Figure { value, interval }), href: "curve".to_owned(), aside, flag: None }
         }
     }
 }
@@ -233,12 +228,7 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
             let title = column.heading(run);
             // A capital would turn p95 into another word.
             let title = if matches!(column, CurveColumn::Latency(_)) { title } else { capitalized(&title) };
-            Heading {
-                brief: title.clone(),
-                title,
-                unit: String::new(),
-                leads: !matches!(column, CurveColumn::Burst(_)),
-            }
+            Heading { brief: title.clone(), title, unit: String::new(), leads: true }
         }
     }
 }

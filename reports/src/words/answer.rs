@@ -118,7 +118,8 @@ pub(crate) fn sentences(run: &Concluded) -> Sentences {
     all.first = worded.first;
     all.gates = worded.gates;
     if let Some(curves) = run.curves() {
-        all.comparisons.splice(0..0, curve::lines(run, curves));
+        let place = if run.own_rate().is_some() { all.comparisons.len() } else { 0 };
+        all.comparisons.splice(place..place, curve::lines(run, curves));
     }
     let overflow = all.headline.split_off(HEADLINE_SENTENCES.min(all.headline.len()));
     all.findings.splice(0..0, worded.details.into_iter().chain(program::jobs(run)).chain(overflow));
@@ -169,8 +170,9 @@ fn of_trials(run: &Concluded) -> Sentences {
             ranks.clear();
         }
         // A curve answers for every rate what a ranking of the rounds answers for one, and from more trials.
+        // Only a rate that the user gave still leads.
         let has_curve = !is_of_events && run.curves().is_some();
-        if has_curve {
+        if has_curve && run.own_rate().is_none() {
             ranks.clear();
         }
         if !is_answered {

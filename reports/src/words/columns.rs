@@ -67,6 +67,7 @@ impl Column {
         // The held figures, or those of a program, take the place of the acknowledgements'.
         let is_crowded = hold::held(run).is_some() || !ProgramColumn::of(run).is_empty();
         let mut columns = Vec::from_iter(run.capacity.as_ref().map(|_| Self::Capacity));
+        columns.extend(run.own_rate().map(|(phase, _)| Self::Figure(run.latency_metric(&phase), phase)));
         columns.extend(
             run.curves().into_iter().flat_map(|curves| CurveColumn::all(run, curves)).map(Self::Curve),
         );

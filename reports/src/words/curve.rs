@@ -5,16 +5,20 @@ use queuebench_model::{StepLimit, Unit};
 
 use super::answer::Line;
 use crate::{
-    conclusion::{Concluded, CurvePoint, Curves, DeliveryState, Range, RangeRanking, SubjectCurve},
+    conclusion::{
+        Concluded, CurvePoint, Curves, DeliveryState, Range, RangeRanking, SubjectConclusion, SubjectCurve,
+    },
     run::Counted,
-    text::{Scale, and, capitalized, rate, span},
+    text::{Scale, and, capitalized, count, rate, span},
 };
 
 /// The answer of a run with a curve. Its first sentence is the result, and the others follow in a lighter type.
 pub(super) fn lines(run: &Concluded, curves: &Curves) -> Vec<Line> {
     let mut results = leads(curves);
     let mut others = ends(curves);
+    others.extend(prices(curves));
     others.extend(holds(curves));
+    others.extend(failed_above(run));
     others.extend(none_lost(run));
     if results.is_empty() && !others.is_empty() {
         results.push(others.remove(0));
@@ -41,7 +45,12 @@ fn lead(curves: &Curves, ranking: &RangeRanking) -> String {
     let whole = [first.from_per_s, last.to_per_s];
     let mut clauses = Vec::new();
     let mut last_lead = None;
-    for range in worth_saying(&ranking.ranges) {
+    // What is known comes first.
+    let mut ranges: Vec<&Range> = worth_saying(&ranking.ranges).collect();
+    if ranges.len() > 1 && !ranges[0].is_decided {
+        ranges.rotate_left(1);
+    }
+    for range in ranges {
         let unit = if clauses.is_empty() { format!(" {}/s", curves.counted.many()) } else { "/s".to_owned() };
         let verb = match (range.is_decided, last_lead.is_some()) {
             (true, true) => "",
@@ -51,10 +60,39 @@ fn lead(curves: &Curves, ranking: &RangeRanking) -> String {
         };
         let lead = range.is_decided.then_some(&range.best);
         let who = if lead.is_some() && lead == last_lead { "again".to_owned() } else { and(&range.best) };
-        clauses.push(format!("{who}{verb} {}{unit}", span_of(range, whole)));
+        clauses.push(format!("{who}{verb} {}{unit}{}", span_of(range, whole), margin(range)));
         last_lead = lead;
     }
     format!("{}{}.", among(curves, ranking), listed(&clauses))
+}
+
+/// Like ` (2 to 4 times faster)`. A small lead gets no words.
+fn margin(range: &Range) -> String {
+    let Some(factors) = range.factors.filter(|[least, _]| *least >= 1.5) else { return String::new() };
+    match factors.map(times) {
+        [least, most] if least == most => format!(" ({least} times faster)"),
+        [least, most] => format!(" ({least} to {most} times faster)"),
+    }
+}
+
+fn times(factor: f64) -> String {
+    let text = format!("{factor:.*}", usize::from(factor < 3.0));
+    text.strip_suffix(".0").unwrap_or(&text).to_owned()
+}
+
+/// What each composite costs beside its children.
+fn prices(curves: &Curves) -> impl Iterator<Item = String> {
+    curves.prices().map(|price| {
+        format!(
+            "Writing to both has its price: {} has {} times the p95 of {} at {}/s, and carries {:.0} % of what {} does.",
+            price.composite,
+            times(price.fastest.1),
+            price.fastest.0,
+            rate(price.rate_per_s),
+            price.weakest.1 * 100.0,
+            price.weakest.0
+        )
+    })
 }
 
 /// Leaves out a single undecided rate, and the rates in which the lead passes from one subject to another.
@@ -84,8 +122,12 @@ fn span_of(range: &Range, [lowest, highest]: [f64; 2]) -> String {
 
 /// The words that set a group apart from the other subjects.
 fn among(curves: &Curves, ranking: &RangeRanking) -> String {
-    let mut others =
-        curves.subjects.iter().filter(|subject| !ranking.subjects.contains(&subject.name)).peekable();
+    let is_priced = |subject: &SubjectCurve| curves.prices().any(|price| price.composite == subject.name);
+    let mut others = curves
+        .subjects
+        .iter()
+        .filter(|subject| !ranking.subjects.contains(&subject.name) && !is_priced(subject))
+        .peekable();
     if others.peek().is_none() {
         String::new()
     } else if ranking.conditions.is_embedded {
@@ -124,35 +166,16 @@ pub(super) fn ends(curves: &Curves) -> Vec<String> {
     let kept_per_s =
         |subject: &SubjectCurve| subject.curve.last_kept().map_or(0.0, |point| point.offered_per_s);
     subjects.sort_by(|a, b| kept_per_s(a).total_cmp(&kept_per_s(b)));
-    let mut clauses = Vec::new();
     let mut by_limit = IndexMap::<_, Vec<&str>>::new();
     for subject in &subjects {
-        let name = &subject.name;
-        let Some(behind) = subject.curve.first_behind() else {
-            clauses.push(format!(
-                "{name} keeps up with {}/s, the highest rate that it got",
-                rate(kept_per_s(subject))
-            ));
-            continue;
-        };
-        // Those that never fall behind come last, so the verb of the first clause serves the others.
-        let verb = if clauses.iter().all(|clause| clause.contains(" keeps up with ")) {
-            " falls behind"
-        } else {
-            ""
-        };
-        clauses.push(match subject.curve.end_per_s() {
-            Some([from, to]) => format!("{name}{verb} between {} and {}/s", rate(from), rate(to)),
-            None => format!("{name}{verb} already at {}/s", rate(behind.offered_per_s)),
-        });
-        if let Some(limit) = behind.limited_by() {
-            by_limit.entry(limit_words(limit)).or_default().push(name.as_str());
+        if let Some(limit) = subject.curve.first_behind().and_then(CurvePoint::limited_by) {
+            by_limit.entry(limit_words(limit)).or_default().push(subject.name.as_str());
         }
     }
-    if clauses.is_empty() {
-        return Vec::new();
-    }
-    let mut sentences = vec![format!("{}.", listed(&clauses))];
+    let (lasted, others): (Vec<&SubjectCurve>, _) =
+        subjects.iter().partition(|subject| subject.curve.lasted().is_some());
+    let mut sentences: Vec<String> =
+        [throughputs(&lasted), falls_behind(&others)].into_iter().flatten().collect();
     for (words, names) in by_limit {
         let sentence = if names.len() == subjects.len() {
             capitalized(words)
@@ -164,11 +187,53 @@ pub(super) fn ends(curves: &Curves) -> Vec<String> {
     sentences
 }
 
+/// The one throughput of each subject, the highest first. `subjects` are by rising rate.
+fn throughputs(subjects: &[&SubjectCurve]) -> Option<String> {
+    let mut clauses = Vec::new();
+    let mut length_s = f64::INFINITY;
+    for subject in subjects.iter().rev() {
+        let check = subject.curve.lasted()?;
+        length_s = length_s.min(check.length_s);
+        let verb = if clauses.is_empty() { " carries" } else { "" };
+        let bound = if subject.curve.first_behind().is_none() { " at least" } else { "" };
+        let noun = if clauses.is_empty() { "a p95 of " } else { "" };
+        let p95 = Scale::alone(Unit::Microseconds, check.p95_us);
+        clauses.push(format!(
+            "{}{verb}{bound} {}/s with {noun}{p95}",
+            subject.name,
+            rate(check.offered_per_s)
+        ));
+    }
+    (!clauses.is_empty()).then(|| format!("For {}, {}.", span(length_s), listed(&clauses)))
+}
+
+/// Where each subject ends by its short trials alone. `subjects` are by rising rate.
+fn falls_behind(subjects: &[&SubjectCurve]) -> Option<String> {
+    let mut clauses: Vec<String> = Vec::new();
+    for subject in subjects {
+        let name = &subject.name;
+        let Some(behind) = subject.curve.first_behind() else {
+            let kept_per_s = subject.curve.last_kept()?.offered_per_s;
+            clauses
+                .push(format!("{name} keeps up with {}/s, the highest rate that it got", rate(kept_per_s)));
+            continue;
+        };
+        // Those that never fall behind come last, so the verb of the first clause serves the others.
+        let is_first = clauses.iter().all(|clause| clause.contains(" keeps up with "));
+        let verb = if is_first { " falls behind" } else { "" };
+        clauses.push(match subject.curve.end_per_s() {
+            Some([from, to]) => format!("{name}{verb} between {} and {}/s", rate(from), rate(to)),
+            None => format!("{name}{verb} already at {}/s", rate(behind.offered_per_s)),
+        });
+    }
+    (!clauses.is_empty()).then(|| format!("{}.", listed(&clauses)))
+}
+
 fn limit_words(limit: StepLimit) -> &'static str {
     match limit {
-        StepLimit::Machine => "this machine is full there, so more cores may carry more",
-        StepLimit::Harness => "our own client is the limit there, so the subject may carry more",
-        StepLimit::Workers => "the workers can finish no more there, whatever the queue",
+        StepLimit::Machine => "this machine is full at the next rate, so more cores may carry more",
+        StepLimit::Harness => "our own client is the limit at the next rate, so the subject may carry more",
+        StepLimit::Workers => "the workers can finish no more, whatever the queue",
     }
 }
 
@@ -192,6 +257,7 @@ fn holds(curves: &Curves) -> Option<String> {
         match (last.kept_up, subject.holds.len()) {
             (true, 1) => None,
             (true, _) => Some(format!("{name} kept up with {last_rate}/s but not with {first_rate}/s")),
+            (false, _) if last.undecided => Some(format!("{name} was not decided at {last_rate}/s")),
             (false, _) => Some(format!("{name} fell behind even at {last_rate}/s")),
         }
     };
@@ -206,6 +272,24 @@ fn holds(curves: &Curves) -> Option<String> {
         (_, []) => format!("In a hold of {length}, each kept up with its highest rate."),
         _ => format!("In a hold of {length}, {}{rest}.", listed(&lowered)),
     })
+}
+
+/// The requests that failed above the rates that a subject kept up with. They fail nothing, but they show how it ends.
+fn failed_above(run: &Concluded) -> Vec<String> {
+    let sentence = |subject: &SubjectConclusion| {
+        let failed = Some(subject.failed_in_overload()).filter(|failed| *failed > 0)?;
+        let most_frequent = subject.errors.iter().max_by_key(|(_, count)| **count);
+        let cause =
+            most_frequent.map(|(text, _)| format!(", most often with: {}", text.trim_end_matches('.')));
+        Some(format!(
+            "At rates that it did not keep up with, {} failed {} {}{}.",
+            subject.name,
+            count(failed),
+            if failed == 1 { "request" } else { "requests" },
+            cause.unwrap_or_default()
+        ))
+    };
+    run.conclusion().subjects.iter().filter_map(sentence).collect()
 }
 
 fn none_lost(run: &Concluded) -> Option<String> {
@@ -256,6 +340,7 @@ mod tests {
             to_per_s: *to_per_s,
             best: best.iter().map(ToString::to_string).collect(),
             is_decided: best.len() == 1,
+            factors: None,
         };
         let ranking = RangeRanking {
             subjects: Vec::new(),
@@ -278,6 +363,10 @@ mod tests {
         assert_eq!(
             said(&[(&["a"], 10.0, 30.0), (&["a", "b"], 40.0, 40.0), (&["a"], 50.0, 100.0)]),
             "a has the lowest p95 up to 30 messages/s, and again from 50/s."
+        );
+        assert_eq!(
+            said(&[(&["a", "b"], 10.0, 30.0), (&["b"], 40.0, 50.0)]),
+            "b has the lowest p95 from 40 messages/s, and a and b have no clear order up to 30/s."
         );
     }
 }

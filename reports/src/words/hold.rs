@@ -70,8 +70,15 @@ pub(crate) fn burst_note(run: &Concluded) -> Option<String> {
         || run.trials().any(|trial| !trial.faults.is_empty() || trial.backlog.is_some());
     if let Some(curves) = run.curves() {
         let length = span(curves.step_length_s()?);
-        let note =
-            format!("Each rate lasted {length} in a trial; --hold 2m checks that the highest one lasts.");
+        let longest = curves.subjects.iter().find_map(|subject| subject.curve.lasted());
+        let note = match longest.map(|check| span(check.length_s)) {
+            Some(longest) => format!(
+                "Each rate lasted {length} in a trial, and the highest {longest}; --hold 2m tries it for longer."
+            ),
+            None => {
+                format!("Each rate lasted {length} in a trial; --hold 2m checks that the highest one lasts.")
+            }
+        };
         return run.subjects.iter().all(|subject| subject.holds.is_empty()).then_some(note);
     }
     if run.compared != "queues" || run.capacity.is_some() || has_events || run.objective().is_some() {

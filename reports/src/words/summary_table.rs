@@ -108,7 +108,10 @@ pub(crate) fn delivery(run: &Concluded, subject: &Subject) -> State {
         return if failed.is_of_forbidden_errors() { State::bad(words) } else { State::plain("△", words) };
     }
     match concluded.state {
-        DeliveryState::NoneLost if subject.is_function() => State::good("none failed"),
+        DeliveryState::NoneLost if subject.is_function() => match concluded.failed_in_overload() {
+            0 => State::good("none failed"),
+            failed => State::plain("△", format!("{} failed in overload", count(failed))),
+        },
         DeliveryState::NotMeasured => State::plain("–", "not measured"),
         DeliveryState::Broken => {
             match run.finding(subject, FindingKind::PromiseBroken).and_then(Finding::count) {

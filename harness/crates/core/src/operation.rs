@@ -86,6 +86,12 @@ pub trait Worker: 'static {
     /// Runs one operation and returns its outcome. Up to `lanes - 1` others run concurrently.
     fn operate(&self, operation: Operation) -> impl Future<Output = OperationStatus>;
 
+    /// After how long it gives an operation up. One that fails after so long has timed out, and its time counts in the
+    /// response times. With `None`, no failed operation does.
+    fn time_limit(&self) -> Option<Duration> {
+        None
+    }
+
     /// Disconnects and returns the worker's result.
     fn leave(self) -> Self::Leaves;
 }
@@ -110,7 +116,7 @@ pub fn measure<O: Operate>(
 fn counts(phases: &[Phase], attempted: u64) -> Delivery {
     Delivery {
         attempted,
-        acknowledged: phases.iter().map(|phase| phase.response_us.count).sum(),
+        acknowledged: phases.iter().map(Phase::acknowledged).sum(),
         rejected: phases.iter().map(|phase| phase.errors).sum(),
         unknown: phases.iter().map(|phase| phase.unknown).sum(),
         received: 0,

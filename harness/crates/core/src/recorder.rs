@@ -12,8 +12,10 @@ use queuebench_model::histograms::{HIGHEST_NS, new_histogram};
 use crate::clock::Nanos;
 
 mod by_due_time;
+mod waits;
 mod windows;
 
+pub(crate) use waits::{Bin, Grid, Slicing, WaitRecorder};
 pub use windows::{WindowClock, WindowCounts, WindowSeries, Windows};
 
 /// An empty histogram of a window.
@@ -112,9 +114,15 @@ impl AckRecorder {
         self.response[phase].saturating_record(response.max(1));
         self.last_acknowledged[phase] = now;
         self.windows.count(now, response);
+        self.windows.note_wait(phase, due, now);
         if let Some(by_due_time) = &mut self.windows.by_due_time {
             by_due_time.acknowledge(due, now);
         }
+    }
+
+    /// A request of `phase` got no answer until `now`, and was given up. The caller also counts it as refused or unknown.
+    pub(crate) fn time_out(&mut self, phase: usize, due: Nanos, now: Nanos) {
+        self.windows.note_time_out(phase, due, now);
     }
 
     /// A message of `phase` was refused at `now`.
@@ -154,13 +162,14 @@ impl ReceiveRecorder {
         if let Some(histogram) = self.end_to_end.get_mut(phase) {
             histogram.saturating_record(end_to_end.max(1));
         }
-        self.count_over_time(due, now);
+        self.count_over_time(phase, due, now);
     }
 
     /// The same for a message that belongs into no phase's latencies.
     #[inline]
-    pub(crate) fn count_over_time(&mut self, due: Nanos, now: Nanos) {
+    pub(crate) fn count_over_time(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.windows.count(now, now.saturating_sub(due));
+        self.windows.note_wait(phase, due, now);
         if let Some(by_due_time) = &mut self.windows.by_due_time {
             by_due_time.deliver(due, now);
         }

@@ -148,7 +148,7 @@ async fn hold(
     {
         let highest = found.iter().find(|it| it.subject == subject).and_then(|it| it.highest_per_s);
         let mut rates_per_s = match (&engine.spec.task, &phase.rate) {
-            _ if curve.is_some() => rates_of_curve(&Curve::of(&journal.subject(&subject).curve.steps)),
+            _ if curve.is_some() => rates_of_curve(&Curve::reported(&journal.subject(&subject).curve)),
             (Task::Capacity(_), _) => highest.into_iter().flat_map(rates_of_capacity).map(Some).collect(),
             (_, Some(RateShape::Constant(own))) => rates_of_headroom(highest, own.get()).map(Some).collect(),
             _ => vec![None],

@@ -280,7 +280,7 @@ impl Journal {
     /// Gives the folder its final name and draws the report.
     pub(crate) fn finish(self, interrupted: bool) -> anyhow::Result<RunReport> {
         let run = self.record.into();
-        self.folder.write_record(&run)?;
+        self.folder.write_concluded_record(&run)?;
         self.folder.write_histograms(&self.histograms, self.started_at)?;
         let _ = std::fs::remove_dir_all(self.folder.path().join("shards"));
         // Rename the folder first: under its partial name, the report would show the run as interrupted.

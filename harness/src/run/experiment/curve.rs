@@ -1,6 +1,7 @@
 //! The curve: whether a run measures one, the ladder of its rates, and the load of a climb.
 //!
 //! A *climb* is a trial with several *steps*, each a phase at a higher rate. It ends when the subject is far behind.
+//! A *check* is a climb with one long step, at the highest rate that was kept.
 
 use std::time::Duration;
 
@@ -22,17 +23,19 @@ const DECADES: i32 = 8;
 
 /// The lowest rate if the profile has no constant one.
 const FIRST_PER_S: f64 = 100.0;
+/// The lowest rate is at most this one, which many services never exceed.
+const FIRST_MAX_PER_S: f64 = 500.0;
 /// The lowest rate is at most this share of what the workers can finish.
 const FIRST_SHARE_OF_WORKERS: f64 = 0.2;
 
+/// A second near the limit proves little: buffers and caches carry a subject for that long.
+const CHECK_LENGTH: Duration = Duration::from_secs(10);
 const STEP_MIN: Duration = Duration::from_secs(1);
 const STEP_MAX: Duration = Duration::from_secs(20);
-/// A step lasts long enough for so many messages, so that the few in transit at its end are no backlog.
+/// A step lasts long enough for so many messages, so that an overload of 5 % leaves ten of them waiting.
 const STEP_MESSAGES_MIN: f64 = 200.0;
-/// It also lasts so many times as long as the work on a message. The messages in work at its end are then few.
+/// It also lasts so many times as long as the work on a message. No message waits until all workers are busy.
 const STEP_TURNS_MIN: u32 = 20;
-/// A step has so many windows, by which a rising latency is told from a pause.
-const WINDOWS_PER_STEP: u32 = 10;
 
 /// One rate of the ladder.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -126,7 +129,7 @@ impl CurveTask {
         let lowest = profile.phases.iter().filter_map(|phase| task.rate_of_like(phase)).reduce(f64::min);
         let of_workers =
             settled(profile).worker_limit_per_s().map_or(f64::MAX, |limit| limit * FIRST_SHARE_OF_WORKERS);
-        task.first_per_s = coarse_up_to(lowest.unwrap_or(FIRST_PER_S).min(of_workers));
+        task.first_per_s = coarse_up_to(lowest.unwrap_or(FIRST_PER_S).min(of_workers).min(FIRST_MAX_PER_S));
         Some(task)
     }
 
@@ -164,6 +167,11 @@ impl CurveTask {
         Duration::from_secs_f64((STEP_MESSAGES_MIN / per_s).ceil()).clamp(self.step, STEP_MAX)
     }
 
+    /// The load of a check at this rate.
+    pub(crate) fn check(&self, base: &Profile, per_s: f64) -> Profile {
+        Self { step: self.step.max(CHECK_LENGTH), ..self.clone() }.climb(base, &[per_s])
+    }
+
     /// The load of a climb through these rates, of which there is at least one.
     pub(crate) fn climb(&self, base: &Profile, rates_per_s: &[f64]) -> Profile {
         let mut profile = alone(&settled(base), self.phase.clone(), Some(rates_per_s[0]), self.step);
@@ -174,7 +182,6 @@ impl CurveTask {
             duration: Span(self.step_at(*per_s)),
             ..like.clone()
         }));
-        profile.window = Span(self.step / WINDOWS_PER_STEP);
         // The last step may be three times too fast.
         profile.drain_deadline.0 = profile.drain_deadline.0.max(self.step_at(rates_per_s[0]) * 4);
         profile.drain_before_each_phase();

@@ -74,8 +74,9 @@ pub(super) enum Gate {
 pub(super) struct Truth {
     pub(super) name: &'static str,
     pub(super) capacity_per_s: f64,
-    /// The share of its capacity that is left after 20 s of load.
+    /// The share of its capacity that is left after `fresh_s` of load.
     pub(super) lasting_share: f64,
+    pub(super) fresh_s: u64,
     pub(super) round_trip_ms: f64,
     pub(super) outage_s: usize,
     /// Under a closed load it slows down to half within each minute, as a table does between vacuums.
@@ -91,6 +92,7 @@ pub(super) const SOUND: Truth = Truth {
     name: "redis",
     capacity_per_s: 800.0,
     lasting_share: 1.0,
+    fresh_s: 20,
     round_trip_ms: 1.0,
     outage_s: 1,
     has_cycle: false,
@@ -156,6 +158,7 @@ impl Truth {
                 * dice.random_range(0.92..1.08))
             .round(),
             lasting_share: pick(dice, &[1.0, 1.0, 1.0, 0.4, 0.1]),
+            fresh_s: SOUND.fresh_s,
             round_trip_ms: pick(dice, &[0.5, 1.0, 2.0, 5.0, 40.0, 150.0]),
             outage_s: pick(dice, &[1, 1, 1, 4, FOR_EVER]),
             has_cycle: dice.random_bool(0.4),

@@ -41,8 +41,11 @@ fn a_curve_ends_within_one_step_below_the_capacity() {
             let [kept, behind] = [0, 1].map(|at| curve["falls_behind_between_per_s"][at].as_f64().unwrap());
             assert!(kept <= capacity_per_s && capacity_per_s < behind && behind <= 1.5 * kept, "{curve}");
             let points = curve["points"].as_array().unwrap();
+            // The last two are the rate that was checked, and the one at which it fell behind.
+            let has_trials = |point: &Value| point["p95_us"]["trials"].as_u64() >= Some(2);
+            assert!(points.len() >= 4 && points[..points.len() - 2].iter().all(has_trials), "{curve}");
             assert!(
-                points.len() >= 4 && points.iter().all(|point| point["p95_us"]["trials"].as_u64() >= Some(3)),
+                curve["kept_up_to_per_s"] == kept && curve["kept_up_for_s"].as_f64() >= Some(10.0),
                 "{curve}"
             );
             // The rounds have 200/s.
@@ -65,8 +68,9 @@ fn subjects_meet_at_equal_rates_and_the_answer_names_each_range() {
     assert_eq!(of_strong, [&of_quick[..], &[5e3, 1e4, 2e4, 5e4, 7e4]].concat());
     assert_eq!(
         answer(&played.report.run).headline,
-        "nats has the lowest p95 up to 3,000 messages/s, and kafka from 4,000/s. nats falls behind between 3,000 and \
-         4,000/s, and kafka between 50,000 and 70,000/s. No message was lost."
+        "Lowest p95 at 200/s: nats, 1.00 ms (kafka 4.00 ms). nats has the lowest p95 up to 3,000 messages/s (4 times \
+         faster), and kafka from 4,000/s. For 10 s, kafka carries 50,000/s with a p95 of 4.00 ms, and nats 3,000/s with \
+         1.00 ms. No message was lost."
     );
     assert!(
         played
@@ -84,7 +88,10 @@ fn subjects_meet_at_equal_rates_and_the_answer_names_each_range() {
     assert_eq!(rows[5], "nats,3000,3000.0,1000.000,1000.000,1000.000,true");
     assert!(rows[6].starts_with("nats,4000,3500.0,") && rows[6].ends_with(",false"), "{table}");
     assert!(read("charts/chart-curve-wide.svg").contains("aria-label=\"kafka at 50,000/s, p95 4.00 ms"));
-    assert!(read("summary.md").contains("| nats<br><sub>native 1</sub> | 1.00 ms<br><sub>1.00–1.00</sub> | falls behind | falls behind | 3,000/s<br><sub>0.768 MB/s</sub> |"), "{}", read("summary.md"));
+    let summary = read("summary.md");
+    for wanted in ["| falls behind | falls behind | 3,000/s<br>", "p95 1.00 ms in 10 s"] {
+        assert!(summary.contains(wanted), "{summary}");
+    }
 }
 
 #[test]
@@ -96,6 +103,31 @@ fn a_short_curve_has_a_column_for_the_highest_rate_that_most_subjects_keep() {
     );
     let summary = std::fs::read_to_string(played.report.folder.join("summary.md")).unwrap();
     assert!(summary.contains("| p95 at 1,500/s | kept up to |"), "{summary}");
+}
+
+#[test]
+fn a_rate_that_lasts_only_a_few_seconds_is_not_the_throughput() {
+    let tires = Truth { capacity_per_s: 7_500.0, lasting_share: 0.5, fresh_s: 3, ..SOUND };
+    let played = Played::of(&case(&[tires]), true);
+    let curve = curve(&played, 0);
+    assert_eq!(curve["falls_behind_between_per_s"], json!([3e3, 4e3]), "{curve}");
+    let headline = answer(&played.report.run).headline;
+    assert!(headline.contains("For 10 s, redis carries 3,000/s with a p95 of 1.00 ms."), "{headline}");
+    let table = std::fs::read_to_string(played.report.folder.join("curve.csv")).unwrap();
+    assert!(table.lines().rfind(|row| row.ends_with("true")).unwrap().starts_with("redis,3000,"), "{table}");
+}
+
+#[test]
+fn many_duplicates_on_the_curve_are_in_the_answer() {
+    let played = Played::of(&case(&[SOUND]), false);
+    let mut run = played.report.run.clone();
+    assert!(!answer(&run).headline.contains("duplicates"));
+    run.subjects[0].edit(|subject| {
+        let overloaded = subject.stages.ledgers.iter_mut().find(|ledger| ledger.overload).unwrap();
+        (overloaded.delivery.received, overloaded.delivery.duplicated) = (1_240_000, 1_134_095);
+    });
+    let wanted = "redis delivered 1,134,095 duplicates of 1,240,000 messages on the curve, in trials that overloaded it.";
+    assert!(answer(&run).headline.contains(wanted), "{}", answer(&run).headline);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use queuebench_model::{
     Delivery, Durability, Fault, FaultKind, Latency, LoadVerdict, MessageTimes, Metered, Provisioner,
-    ServerLimit, Stage, Subject, Trial, Victim, ViolationKind, Window,
+    ServerLimit, Slice, Stage, Subject, Timeline, Track, Trial, Victim, ViolationKind, Waits, Window,
 };
 use queuebench_reports::conclusion::measure_faults;
 use queuebench_reports::record::{self, Calibration};
@@ -211,7 +211,7 @@ fn carry(truth: &Truth, profile: &Profile, phase: &Phase, seconds: u64, windows:
     let workers_per_s = f64::from(profile.most_consumers()) / work_s;
     let (mut backlog, mut due) = (0, 0);
     for second in 0..seconds {
-        let decay = if second < 20 { 1.0 } else { truth.lasting_share };
+        let decay = if second < truth.fresh_s { 1.0 } else { truth.lasting_share };
         let cycle = if truth.has_cycle && plan.is_none() { 1.0 - (second % 60) as f64 / 110.0 } else { 1.0 };
         let most = (truth.capacity_per_s * decay * cycle).min(workers_per_s) as u64;
         let sent =
@@ -243,7 +243,8 @@ fn summary(truth: &Truth, phase: &Phase, windows: &[Window]) -> queuebench_model
     let sum = |of: fn(&Window) -> u64| windows.iter().map(of).sum::<u64>();
     let (length_s, acknowledged) = (windows.len() as f64, sum(|it| it.acknowledged));
     let response_us = level(acknowledged, truth.round_trip_ms * 1e3);
-    queuebench_model::Phase {
+    let mut summary = queuebench_model::Phase {
+        timeline: phase.rate.as_ref().map(|_| timeline(truth, windows)),
         name: phase.name.clone(),
         model: if phase.rate.is_some() { record::Model::Open } else { record::Model::Closed },
         measured: true,
@@ -254,11 +255,6 @@ fn summary(truth: &Truth, phase: &Phase, windows: &[Window]) -> queuebench_model
         received_per_s: sum(|it| it.received) as f64 / length_s,
         errors: sum(|it| it.errors),
         unknown: 0,
-        load_verdict: if phase.rate.is_some() && sum(|it| it.errors) * 50 > sum(|it| it.sent) {
-            LoadVerdict::OfferedRateNotReached
-        } else {
-            LoadVerdict::Ok
-        },
         in_flight: phase.in_flight.map(u64::from),
         response_us,
         service_us: response_us,
@@ -268,7 +264,47 @@ fn summary(truth: &Truth, phase: &Phase, windows: &[Window]) -> queuebench_model
             windows.iter().filter_map(|it| it.end_to_end_p95_us).fold(0.0, f64::max),
         ),
         ..Default::default()
+    };
+    if summary.fell_short() {
+        summary.load_verdict = LoadVerdict::OfferedRateNotReached;
     }
+    summary
+}
+
+/// The windows of a phase in twelve slices or more. Within its second, the backlog changes evenly.
+fn timeline(truth: &Truth, windows: &[Window]) -> Timeline {
+    let round_trip_us = truth.round_trip_ms * 1e3;
+    let parts = 12_u64.div_ceil(windows.len() as u64);
+    let track = Track { copies: 1, usual_wait_us: round_trip_us, ..Track::default() };
+    let mut timeline = Timeline { responses: track.clone(), ..Timeline::default() };
+    let mut deliveries = track;
+    let mut before = 0;
+    for window in windows {
+        let after = window.backlog.unwrap_or(0);
+        for part in 1..=parts {
+            let share = |count: u64| count * part / parts - count * (part - 1) / parts;
+            let end_s = (timeline.slices.len() + 1) as f64 / parts as f64;
+            let waits = |wait_us: f64, done: u64, backlog: u64| Waits {
+                count: share(window.acknowledged),
+                min_us: wait_us,
+                mean_us: wait_us,
+                p95_us: wait_us,
+                done: share(done),
+                backlog,
+                peak: backlog,
+                peak_s: end_s,
+            };
+            let backlog = (before * (parts - part) + after * part) / parts;
+            let wait_us = round_trip_us + backlog as f64 / window.received.max(1) as f64 * 1e6;
+            timeline.responses.slices.push(waits(round_trip_us, window.acknowledged, 0));
+            deliveries.slices.push(waits(wait_us, window.received, backlog));
+            timeline.slices.push(Slice { end_s, due: share(window.sent) });
+        }
+        timeline.responses.done += window.acknowledged;
+        deliveries.done += window.received;
+        before = after;
+    }
+    Timeline { deliveries: Some(deliveries), ..timeline }
 }
 
 fn paused(truth: &Truth, start_s: f64, end_s: f64) -> Fault {

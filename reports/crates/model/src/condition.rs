@@ -6,6 +6,9 @@ mod parse;
 
 pub use parse::{ParseGateError, SIGNS, gate, slo};
 
+/// What a gate names in place of a metric, to ask whether a subject kept up.
+pub const KEPT_UP: &str = "kept_up";
+
 /// `subject.phase.metric OP value`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Condition {
@@ -18,6 +21,8 @@ pub struct Condition {
 pub enum Target {
     /// `SUBJECT.PHASE`, and the metric.
     Phase(String, Metric),
+    /// `SUBJECT.PHASE`. The value is 1 if the subject kept up with the phase, and 0 if it did not.
+    KeptUp(String),
     /// `SUBJECT`, and the count.
     Delivery(String, LedgerCount),
 }

@@ -10,6 +10,7 @@
 
 pub mod compat;
 pub mod condition;
+mod keeping_up;
 mod metric;
 mod phase;
 pub mod recovery;
@@ -18,6 +19,9 @@ mod subject;
 pub mod text;
 mod trial;
 
+pub use keeping_up::{
+    KeepingUp, KeptUp, Moment, Shortfall, consumers_fell_behind_closed_loop, keeping_up, moments,
+};
 pub use metric::{Direction, Metric, Unit};
 pub use phase::*;
 pub use queuebench_numerics::histograms;

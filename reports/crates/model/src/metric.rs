@@ -197,7 +197,7 @@ impl Metric {
             Self::Errors => Some(phase.errors as f64),
             Self::ErrorShare => {
                 let failed = phase.errors + phase.unknown;
-                let ended = failed + phase.response_us.count;
+                let ended = phase.ended();
                 (ended > 0).then(|| failed as f64 / ended as f64)
             }
             Self::CpuPerMessage => usage(provisioner, trial).map(|usage| usage.cpu_us_per_message),

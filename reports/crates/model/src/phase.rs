@@ -11,15 +11,15 @@ mod consumers;
 mod disturbance;
 mod latency;
 mod pacing;
+mod timeline;
 
 pub use bottleneck::Bottleneck;
 pub use consumers::{ConsumerFigures, ConsumerPeriod};
 pub use disturbance::{Disturbance, Metered, MeteredWindow};
 pub use latency::Latency;
 pub use pacing::PacingFacts;
+pub use timeline::{Slice, Timeline, Track, Waits};
 
-/// An offered rate counts as not reached when less than this share of it is acknowledged.
-const REACHED: f64 = 0.98;
 /// From this share of the cores on, threads wait for each other so often that it sets the latency.
 const FULL_SHARE: f64 = 0.8;
 
@@ -45,6 +45,10 @@ pub struct Phase {
 
     /// The scheduled sends that still waited when the phase gave up.
     pub unsent: u64,
+    /// The requests among `errors` and `unknown` that timed out. `response_us` has them, with the time that they waited.
+    pub timed_out: u64,
+    /// `None` in a closed phase, and in a record before 0.1.6.
+    pub timeline: Option<Timeline>,
     /// The sends that had to wait for room among the messages in flight.
     pub blocked: u64,
     /// Which part of the harness limited it. `None` also if the harness as a whole lacked CPU time.
@@ -122,25 +126,13 @@ impl Phase {
         self.end_s - self.start_s
     }
 
-    /// Whether the acknowledged rate fell short of the offered rate, for any reason. False for a closed phase.
-    pub fn fell_short(&self) -> bool {
-        Self::falls_short(self.offered_per_s, self.achieved_per_s)
+    pub fn acknowledged(&self) -> u64 {
+        self.response_us.count.saturating_sub(self.timed_out)
     }
 
-    /// The same for a phase that is not recorded yet.
-    pub fn falls_short(offered_per_s: Option<f64>, achieved_per_s: f64) -> bool {
-        offered_per_s.is_some_and(|offered| achieved_per_s < REACHED * offered)
-    }
-
-    /// Whether fewer requests ended than were offered. One that failed has ended too.
-    pub fn left_requests_waiting(&self) -> bool {
-        let failed_per_s = (self.errors + self.unknown) as f64 / self.length_s();
-        Self::falls_short(self.offered_per_s, self.achieved_per_s + failed_per_s)
-    }
-
-    /// Whether failed requests are the whole reason why too few were acknowledged. No request waits longer for that.
-    pub fn is_short_by_failures(&self) -> bool {
-        self.fell_short() && self.unsent == 0 && !self.left_requests_waiting()
+    /// The requests that were acknowledged or failed.
+    pub fn ended(&self) -> u64 {
+        self.acknowledged() + self.errors + self.unknown
     }
 
     /// Records that the harness was the limit, and which part of it.

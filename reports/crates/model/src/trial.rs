@@ -2,7 +2,6 @@
 
 use crate::{ConsumerPeriod, Phase};
 
-mod backlog;
 mod causes;
 mod delivery;
 mod evidence;
@@ -19,7 +18,6 @@ mod series;
 mod upgrade;
 mod violation;
 
-pub use backlog::growth_of_backlog;
 pub use causes::{EndedServer, ServerLimit};
 pub use delivery::{Count, Delivery, DeliveryVerdict, Promise};
 pub use evidence::{DeliveryEvidence, Evidence, Fate, MessageEvidence, Stretch};

@@ -1,6 +1,8 @@
 //! What a chart or a list shows of one trial. It has no ledger.
 
-use queuebench_model::{Backlog, Evidence, Fault, Phase, Series, Trial, Window};
+use queuebench_model::{Backlog, Evidence, Fault, Moment, Phase, Series, Trial, Window, moments};
+
+use crate::{conclusion::statistics::reading_groups, run::Run};
 
 /// A field without a comment is that of [`Trial`].
 #[derive(Debug)]
@@ -8,6 +10,9 @@ pub(crate) struct TrialSeries {
     pub(crate) index: u32,
     pub(crate) phases: Vec<Phase>,
     pub(crate) series: Series,
+    /// All its open phases over time, in order.
+    #[allow(dead_code, reason = "the timeline of a replay draws them")]
+    pub(crate) moments: Vec<Moment>,
     pub(crate) faults: Vec<Fault>,
     pub(crate) evidence: Option<Evidence>,
     pub(crate) backlog: Option<Backlog>,
@@ -16,11 +21,13 @@ pub(crate) struct TrialSeries {
 }
 
 impl TrialSeries {
-    pub(crate) fn of(trial: &Trial) -> Self {
+    pub(crate) fn of(run: &Run, trial: &Trial) -> Self {
+        let of_phase = |phase: &Phase| moments(trial, phase, reading_groups(run, &phase.name));
         Self {
             index: trial.index,
             phases: trial.phases.clone(),
             series: trial.series.clone(),
+            moments: trial.phases.iter().flat_map(of_phase).collect(),
             faults: trial.faults.clone(),
             evidence: trial.evidence.clone(),
             backlog: trial.backlog,

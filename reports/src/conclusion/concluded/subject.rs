@@ -6,7 +6,8 @@ use hdrhistogram::Histogram;
 use indexmap::IndexMap;
 use queuebench_model::{
     self as model, CapacityLimit, ConsumerFigures, ConsumerPeriod, Deployment, Durability, Failover, Fate,
-    Fault, Hold, HoldResult, Interval, Metric, PhaseSummary, Provisioner, Settings, Setup, Usage, Verdict,
+    Fault, Hold, HoldResult, Interval, KeepingUp, Metric, PhaseSummary, Provisioner, Settings, Setup, Usage,
+    Verdict,
 };
 
 use super::TrialSeries;
@@ -74,7 +75,7 @@ impl Subject {
             open_search: subject.stages.open_search.clone(),
             evidence_of_stages: subject.stages.evidence.clone(),
             is_program: subject.trials.iter().any(|trial| trial.program.is_some()),
-            trials: subject.trials.iter().map(TrialSeries::of).collect(),
+            trials: subject.trials.iter().map(|trial| TrialSeries::of(run, trial)).collect(),
             run: Arc::clone(run),
             index,
         }
@@ -121,8 +122,12 @@ impl Subject {
         statistics::is_limited(self.measured(), phase)
     }
 
+    pub(crate) fn keeping_up(&self, phase: &str) -> Option<KeepingUp> {
+        statistics::keeping_up(&self.run, self.measured(), phase)
+    }
+
     pub(crate) fn fell_behind(&self, phase: &str) -> bool {
-        statistics::fell_behind(self.measured(), phase)
+        statistics::fell_behind(&self.run, self.measured(), phase)
     }
 
     pub(crate) fn consumers_fell_behind(&self, phase: &str) -> bool {

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::{SubjectCurve, rates};
 use crate::{
-    conclusion::statistics::{CurvePoint, Rule, judge},
+    conclusion::statistics::{CurvePoint, Rule, judge, median},
     record::ComparisonVerdict,
     text::bounds,
 };
@@ -29,6 +29,9 @@ pub(crate) struct Range {
     /// One subject that beats all others, or several between which the trials do not decide.
     pub(crate) best: Vec<String>,
     pub(crate) is_decided: bool,
+    /// The least and the most times by which the leader's p95 is below that of the next subject that keeps up.
+    #[serde(skip)]
+    pub(crate) factors: Option<[f64; 2]>,
 }
 
 /// All subjects at one rate.
@@ -69,7 +72,10 @@ pub(super) fn ranges(group: &[&SubjectCurve]) -> Vec<Range> {
         let rungs: Vec<&Rung> = alike.iter().map(|(rung, _)| *rung).collect();
         let leader = alike[0].1;
         let best = leader.map_or_else(|| contenders(&rungs, group.len()), |leader| vec![leader]);
+        let factors: Vec<f64> = rungs.iter().filter_map(|rung| rung.least_factor()).collect();
+        let (least, most) = bounds(factors.iter().copied());
         Range {
+            factors: (leader.is_some() && !factors.is_empty()).then_some([least, most]),
             from_per_s: rungs[0].rate_per_s,
             to_per_s: rungs[rungs.len() - 1].rate_per_s,
             best: best.into_iter().map(|at| group[at].name.clone()).collect(),
@@ -126,14 +132,15 @@ fn contenders(rungs: &[&Rung], subjects: usize) -> Vec<usize> {
 }
 
 impl Rung {
-    /// `None` if nobody kept up, or if a subject that may keep up with this rate lacks trials at it.
+    /// `None` if nobody kept up, if a long trial gives another order, or if a subject that may keep up with this rate lacks trials at it.
     fn of(group: &[&SubjectCurve], rate_per_s: f64) -> Option<Self> {
         let mut points = Vec::new();
         for SubjectCurve { curve, .. } in group {
-            let has_ended = curve
-                .first_behind()
-                .is_some_and(|end| end.offered_per_s < rate_per_s && end.trials >= TRIALS_MIN);
+            let has_ended = curve.first_behind().is_some_and(|end| {
+                end.offered_per_s < rate_per_s && (end.trials >= TRIALS_MIN || end.is_surely_behind())
+            });
             match curve.at(rate_per_s) {
+                Some(point) if point.is_surely_behind() => points.push(None),
                 Some(point) if point.steps.len() >= TRIALS_MIN => points.push(Some(point)),
                 _ if has_ended => points.push(None),
                 _ => return None,
@@ -143,10 +150,24 @@ impl Rung {
             .iter()
             .enumerate()
             .filter_map(|(at, point)| Some((at, point.filter(|point| point.kept_up())?)));
-        let (best, of_best) = keepers.min_by(|a, b| median_us(a.1).total_cmp(&median_us(b.1)))?;
+        let (best, of_best) = keepers.clone().min_by(|a, b| median_us(a.1).total_cmp(&median_us(b.1)))?;
+        // Short trials are ranked against short ones. The chart shows a long trial, and the answer must not contradict it.
+        let shown_us = |point: &CurvePoint| point.median(|step| step.p95_us);
+        if keepers.clone().any(|(_, point)| shown_us(point) < shown_us(of_best)) {
+            return None;
+        }
         let duels =
             points.iter().enumerate().map(|(at, other)| (at != best).then(|| Duel::of(of_best, *other)));
         Some(Self { rate_per_s, best, duels: duels.collect() })
+    }
+
+    /// `None` if nobody else keeps up.
+    fn least_factor(&self) -> Option<f64> {
+        let factor = |duel: &Duel| match duel {
+            Duel::Latency { factor, .. } => Some(*factor),
+            Duel::Outlasts => None,
+        };
+        self.duels.iter().flatten().filter_map(factor).reduce(f64::min)
     }
 
     fn is_clear(&self) -> bool {
@@ -155,7 +176,7 @@ impl Rung {
 }
 
 fn median_us(point: &CurvePoint) -> f64 {
-    point.median(|step| step.p95_us)
+    median(&Vec::from_iter(point.steps.iter().map(|step| step.p95_us))).unwrap_or_default()
 }
 
 fn range_us(point: &CurvePoint) -> (f64, f64) {

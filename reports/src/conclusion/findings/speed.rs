@@ -18,7 +18,7 @@ pub(super) fn fell_behind(run: &Run) -> Vec<Finding> {
     }
     let mut all = Vec::new();
     for phase in run.measured_phases() {
-        for subject in run.subjects.iter().filter(|subject| statistics::fell_behind(subject, &phase)) {
+        for subject in run.subjects.iter().filter(|subject| statistics::fell_behind(run, subject, &phase)) {
             all.push(Finding {
                 stage: Some(Stage::Rounds),
                 metric: Some(Metric::Throughput.key().to_owned()),
@@ -63,8 +63,6 @@ fn key(quantity: Quantity) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use queuebench_model::LoadVerdict;
-
     use super::*;
     use crate::{
         conclusion::{
@@ -86,7 +84,6 @@ mod tests {
         let (mut run, _) = sample::run();
         assert_eq!(sentences(&run, FindingKind::FellBehind), [""; 0]);
         for trial in &mut run.subjects[1].trials {
-            trial.phases[2].load_verdict = LoadVerdict::OfferedRateNotReached;
             trial.phases[2].achieved_per_s /= 2.0;
         }
         summarize(&mut run);

@@ -1,13 +1,22 @@
 //! The value that a gate judges, and how well it is known.
 
-use queuebench_model::{Metric, Stage, Subject, condition::LedgerCount};
+use queuebench_model::{KeptUp, Metric, Stage, Subject, condition::LedgerCount};
 
 use super::total;
-use crate::conclusion::statistics::{by_round, is_lower_bound, median, unsent_share};
+use crate::{
+    conclusion::statistics::{by_round, is_lower_bound, keeping_up, median, unsent_share},
+    run::Run,
+};
 
 /// Whether a trial failed or ended early, so that every count is only a lower bound.
 fn lacks_trials(subject: &Subject) -> bool {
     subject.stages.failed_trials > 0 || subject.cut_short().is_some()
+}
+
+/// Whether half of the trials of a phase ended early.
+fn is_cut_short(subject: &Subject, phase: &str) -> bool {
+    let cut = subject.counted(phase).filter(|(trial, _)| trial.cut_short.is_some()).count();
+    cut * 2 >= subject.counted(phase).count().max(1)
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,11 +56,21 @@ impl Reading {
         Some(Self { value, is_lower_bound: lacks_trials(subject) })
     }
 
+    /// 1 or 0; `None` if it is not decided, or the phase is closed.
+    pub(super) fn of_keeping_up(run: &Run, subject: &Subject, phase: &str) -> Option<Self> {
+        let value = match keeping_up(run, subject, phase)?.kept_up {
+            KeptUp::Yes if !is_cut_short(subject, phase) => 1.0,
+            KeptUp::No => 0.0,
+            KeptUp::Yes | KeptUp::NotDecided => return None,
+        };
+        Some(Self { value, is_lower_bound: false })
+    }
+
     /// The median over the rounds; `None` unless most of them ran to their end.
     pub(super) fn of_phase(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
         let trials = || subject.counted(phase).map(|(trial, _)| trial);
         let is_half = |count: usize| count * 2 >= trials().count().max(1);
-        if is_half(trials().filter(|trial| trial.cut_short.is_some()).count()) {
+        if is_cut_short(subject, phase) {
             return None;
         }
         // The messages that were never sent or never arrived would have been the slowest.

@@ -4,7 +4,7 @@
 //! whole load and keep its promise.
 
 use queuebench_model::{
-    HoldResult, Metric, Model, Phase, Subject, Trial, Unit, growth_of_backlog, recovery::may_hide_outage,
+    HoldResult, Metric, Model, Phase, Shortfall, Subject, Trial, Unit, recovery::may_hide_outage,
 };
 
 use super::{Assessment, Miss, Objective, Verdict, phases_of};
@@ -13,9 +13,9 @@ use crate::{
         consumers,
         gate::Slo,
         how_cut,
-        statistics::{by_round, failed_shares, is_limited, is_lower_bound},
+        statistics::{by_round, failed_shares, is_limited, is_lower_bound, keeping_up_in},
     },
-    run::{Counted, Run, WarningCode},
+    run::{Run, WarningCode},
     text::{Scale, rate, span},
 };
 
@@ -182,19 +182,20 @@ impl Objective {
         } else if failed.all > 0.0 && !is_limited_by_user {
             let share = Scale::alone(Unit::Share, failed.all);
             found.push(format!("{share} of the requests got no answer"));
-        } else if in_most_trials(subject, phase, |_, phase| phase.left_requests_waiting()) {
-            found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
         }
         // A burst may leave a backlog. A limit on the end-to-end latency says how much.
         let may_queue = run.rate_varies(phase)
             && self.conditions.iter().any(|condition| condition.metric().is_end_to_end());
-        let groups = run.profile.consumer_groups;
-        if run.counted() == Counted::Messages
-            && run.consumes_in(phase)
-            && !may_queue
-            && in_most_trials(subject, phase, |trial, it| growth_of_backlog(trial, it, groups).is_some())
-        {
-            let each = median(Metric::Received) / groups as f64;
+        let is_behind = |shortfalls: &[Shortfall]| {
+            in_most_trials(subject, phase, |trial, phase| {
+                let lasting = keeping_up_in(run, trial, phase).filter(|found| !found.is_only_at_peak);
+                lasting.and_then(|found| found.shortfall).is_some_and(|found| shortfalls.contains(&found))
+            })
+        };
+        if is_behind(&[Shortfall::Producers]) {
+            found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
+        } else if !may_queue && is_behind(&[Shortfall::Producers, Shortfall::Consumers]) {
+            let each = median(Metric::Received) / run.profile.consumer_groups as f64;
             found.push(format!("its consumers got only {}/s, so the backlog grew", rate(each)));
         }
         (conditions, found)

@@ -1,6 +1,6 @@
 //! A subject's curve: its steps gathered by rate, and where it ends.
 
-use queuebench_model::{Interval, RateStep, StepLimit, TRIALS_MIN};
+use queuebench_model::{CurveRecord, Interval, RateStep, StepLimit, TRIALS_MIN};
 
 use super::median;
 use crate::{sort::sort_by, text::bounds};
@@ -19,8 +19,10 @@ pub struct CurvePoint {
     pub offered_per_s: f64,
     pub trials: usize,
     pub calm_trials: usize,
-    /// Those that give its figures: the calm ones if there are enough, or else all. Never empty.
+    /// The calm ones if there are enough, or else all. Never empty.
     pub(crate) steps: Vec<RateStep>,
+    /// A longer trial at this rate. It alone then gives the verdict and the figures.
+    pub check: Option<RateStep>,
 }
 
 #[doc(hidden)]
@@ -32,14 +34,53 @@ impl Curve {
         Self { points: by_rate.map(CurvePoint::of).collect() }
     }
 
-    /// Leaves out the rates that were only tried on the way to the end: those beyond it, and those with few trials.
-    pub(crate) fn without_tries(mut self) -> Self {
+    /// The curve that a run reports.
+    pub fn reported(record: &CurveRecord) -> Self {
+        Self::of(&record.steps).decided().with_checks(&record.checks).without_tries()
+    }
+
+    /// A rate that did not last ends the curve, whatever short trials showed above it.
+    fn with_checks(mut self, checks: &[RateStep]) -> Self {
+        for check in checks {
+            let index = self.points.partition_point(|point| point.offered_per_s < check.offered_per_s);
+            if self.at(check.offered_per_s).is_none() {
+                self.points.insert(index, CurvePoint::of(&[*check]));
+            }
+            self.points[index].check = Some(*check);
+        }
+        let has_failed = |point: &CurvePoint| point.check.is_some_and(|check| !check.kept_up);
+        if let Some(end) = self.points.iter().position(has_failed) {
+            self.points.truncate(end + 1);
+        }
+        self
+    }
+
+    /// Leaves out the rates that were only tried on the way to the end: those beyond it, and those with few trials,
+    /// unless they lack just one and lie below a rate that is known to be kept.
+    fn without_tries(mut self) -> Self {
         // A provisional or interrupted run has fewer trials at every rate.
         let enough = self.points.iter().map(|point| point.trials).max().unwrap_or(0).min(TRIALS_MIN);
-        self.points.retain(|point| point.trials >= enough);
+        let is_known =
+            |point: &CurvePoint| point.trials >= enough || point.check.is_some() || point.is_surely_behind();
+        let kept = self.points.iter().rfind(|point| is_known(point) && point.kept_up());
+        let kept_per_s = kept.map_or(0.0, |point| point.offered_per_s);
+        let lacks_one_trial = |point: &CurvePoint| point.trials + 1 == enough && point.kept_up();
+        self.points
+            .retain(|point| is_known(point) || lacks_one_trial(point) && point.offered_per_s < kept_per_s);
         if let Some(end_per_s) = self.first_behind().map(|point| point.offered_per_s) {
             self.points.retain(|point| point.offered_per_s <= end_per_s);
         }
+        self
+    }
+
+    /// The trial in which the highest kept rate lasted. It gives the subject's one throughput.
+    pub(crate) fn lasted(&self) -> Option<RateStep> {
+        self.last_kept()?.check
+    }
+
+    /// Leaves out the rates at which no trial showed whether the subject keeps up.
+    pub(crate) fn decided(mut self) -> Self {
+        self.points.retain(|point| point.decided_trials() > 0);
         self
     }
 
@@ -75,54 +116,66 @@ impl Curve {
 impl CurvePoint {
     fn of(all: &[RateStep]) -> Self {
         let calm: Vec<RateStep> = all.iter().copied().filter(|step| !step.disturbed).collect();
-        Self {
-            offered_per_s: all[0].offered_per_s,
-            trials: all.len(),
-            calm_trials: calm.len(),
-            steps: if calm.len() >= TRIALS_MIN { calm } else { all.to_vec() },
-        }
+        let calm_trials = calm.len();
+        let steps = if calm_trials >= TRIALS_MIN { calm } else { all.to_vec() };
+        Self { offered_per_s: all[0].offered_per_s, trials: all.len(), calm_trials, steps, check: None }
+    }
+
+    /// The trials that give its verdict and its figures.
+    pub(crate) fn judged(&self) -> &[RateStep] {
+        if self.check.is_some() { self.check.as_slice() } else { &self.steps }
+    }
+
+    /// Whether no further short trial would make it a kept rate: two calm ones fell behind, or a long one did.
+    pub fn is_surely_behind(&self) -> bool {
+        let is_never_kept = self.judged().iter().all(|step| !step.kept_up && !step.undecided);
+        is_never_kept && (self.check.is_some() || self.calm_trials * 2 > TRIALS_MIN)
     }
 
     pub(crate) fn kept_trials(&self) -> usize {
-        self.steps.iter().filter(|step| step.kept_up).count()
+        self.judged().iter().filter(|step| step.kept_up).count()
     }
 
     pub(crate) fn kept_share(&self) -> f64 {
-        self.kept_trials() as f64 / self.steps.len() as f64
+        self.kept_trials() as f64 / self.decided_trials().max(1) as f64
     }
 
-    /// Whether most trials did.
+    fn decided_trials(&self) -> usize {
+        self.judged().iter().filter(|step| !step.undecided).count()
+    }
+
+    /// Whether most of the trials did that are decided.
     pub fn kept_up(&self) -> bool {
         self.kept_share() > 0.5
     }
 
     /// Whether disturbed trials decide its medians.
     pub(crate) fn is_disturbed(&self) -> bool {
-        self.steps.iter().filter(|step| step.disturbed).count() * 2 > self.steps.len()
+        self.judged().iter().filter(|step| step.disturbed).count() * 2 > self.judged().len()
     }
 
     /// The limit of most trials.
     pub(crate) fn limited_by(&self) -> Option<StepLimit> {
-        let limits: Vec<StepLimit> = self.steps.iter().filter_map(|step| step.limited_by).collect();
-        if limits.len() * 2 <= self.steps.len() {
+        let limits: Vec<StepLimit> = self.judged().iter().filter_map(|step| step.limited_by).collect();
+        if limits.len() * 2 <= self.judged().len() {
             return None;
         }
         limits.iter().copied().max_by_key(|limit| limits.iter().filter(|other| *other == limit).count())
     }
 
     pub(crate) fn median(&self, figure: fn(&RateStep) -> f64) -> f64 {
-        median(&Vec::from_iter(self.steps.iter().map(figure))).unwrap_or_default()
+        median(&Vec::from_iter(self.judged().iter().map(figure))).unwrap_or_default()
     }
 
     /// With the range of the trials. `None` if no message arrived in most of them.
     pub(crate) fn p95_us(&self) -> Option<Interval> {
         let median = self.median(|step| step.p95_us);
-        let (low, high) = bounds(self.steps.iter().map(|step| step.p95_us));
-        let ci95 = (self.steps.len() >= TRIALS_MIN).then_some([low, high]);
+        let (low, high) = bounds(self.judged().iter().map(|step| step.p95_us));
+        let ci95 = (self.judged().len() >= TRIALS_MIN).then_some([low, high]);
         (median > 0.0).then(|| Interval {
             median,
             ci95,
-            trials: self.steps.len().try_into().unwrap_or(u32::MAX),
+            trials: self.judged().len().try_into().unwrap_or(u32::MAX),
         })
     }
 }
@@ -131,18 +184,43 @@ impl CurvePoint {
 mod tests {
     use super::*;
 
-    /// Each rate with a letter for each trial: it was `k`ept up with, fell `b`ehind, or did so while `d`isturbed.
+    #[test]
+    fn the_highest_rate_is_the_one_that_lasted_and_has_the_p95_of_that_trial() {
+        let step = |offered_per_s, kept_up, p95_us| RateStep {
+            offered_per_s,
+            kept_up,
+            p95_us,
+            ..RateStep::default()
+        };
+        let short =
+            [step(20.0, true, 1.0), step(50.0, true, 2.0), step(70.0, true, 3.0), step(100.0, false, 900.0)];
+        let checks = vec![step(70.0, false, 800.0), step(50.0, false, 700.0), step(40.0, true, 60.0)];
+        let curve =
+            Curve::reported(&CurveRecord { steps: short.repeat(3), checks, ..CurveRecord::default() });
+        assert_eq!(curve.end_per_s(), Some([40.0, 50.0]));
+        assert_eq!(curve.last_kept().unwrap().p95_us().unwrap().median, 60.0);
+        assert_eq!(curve.points.len(), 3);
+    }
+
+    #[test]
+    fn a_kept_rate_needs_no_third_trial_below_a_known_one_and_a_missed_rate_none_at_all() {
+        let found = curve(&[(20.0, "kkk"), (30.0, "kk"), (50.0, "kkk"), (70.0, "bb")]);
+        assert_eq!((found.points.len(), found.end_per_s()), (4, Some([50.0, 70.0])));
+    }
+
+    /// Each rate with a letter for each trial: it was `k`ept up with, was `u`ndecided, fell `b`ehind, or did so while `d`isturbed.
     fn curve(rates: &[(f64, &str)]) -> Curve {
         let mut steps = Vec::new();
         for (offered_per_s, trials) in rates {
             steps.extend(trials.chars().map(|trial| RateStep {
                 offered_per_s: *offered_per_s,
                 kept_up: trial == 'k',
+                undecided: trial == 'u',
                 disturbed: trial == 'd',
                 ..RateStep::default()
             }));
         }
-        Curve::of(&steps).without_tries()
+        Curve::of(&steps).decided().without_tries()
     }
 
     #[test]
@@ -156,6 +234,11 @@ mod tests {
     #[test]
     fn a_pause_at_a_low_rate_does_not_end_the_curve() {
         assert_eq!(curve(&[(10.0, "bbk"), (20.0, "kkk"), (30.0, "bbb")]).end_per_s(), Some([20.0, 30.0]));
+    }
+
+    #[test]
+    fn an_undecided_trial_counts_for_neither_side() {
+        assert_eq!(curve(&[(10.0, "uuk"), (20.0, "uuu"), (30.0, "ubu")]).end_per_s(), Some([10.0, 30.0]));
     }
 
     #[test]

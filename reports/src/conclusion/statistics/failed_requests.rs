@@ -1,4 +1,4 @@
-//! Tells apart the requests without a response time: rejected, cut off by a kill, or left without an answer.
+//! Tells apart the requests that failed: rejected, cut off by a kill, or left without an answer.
 
 use queuebench_model::{Phase, Subject, Trial};
 
@@ -28,7 +28,7 @@ pub(crate) fn failed_shares(subject: &Subject, phase: &str) -> FailedShares {
 }
 
 fn share(count: u64, phase: &Phase) -> Option<f64> {
-    let ended = phase.response_us.count + phase.errors + phase.unknown;
+    let ended = phase.ended();
     (ended > 0).then(|| count as f64 / ended as f64)
 }
 

@@ -3,7 +3,7 @@
 use queuebench_model::{Model, Subject};
 
 use crate::{
-    conclusion::statistics::{consumers_fell_behind, fault_set, fell_behind, is_limited},
+    conclusion::statistics::{fault_set, is_limited, keeping_up},
     run::{Counted, Run},
     text::rate,
 };
@@ -79,7 +79,7 @@ pub(crate) fn load_of(run: &Run, phase: &str) -> String {
 }
 
 fn is_overloaded(run: &Run, subject: &Subject, phase: &str) -> bool {
-    fell_behind(subject, phase) || consumers_fell_behind(run, subject, phase)
+    keeping_up(run, subject, phase).is_some_and(|found| found.fell_behind())
 }
 
 /// Whether most trials left the machine room. Without it, a latency shows the wait for a core.

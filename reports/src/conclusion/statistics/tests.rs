@@ -123,7 +123,7 @@ fn every_warning_code_is_raised_by_its_condition() {
     run.environment.cpu_stolen_share = Some(0.3);
     run.subjects[1].provisioner = Provisioner::Native;
     run.subjects[1].trials[0].phases[1].load_verdict = LoadVerdict::GeneratorLimited;
-    run.subjects[1].trials[0].phases[2].load_verdict = LoadVerdict::OfferedRateNotReached;
+    run.subjects[1].trials.iter_mut().for_each(|trial| trial.phases[2].achieved_per_s /= 2.0);
     run.subjects[2].trials[0].phases[1].response_us.p95 *= 3.0;
     run.subjects[2].trials[0].delivery.drain_deadline_passed = true;
     run.subjects[2].trials[0].delivery.unknown = 3;

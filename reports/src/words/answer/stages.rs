@@ -10,7 +10,25 @@ use crate::{
 };
 
 pub(super) fn headline(run: &Concluded) -> Vec<String> {
-    run.subjects.iter().filter_map(|subject| cut(run, subject)).collect()
+    let cuts = run.subjects.iter().filter_map(|subject| cut(run, subject));
+    cuts.chain(run.subjects.iter().filter_map(|subject| many_duplicates(run, subject))).collect()
+}
+
+/// The stage with the most duplicates, if they are too many for a detail. The sentence on a fault has its own count.
+fn many_duplicates(run: &Concluded, subject: &Subject) -> Option<String> {
+    let is_of_fault = |stage: Stage| stage == Stage::Rounds && subject.faults().next().is_some();
+    let stages = run.about(subject).stages.iter().filter(|stage| !is_of_fault(stage.stage));
+    let worst =
+        stages.filter(|stage| stage.has_many_duplicates()).max_by_key(|stage| stage.counts.duplicated)?;
+    let place =
+        if worst.stage == Stage::Rounds { String::new() } else { format!(" {}", in_stage(worst.stage)) };
+    let rate = if worst.overload { ", in trials that overloaded it" } else { "" };
+    Some(format!(
+        "{} delivered {} duplicates of {} messages{place}{rate}.",
+        subject.name,
+        count(worst.counts.duplicated),
+        count(worst.counts.received)
+    ))
 }
 
 /// A sentence for each stage after the rounds that delivered messages more than once.

@@ -311,7 +311,7 @@ fn harness_limited_subjects_are_not_beaten_and_lagging_ones_are_named() {
         trial.phases[1].load_verdict = LoadVerdict::GeneratorLimited;
         trial.phases[3].load_verdict = LoadVerdict::GeneratorLimited;
     }
-    run.subjects[3].trials[0].phases[2].load_verdict = LoadVerdict::OfferedRateNotReached;
+    run.subjects[3].trials[..2].iter_mut().for_each(|trial| trial.phases[2].achieved_per_s /= 2.0);
     summarize(&mut run);
     let result = answer(&run);
     assert!(
@@ -327,9 +327,9 @@ fn harness_limited_subjects_are_not_beaten_and_lagging_ones_are_named() {
 
 #[test]
 fn a_subject_without_its_queue_is_not_called_slow() {
-    let (mut run, _) = sample::raw(3);
+    let (mut run, _) = sample::raw(1);
     let trial = &mut run.subjects[1].trials[0];
-    trial.phases[2].load_verdict = LoadVerdict::OfferedRateNotReached;
+    trial.phases[2].achieved_per_s /= 2.0;
     trial.edit(|trial| trial.queue_gone = Some("stream not found".to_owned()));
     summarize(&mut run);
     let said = format!("{:?} {:?}", answer(&run), run.warnings);

@@ -1,11 +1,11 @@
 //! The columns of the answer in a run with a curve.
 
-use queuebench_model::{Model, StepLimit, Unit};
+use queuebench_model::{NOISE_THRESHOLD, StepLimit, Unit};
 
 use crate::{
     conclusion::{Concluded, Curves, Subject, SubjectCurve},
     text::{Scale, rate, span},
-    words::load::{column_scale, megabytes_per_s},
+    words::load::megabytes_per_s,
 };
 
 pub(crate) enum CurveColumn {
@@ -14,8 +14,6 @@ pub(crate) enum CurveColumn {
     KeptUp,
     /// The rate that lasted through `--hold`.
     Held,
-    /// The rate of this closed phase.
-    Burst(String),
 }
 
 #[derive(Default)]
@@ -28,13 +26,16 @@ pub(crate) struct CurveCell {
 
 impl CurveColumn {
     pub(crate) fn all(run: &Concluded, curves: &Curves) -> Vec<Self> {
-        let mut columns: Vec<Self> = curves.table_rates_per_s().into_iter().map(Self::Latency).collect();
+        let mut rates_per_s = curves.table_rates_per_s();
+        // The user's rate has a column of its own.
+        if let Some((_, own_per_s)) = run.own_rate() {
+            rates_per_s.retain(|per_s| (per_s / own_per_s - 1.0).abs() > NOISE_THRESHOLD);
+        }
+        let mut columns: Vec<Self> = rates_per_s.into_iter().map(Self::Latency).collect();
         columns.push(Self::KeptUp);
         if curves.subjects.iter().any(|subject| !subject.holds.is_empty()) {
             columns.push(Self::Held);
         }
-        let is_closed = |name: &String| run.phases_named(name).any(|phase| phase.model == Model::Closed);
-        columns.extend(run.throughput_phase().filter(is_closed).map(Self::Burst));
         columns
     }
 
@@ -47,10 +48,6 @@ impl CurveColumn {
                 let subjects = run.curves().into_iter().flat_map(|curves| &curves.subjects);
                 let lengths_s = subjects.flat_map(|subject| &subject.holds).map(|hold| hold.length_s);
                 format!("held for {}", span(lengths_s.fold(f64::INFINITY, f64::min)))
-            }
-            Self::Burst(phase) => {
-                let length_s = run.phases_named(phase).next().map_or(0.0, |phase| run.length_s(phase));
-                format!("{} burst", span(length_s))
             }
         }
     }
@@ -70,17 +67,6 @@ impl CurveColumn {
                 Some(CurveCell {
                     aside: Some(p95),
                     ..CurveCell::plain(&format!("{}/s", rate(hold.offered_per_s)))
-                })
-            }
-            Self::Burst(phase) => {
-                let metric = run.rate_metric(phase);
-                let interval = subject.figure(phase, metric)?;
-                let figure = column_scale(run, phase, metric).figure(&interval);
-                let bound = if subject.is_limited(phase) { "≥" } else { "" };
-                Some(CurveCell {
-                    value: format!("{bound}{}/s", figure.value),
-                    interval: figure.interval,
-                    aside: megabytes_per_s(run, Some(phase), interval.median),
                 })
             }
         }
@@ -115,10 +101,18 @@ fn kept_up(run: &Concluded, subject: &SubjectCurve) -> Option<CurveCell> {
     let is_lower_bound =
         subject.curve.first_behind().is_none_or(|point| point.limited_by() == Some(StepLimit::Harness));
     let bound = if is_lower_bound { "≥" } else { "" };
-    let is_unsteady = kept.kept_share() < 1.0;
+    let below = match kept.check {
+        Some(check) => Some(format!(
+            "p95 {} in {}",
+            Scale::alone(Unit::Microseconds, check.p95_us),
+            span(check.length_s)
+        )),
+        None => (kept.kept_share() < 1.0)
+            .then(|| format!("in {} of {} trials", kept.kept_trials(), kept.steps.len())),
+    };
     Some(CurveCell {
         value: format!("{bound}{}/s", rate(kept.offered_per_s)),
-        interval: is_unsteady.then(|| format!("in {} of {} trials", kept.kept_trials(), kept.steps.len())),
+        interval: below,
         aside: megabytes_per_s(run, None, kept.offered_per_s),
     })
 }

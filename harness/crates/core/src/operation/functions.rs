@@ -26,7 +26,6 @@ use crate::clock::{self, Nanos};
 use crate::event::Event;
 use crate::handler::text_of_panic;
 use crate::plan::Plan;
-use crate::profile::Profile;
 use crate::runtime::spawn_thread;
 use crate::trial::{Measurement, TrialConfig};
 
@@ -136,7 +135,7 @@ impl Functions {
             bail!("{}", self.failure().unwrap_or("the load test was dropped"));
         }
         let (mut outcome, leaves) = thread.join().ok().context("the thread of the calls panicked")??;
-        describe(&mut outcome.trial, &leaves, &spec.profile);
+        describe(&mut outcome.trial, &leaves);
         Ok(outcome)
     }
 }
@@ -161,11 +160,7 @@ impl Operate for Subject {
     type Worker = Caller;
 
     async fn worker(&self, index: u16, _: u32) -> Result<Caller, String> {
-        let tally = Tally {
-            errors: BTreeMap::new(),
-            polls: vec![Polls::default(); self.phases],
-            calls: vec![Calls::default(); self.phases],
-        };
+        let tally = Tally { errors: BTreeMap::new(), polls: vec![Polls::default(); self.phases] };
         Ok(Caller {
             functions: self.functions.clone(),
             index: self.index,
@@ -187,16 +182,6 @@ struct Tally {
     errors: BTreeMap<String, u64>,
     /// By phase.
     polls: Vec<Polls>,
-    calls: Vec<Calls>,
-}
-
-/// How far a worker's calls had got when it began the last one.
-#[derive(Clone, Copy, Default)]
-struct Calls {
-    done: u64,
-    done_before_last: u64,
-    first_due: Option<Nanos>,
-    last_began: Nanos,
 }
 
 /// The time for which a function held the worker's thread.
@@ -207,13 +192,6 @@ struct Polls {
 }
 
 impl Caller {
-    fn begin(&self, operation: &Operation) {
-        let calls = &mut self.tally.borrow_mut().calls[operation.phase];
-        calls.first_due.get_or_insert(operation.due);
-        calls.last_began = clock::now();
-        calls.done_before_last = calls.done;
-    }
-
     /// Runs the user's code, and notes how long that held the thread.
     fn poll<T>(&self, phase: usize, poll: impl FnOnce() -> T) -> std::thread::Result<T> {
         let _entered = self.functions.0.runtime.as_ref().map(Handle::enter);
@@ -239,17 +217,13 @@ impl Worker for Caller {
         }
         let (name, function) = &run.by_subject[self.index];
         let number = run.next_number.fetch_add(1, Relaxed);
-        self.begin(&operation);
         let mut call = pin!(async { function(number).await });
         let watched = poll_fn(|context| match self.poll(operation.phase, || call.as_mut().poll(context)) {
             Ok(polled) => polled.map(Ok),
             Err(panic) => Poll::Ready(Err(text_of_panic(&*panic))),
         });
         let error = match tokio::time::timeout(run.deadline, watched).await {
-            Ok(Ok(Ok(()))) => {
-                self.tally.borrow_mut().calls[operation.phase].done += 1;
-                return OperationStatus::Done;
-            }
+            Ok(Ok(Ok(()))) => return OperationStatus::Done,
             Ok(Ok(Err(error))) => error,
             Ok(Err(panic)) => {
                 self.functions.fail(name, &format!("panicked in call {number}: {panic}"));
@@ -263,6 +237,10 @@ impl Worker for Caller {
         OperationStatus::Refused
     }
 
+    fn time_limit(&self) -> Option<Duration> {
+        Some(self.functions.0.deadline)
+    }
+
     fn leave(self) -> Tally {
         self.tally.into_inner()
     }
@@ -274,7 +252,7 @@ fn count_error(errors: &mut BTreeMap<String, u64>, text: String, count: u64) {
 }
 
 /// Adds what the workers tallied to the trial's record.
-fn describe(trial: &mut Trial, tallies: &[Tally], profile: &Profile) {
+fn describe(trial: &mut Trial, tallies: &[Tally]) {
     trial.delivery.promise = Promise { delivery: NO_PROMISE.to_owned(), ordered_per_key: false };
     let mut errors = BTreeMap::new();
     for (text, count) in tallies.iter().flat_map(|tally| &tally.errors) {
@@ -282,37 +260,15 @@ fn describe(trial: &mut Trial, tallies: &[Tally], profile: &Profile) {
     }
     trial.rejections = errors.into_iter().collect();
     for (index, phase) in trial.phases.iter_mut().enumerate() {
-        let calls: Vec<Calls> = tallies.iter().map(|tally| tally.calls[index]).collect();
-        end_before_stragglers(phase, &calls, profile.phases[index].duration.0);
         let is_held_up = tallies.iter().any(|tally| has_held_up(tally.polls[index], phase));
         if is_held_up && phase.load_verdict == LoadVerdict::GeneratorLimited {
-            let falls_short = Phase::falls_short(phase.offered_per_s, phase.achieved_per_s);
             phase.load_verdict =
-                if falls_short { LoadVerdict::OfferedRateNotReached } else { LoadVerdict::Ok };
+                if phase.fell_short() { LoadVerdict::OfferedRateNotReached } else { LoadVerdict::Ok };
         }
     }
     let measured = || trial.phases.iter().filter(|phase| phase.measured);
-    if measured().any(|phase| phase.errors > 0) && measured().all(|phase| phase.response_us.count == 0) {
+    if measured().any(|phase| phase.errors > 0) && measured().all(|phase| phase.acknowledged() == 0) {
         trial.set_not_verified("no call of the measured load succeeded");
-    }
-}
-
-/// A phase lasts until its last answer, so one slow call near its end would lower its rate. The rate is at least that of
-/// the calls that ended while the load went on.
-#[expect(clippy::cast_precision_loss, reason = "counts of calls")]
-fn end_before_stragglers(phase: &mut Phase, workers: &[Calls], planned: Duration) {
-    let sending = |calls: &Calls| Some(calls.last_began.saturating_sub(calls.first_due?));
-    let sending_s = clock::seconds(workers.iter().filter_map(sending).max().unwrap_or(0));
-    let done: u64 = workers.iter().map(|calls| calls.done_before_last).sum();
-    let per_s = done as f64 / sending_s.max(planned.as_secs_f64());
-    if phase.offered_per_s.is_none() || per_s <= phase.achieved_per_s {
-        return;
-    }
-    phase.achieved_per_s = per_s;
-    phase.end_s = phase.start_s + phase.response_us.count as f64 / per_s;
-    let has_its_rate = !Phase::falls_short(phase.offered_per_s, per_s) && phase.unsent == 0;
-    if phase.load_verdict == LoadVerdict::OfferedRateNotReached && has_its_rate {
-        phase.load_verdict = LoadVerdict::Ok;
     }
 }
 

@@ -167,6 +167,10 @@ impl<W: Worker> Shared<W> {
         let outcome = self.worker.operate(Operation { phase, slot, lane, due }).await;
         let now = clock::now();
         let mut ack = self.ack.borrow_mut();
+        let is_overdue = || self.worker.time_limit().is_some_and(|limit| now - sent >= clock::nanos(limit));
+        if outcome != OperationStatus::Done && is_overdue() {
+            ack.time_out(phase, due, now);
+        }
         match outcome {
             OperationStatus::Done => {
                 ack.acknowledge(phase, due, sent, now);

@@ -1,4 +1,4 @@
-//! The key `stop_when_behind`: a trial leaves out its remaining phases once the subject is far behind.
+//! The key `stop_when_behind`: a trial leaves out its remaining phases once the subject is far behind, or takes nothing.
 //!
 //! This only spares a subject a load that it cannot carry. Whether it kept up with a phase is judged afterwards.
 
@@ -13,6 +13,7 @@ pub(crate) struct BehindWatch {
     is_on: bool,
     /// The least so far. A far server or the consumers' work adds as much to every phase.
     usual_late_ns: Option<Nanos>,
+    acknowledged: u64,
 }
 
 impl Profile {
@@ -24,7 +25,14 @@ impl Profile {
 
 impl BehindWatch {
     pub(crate) fn new(profile: &Profile) -> Self {
-        Self { is_on: profile.stop_when_behind, usual_late_ns: None }
+        Self { is_on: profile.stop_when_behind, usual_late_ns: None, acknowledged: 0 }
+    }
+
+    /// Whether the trial ends after `phase`, because nothing was acknowledged since the last call. A dead subject fails
+    /// fast, so it is never late. `acknowledged` counts from the start of the trial.
+    pub(crate) fn has_died(&mut self, phase: &Phase, acknowledged: u64) -> bool {
+        let before = std::mem::replace(&mut self.acknowledged, acknowledged);
+        self.is_on && phase.measured && acknowledged == before
     }
 
     /// Whether the trial ends after `phase`. Its last message arrived `late_ns` after its planned end, or `None` if some

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use hdrhistogram::Histogram;
 
 use super::by_due_time::{ByDueTime, Detail};
+use super::waits::{Grid, WaitRecorder};
 use super::window_histogram;
 use crate::clock::Nanos;
 use crate::profile::Profile;
@@ -20,22 +21,29 @@ pub struct WindowClock {
     /// Set when the load begins, after the threads that record were made.
     origin: Arc<AtomicU64>,
     length_ns: u64,
-    /// `None` in a trial without faults, which records nothing by due time.
+    /// `None` in a trial without faults, which needs no fine record by due time.
     by_due_time: Option<Detail>,
+    /// `None` unless it was made from a profile.
+    grid: Option<Grid>,
 }
 
 impl WindowClock {
     /// Windows of this length; the first begins with [`start`](Self::start).
     pub fn new(length_ns: u64) -> Self {
-        Self { origin: Arc::new(AtomicU64::new(0)), length_ns, by_due_time: None }
+        Self { origin: Arc::new(AtomicU64::new(0)), length_ns, by_due_time: None, grid: None }
     }
 
     /// The windows of a trial with this profile.
     pub(crate) fn of(profile: &Profile) -> Self {
         let detail = if profile.has_rolling_fault() { Detail::TimesAndLatencies } else { Detail::Times };
-        Self { by_due_time: (profile.has_faults()).then_some(detail), ..Self::new(profile.window_ns()) }
+        Self {
+            by_due_time: profile.has_faults().then_some(detail),
+            grid: Some(Grid::of(profile)),
+            ..Self::new(profile.window_ns())
+        }
     }
 
+    #[inline]
     pub(super) fn since_origin(&self, at: Nanos) -> Nanos {
         at.saturating_sub(self.origin.load(Ordering::Relaxed))
     }
@@ -71,6 +79,7 @@ pub struct Windows {
     recent_p95_ns: Arc<AtomicU64>,
     /// Present in a trial with faults.
     pub(crate) by_due_time: Option<Box<ByDueTime>>,
+    pub(crate) waits: Option<WaitRecorder>,
 }
 
 #[derive(Debug)]
@@ -102,6 +111,7 @@ impl Windows {
     pub fn new(clock: WindowClock) -> Self {
         Self {
             by_due_time: clock.by_due_time.map(|detail| Box::new(ByDueTime::new(clock.clone(), detail))),
+            waits: clock.grid.as_ref().map(WaitRecorder::new),
             clock,
             index: 0,
             until: 0,
@@ -122,6 +132,25 @@ impl Windows {
     pub(super) fn count_n(&mut self, now: Nanos, latency_ns: u64, times: u64) {
         self.turn(now);
         self.live.saturating_record_n(latency_ns.max(1), times);
+    }
+
+    /// Records for the timeline that a message of `phase` is done.
+    #[inline]
+    pub(super) fn note_wait(&mut self, phase: usize, due: Nanos, now: Nanos) {
+        if let Some(waits) = &mut self.waits {
+            waits.finish(phase, self.clock.since_origin(due), self.clock.since_origin(now));
+        }
+    }
+
+    pub(super) fn note_time_out(&mut self, phase: usize, due: Nanos, now: Nanos) {
+        if let Some(waits) = &mut self.waits {
+            waits.time_out(phase, self.clock.since_origin(due), self.clock.since_origin(now));
+        }
+    }
+
+    /// How long the requests of a phase waited that timed out.
+    pub(crate) fn timed_out(&self, phase: usize) -> Option<&Histogram<u64>> {
+        self.waits.as_ref()?.phases[phase].timed_out.as_ref()
     }
 
     /// Records a failure at `now`.

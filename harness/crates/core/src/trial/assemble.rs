@@ -42,6 +42,12 @@ pub(crate) struct PhaseMark {
     pub(crate) saturated_thread: Option<Bottleneck>,
 }
 
+impl PhaseMark {
+    fn sending_s(&self) -> f64 {
+        seconds(self.sent_by.saturating_sub(self.start)).max(1e-9)
+    }
+}
+
 /// The results of all threads of a trial.
 pub(crate) struct Collected {
     pub(crate) origin: Nanos,
@@ -71,10 +77,12 @@ pub(crate) fn assemble(
     collected.producers.iter_mut().for_each(|producer| producer.ack.windows.drain_into(&mut acknowledged));
     let mut histograms = Histograms::default();
     let mut phases = Vec::new();
-    for (index, mark) in collected.marks.iter().enumerate() {
-        let merged = Merged::of(&collected, index, &acknowledged);
-        let mut phase = merged.phase(mark, index, collected.origin, plan, spec);
-        super::bottleneck::judge_thread(&mut phase, mark.saturated_thread, groups);
+    let timelines = super::timeline::of_phases(&collected, plan, spec, groups);
+    for (index, (mark, timeline)) in collected.marks.iter().zip(timelines).enumerate() {
+        let merged = Merged::of(&collected, index);
+        let mut phase = Phase { timeline, ..merged.phase(&collected, index, plan, spec) };
+        phase.take_rates_from_timeline();
+        phase.load_verdict = merged.load_verdict(&phase, mark, spec);
         phase.harness_cpu = Some(Duration::try_from_secs_f64(mark.own_cpu_s).unwrap_or_default());
         // Simulated users keep their own time.
         if phase.model == Model::Open && spec.profile.users.is_empty() {
@@ -129,6 +137,9 @@ pub(crate) fn assemble(
         backlog: collected.backlog,
         ..Trial::new(delivery)
     };
+    for (index, mark) in collected.marks.iter().enumerate() {
+        super::bottleneck::judge_thread(&mut trial, index, mark.saturated_thread);
+    }
     if let Some(order) = spec.load_end.order() {
         super::upgrade::add(&mut trial, &order.upgrades, &by_due_time.responses, &by_due_time.deliveries);
     }
@@ -183,21 +194,20 @@ struct Merged {
     unknown: u64,
     last_sent: Nanos,
     last_acknowledged: Nanos,
-    /// How long the last answer may take, if response times were level.
-    allowance: Option<Nanos>,
+    /// `response` has these too.
+    timed_out: u64,
 }
 
 impl Merged {
-    fn of(collected: &Collected, index: usize, responses: &WindowSeries) -> Self {
-        let mark = &collected.marks[index];
-        let [from, to] = [mark.start, mark.planned_end].map(|at| at.saturating_sub(collected.origin));
+    fn of(collected: &Collected, index: usize) -> Self {
         let producers = &collected.producers;
         let sum = |of: fn(&ProducerResult) -> &Vec<u64>| producers.iter().map(|p| of(p)[index]).sum();
         let last = |of: fn(&ProducerResult) -> &Vec<Nanos>| {
             producers.iter().map(|p| of(p)[index]).max().unwrap_or(0)
         };
+        let timed_out = merge(producers.iter().filter_map(|p| p.ack.windows.timed_out(index)));
         Self {
-            response: merge(producers.iter().map(|p| &p.ack.response[index])),
+            response: merge(producers.iter().map(|p| &p.ack.response[index]).chain([&timed_out])),
             service: merge(producers.iter().map(|p| &p.ack.service[index])),
             lag: merge(producers.iter().map(|p| &p.send.schedule_lag[index])),
             end_to_end: merge(collected.consumers.iter().map(|c| &c.recorder.end_to_end[index])),
@@ -207,26 +217,24 @@ impl Merged {
             unknown: sum(|p| &p.ack.unknown),
             last_sent: last(|p| &p.send.last_sent),
             last_acknowledged: last(|p| &p.ack.last_acknowledged),
-            allowance: super::level_latency::allowance(responses, collected.window_ns, &(from..to)),
+            timed_out: timed_out.len(),
         }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "counts of messages are exact below 2^53")]
-    fn phase(&self, mark: &PhaseMark, index: usize, origin: Nanos, plan: &Plan, spec: &TrialConfig) -> Phase {
+    fn phase(&self, collected: &Collected, index: usize, plan: &Plan, spec: &TrialConfig) -> Phase {
+        let mark = &collected.marks[index];
+        let origin = collected.origin;
         let written = &spec.profile.phases[index];
         let plan = &plan.phases[index];
-        // A phase ends when its plan does, or when its last message was sent or acknowledged, if later. So a slow
-        // subject's late acknowledgements lower its rate. The time that any answer needs for its way does not.
-        let (planned_end, on_the_way) = match plan.schedule {
-            Some(_) => (mark.planned_end, self.allowance.unwrap_or(self.service.min())),
-            None => (mark.start, 0),
+        let end = if plan.schedule.is_some() {
+            // Messages that go out late prolong an open phase, but never into the next one.
+            let next_start = collected.marks.get(index + 1).map_or(Nanos::MAX, |next| next.start);
+            mark.planned_end.max(self.last_sent.min(next_start))
+        } else {
+            mark.start.max(self.last_sent).max(self.last_acknowledged)
         };
-        let end = planned_end.max(self.last_sent).max(self.last_acknowledged.saturating_sub(on_the_way));
-        let left_out_s = seconds(self.last_acknowledged.saturating_sub(end));
         let length_s = seconds(end.saturating_sub(mark.start)).max(1e-9);
-        let sending_s = seconds(mark.sent_by.saturating_sub(mark.start)).max(1e-9);
-        let acknowledged = self.response.len();
-        let achieved_per_s = acknowledged as f64 / length_s;
         // Slots that were due after a stop were never offered, and do not count as unsent.
         let offered = Duration::from_nanos(mark.planned_end.saturating_sub(mark.start));
         let due = plan.schedule.as_ref().map(|schedule| schedule.slots_within(offered));
@@ -243,24 +251,12 @@ impl Merged {
             start_s: seconds(mark.start.saturating_sub(origin)),
             end_s: seconds(end.saturating_sub(origin)),
             offered_per_s,
-            achieved_per_s,
-            received_per_s: mark.received_while as f64 / (sending_s - left_out_s).max(1e-9),
+            // An open phase takes both rates from its timeline.
+            achieved_per_s: (self.response.len() - self.timed_out) as f64 / length_s,
+            received_per_s: mark.received_while as f64 / mark.sending_s(),
             errors: self.rejected,
             unknown: self.unknown,
-            load_verdict: match self.load_verdict(
-                offered_per_s,
-                acknowledged as f64
-                    / without_last_response(
-                        length_s,
-                        self.response.value_at_quantile(0.5).saturating_sub(on_the_way),
-                    ),
-                mark.own_cpu_s / sending_s,
-                spec,
-            ) {
-                // Even a few unsent messages matter: their response times would have been the longest.
-                LoadVerdict::Ok if unsent > 0 => LoadVerdict::OfferedRateNotReached,
-                verdict => verdict,
-            },
+            timed_out: self.timed_out,
             in_flight: Some(u64::from(plan.in_flight)),
             response_us: Latency::from_nanoseconds(&self.response),
             service_us: Latency::from_nanoseconds(&self.service),
@@ -274,34 +270,21 @@ impl Merged {
 
     /// The harness limited the phase if it had no CPU left, or if it sent late although nothing blocked the producers
     /// and the service time was below the lag.
-    fn load_verdict(
-        &self,
-        offered: Option<f64>,
-        achieved: f64,
-        own_cores: f64,
-        spec: &TrialConfig,
-    ) -> LoadVerdict {
-        let late = offered.is_some()
+    fn load_verdict(&self, phase: &Phase, mark: &PhaseMark, spec: &TrialConfig) -> LoadVerdict {
+        let late = phase.offered_per_s.is_some()
             && self.blocked == 0
             && is_late_by_itself(&self.lag, &self.service, clock::nanos(spec.profile.pacing_slack()));
         let cores = std::thread::available_parallelism()
             .map_or(1.0, |n| f64::from(u32::try_from(n.get()).unwrap_or(1)));
-        let saturated = !spec.embedded && own_cores > SATURATED * cores;
+        let saturated = !spec.embedded && mark.own_cpu_s / mark.sending_s() > SATURATED * cores;
         if late || saturated {
             LoadVerdict::GeneratorLimited
-        } else if Phase::falls_short(offered, achieved) {
+        } else if phase.fell_short() {
             LoadVerdict::OfferedRateNotReached
         } else {
             LoadVerdict::Ok
         }
     }
-}
-
-/// The length by which a phase's rate is judged. Even a subject that keeps up ends a phase one response time late, which
-/// would be a shortfall in a short phase. At most a tenth is taken off, so that a growing queue stays one.
-fn without_last_response(length_s: f64, median_ns: Nanos) -> f64 {
-    const SHORT_S: f64 = 2.0;
-    if length_s < SHORT_S { length_s - seconds(median_ns).min(length_s / 10.0) } else { length_s }
 }
 
 fn merge<'a>(parts: impl Iterator<Item = &'a Histogram<u64>>) -> Histogram<u64> {
@@ -367,12 +350,5 @@ mod tests {
         assert!(!is_late_by_itself(&lag, &service, 0));
         service.record(1_000).unwrap();
         assert!(is_late_by_itself(&lag, &service, 0));
-    }
-
-    #[test]
-    fn a_constant_delay_is_no_shortfall_in_a_short_phase_but_a_growing_one_is() {
-        let falls_short =
-            |median_ns| Phase::falls_short(Some(1e3), 1e3 / without_last_response(1.06, median_ns));
-        assert!(!falls_short(60_000_000) && falls_short(30_000_000));
     }
 }

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use procfs::process::{Process, Task};
-use queuebench_model::{Bottleneck, Model, Phase};
+use queuebench_model::{Bottleneck, Model, Phase, Trial, keeping_up};
 
 use super::TrialConfig;
 use crate::clock::{self, Nanos, Pacing};
@@ -89,11 +89,12 @@ fn is_held_back(phase: &Phase) -> bool {
     phase.model == Model::Closed || phase.fell_short()
 }
 
-/// Blames a saturated thread, unless the phase carried its whole load to all of its consumer `groups`.
-pub(super) fn judge_thread(phase: &mut Phase, saturated: Option<Bottleneck>, groups: u16) {
-    let is_behind = Phase::falls_short(Some(phase.achieved_per_s * f64::from(groups)), phase.received_per_s);
-    if let Some(thread) = saturated.filter(|_| is_held_back(phase) || is_behind) {
-        phase.set_bottleneck(thread);
+/// Blames a saturated thread, unless the phase at `index` carried its whole load to all of its consumers.
+pub(super) fn judge_thread(trial: &mut Trial, index: usize, saturated: Option<Bottleneck>) {
+    let Some(thread) = saturated else { return };
+    let phase = &trial.phases[index];
+    if is_held_back(phase) || keeping_up(trial, phase, None).is_some_and(|found| found.fell_behind()) {
+        trial.phases[index].set_bottleneck(thread);
     }
 }
 
@@ -127,7 +128,10 @@ fn window(phase: &Phase, linger: Duration, others: &[Phase]) -> Option<Bottlenec
 mod tests {
     use queuebench_model::{Latency, LoadVerdict};
 
+    use queuebench_queue::Queue as _;
+
     use super::*;
+    use crate::subject::null::Null;
 
     fn closed(per_s: f64) -> Phase {
         let none = Latency::default();
@@ -169,9 +173,11 @@ mod tests {
         let found = |ticks| times(0, [500, 0]).saturated_until(&times(1_000_000_000, ticks));
         assert_eq!(found([580, 80]), None);
         assert_eq!(found([510, 97]), Some(Bottleneck::ConsumerThread { busy_share: 0.97 }));
-        let verdicts = [closed(1e3), open(1e3, 1.0)].map(|mut phase| {
-            judge_thread(&mut phase, found([510, 97]), 1);
-            phase.load_verdict
+        let verdicts = [closed(1e3), open(1e3, 1.0)].map(|phase| {
+            let delivery = crate::ledger::Ledger::default().judge(Null::default().promise(), 0);
+            let mut trial = Trial { phases: vec![phase], ..Trial::new(delivery) };
+            judge_thread(&mut trial, 0, found([510, 97]));
+            trial.phases[0].load_verdict
         });
         assert_eq!(verdicts, [LoadVerdict::GeneratorLimited, LoadVerdict::Ok]);
     }

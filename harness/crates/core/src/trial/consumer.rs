@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::clocks::ConsumerClock;
+use super::first_receipts::FirstReceipts;
 use super::jobs::{Jobs, program, worker};
 use super::phase::ReplySender;
 use super::resubscribe::Resubscriber;
@@ -53,6 +54,8 @@ pub(super) struct ConsumerSpec {
     pub(super) index: u16,
     pub(super) ledger: ConsumerLedger,
     pub(super) recorder: ReceiveRecorder,
+    /// Present if another consumer of its group may get the same message.
+    pub(super) first_receipts: Option<Arc<FirstReceipts>>,
     /// Present if producers have other clocks.
     pub(super) clock: Option<ConsumerClock>,
     /// True while consumers must not receive.
@@ -115,6 +118,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         index,
         mut ledger,
         mut recorder,
+        first_receipts,
         mut clock,
         mut paused,
         absent,
@@ -213,9 +217,13 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
                             ledger.read_at(position, &envelope, delivery.redelivered());
                         }
                         if ledger.receive(producer, key, sequence, || delivery.redelivered()) {
-                            fresh += 1;
-                            let due = clock.as_mut().map_or(envelope.due, |it| it.receive(&envelope, now));
-                            recorder.receive(usize::from(envelope.phase), due, now);
+                            if first_receipts.as_ref().is_none_or(|group| group.note(producer, sequence)) {
+                                fresh += 1;
+                                let due = clock
+                                    .as_mut()
+                                    .map_or(envelope.due, |clock| clock.receive(&envelope, now));
+                                recorder.receive(usize::from(envelope.phase), due, now);
+                            }
                             if follows_log && delivery.redelivered() {
                                 ledger.trail.note(&envelope, Unusual::Redelivered, now, delivery.position());
                             }

@@ -105,7 +105,8 @@ impl<T: Threads> Driver<'_, T> {
                     let catching_up = timeout(CATCH_UP_MAX, self.threads.until_received());
                     let caught_up = self.stop.run_until_cancelled(catching_up).await.and_then(Result::ok);
                     let late_ns = caught_up.map(|()| clock::now().saturating_sub(mark.planned_end));
-                    if behind.ends_trial(before, late_ns) {
+                    let acknowledged = self.threads.totals(origin).acknowledged;
+                    if behind.ends_trial(before, late_ns) || behind.has_died(before, acknowledged) {
                         break;
                     }
                 }

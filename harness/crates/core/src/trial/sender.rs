@@ -7,7 +7,9 @@ use std::sync::atomic::AtomicU64;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use queuebench_queue::message::{Message, MessageId};
-use queuebench_queue::{Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token};
+use queuebench_queue::{
+    Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token, UnknownReason,
+};
 
 use super::blocks::Blocks;
 use super::in_flight::{InFlight, Sent};
@@ -98,7 +100,10 @@ impl Settlement {
                 records.recorder.reject_due(phase, message.due, now);
                 Progress::add(&self.progress.failed, 1);
             }
-            Outcome::Unknown(_) => {
+            Outcome::Unknown(reason) => {
+                if reason == UnknownReason::TimedOut {
+                    records.recorder.time_out(phase, message.due, now);
+                }
                 records.recorder.unknown[phase] += 1;
                 Progress::add(&self.progress.unknown, 1);
             }

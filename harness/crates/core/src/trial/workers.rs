@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::arrival::Arrival;
 use super::clocks::{ConsumerClock, ShardClocks};
 use super::consumer::{self, ConsumerHandle, ConsumerResult, ConsumerSpec};
+use super::first_receipts::FirstReceipts;
 use super::jobs::Jobs;
 use super::phase::{Halt, Orders, ReplyReceiver, all_answered};
 use super::producer::{self, ProducerHandle, ProducerResult, ProducerSpec};
@@ -88,6 +89,11 @@ impl WorkerPool {
                 None if has_dead_letters => 1,
                 None => workload.consumers,
             };
+            // An in-process queue hands a message to one consumer, and the check would show in its rate.
+            let may_repeat = group_size > 1 && !trial.embedded;
+            let first_receipts: Vec<_> = (0..workload.groups)
+                .map(|_| may_repeat.then(|| Arc::new(FirstReceipts::new(all_producers))))
+                .collect();
             for number in 0..workload.groups * group_size {
                 let (group, index) = (number / group_size, number % group_size);
                 let (answer, answered) = oneshot::channel();
@@ -100,6 +106,7 @@ impl WorkerPool {
                         .with_keyless(keyless)
                         .with_name(consumer_name(trial, topic, group, index)),
                     recorder: ReceiveRecorder::new(phases, Windows::new(windows.clone())),
+                    first_receipts: first_receipts[usize::from(group)].clone(),
                     clock: clocks
                         .filter(|_| !has_dead_letters)
                         .map(|clocks| ConsumerClock::new(clocks, here, phases)),

@@ -70,6 +70,7 @@ struct Key {
 /// One worker's client and state.
 pub(super) struct ClusterWorker {
     client: Client,
+    timeout: Duration,
     plan: Arc<Plan>,
     operations: Vec<ClusterOperation>,
     keys: Vec<Key>,
@@ -96,6 +97,7 @@ impl Operate for Cluster {
         };
         Ok(ClusterWorker {
             client: Client::new(&self.config.endpoints, lanes, timeout),
+            timeout,
             plan: Arc::clone(&self.plan),
             operations: self.operations.clone(),
             keys: self.plan.keys.iter().map(key).collect(),
@@ -117,6 +119,10 @@ impl Worker for ClusterWorker {
             }
             ClusterOperation::Lookup | ClusterOperation::Mixed => self.look_up(operation).await,
         }
+    }
+
+    fn time_limit(&self) -> Option<Duration> {
+        Some(self.timeout)
     }
 
     fn leave(self) -> WorkerResult {

@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 
 use queuebench_harness::clock;
 use queuebench_harness::envelope;
@@ -45,6 +46,7 @@ impl<C: Client> Operate for Store<C> {
         let ranges = self.operations.contains(&StoreOperation::Range);
         Ok(StoreWorker {
             client: C::connect(&self.config, lanes).await?,
+            timeout: Duration::from_millis(self.config.timeout_ms),
             plan: Arc::clone(&self.plan),
             ranges: if ranges { Ranges::new(&names) } else { Ranges::default() },
             names,
@@ -65,6 +67,7 @@ pub(super) fn names(config: &StoreConfig, plan: &Plan) -> Vec<String> {
 /// One worker's client and state.
 pub(super) struct StoreWorker<C> {
     client: C,
+    timeout: Duration,
     plan: Arc<Plan>,
     names: Vec<String>,
     ranges: Ranges,
@@ -98,6 +101,10 @@ impl<C: Client> Worker for StoreWorker<C> {
             }
             Err(StoreError::Unknown(_)) => OperationStatus::Unknown,
         }
+    }
+
+    fn time_limit(&self) -> Option<Duration> {
+        Some(self.timeout)
     }
 
     fn leave(self) -> Recorder {

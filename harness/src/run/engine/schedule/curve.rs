@@ -2,11 +2,12 @@
 //!
 //! The first climbs take the coarse rates of the ladder, and so find where each subject ends. Later ones add the fine rates
 //! around every subject's end, for all subjects, so that they meet there. A climb has only the rates that lack trials.
+//! At last each subject gets a check of its highest kept rate, and further ones at lower rates until one lasts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use queuebench_model::{RateStep, Stage, StepLimit, Subject, TRIALS_MIN, Trial};
+use queuebench_model::{CurveRecord, Phase, RateStep, Stage, StepLimit, Subject, TRIALS_MIN, Trial};
 use queuebench_reports::conclusion::{Curve, CurvePoint, rate_step};
 use queuebench_reports::run::Run;
 
@@ -15,6 +16,7 @@ use crate::profile::Profile;
 use crate::run::experiment::curve::{CurveTask, coarse_up_to, ladder};
 use crate::run::experiment::probe::per_second;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
+use crate::units::Span;
 
 /// A rate gets further trials in place of so many disturbed ones.
 const DISTURBED_MAX: usize = 2;
@@ -31,6 +33,9 @@ const CLIMBS_MAX: u32 = 150;
 /// After so many whole climbs, a subject only completes the rates that it has. On a noisy machine the ends keep moving,
 /// and each move would add rates for all.
 const SEARCHING_CLIMBS_MAX: u32 = 6;
+/// The most checks of a subject. After so many that failed, each further one halves the rate.
+const CHECKS_MAX: usize = 6;
+const CLOSE_CHECKS_MAX: usize = 3;
 /// From this share of what the workers can finish, they explain a backlog.
 const WORKERS_BUSY_SHARE: f64 = 0.9;
 /// The first pause between provisional pages. Each is twice the last, since drawing takes a while. A subject's first
@@ -66,6 +71,8 @@ struct Climber {
     climbs: u32,
     failures: u32,
     has_ended: bool,
+    /// Whether its latest climb is a check.
+    is_checking: bool,
 }
 
 impl Climbs {
@@ -113,14 +120,31 @@ impl Climbs {
             rates_per_s.truncate(1);
         }
         rates_per_s.first()?;
-        self.climbers[at].climbs += 1;
-        Some(Step::Try(Box::new(Turn {
+        Some(self.order(at, self.task.climb(profile, &rates_per_s), false))
+    }
+
+    /// The next check of a benchmark; `None` if a rate has lasted, or there is none to try.
+    fn check(&mut self, benchmarks: &[Benchmark], record: &Run, at: usize) -> Option<Step> {
+        let Benchmark { request, profile, .. } = &benchmarks[at];
+        let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
+        // Beside a server, a queue in our own process is only a yardstick.
+        let is_yardstick = subject.is_embedded() && !record.subjects.iter().all(Subject::is_embedded);
+        let per_s =
+            rate_to_check(&subject.curve).filter(|_| !self.climbers[at].has_ended && !is_yardstick)?;
+        Some(self.order(at, self.task.check(profile, per_s), true))
+    }
+
+    fn order(&mut self, at: usize, profile: Profile, is_check: bool) -> Step {
+        let climber = &mut self.climbers[at];
+        climber.climbs += 1;
+        climber.is_checking = is_check;
+        Step::Try(Box::new(Turn {
             benchmark: at,
             position: at,
-            purpose: Purpose::Climb { number: self.climbers[at].climbs },
-            profile: self.task.climb(profile, &rates_per_s),
+            purpose: Purpose::Climb { number: climber.climbs },
+            profile,
             needs_fresh_servers: false,
-        })))
+        }))
     }
 
     /// The next step of the rounds. A benchmark's first trial comes after its warm-up.
@@ -157,7 +181,8 @@ impl Climbs {
                 return Some(climb);
             }
         }
-        self.round(benchmarks, records, elapsed)
+        let check = (0..benchmarks.len()).find_map(|at| self.check(benchmarks, record, at));
+        check.or_else(|| self.round(benchmarks, records, elapsed))
     }
 
     /// Notes a climb in its subject's record, and returns the line for the user.
@@ -180,15 +205,24 @@ impl Climbs {
             self.is_report_wanted = true;
         }
         let mut steps = measured_steps(&self.task, benchmark, &turn.profile, trial);
-        let has_failures = trial.delivery.rejected + trial.delivery.unknown > 0;
-        let is_overload =
-            has_failures || trial.cut_short.clone().is_some() || steps.iter().any(|step| !step.kept_up);
-        subject.count_trial(Stage::Curve, is_overload, trial);
+        let is_overload = trial.cut_short.is_some() || steps.iter().any(|step| !step.kept_up);
+        if is_overload {
+            subject.count_overloaded_climb(trial, kept_phases(&self.task, &turn.profile, trial, &steps));
+        } else {
+            subject.count_trial(Stage::Curve, false, trial);
+        }
+        subject.curve.add_errors(&trial.rejections);
         let doubt = trial.outcome().cause().map(str::to_owned).filter(|_| !is_overload);
         if let Some(cause) = trial.cut_short.clone() {
             climber.end(subject, cause);
         } else if !trial.delivery.violations.is_empty() {
             climber.end(subject, "it broke its promise".to_owned());
+        } else if let Some(per_s) = dead_at(trial, &steps, subject) {
+            steps.clear();
+            climber.end(
+                subject,
+                format!("every request failed at {}, which it had kept up with", per_second(per_s)),
+            );
         } else if let Some(cause) = doubt {
             steps.clear();
             climber.fail(subject, format!("its trials are not verified ({cause})"));
@@ -196,6 +230,14 @@ impl Climbs {
             climber.fail(subject, "its trials measured nothing".to_owned());
         } else if climber.climbs >= CLIMBS_MAX {
             climber.end(subject, format!("its end moved for {CLIMBS_MAX} trials"));
+        }
+        if let (true, [check]) = (climber.is_checking, &steps[..]) {
+            subject.curve.checks.push(*check);
+            return Some(format!(
+                "{} for {}",
+                line(&steps),
+                Span(Duration::from_secs_f64(check.length_s.round()))
+            ));
         }
         subject.curve.steps.extend(&steps);
         Some(line(&steps))
@@ -274,6 +316,43 @@ impl Schedule for Climbs {
     }
 }
 
+/// The rate of a subject's next check.
+fn rate_to_check(record: &CurveRecord) -> Option<f64> {
+    let Some(last) = record.checks.last() else {
+        return Curve::reported(record).last_kept().map(|point| point.offered_per_s);
+    };
+    if last.kept_up || record.checks.len() >= CHECKS_MAX {
+        return None;
+    }
+    // Other work on the machine must not cost a subject a step. On one that is never calm, a second try is enough.
+    if last.disturbed && record.checks.iter().filter(|check| check.disturbed).count() == 1 {
+        return Some(last.offered_per_s);
+    }
+    let share = if record.checks.len() < CLOSE_CHECKS_MAX { 0.99 } else { 0.5 };
+    // What it delivered while it was behind is the most that it can keep.
+    let most_per_s = (share * last.offered_per_s).min(last.delivered_per_s.max(last.offered_per_s / 2.0));
+    ladder().rfind(|rung| rung.per_s <= most_per_s).map(|rung| rung.per_s)
+}
+
+/// The phases of a climb up to the last step that the subject kept up with.
+fn kept_phases<'t>(task: &CurveTask, profile: &Profile, trial: &'t Trial, steps: &[RateStep]) -> &'t [Phase] {
+    let Some(kept) = steps.iter().rfind(|step| step.kept_up) else { return &[] };
+    let planned = task.steps_of(profile);
+    let is_last = |phase: &Phase| planned.contains(&(phase.name.as_str(), kept.offered_per_s));
+    trial.phases.iter().position(is_last).map_or(&[], |last| &trial.phases[..=last])
+}
+
+/// The first rate of a climb, if the subject kept up with it before and has now failed every request.
+///
+/// No overload explains that, and further climbs would only spoil the points that it has.
+fn dead_at(trial: &Trial, steps: &[RateStep], subject: &Subject) -> Option<f64> {
+    let per_s = steps.first()?.offered_per_s;
+    let mut measured = trial.phases.iter().filter(|phase| phase.measured);
+    let is_dead = measured.all(|phase| phase.acknowledged() == 0 && phase.ended() > 0);
+    let was_kept = subject.curve.steps.iter().any(|step| step.kept_up && step.offered_per_s >= per_s);
+    (is_dead && was_kept).then_some(per_s)
+}
+
 /// The rates at which `own` lacks trials, rising. `all` are the curves of all subjects so far.
 fn lacking(own: &Curve, all: &[Curve], first_per_s: f64) -> Vec<f64> {
     let rate = |point: Option<&CurvePoint>| point.map(|point| point.offered_per_s);
@@ -294,8 +373,11 @@ fn lacking(own: &Curve, all: &[Curve], first_per_s: f64) -> Vec<f64> {
     let may_get_calm = |point: &CurvePoint| {
         point.calm_trials < TRIALS_MIN && point.trials - point.calm_trials <= DISTURBED_MAX
     };
-    let lacks_trials =
-        |per_s: &f64| own.at(*per_s).is_none_or(|point| point.trials < TRIALS_MIN || may_get_calm(point));
+    let lacks_trials = |per_s: &f64| {
+        own.at(*per_s).is_none_or(|point| {
+            !point.is_surely_behind() && (point.trials < TRIALS_MIN || may_get_calm(point))
+        })
+    };
     let rungs =
         ladder().filter(|rung| rung.is_coarse || fine.iter().any(|range| range.contains(&rung.per_s)));
     rungs
@@ -331,8 +413,6 @@ pub(super) fn judge(
     let groups = benchmark.has_consumers().then_some(profile.workload.groups.into());
     let mut step = RateStep { offered_per_s, ..rate_step(trial, trial.phases.get(index)?, groups)? };
     let worker_limit_per_s = profile.worker_limit_per_s().unwrap_or(f64::INFINITY);
-    // A short step cannot show a backlog that grows by a few percent, but arithmetic does.
-    step.kept_up &= offered_per_s <= worker_limit_per_s;
     if !step.kept_up && offered_per_s >= WORKERS_BUSY_SHARE * worker_limit_per_s {
         step.limited_by = Some(StepLimit::Workers);
     }
@@ -341,11 +421,15 @@ pub(super) fn judge(
 
 /// What the steps of one trial showed.
 pub(super) fn line(steps: &[RateStep]) -> String {
-    let rates = |kept_up: bool| {
-        let all = steps.iter().filter(|step| step.kept_up == kept_up);
+    let rates = |applies: fn(&&RateStep) -> bool| {
+        let all = steps.iter().filter(applies);
         all.map(|step| per_second(step.offered_per_s)).collect::<Vec<_>>().join(", ")
     };
-    let parts = [("kept up with", rates(true)), ("fell behind at", rates(false))];
+    let parts = [
+        ("kept up with", rates(|step| step.kept_up)),
+        ("not decided at", rates(|step| step.undecided)),
+        ("fell behind at", rates(|step| !step.kept_up && !step.undecided)),
+    ];
     let said: Vec<String> = parts
         .iter()
         .filter(|(_, rates)| !rates.is_empty())

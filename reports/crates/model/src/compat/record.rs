@@ -72,9 +72,9 @@ pub struct Phase {
     pub end_s: f64,
     /// The planned rate, averaged over the phase; null in a closed phase.
     pub offered_per_s: Option<f64>,
-    /// Acknowledged messages of this phase per second.
+    /// Acknowledged messages per second: those of this phase, or with a backlog those that were acknowledged within it.
     pub achieved_per_s: f64,
-    /// Messages received per second while the phase lasted.
+    /// The same for the messages that consumers were done with, summed over the groups.
     pub received_per_s: f64,
     /// Messages of this phase rejected by the subject or refused by its client.
     pub errors: u64,
@@ -86,7 +86,7 @@ pub struct Phase {
     /// Bound on messages in flight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<u64>,
-    /// Due time to acknowledgement.
+    /// Due time to acknowledgement, or to the timeout of a request that got none.
     pub response_us: Latency,
     /// Actual send to acknowledgement.
     pub service_us: Latency,

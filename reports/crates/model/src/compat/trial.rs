@@ -37,6 +37,7 @@ fn trial_keys(trial: &mut Trial, keys: &mut Keys<'_>) {
 
 fn phase_keys(phase: &mut Phase, keys: &mut Keys<'_>) {
     keys.proof("unsent", &mut phase.unsent);
+    keys.proof("timed_out", &mut phase.timed_out);
     keys.detail("blocked", &mut phase.blocked);
     keys.detail("bottleneck", &mut phase.bottleneck);
     let mut cpu_us = phase.harness_cpu.map(|cpu| u64::try_from(cpu.as_micros()).unwrap_or(u64::MAX));
@@ -54,6 +55,7 @@ fn phase_keys(phase: &mut Phase, keys: &mut Keys<'_>) {
     keys.detail("end_to_end_own_only", &mut phase.clocks.has_own_latencies_only);
     keys.detail("end_to_end_own_too_few", &mut phase.clocks.has_too_few_own_latencies);
     keys.detail("left_out", &mut phase.is_left_out);
+    keys.detail("timeline", &mut phase.timeline);
 }
 
 /// Each reason has a key of its own, with its count.
@@ -273,12 +275,13 @@ impl record::Phase {
 
     /// Whether the acknowledged rate fell short of the offered rate, for any reason. False for a closed phase.
     pub fn fell_short(&self) -> bool {
-        Phase::falls_short(self.offered_per_s, self.achieved_per_s)
+        Self::falls_short(self.offered_per_s, self.achieved_per_s)
     }
 
     /// The same for a phase that is not recorded yet.
     pub fn falls_short(offered_per_s: Option<f64>, achieved_per_s: f64) -> bool {
-        Phase::falls_short(offered_per_s, achieved_per_s)
+        // Only users call this. Our verdicts come from `keeping_up`.
+        offered_per_s.is_some_and(|offered| achieved_per_s < 0.98 * offered)
     }
 
     /// Whether the machine was disturbed during the phase; false if that was not measured.

@@ -1,6 +1,6 @@
 //! Parses conditions. Errors give the column and what was expected there.
 
-use super::{Condition, LedgerCount, Limit, Operator, Target};
+use super::{Condition, KEPT_UP, LedgerCount, Limit, Operator, Target};
 use crate::{
     Metric, Unit,
     spelling::{self, metric},
@@ -36,6 +36,13 @@ const OPERATORS: [(&str, Operator); 6] = [
 /// With the column, and what was expected there.
 pub fn gate(text: &str) -> Result<Condition, ParseGateError> {
     let (target, operator, limit) = condition(text, target)?;
+    if matches!(target, Target::KeptUp(_)) && !matches!(limit, Limit::Value(0.0 | 1.0) | Limit::Baseline(_)) {
+        return Err(ParseGateError {
+            gate: text.to_owned(),
+            column: text.trim_end().chars().count(),
+            expected: format!("expected 1 or 0, as in {KEPT_UP} == 1"),
+        });
+    }
     Ok(Condition { target, operator, limit })
 }
 
@@ -123,7 +130,10 @@ fn target(path: &str) -> Result<(Target, Unit), SyntaxError> {
         })?;
         return Ok((Target::Delivery(subject.to_owned(), count), Unit::Messages));
     }
-    let metric = metric(key).map_err(|expected| (key_at, expected))?;
+    if key.replace('-', "_").eq_ignore_ascii_case(KEPT_UP) {
+        return Ok((Target::KeptUp(pair.to_owned()), Unit::Messages));
+    }
+    let metric = metric(key).map_err(|expected| (key_at, format!("{expected}, {KEPT_UP}")))?;
     Ok((Target::Phase(pair.to_owned(), metric), metric.unit()))
 }
 

@@ -7,17 +7,38 @@ use serde::{Deserialize, Serialize};
 pub struct CurveRecord {
     /// In the order in which they were measured.
     pub steps: Vec<RateStep>,
+    /// The trials that check the highest kept rate for ten seconds. Their rates fall, and only the last can have kept up.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<RateStep>,
     /// The long trials of `--hold`. Their rates fall, and only the last can have kept up.
     pub holds: Vec<RateStep>,
     /// Why the subject got no more steps, if it still lacked some.
     pub ended_early: Option<String>,
+    /// Why requests failed in its climbs, at any rate. Each reason has its count.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub errors: Vec<(String, u64)>,
+}
+
+impl CurveRecord {
+    /// Further reasons are left out. The ledgers count their requests all the same.
+    const ERRORS_MAX: usize = 32;
+
+    pub fn add_errors(&mut self, errors: &[(String, u64)]) {
+        for (reason, count) in errors {
+            match self.errors.iter().position(|(known, _)| known == reason) {
+                Some(index) => self.errors[index].1 += count,
+                None if self.errors.len() < Self::ERRORS_MAX => self.errors.push((reason.clone(), *count)),
+                None => {}
+            }
+        }
+    }
 }
 
 /// One constant rate in one trial. Latencies are end to end, or those of the responses where nothing is consumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RateStep {
     pub offered_per_s: f64,
-    /// What each consumer group got while the step lasted.
+    /// For each consumer group.
     pub delivered_per_s: f64,
     pub length_s: f64,
     pub p50_us: f64,
@@ -26,6 +47,9 @@ pub struct RateStep {
     /// How late the harness sent the messages. The latencies include it.
     pub schedule_lag_p95_us: f64,
     pub kept_up: bool,
+    /// Whether it neither kept up nor fell behind for certain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undecided: bool,
     pub limited_by: Option<StepLimit>,
     pub disturbed: bool,
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Subject;
-use crate::{Count, Delivery, Fate, ServerLimit, Trial};
+use crate::{Count, Delivery, DeliveryVerdict, Fate, Phase, ServerLimit, Trial};
 
 /// A part of a run that tries the subjects in its own way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,6 +160,26 @@ impl Subject {
         stages.add_evidence(found);
     }
 
+    /// Counts a climb that ended in an overload. Only the requests of the `kept` phases count as failed.
+    pub fn count_overloaded_climb(&mut self, trial: &Trial, kept: &[Phase]) {
+        let rejected: u64 = kept.iter().map(|phase| phase.errors).sum();
+        let unknown: u64 = kept.iter().map(|phase| phase.unknown).sum();
+        if rejected + unknown == 0 {
+            return self.count_trial(Stage::Curve, true, trial);
+        }
+        let mut above = trial.clone();
+        let all = &mut above.delivery;
+        all.attempted = all.attempted.saturating_sub(rejected + unknown);
+        all.rejected = all.rejected.saturating_sub(rejected);
+        all.unknown = all.unknown.saturating_sub(unknown);
+        self.count_trial(Stage::Curve, true, &above);
+
+        let delivery =
+            Delivery { attempted: rejected + unknown, rejected, unknown, ..no_messages(&trial.delivery) };
+        self.stages
+            .add(StageLedger { trials: 0, ..StageLedger::of(Stage::Curve, false, &Trial::new(delivery)) });
+    }
+
     /// Takes over the counts from the record of a later stage, which is in `folder`.
     pub fn count_stage(&mut self, later: &Self, folder: &str) {
         for ledger in later.ledgers() {
@@ -239,6 +259,28 @@ impl Subject {
             not_verified_elsewhere: None,
             ..self.clone()
         }
+    }
+}
+
+/// A ledger with the promise of `like`, and without counts.
+fn no_messages(like: &Delivery) -> Delivery {
+    Delivery {
+        attempted: 0,
+        acknowledged: 0,
+        rejected: 0,
+        unknown: 0,
+        received: 0,
+        lost: 0,
+        duplicated: 0,
+        reordered: 0,
+        corrupted: 0,
+        stray: 0,
+        reordered_redelivered: 0,
+        resurrected: 0,
+        drain_deadline_passed: false,
+        promise: like.promise.clone(),
+        verdict: DeliveryVerdict::Kept,
+        violations: Vec::new(),
     }
 }
 

@@ -14,6 +14,9 @@ use crate::{
     histograms::{Histograms, Key, Kind},
 };
 
+/// Shards ran a phase together if their starts differ by at most this share of it.
+const TOGETHER_SHARE: f64 = 0.01;
+
 impl Trial {
     /// The key of a latency that has values, but no histogram to merge.
     pub fn missing_histogram(&self, subject: &str, histograms: &Histograms) -> Option<Key> {
@@ -105,8 +108,10 @@ pub(super) fn combine<T>(a: Option<T>, b: Option<T>, both: fn(T, T) -> T) -> Opt
 }
 
 fn merge_phase(phase: &mut Phase, mut shard: Phase) {
+    // Shards that were started by hand may not have been. Their rates then cover the time of all.
+    let are_together = (phase.start_s - shard.start_s).abs() <= TOGETHER_SHARE * shard.length_s();
     // Each rate covers its own shard's time span, so convert to message counts before adding.
-    let messages = |rate: f64, phase: &Phase| rate * (phase.end_s - phase.start_s);
+    let messages = |rate: f64, phase: &Phase| rate * phase.length_s();
     let sum = |pick: fn(&Phase) -> f64| messages(pick(phase), phase) + messages(pick(&shard), &shard);
     let achieved = sum(|phase| phase.achieved_per_s);
     let received = sum(|phase| phase.received_per_s);
@@ -127,6 +132,7 @@ fn merge_phase(phase: &mut Phase, mut shard: Phase) {
         mine.count += theirs.count;
     }
     phase.unsent += shard.unsent;
+    phase.timed_out += shard.timed_out;
     phase.blocked += shard.blocked;
     phase.unassigned = combine(phase.unassigned, shard.unassigned, |a, b| (a.0 + b.0, a.1 + b.1));
     phase.harness_cpu = combine(phase.harness_cpu, shard.harness_cpu, Add::add);
@@ -139,6 +145,12 @@ fn merge_phase(phase: &mut Phase, mut shard: Phase) {
     replace(&mut phase.disturbance, shard.disturbance);
     replace(&mut phase.clocks, shard.clocks);
     phase.other_keys.absorb(shard.other_keys);
+    // The timeline of only some shards would misjudge the whole.
+    phase.timeline =
+        phase.timeline.take().zip(shard.timeline).map(|(known, of_shard)| known.merged(of_shard));
+    if are_together {
+        phase.take_rates_from_timeline();
+    }
 }
 
 fn worse(a: LoadVerdict, b: LoadVerdict) -> LoadVerdict {

@@ -143,11 +143,11 @@ impl Trial {
         if self.faults.iter().any(|fault| fault.start_s < start_s + START_S) {
             return None;
         }
-        if measured().all(|phase| phase.response_us.count == 0) {
+        if measured().all(|phase| phase.acknowledged() == 0) {
             let has_failed = measured().any(|phase| phase.errors + phase.unknown > 0);
             return has_failed.then_some("nothing of the measured load was acknowledged");
         }
-        let has_lost_all = self.delivery.lost >= measured().map(|phase| phase.response_us.count).sum()
+        let has_lost_all = self.delivery.lost >= measured().map(|phase| phase.acknowledged()).sum()
             && measured().all(|phase| phase.end_to_end_us.count == 0);
         let is_explained = !self.faults.is_empty() || self.delivery.drain_deadline_passed;
         (has_lost_all && !is_explained).then_some("nothing of the measured load arrived")

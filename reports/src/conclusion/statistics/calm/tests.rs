@@ -99,15 +99,13 @@ fn loss_and_errors_count_in_a_disturbed_trial_but_falling_behind_does_not() {
     let mut run = run_of(["D...", "...."]);
     let trial = &mut run.subjects[0].trials[0];
     trial.delivery.verdict = DeliveryVerdict::Violated;
-    (trial.phases[0].errors, trial.phases[0].load_verdict) = (7, LoadVerdict::OfferedRateNotReached);
+    trial.phases[0].errors = 7;
+    trial.phases[0].achieved_per_s /= 2.0;
     summarize(&mut run);
     assert_eq!(run.verdicts.delivery, Some(DeliveryVerdict::Violated));
     let gate: crate::conclusion::gate::Gate = "nats.steady-2k.errors == 0".parse().unwrap();
     assert!(!gate.evaluate(&run, None).unwrap()[0].holds);
-    assert!(
-        !crate::conclusion::statistics::fell_behind(&run.subjects[0].decode(), PHASE)
-            && warnings(&run, "offered-rate-not-reached").is_empty()
-    );
+    assert!(warnings(&run, "offered-rate-not-reached").is_empty());
 }
 
 #[test]

@@ -120,7 +120,7 @@ mod tests {
         trial.edit(|trial| {
             trial.add_evidence(Evidence { stretches: stretches.collect(), ..Evidence::default() })
         });
-        sentences("nats", false, &[TrialSeries::of(&trial.decode())]).unwrap()
+        sentences("nats", false, &[TrialSeries::of(&Default::default(), &trial.decode())]).unwrap()
     }
 
     #[test]

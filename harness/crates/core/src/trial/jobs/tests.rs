@@ -1,4 +1,4 @@
-use queuebench_model::{ConsumerFigures, DeliveryLimit, Outcome, growth_of_backlog};
+use queuebench_model::{ConsumerFigures, DeliveryLimit, KeptUp, Outcome, keeping_up};
 use queuebench_queue::memory::{Memory, MemoryConfig};
 use queuebench_queue::{Limit, Queue};
 use tokio_util::sync::CancellationToken;
@@ -44,7 +44,9 @@ fn ten_thousand_workers_wait_on_two_threads() {
     assert_eq!((trial.outcome(), figures.done_by_consumer.len()), (Outcome::Kept, 2));
     assert_eq!(figures.done, trial.delivery.acknowledged);
     assert!(trial.phases[0].end_to_end_us.min > 3.99e6);
-    assert_eq!(growth_of_backlog(&trial, &trial.phases[0], 1), None, "messages in work are no backlog");
+    let found = keeping_up(&trial, &trial.phases[0], None).unwrap();
+    assert_eq!(found.delivered_per_s, 10_000.0, "long work lowers no rate: {found:?}");
+    assert!(!found.fell_behind(), "messages in work are no backlog: {found:?}");
 }
 
 #[test]
@@ -117,8 +119,8 @@ fn jobs_in_their_backoff_are_no_backlog() {
         "always_fail = '100%', max_attempts = 2, backoff = '3s'",
     );
     let (trial, figures) = run_over(memory, &spec);
-    // Nothing is finished within the phase. Only the jobs that a busy machine has not begun may count.
-    assert!(growth_of_backlog(&trial, &trial.phases[0], 1) < Some(50.0), "{figures:?}");
+    // Nothing is finished within the phase.
+    assert_eq!(keeping_up(&trial, &trial.phases[0], None).unwrap().kept_up, KeptUp::Yes, "{figures:?}");
     assert!(figures.slowest_dead_letter_us > 2.9e6);
 }
 

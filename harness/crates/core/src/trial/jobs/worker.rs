@@ -350,7 +350,7 @@ impl<'a> Workers<'a> {
                     let due = spec.clock.as_mut().map_or(message.due, |clock| clock.receive(&message, now));
                     spec.recorder.receive(message.phase.into(), due, now);
                 } else {
-                    spec.recorder.count_over_time(message.due, now);
+                    spec.recorder.count_over_time(message.phase.into(), message.due, now);
                 }
                 spec.ledger.finish(&message);
                 Progress::add(&self.finished.done, 1);

@@ -1,0 +1,224 @@
+//! Builds the timeline of each open phase from what the threads recorded.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use queuebench_model::{Slice, Timeline, Track, Waits};
+
+use super::TrialConfig;
+use super::assemble::Collected;
+use crate::clock::{Nanos, seconds};
+use crate::plan::{Plan, Schedule};
+use crate::profile::Consumers;
+use crate::recorder::{Bin, Grid, Slicing, WaitRecorder};
+
+/// The usual wait is the mean of at least so many messages, so that it has slow work as well as fast.
+const USUAL_MESSAGES_MIN: u64 = 50;
+
+/// One for each phase that was begun; `None` for a closed one.
+pub(super) fn of_phases(
+    collected: &Collected,
+    plan: &Plan,
+    spec: &TrialConfig,
+    groups: u16,
+) -> Vec<Option<Timeline>> {
+    let grid = Grid::of(&spec.profile);
+    let cuts: Vec<Option<Cut<'_>>> = (collected.marks.iter().zip(&plan.phases).enumerate())
+        .map(|(index, (mark, phase))| {
+            let [start, end] = [mark.start, mark.planned_end].map(|at| at.saturating_sub(collected.origin));
+            Cut::new(start..end, grid.slicing(index)?, phase.schedule.as_ref()?)
+        })
+        .collect();
+    let producers = collected.producers.iter().filter_map(|producer| producer.ack.windows.waits.as_ref());
+    let consumers =
+        collected.consumers.iter().filter_map(|consumer| consumer.recorder.windows.waits.as_ref());
+    let producers: Vec<&WaitRecorder> = producers.collect();
+    let responses = tracks(&producers, &cuts, &grid, 1);
+    let deliveries = tracks(&Vec::from_iter(consumers), &cuts, &grid, groups.into());
+
+    let timeline = |(index, (responses, deliveries)): (usize, (Option<Track>, Option<Track>))| {
+        Some(Timeline {
+            slices: cuts[index].as_ref()?.slices(),
+            responses: responses.filter(|_| !producers.is_empty())?,
+            deliveries: deliveries.filter(|_| groups > 0),
+            is_unread: spec.profile.phases[index].consumers != Consumers::Running,
+        })
+    };
+    responses.into_iter().zip(deliveries).enumerate().map(timeline).collect()
+}
+
+/// An open phase in slices. Times are since the trial's start.
+///
+/// A slice is a bin of the threads. What is left of a bin at either end of the phase joins its neighbour if it is less
+/// than half. So every shard has the same number of slices, wherever its phase begins.
+struct Cut<'p> {
+    start: Nanos,
+    ends: Vec<Nanos>,
+    first_bin: u64,
+    schedule: &'p Schedule,
+}
+
+impl<'p> Cut<'p> {
+    /// `None` if the phase was stopped before it began.
+    fn new(time: Range<Nanos>, slicing: Slicing, schedule: &'p Schedule) -> Option<Self> {
+        if time.is_empty() {
+            return None;
+        }
+        let length_ns = slicing.length_ns;
+        let first_bin = (time.start + length_ns / 2) / length_ns;
+        let inner = (1..slicing.count).map(|number| (first_bin + number) * length_ns);
+        let mut ends: Vec<Nanos> = inner.filter(|end| end + length_ns / 2 <= time.end).collect();
+        ends.push(time.end);
+        Some(Self { start: time.start, ends, first_bin, schedule })
+    }
+
+    fn end(&self) -> Nanos {
+        self.ends[self.ends.len() - 1]
+    }
+
+    fn times(&self) -> impl Iterator<Item = Range<Nanos>> {
+        let starts = std::iter::once(&self.start).chain(&self.ends);
+        starts.zip(&self.ends).map(|(start, end)| *start..*end)
+    }
+
+    fn due_within(&self, time: &Range<Nanos>) -> u64 {
+        let due_before = |at: Nanos| self.schedule.slots_within(Duration::from_nanos(at - self.start));
+        due_before(time.end) - due_before(time.start)
+    }
+
+    fn slices(&self) -> Vec<Slice> {
+        let slice =
+            |time: Range<Nanos>| Slice { end_s: seconds(time.end - self.start), due: self.due_within(&time) };
+        self.times().map(slice).collect()
+    }
+
+    /// The bins of all threads, one for each slice.
+    fn bins(&self, threads: &[&WaitRecorder], phase: usize) -> Vec<Bin> {
+        let mut slices = vec![Bin::new(0); self.ends.len()];
+        for bin in threads.iter().flat_map(|thread| thread.phases[phase].ring.iter().flatten()) {
+            let index = usize::try_from(bin.number.saturating_sub(self.first_bin)).unwrap_or(usize::MAX);
+            slices[index.min(self.ends.len() - 1)].absorb(bin);
+        }
+        slices
+    }
+}
+
+/// How many messages of all phases were done by each moment.
+struct Done {
+    tick_ns: Nanos,
+    /// The number of each tick with messages, and how many were done by its end.
+    by_tick: Vec<(u64, u64)>,
+}
+
+impl Done {
+    fn of(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
+        let mut by_tick: Vec<(u64, u64)> = threads.iter().flat_map(|thread| &thread.ticks).copied().collect();
+        by_tick.sort_unstable();
+        let mut total = 0;
+        for (_, count) in &mut by_tick {
+            total += *count;
+            *count = total;
+        }
+        Self { tick_ns, by_tick }
+    }
+
+    /// The messages of a tick count as spread evenly over it.
+    fn by(&self, at: Nanos) -> u64 {
+        let before = |tick: u64| {
+            let earlier = self.by_tick.partition_point(|(number, _)| *number < tick);
+            self.by_tick[..earlier].last().map_or(0, |(_, total)| *total)
+        };
+        let tick = at / self.tick_ns;
+        before(tick) + share(before(tick + 1) - before(tick), at % self.tick_ns, self.tick_ns)
+    }
+
+    fn within(&self, time: &Range<Nanos>) -> u64 {
+        self.by(time.end) - self.by(time.start)
+    }
+}
+
+/// `count` times `part / whole`, rounded.
+#[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
+fn share(count: u64, part: u64, whole: u64) -> u64 {
+    (count as f64 * part as f64 / whole.max(1) as f64).round() as u64
+}
+
+/// One track for each phase. `copies` is how often each message is recorded.
+fn tracks(
+    threads: &[&WaitRecorder],
+    cuts: &[Option<Cut<'_>>],
+    grid: &Grid,
+    copies: u64,
+) -> Vec<Option<Track>> {
+    let done = Done::of(threads, grid.tick_ns);
+    let bins_of = |(phase, cut): (usize, &Option<Cut<'_>>)| {
+        cut.as_ref().map_or(Vec::new(), |cut| cut.bins(threads, phase))
+    };
+    let bins: Vec<Vec<Bin>> = cuts.iter().enumerate().map(bins_of).collect();
+    let usual_wait_us = usual_wait_us(&bins);
+    let filled = bins.iter().flatten().filter(|bin| bin.count > 0);
+    let shortest_ns = filled.map(|bin| bin.min_us * 1_000).min().unwrap_or(0);
+
+    let mut all = Vec::new();
+    let mut due_earlier: u64 = 0;
+    for (phase, (cut, bins)) in cuts.iter().zip(&bins).enumerate() {
+        all.push(cut.as_ref().map(|cut| Track {
+            copies,
+            usual_wait_us,
+            inherited: due_earlier.saturating_sub(done.by(cut.start)),
+            done: done.within(&(cut.start + shortest_ns..cut.end() + shortest_ns)),
+            slices: waits(cut, bins, &done, due_earlier),
+        }));
+        due_earlier += threads.iter().map(|thread| thread.phases[phase].done).sum::<u64>();
+    }
+    all
+}
+
+/// The slices of one track. `due_earlier` counts the messages of earlier phases.
+fn waits(cut: &Cut<'_>, bins: &[Bin], done: &Done, mut due_earlier: u64) -> Vec<Waits> {
+    let mut all = Vec::new();
+    for (time, bin) in cut.times().zip(bins) {
+        // The threads count a slice as a whole. The plan tells when its messages were due.
+        let planned = cut.due_within(&time);
+        let backlog_at = |at: Nanos| {
+            let due = if at == time.end {
+                bin.count
+            } else {
+                share(bin.count, cut.due_within(&(time.start..at)), planned)
+            };
+            (due_earlier + due).saturating_sub(done.by(at))
+        };
+        let ticks = (time.start.div_ceil(done.tick_ns)..time.end.div_ceil(done.tick_ns))
+            .map(|tick| tick * done.tick_ns);
+        let moments = [time.start, time.end].into_iter().chain(ticks);
+        let (peak, peak_at) = moments.map(|at| (backlog_at(at), at)).max().unwrap_or_default();
+        let p95_us = bin.waits_us.median_equivalent(bin.waits_us.value_at_quantile(0.95));
+        all.push(Waits {
+            count: bin.count,
+            min_us: if bin.count == 0 { 0.0 } else { bin.min_us as f64 },
+            mean_us: (bin.total_us / bin.count.max(1)) as f64,
+            p95_us: if bin.waits_us.is_empty() { 0.0 } else { p95_us as f64 },
+            done: done.within(&time),
+            backlog: backlog_at(time.end),
+            peak,
+            peak_s: seconds(peak_at - cut.start),
+        });
+        due_earlier += bin.count;
+    }
+    all
+}
+
+/// The lowest mean wait of any run of slices with enough messages. A trial without one has the mean of all.
+fn usual_wait_us(phases: &[Vec<Bin>]) -> f64 {
+    let mut means_us = Vec::new();
+    let mut count = 0;
+    let mut total_us: u64 = 0;
+    for bin in phases.iter().flatten() {
+        count += bin.count;
+        total_us = total_us.saturating_add(bin.total_us);
+        if count >= USUAL_MESSAGES_MIN {
+            means_us.push(std::mem::take(&mut total_us) / std::mem::take(&mut count));
+        }
+    }
+    means_us.into_iter().min().unwrap_or(total_us / count.max(1)) as f64
+}

@@ -1,0 +1,249 @@
+//! The one rule for whether a subject kept up with an open phase, and the figures beneath it.
+//!
+//! A subject falls behind when its backlog keeps growing, so that messages which are due later wait longer. A subject
+//! that is only slow does not: its messages wait long, but all alike. Nor does one that works off an inherited backlog.
+//!
+//! A phase, a curve, an objective, a hold, a gate and a warning all ask [`keeping_up`]. Its evidence is the phase's
+//! [`Timeline`]. A record before 0.1.6 has none, so one is estimated from its windows.
+
+use std::borrow::Cow;
+
+use serde::Serialize;
+
+use crate::{Phase, Series, Timeline, Trial};
+
+mod estimate;
+mod flow;
+mod rule;
+#[cfg(test)]
+mod tests;
+
+use flow::Flow;
+use rule::Growth;
+
+/// The share of the requests that may be rejected or unknown.
+const FAILED_SHARE_MAX: f64 = 0.01;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum KeptUp {
+    Yes,
+    No,
+    NotDecided,
+}
+
+/// Why a subject did not keep up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Shortfall {
+    /// The backlog grew before the acknowledgement.
+    Producers,
+    /// It grew between the acknowledgement and the consumers.
+    Consumers,
+    /// No backlog grew, but too many requests failed.
+    Failures,
+}
+
+/// How a subject carried one open phase. Counts and rates are those of one consumer group.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct KeepingUp {
+    pub kept_up: KeptUp,
+    /// Present if it did not keep up.
+    pub shortfall: Option<Shortfall>,
+    /// Whether it fell behind only during a peak of the load within the phase.
+    #[serde(skip)]
+    pub is_only_at_peak: bool,
+    /// Acknowledged, where nothing consumes.
+    pub delivered_per_s: f64,
+    /// The most messages that were due and not done, those in work included.
+    pub largest_backlog: u64,
+    /// From the largest backlog until it was gone, which may be in a later phase. It is 0 if there was no backlog beyond
+    /// the messages in work, and `None` if the load ended or paused first.
+    pub catch_up_s: Option<f64>,
+}
+
+/// A short stretch of an open phase, for a chart. Counts and rates are those of one consumer group.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Moment {
+    /// Seconds since the trial's start.
+    pub start_s: f64,
+    pub end_s: f64,
+    pub offered_per_s: f64,
+    pub delivered_per_s: f64,
+    /// Of the messages that were due in it. In a record before 0.1.6, of those that arrived in it.
+    pub p95_us: Option<f64>,
+    /// At its end.
+    pub backlog: u64,
+}
+
+impl KeepingUp {
+    /// Whether a backlog grew. A subject that rejects requests does not keep up, but nothing waits for it.
+    pub fn fell_behind(&self) -> bool {
+        matches!(self.shortfall, Some(Shortfall::Producers | Shortfall::Consumers))
+    }
+}
+
+/// Judges one phase of a trial; `None` for a closed one.
+///
+/// `groups` counts the consumer groups, and is `None` if nothing consumes. Only a record before 0.1.6 needs to be told.
+#[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
+pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<KeepingUp> {
+    let evidence = Evidence::of(trial, phase, groups)?;
+    let responses = evidence.responses();
+    let deliveries = evidence.deliveries(trial);
+    let is_read = !evidence.timeline.is_unread;
+
+    let of_producers = evidence.growth_of_responses();
+    let of_consumers = deliveries.as_ref().filter(|_| is_read).map(rule::growth);
+    let growth = of_producers.max(of_consumers.unwrap_or(of_producers));
+    let last = deliveries.as_ref().unwrap_or(&responses);
+
+    // A trial without its server or its queue says nothing of speed.
+    let is_about_speed = !trial.lost_server_or_queue();
+    let shortfall = if growth.is_behind() && is_about_speed {
+        // A message that waits for its acknowledgement is in both backlogs.
+        let is_mostly_unacknowledged = !is_read || responses.gained() * 2.0 >= last.gained();
+        let is_of_producers = of_producers.is_behind() && is_mostly_unacknowledged;
+        Some(if is_of_producers { Shortfall::Producers } else { Shortfall::Consumers })
+    } else {
+        phase.has_many_failures().then_some(Shortfall::Failures)
+    };
+    let kept_up = match shortfall {
+        Some(_) => KeptUp::No,
+        None if growth == Growth::None && is_about_speed => KeptUp::Yes,
+        None => KeptUp::NotDecided,
+    };
+    Some(KeepingUp {
+        kept_up,
+        shortfall,
+        is_only_at_peak: growth == Growth::AtPeak && is_about_speed,
+        delivered_per_s: match &evidence.timeline.deliveries {
+            Some(track) => phase.received_per_s / track.copies as f64,
+            None => phase.achieved_per_s,
+        },
+        largest_backlog: last.largest_backlog().0.round() as u64,
+        catch_up_s: last.catch_up_s(later_flows(trial, phase)),
+    })
+}
+
+/// Whether the consumers fell behind in a closed phase, whose load is whatever the subject acknowledges.
+pub fn consumers_fell_behind_closed_loop(trial: &Trial, phase: &Phase, groups: u64) -> bool {
+    let as_open = Phase { offered_per_s: Some(phase.achieved_per_s), ..phase.clone() };
+    phase.offered_per_s.is_none()
+        && keeping_up(trial, &as_open, Some(groups)).is_some_and(|found| found.fell_behind())
+}
+
+/// An open phase over time. Empty for a closed one. `groups` is that of [`keeping_up`].
+pub fn moments(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Vec<Moment> {
+    Evidence::of(trial, phase, groups).map_or(Vec::new(), |evidence| evidence.last_flow(trial).moments())
+}
+
+/// The phases that follow without a pause in the load.
+fn later_flows<'t>(trial: &'t Trial, phase: &Phase) -> impl Iterator<Item = Flow> + use<'t> {
+    const PAUSE_MIN_S: f64 = 0.002;
+    let mut load_end_s = phase.start_s + phase.whole_timeline().map_or(0.0, Timeline::length_s);
+    let start_s = phase.start_s;
+    trial.phases.iter().filter(move |later| later.start_s > start_s).map_while(move |later| {
+        let evidence = Evidence::recorded(later).filter(|_| later.start_s < load_end_s + PAUSE_MIN_S)?;
+        load_end_s = later.start_s + evidence.timeline.length_s();
+        Some(evidence.last_flow(trial))
+    })
+}
+
+/// A phase with its timeline.
+struct Evidence<'p> {
+    phase: &'p Phase,
+    timeline: Cow<'p, Timeline>,
+}
+
+impl<'p> Evidence<'p> {
+    fn recorded(phase: &'p Phase) -> Option<Self> {
+        Some(Self { phase, timeline: Cow::Borrowed(phase.whole_timeline()?) })
+    }
+
+    fn of(trial: &Trial, phase: &'p Phase, groups: Option<u64>) -> Option<Self> {
+        Self::recorded(phase).or_else(|| Self::estimated(phase, &trial.series, groups, trial.delivery.lost))
+    }
+
+    fn estimated(phase: &'p Phase, series: &Series, groups: Option<u64>, lost: u64) -> Option<Self> {
+        Some(Self { phase, timeline: Cow::Owned(estimate::timeline(phase, series, groups, lost)?) })
+    }
+
+    fn is_estimate(&self) -> bool {
+        matches!(self.timeline, Cow::Owned(_))
+    }
+
+    fn responses(&self) -> Flow {
+        Flow::new(self, &self.timeline.responses, None)
+    }
+
+    /// Lost messages wait for nobody. Those that the subject may still hold at the end of the trial are a backlog.
+    fn deliveries(&self, trial: &Trial) -> Option<Flow> {
+        let may_hold = trial.lacks_messages() || trial.delivery.drain_deadline_passed;
+        let held_before = (may_hold && !self.is_estimate()).then(|| {
+            let earlier = trial.phases.iter().filter(|earlier| earlier.start_s < self.phase.start_s);
+            earlier.filter_map(Phase::whole_timeline).flat_map(flow::undelivered).sum()
+        });
+        Some(Flow::new(self, self.timeline.deliveries.as_ref()?, held_before))
+    }
+
+    /// The whole way of a message.
+    fn last_flow(&self, trial: &Trial) -> Flow {
+        self.deliveries(trial).unwrap_or_else(|| self.responses())
+    }
+
+    fn growth_of_responses(&self) -> Growth {
+        // Even a few unsent messages matter: they would have waited the longest.
+        if self.phase.unsent > 0 { Growth::Lasting } else { rule::growth(&self.responses()) }
+    }
+}
+
+impl Phase {
+    fn whole_timeline(&self) -> Option<&Timeline> {
+        self.timeline.as_ref().filter(|timeline| timeline.is_whole())
+    }
+
+    fn has_many_failures(&self) -> bool {
+        (self.errors + self.unknown) as f64 > FAILED_SHARE_MAX * self.ended() as f64
+    }
+
+    fn own_evidence(&self) -> Option<Evidence<'_>> {
+        Evidence::recorded(self).or_else(|| Evidence::estimated(self, &Series::default(), None, 0))
+    }
+
+    /// Whether the acknowledgements did not keep up, for any reason. False for a closed phase.
+    ///
+    /// It is the producers' half of [`keeping_up`], which a single shard can tell.
+    pub fn fell_short(&self) -> bool {
+        let is_short = |evidence: Evidence<'_>| evidence.growth_of_responses().is_behind();
+        self.offered_per_s.is_some() && self.has_many_failures() || self.own_evidence().is_some_and(is_short)
+    }
+
+    /// Whether failed requests are the whole reason for that. No request waits longer for them.
+    pub fn is_short_by_failures(&self) -> bool {
+        let is_behind =
+            self.own_evidence().is_some_and(|evidence| evidence.growth_of_responses().is_behind());
+        self.fell_short() && !is_behind
+    }
+
+    /// Takes the two rates of an open phase from its timeline, if it has one.
+    pub fn take_rates_from_timeline(&mut self) {
+        let Some(evidence) = Evidence::recorded(self) else { return };
+        let timeline = &evidence.timeline;
+        let per_s = |track: &crate::Track| {
+            let flow = Flow::new(&evidence, track, None);
+            // Messages that are in work at the end are not late, however long the work takes.
+            let is_level = flow.has_calm_ends() && !rule::growth(&flow).is_behind();
+            let own: u64 = track.slices.iter().map(|waits| waits.count).sum();
+            (if is_level { own } else { track.done }) as f64 / timeline.length_s()
+        };
+        let achieved_per_s = per_s(&timeline.responses);
+        let received_per_s = match &timeline.deliveries {
+            Some(track) if timeline.is_unread => track.done as f64 / timeline.length_s(),
+            Some(track) => per_s(track),
+            None => 0.0,
+        };
+        self.achieved_per_s = achieved_per_s;
+        self.received_per_s = received_per_s;
+    }
+}

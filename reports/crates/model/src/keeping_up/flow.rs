@@ -1,0 +1,185 @@
+//! One track of a timeline as the rule reads it: for one consumer group, and with the messages that were never done.
+
+use std::ops::Range;
+
+use super::{Evidence, Moment};
+use crate::{Timeline, Track, Waits};
+
+/// The messages in work swing with the work. Up to so many times their usual number are no backlog.
+const IN_WORK_FACTOR: f64 = 2.0;
+/// Nor is what a short pause of the machine leaves behind, or a handful of messages.
+const CALM_LOAD_S: f64 = 0.05;
+const CALM_MESSAGES: f64 = 3.0;
+
+pub(super) struct Flow {
+    /// When the phase began in its trial.
+    start_s: f64,
+    pub(super) steps: Vec<Step>,
+    pub(super) usual_wait_s: f64,
+    inherited: f64,
+    /// Whether its waits are a guess, and so cannot clear a subject.
+    pub(super) is_estimate: bool,
+}
+
+/// One slice. Its times are from the start of the phase.
+pub(super) struct Step {
+    pub(super) start_s: f64,
+    pub(super) end_s: f64,
+    pub(super) due: f64,
+    pub(super) waits: Waits,
+    /// The messages of this slice that were never sent, or that the subject never handed out.
+    pub(super) left_over: f64,
+    done: f64,
+    backlog: f64,
+    peak: f64,
+    peak_s: f64,
+}
+
+/// For each slice, the acknowledged messages that never arrived, summed over the groups.
+pub(super) fn undelivered(timeline: &Timeline) -> impl Iterator<Item = u64> {
+    timeline.deliveries.iter().flat_map(|deliveries| {
+        let pairs = timeline.responses.slices.iter().zip(&deliveries.slices);
+        pairs.map(|(taken, delivered)| {
+            taken.count.saturating_mul(deliveries.copies).saturating_sub(delivered.count)
+        })
+    })
+}
+
+impl Flow {
+    /// `held_before` is present if undelivered messages are a backlog, and counts those of earlier phases.
+    pub(super) fn new(evidence: &Evidence<'_>, track: &Track, held_before: Option<u64>) -> Self {
+        let timeline = &*evidence.timeline;
+        let each = |count: u64| count as f64 / track.copies as f64;
+        let mut held = undelivered(timeline).filter(|_| held_before.is_some());
+        // The unsent messages are the last ones. An estimate has them in its backlog already.
+        let unsent = if evidence.is_estimate() { 0 } else { evidence.phase.unsent };
+        let mut sent = timeline.slices.iter().map(|slice| slice.due).sum::<u64>().saturating_sub(unsent);
+        let mut waiting = each(held_before.unwrap_or(0));
+        let inherited = each(track.inherited) + waiting;
+
+        let mut steps = Vec::new();
+        for (index, (slice, waits)) in timeline.slices.iter().zip(&track.slices).enumerate() {
+            let left_over = slice.due.saturating_sub(sent) as f64 + each(held.next().unwrap_or(0));
+            sent = sent.saturating_sub(slice.due);
+            let within = each(waits.peak) + waiting;
+            waiting += left_over;
+            let backlog = each(waits.backlog) + waiting;
+            steps.push(Step {
+                start_s: timeline.start_s(index),
+                end_s: slice.end_s,
+                due: slice.due as f64,
+                waits: *waits,
+                left_over,
+                done: each(waits.done),
+                backlog,
+                peak: within.max(backlog),
+                peak_s: if within > backlog { waits.peak_s } else { slice.end_s },
+            });
+        }
+        Self {
+            start_s: evidence.phase.start_s,
+            steps,
+            usual_wait_s: track.usual_wait_us / 1e6,
+            inherited,
+            is_estimate: evidence.is_estimate(),
+        }
+    }
+
+    pub(super) fn whole(&self) -> Range<usize> {
+        0..self.steps.len()
+    }
+
+    pub(super) fn due(&self, stretch: &Range<usize>) -> f64 {
+        self.steps[stretch.clone()].iter().map(|step| step.due).sum()
+    }
+
+    pub(super) fn length_s(&self, stretch: &Range<usize>) -> f64 {
+        self.steps[stretch.end - 1].end_s - self.steps[stretch.start].start_s
+    }
+
+    pub(super) fn offered_per_s(&self, stretch: &Range<usize>) -> f64 {
+        self.due(stretch) / self.length_s(stretch)
+    }
+
+    /// The rate that sets the number of messages in work in a slice. Long work outlasts the slice.
+    fn recent_per_s(&self, index: usize) -> f64 {
+        self.offered_per_s(&(index..index + 1)).max(self.offered_per_s(&self.whole()))
+    }
+
+    /// By Little's law, the rate times the usual wait is in work or on its way.
+    fn in_work(&self, index: usize) -> f64 {
+        IN_WORK_FACTOR * self.usual_wait_s * self.recent_per_s(index)
+    }
+
+    /// Up to so many waiting messages, the subject has caught up.
+    fn calm_backlog(&self, index: usize) -> f64 {
+        self.in_work(index) + CALM_LOAD_S * self.recent_per_s(index) + CALM_MESSAGES
+    }
+
+    fn backlog_before(&self, index: usize) -> f64 {
+        self.steps[..index].last().map_or(self.inherited, |step| step.backlog)
+    }
+
+    /// By how much the backlog grew within a stretch, beyond the messages in work.
+    pub(super) fn gained_in(&self, stretch: &Range<usize>) -> f64 {
+        let last = stretch.end - 1;
+        self.steps[last].backlog - self.backlog_before(stretch.start).max(self.in_work(last))
+    }
+
+    pub(super) fn gained(&self) -> f64 {
+        self.gained_in(&self.whole())
+    }
+
+    /// Whether the phase neither inherits nor leaves a backlog.
+    pub(super) fn has_calm_ends(&self) -> bool {
+        let last = self.steps.len() - 1;
+        self.inherited <= self.calm_backlog(0) && self.steps[last].backlog <= self.calm_backlog(last)
+    }
+
+    /// The largest backlog, and the slice that has it first.
+    pub(super) fn largest_backlog(&self) -> (f64, usize) {
+        let peaks = self.steps.iter().map(|step| step.peak).zip(0..);
+        peaks.fold((0.0, 0), |largest, peak| if peak.0 > largest.0 { peak } else { largest })
+    }
+
+    /// From the largest backlog until it was gone. `later` are the phases that follow without a pause.
+    pub(super) fn catch_up_s(&self, later: impl Iterator<Item = Self>) -> Option<f64> {
+        let (largest, index) = self.largest_backlog();
+        if largest <= self.calm_backlog(index) {
+            return Some(0.0);
+        }
+        let peak_s = self.start_s + self.steps[index].peak_s;
+        let mut later = later;
+        let calm_s = self.calm_from_s(index).or_else(|| later.find_map(|flow| flow.calm_from_s(0)))?;
+        Some((calm_s - peak_s).max(0.0))
+    }
+
+    /// When the backlog was first gone, from a slice on, in seconds of the trial.
+    fn calm_from_s(&self, first: usize) -> Option<f64> {
+        let index = (first..self.steps.len()).find(|at| self.steps[*at].backlog <= self.calm_backlog(*at))?;
+        let step = &self.steps[index];
+        // A backlog that ends within a slice goes on shrinking as it did in the slice before. One that was nearly gone at
+        // the end of this slice needs a little longer.
+        let shrink_per_s =
+            |at: usize| (self.backlog_before(at) - self.steps[at].backlog) / self.length_s(&(at..at + 1));
+        let fastest_per_s = shrink_per_s(index).max(shrink_per_s(index.saturating_sub(1)));
+        let waiting = self.backlog_before(index) - self.in_work(index) / IN_WORK_FACTOR;
+        let needed_s = waiting / fastest_per_s;
+        let slice_s = step.end_s - step.start_s;
+        let is_steady = index > first && needed_s > 0.0;
+        Some(self.start_s + step.start_s + if is_steady { needed_s.min(2.0 * slice_s) } else { slice_s })
+    }
+
+    #[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
+    pub(super) fn moments(&self) -> Vec<Moment> {
+        let moment = |step: &Step| Moment {
+            start_s: self.start_s + step.start_s,
+            end_s: self.start_s + step.end_s,
+            offered_per_s: step.due / (step.end_s - step.start_s),
+            delivered_per_s: step.done / (step.end_s - step.start_s),
+            p95_us: Some(step.waits.p95_us).filter(|us| *us > 0.0),
+            backlog: step.backlog.round() as u64,
+        };
+        self.steps.iter().map(moment).collect()
+    }
+}
