@@ -106,13 +106,15 @@ fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_histor
 
     // A check that runs out of budget is reported as undecided.
     let planted = planted.to_str().expect("a plain path");
-    let contested = (0..30).flat_map(|n| {
+    let contested = (0..=30).flat_map(|n| {
+        // A value that is written twice needs a search.
+        let value = n % 30;
         let write = format!(
-            r#"{{"process":{n},"operation":"put","key":"k","argument":"{n}","result":"ok","start":{n},"end":1000}}"#
+            r#"{{"process":{n},"operation":"put","key":"k","argument":"{value}","result":"ok","start":{n},"end":1000}}"#
         );
         let at = 2_000 + n * 10;
         let read = format!(
-            r#"{{"process":99,"operation":"get","key":"k","value":"{n}","result":"ok","start":{at},"end":{}}}"#,
+            r#"{{"process":99,"operation":"get","key":"k","value":"{value}","result":"ok","start":{at},"end":{}}}"#,
             at + 5
         );
         [write, read]

@@ -1,16 +1,21 @@
 //! Judges a recorded history of a key-value store: are its registers linearizable, do its revisions only go
 //! forward, is every acknowledged write still there?
 //!
-//! Each key is a separate register (linearizability is local). A read is stale, without any search, if it returns an
-//! older revision than one acknowledged before it began. Otherwise the checker tries the order that the store's
-//! revisions suggest (`revision_order`). If that order is legal and respects real time, it proves the register
-//! linearizable. If not, the checker searches all orders in which revisions grow (`search`), within a budget of steps.
-//! A search that exhausts its budget is *undecided*, never passed. A history without a legal order is reported by a
-//! small counterexample (`proof`). Serializable reads may be stale, so they only have to return values that were
-//! written. Refused operations had no effect; unknown ones may have taken effect at any time after their start.
+//! Each key is a separate register (linearizability is local). The checker takes these steps until one decides it:
+//!
+//! 1. A read is stale if it returns an older revision than one acknowledged before it began (`revisions`).
+//! 2. The order that the store's revisions suggest is a proof, if it is legal and respects real time (`revision_order`).
+//! 3. If each value is written only once, one sort decides reads, writes and successful swaps (`zones`).
+//! 4. The checker searches all orders in which revisions grow (`search`), within a budget of steps. A search that
+//!    exhausts its budget is *undecided*, never passed.
+//!
+//! A key without a legal order is reported by a few operations (`anomaly`). Serializable reads may be stale, so they only
+//! have to return values that were written. Refused operations had no effect; unknown ones may have taken effect at any
+//! time after their start.
 
 use std::collections::{BTreeMap, HashMap};
 
+mod anomaly;
 pub mod history;
 mod proof;
 mod register;
@@ -19,19 +24,20 @@ mod revisions;
 mod search;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 #[doc(inline)]
 pub use queuebench_harness::consistency::Verdict;
 
+use anomaly::Anomaly;
 use history::{Completion, Entry, Kind};
 use register::{Effect, Op, Values};
+use zones::Decision;
 
 /// Steps of a search over one key before it is given up.
 pub const STEPS_MAX: u64 = 20_000_000;
 /// The most findings that are reported.
 const FINDINGS_MAX: usize = 20;
-/// The most operations of a counterexample that are reported.
-const PROOF_SHOWN_MAX: usize = 8;
 
 /// The result of checking a history.
 #[derive(Clone, Debug)]
@@ -50,81 +56,132 @@ pub struct Judgement {
     pub findings: Vec<String>,
 }
 
+/// A [`Judgement`], with what a report shows of it.
+pub(crate) struct Examination<'h> {
+    pub(crate) judgement: Judgement,
+    /// One for each key without a legal order, the earliest first.
+    pub(crate) anomalies: Vec<Anomaly<'h>>,
+    /// The findings that no anomaly stands for.
+    pub(crate) other_findings: Vec<String>,
+}
+
 /// Judges `entries`, in any order, with at most `steps_max` steps of search for each key.
 pub fn judge(entries: &[Entry], steps_max: u64) -> Judgement {
+    examine(entries, steps_max).judgement
+}
+
+pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
     let mut findings = revisions::broken(entries);
+    let mut other_findings = findings.clone();
     let mut verdict = if findings.is_empty() { Verdict::Linearizable } else { Verdict::Violated };
     let mut by_key: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
     for entry in entries {
         by_key.entry(&entry.key).or_default().push(entry);
     }
-    let (mut searched, mut lost) = (0, 0);
+    let mut anomalies = Vec::new();
+    let mut searched = 0;
+    let mut lost = 0;
     for (key, entries) in &by_key {
         lost += revisions::lost(entries);
-        if let Some(finding) = find_unwritten_read(key, entries) {
-            verdict = Verdict::Violated;
-            findings.push(finding);
-        }
-        if let Some(finding) = revisions::stale(key, entries) {
-            verdict = Verdict::Violated;
-            findings.push(finding);
-            continue;
-        }
-        let mut values = Values::default();
-        let (who, mut ops): (Vec<&Entry>, Vec<Op>) =
-            entries.iter().filter_map(|entry| Some((*entry, op(entry, &mut values)?))).unzip();
-        register::infer_revisions(&mut ops);
-        if revision_order::proves(&ops) {
-            continue;
-        }
-        searched += 1;
-        match search::linearizable(&ops, steps_max) {
-            Some(true) => {}
-            Some(false) => {
+        match judge_key(entries, steps_max, &mut searched) {
+            KeyVerdict::Linearizable => {}
+            KeyVerdict::Violated { anomaly, finding } => {
                 verdict = Verdict::Violated;
-                let proof = proof::minimal_subset(&ops);
-                let steps_shown: Vec<String> =
-                    proof.iter().take(PROOF_SHOWN_MAX).map(|&place| who[place].to_string()).collect();
-                let more = match proof.len() - steps_shown.len() {
-                    0 => String::new(),
-                    more => format!("; and {more} more"),
-                };
-                findings.push(format!(
-                    "key {key}: its {} operations have no legal order, nor does this subset: {}{more}",
-                    ops.len(),
-                    steps_shown.join("; ")
-                ));
+                findings.push(format!("key {key}: {finding}"));
+                anomalies.push(anomaly);
             }
-            None => {
+            KeyVerdict::Undecided => {
                 verdict = verdict.max(Verdict::Undecided);
-                findings.push(format!("key {key}: undecided after {steps_max} steps of search"));
+                let finding = format!("key {key}: undecided after {steps_max} steps of search");
+                other_findings.push(finding.clone());
+                findings.push(finding);
             }
         }
     }
+    findings.truncate(FINDINGS_MAX - usize::from(lost > 0));
+    other_findings.truncate(FINDINGS_MAX);
     if lost > 0 {
         verdict = Verdict::Violated;
-        findings.push(format!("{lost} acknowledged writes are missing at the end"));
+        let finding = format!("{lost} acknowledged writes are missing at the end");
+        other_findings.push(finding.clone());
+        findings.push(finding);
     }
-    findings.truncate(FINDINGS_MAX);
-    Judgement { verdict, operations: entries.len(), keys: by_key.len(), searched, lost, findings }
+    anomalies.sort_by_cached_key(Anomaly::shows_at);
+    let judgement =
+        Judgement { verdict, operations: entries.len(), keys: by_key.len(), searched, lost, findings };
+    Examination { judgement, anomalies, other_findings }
+}
+
+enum KeyVerdict<'h> {
+    Linearizable,
+    Undecided,
+    Violated { anomaly: Anomaly<'h>, finding: String },
+}
+
+/// Adds one to `searched` if the key needs a search.
+fn judge_key<'h>(entries: &[&'h Entry], steps_max: u64, searched: &mut usize) -> KeyVerdict<'h> {
+    if let Some(anomaly) = find_unwritten_read(entries) {
+        return KeyVerdict::Violated { finding: anomaly.finding(), anomaly };
+    }
+    if let Some((anomaly, finding)) = revisions::stale(entries) {
+        return KeyVerdict::Violated { anomaly, finding };
+    }
+    let mut values = Values::default();
+    let (who, mut ops): (Vec<&Entry>, Vec<Op>) =
+        entries.iter().filter_map(|entry| Some((*entry, op(entry, &mut values)?))).unzip();
+    let has_revisions = ops.iter().any(|op| op.revision.is_some());
+    if has_revisions {
+        register::infer_revisions(&mut ops);
+        if revision_order::proves(&ops) {
+            return KeyVerdict::Linearizable;
+        }
+    }
+    let has_failed_swaps = ops.iter().any(|op| matches!(op.effect, Effect::Kept { .. }));
+    let anomaly = match zones::decide(&ops) {
+        Decision::Violated(conflict) => Anomaly::of_conflict(conflict, &who),
+        // With revisions, the order must also be theirs.
+        Decision::Ordered(order)
+            if !has_revisions
+                && (!has_failed_swaps || revision_order::proves(&zones::with_revisions(&ops, &order))) =>
+        {
+            return KeyVerdict::Linearizable;
+        }
+        Decision::Ordered(_) | Decision::NeedsSearch => {
+            *searched += 1;
+            match search::linearizable(&ops, steps_max) {
+                Some(true) => return KeyVerdict::Linearizable,
+                None => return KeyVerdict::Undecided,
+                Some(false) => Anomaly::Unordered(
+                    proof::minimal_subset(&ops).into_iter().map(|place| who[place]).collect(),
+                ),
+            }
+        }
+    };
+    let finding = format!("its {} operations have no legal order, since {}", ops.len(), anomaly.finding());
+    KeyVerdict::Violated { anomaly, finding }
 }
 
 /// Finds a read, of any kind, that returned a value that was never written or was written only later.
-fn find_unwritten_read(key: &str, entries: &[&Entry]) -> Option<String> {
-    let writes: HashMap<&str, u64> = entries
-        .iter()
-        .filter(|entry| entry.outcome != Completion::Refused && entry.outcome != Completion::Conflict)
-        .filter_map(|entry| Some((entry.argument.as_deref()?, entry.start)))
-        .collect();
-    entries.iter().find_map(|entry| {
-        if !matches!(entry.operation, Kind::Get | Kind::GetStale) || entry.outcome != Completion::Ok {
+fn find_unwritten_read<'h>(entries: &[&'h Entry]) -> Option<Anomaly<'h>> {
+    let is_undone = |write: &Entry| matches!(write.outcome, Completion::Refused | Completion::Conflict);
+    // For each value, the earliest write that may have been done. If there is none, one that was not.
+    let mut writes: HashMap<&str, &Entry> = HashMap::new();
+    for &write in entries.iter().filter(|entry| matches!(entry.operation, Kind::Put | Kind::Cas)) {
+        let Some(value) = write.argument.as_deref() else { continue };
+        let first = writes.entry(value).or_insert(write);
+        if (is_undone(write), write.start) < (is_undone(first), first.start) {
+            *first = write;
+        }
+    }
+    entries.iter().find_map(|&read| {
+        if !matches!(read.operation, Kind::Get | Kind::GetStale) || read.outcome != Completion::Ok {
             return None;
         }
-        let read = entry.value.as_deref()?;
-        match writes.get(read) {
-            None => Some(format!("key {key}: process {} read {read}, which nobody wrote", entry.process)),
-            Some(&start) if entry.end.is_some_and(|end| end < start) => {
-                Some(format!("key {key}: process {} read {read} before it was written", entry.process))
+        match writes.get(read.value.as_deref()?) {
+            None => Some(Anomaly::Unwritten { read }),
+            Some(write) if is_undone(write) => Some(Anomaly::Resurrected { write, read }),
+            Some(write) if read.end.is_some_and(|end| end < write.start) => {
+                Some(Anomaly::Premature { read, write })
             }
             Some(_) => None,
         }
@@ -132,7 +189,7 @@ fn find_unwritten_read(key: &str, entries: &[&Entry]) -> Option<String> {
 }
 
 /// The register operation of an entry; `None` if the entry does not constrain the order.
-fn op(entry: &Entry, values: &mut Values) -> Option<Op> {
+fn op<'h>(entry: &'h Entry, values: &mut Values<'h>) -> Option<Op> {
     let effect = match (entry.operation, entry.outcome) {
         (_, Completion::Refused)
         | (Kind::GetStale, _)

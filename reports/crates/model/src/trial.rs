@@ -3,6 +3,7 @@
 use crate::{ConsumerPeriod, Phase};
 
 mod causes;
+mod counterexample;
 mod delivery;
 mod evidence;
 mod failover;
@@ -19,6 +20,7 @@ mod upgrade;
 mod violation;
 
 pub use causes::{EndedServer, ServerLimit};
+pub use counterexample::{Counterexample, CounterexampleOperation};
 pub use delivery::{Count, Delivery, DeliveryVerdict, Promise};
 pub use evidence::{DeliveryEvidence, Evidence, Fate, MessageEvidence, Stretch};
 pub use failover::Failover;
@@ -57,6 +59,8 @@ pub struct Trial {
     pub cut_short: Option<String>,
     /// `None` if nothing went wrong with any message.
     pub evidence: Option<Evidence>,
+    /// The earliest violation in the history of a store.
+    pub counterexample: Option<Counterexample>,
     pub witness: Option<Witness>,
     /// One for each child of a composite.
     pub holdings: Vec<Holding>,
@@ -104,6 +108,7 @@ impl Trial {
             doubt: None,
             cut_short: None,
             evidence: None,
+            counterexample: None,
             witness: None,
             holdings: Vec::new(),
             delivery_limit: None,
@@ -144,6 +149,7 @@ impl Trial {
             doubt,
             cut_short,
             evidence,
+            counterexample,
             witness,
             holdings,
             delivery_limit,
@@ -184,6 +190,7 @@ impl Trial {
         merge::replace(&mut self.doubt, doubt);
         merge::replace(&mut self.cut_short, cut_short);
         merge::replace(&mut self.evidence, evidence);
+        merge::replace(&mut self.counterexample, counterexample);
         merge::replace(&mut self.witness, witness);
         merge::replace(&mut self.delivery_limit, delivery_limit);
         merge::replace(&mut self.consumer_periods, consumer_periods);

@@ -42,7 +42,7 @@ pub enum Completion {
 #[deprecated(note = "renamed to `Completion`")]
 pub use self::Completion as Outcome;
 
-/// One operation of one sequential process. Values are unique in a history: each is written once.
+/// One operation of one sequential process. A key whose values are each written once is checked fastest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {

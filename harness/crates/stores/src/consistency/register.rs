@@ -7,17 +7,13 @@ pub(super) type Value = u32;
 
 /// Assigns a number to each value.
 #[derive(Debug, Default)]
-pub(super) struct Values(HashMap<String, Value>);
+pub(super) struct Values<'h>(HashMap<&'h str, Value>);
 
-impl Values {
-    pub(super) fn of(&mut self, text: Option<&str>) -> Value {
+impl<'h> Values<'h> {
+    pub(super) fn of(&mut self, text: Option<&'h str>) -> Value {
         let Some(text) = text else { return 0 };
-        if let Some(&known) = self.0.get(text) {
-            return known;
-        }
         let next = u32::try_from(self.0.len() + 1).unwrap_or(u32::MAX);
-        self.0.insert(text.to_owned(), next);
-        next
+        *self.0.entry(text).or_insert(next)
     }
 }
 

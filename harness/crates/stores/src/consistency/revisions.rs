@@ -1,8 +1,9 @@
 //! The rules for a store's revisions: each write has its own, they grow in real time, and all reads of a value see the
 //! same one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use super::anomaly::Anomaly;
 use super::history::{Completion, Entry, Kind};
 
 /// The first few violations of these rules, each in a sentence.
@@ -37,25 +38,44 @@ pub(super) fn broken(entries: &[Entry]) -> Vec<String> {
         }
         earliest_end = earliest_end.min(entry.end.unwrap_or(u64::MAX));
     }
-    let of_value: HashMap<(&str, &str), i64> = writes
-        .iter()
-        .filter_map(|(entry, revision)| Some(((entry.key.as_str(), entry.argument.as_deref()?), *revision)))
-        .collect();
-    for entry in entries {
-        let read = (entry.key.as_str(), entry.value.as_deref().unwrap_or_default());
-        if let (Some(seen), Some(made)) = (entry.revision, of_value.get(&read))
-            && seen != *made
-        {
-            found.push(format!("{} was written at revision {made} and read at {seen}", read.1));
-        }
-    }
+    found.extend(read_at_other_revisions(entries));
     found.truncate(FINDINGS_MAX);
     found
 }
 
+/// The reads whose revision is that of no write of their value.
+fn read_at_other_revisions(entries: &[Entry]) -> Vec<String> {
+    let is_read = |entry: &Entry| matches!(entry.operation, Kind::Get | Kind::GetStale);
+    let reads: Vec<&Entry> =
+        entries.iter().filter(|entry| is_read(entry) && entry.revision.is_some()).collect();
+    if reads.is_empty() {
+        return Vec::new();
+    }
+    // A write that told no revision may have had any.
+    let mut made: HashSet<(&str, &str, Option<i64>)> = HashSet::new();
+    let mut one_of_value: HashMap<(&str, &str), i64> = HashMap::new();
+    for write in entries.iter().filter(|entry| matches!(entry.outcome, Completion::Ok | Completion::Unknown))
+    {
+        let Some(value) = write.argument.as_deref() else { continue };
+        made.insert((&write.key, value, write.revision));
+        if let Some(revision) = write.revision {
+            one_of_value.insert((&write.key, value), revision);
+        }
+    }
+    let finding = |read: &Entry| {
+        let key = read.key.as_str();
+        let value = read.value.as_deref()?;
+        let written = one_of_value.get(&(key, value))?;
+        let seen = read.revision?;
+        let is_explained = made.contains(&(key, value, Some(seen))) || made.contains(&(key, value, None));
+        (!is_explained).then(|| format!("{value} was written at revision {written} and read at {seen}"))
+    };
+    reads.into_iter().filter_map(finding).collect()
+}
+
 /// Finds the first stale linearizable read of a key: one that returned an older revision than was acknowledged or read
 /// before it began. No order of the other operations can make it legal.
-pub(super) fn stale(key: &str, entries: &[&Entry]) -> Option<String> {
+pub(super) fn stale<'h>(entries: &[&'h Entry]) -> Option<(Anomaly<'h>, String)> {
     let is_answered = |entry: &Entry| entry.outcome == Completion::Ok && entry.operation != Kind::GetStale;
     // After a delete, an absent key has no revision by which to tell when it was read.
     let deleted = entries.iter().any(|entry| entry.operation == Kind::Delete);
@@ -86,7 +106,8 @@ pub(super) fn stale(key: &str, entries: &[&Entry]) -> Option<String> {
         1 => String::new(),
         count => format!("; so are {} more", count - 1),
     };
-    Some(format!("key {key}: the {read} is stale, since it began after the {newer}{more}"))
+    let finding = format!("the {read} is stale, since it began after the {newer}{more}");
+    Some((Anomaly::Stale { newer, read }, finding))
 }
 
 /// Counts the acknowledged writes of one key that ended before its last read began and are newer than what that read
@@ -94,12 +115,22 @@ pub(super) fn stale(key: &str, entries: &[&Entry]) -> Option<String> {
 pub(super) fn lost(entries: &[&Entry]) -> u64 {
     let is_read = |entry: &&&Entry| entry.operation == Kind::Get && entry.outcome == Completion::Ok;
     let Some(last) = entries.iter().filter(is_read).max_by_key(|entry| entry.start) else { return 0 };
-    let seen = last.revision.unwrap_or(0);
-    let acknowledged = entries.iter().filter(|entry| {
-        matches!(entry.operation, Kind::Put | Kind::Cas)
-            && entry.outcome == Completion::Ok
-            && entry.end.is_some_and(|end| end < last.start)
-            && entry.revision.is_some_and(|revision| revision > seen)
+    let is_write = |entry: &&&Entry| matches!(entry.operation, Kind::Put | Kind::Cas);
+    // Without revisions, a write is newer if it began after every write of the value that was read had ended.
+    let of_value = entries.iter().filter(is_write).filter(|write| write.argument == last.value);
+    let written_by = of_value.filter_map(|write| match write.outcome {
+        Completion::Ok => write.end,
+        Completion::Unknown => Some(u64::MAX),
+        Completion::Refused | Completion::Conflict => None,
+    });
+    let written_by = written_by.max();
+    let is_newer = |write: &Entry| match (write.revision, last.revision) {
+        _ if last.value.is_none() => true,
+        (Some(revision), Some(seen)) => revision > seen,
+        _ => written_by.is_some_and(|end| end < write.start),
+    };
+    let acknowledged = entries.iter().filter(is_write).filter(|write| {
+        write.outcome == Completion::Ok && write.end.is_some_and(|end| end < last.start) && is_newer(write)
     });
     // A delete explains an absence.
     let deleted = entries.iter().any(|entry| entry.operation == Kind::Delete);

@@ -9,6 +9,8 @@ use super::history::{Completion, Entry, Kind};
 use super::register::{Effect, Op};
 use super::*;
 
+mod without_revisions;
+
 /// A sound history of `writes` writes to each of two keys by sequential processes, each read back at once.
 fn sound(writes: i64) -> Vec<Entry> {
     let mut entries = Vec::new();
@@ -196,7 +198,7 @@ fn a_busy_key_is_decided_in_few_steps_for_any_write_outcomes() {
 
 #[test]
 fn a_non_linearizable_history_is_reported_with_a_small_counterexample() {
-    // No revisions, so that only a search can tell; two late reads see two values in turn.
+    // Without revisions, only the order in time can tell.
     let mut entries: Vec<Entry> = sound(50).into_iter().filter(|entry| entry.key == "a").collect();
     entries.iter_mut().for_each(|entry| entry.revision = None);
     entries.push(get("a", Some("a-7"), None, 9_000, 9_001));
@@ -210,9 +212,9 @@ fn a_non_linearizable_history_is_reported_with_a_small_counterexample() {
 
 #[test]
 fn a_search_without_budget_is_undecided_and_not_passed() {
-    // Without revisions there is no suggestion, and 30 concurrent writes have many orders.
-    let mut entries: Vec<Entry> =
-        (0..30).map(|n| Entry { revision: None, ..put("a", &format!("{n}"), 0, n, 1_000) }).collect();
+    // 30 concurrent writes have many orders, and a value that is written twice needs a search.
+    let write = |n: u64| Entry { revision: None, ..put("a", &format!("{}", n % 30), 0, n, 1_000) };
+    let mut entries: Vec<Entry> = (0..=30).map(write).collect();
     entries.extend((0..30).map(|n| get("a", Some(&format!("{n}")), None, 2_000 + 10 * n, 2_005 + 10 * n)));
     let judgement = judge(&entries, 10_000);
     assert_eq!(judgement.verdict, Verdict::Undecided, "{judgement:?}");
