@@ -26,14 +26,10 @@ mod shard;
 mod signals;
 pub(crate) mod test_flags;
 mod up;
-#[cfg(feature = "servers")]
 mod verify;
 
 #[doc(hidden)]
 pub use bench_flags::BenchFlags;
-#[cfg(not(feature = "servers"))]
-use own_servers::absent::Unread as Verify;
-#[cfg(feature = "servers")]
 use verify::Verify;
 
 /// Compares message queues: starts real systems, replays load, verifies delivery.
@@ -126,10 +122,7 @@ impl Cli {
         crate::ui::IS_COMMAND.store(true, std::sync::atomic::Ordering::Relaxed);
         let result = match self.command {
             Command::Measure(command) => measure::run(*command),
-            #[cfg(feature = "servers")]
             Command::Verify(verify) => verify.run(),
-            #[cfg(not(feature = "servers"))]
-            Command::Verify(verify) => Ok(exit_of_server(own_servers::absent::refuse(verify))),
             Command::Report(report) => report.run(),
             Command::Runs(runs) => runs.run(),
             Command::History(history) => history.run(),

@@ -80,6 +80,9 @@ impl Harness {
     /// same load. Each point of a sweep gets a line. A subject that cannot start is skipped,
     /// and a test that does not [pass](crate::Report::passed) fails the bench.
     ///
+    /// If a client needs `await` to connect, call this inside `#[tokio::main]`. It blocks that thread, so the runtime needs
+    /// its worker threads. A trial of our own backends starts the program again, and so repeats what `main` does first.
+    ///
     /// ```no_run
     /// fn main() -> std::process::ExitCode {
     ///     let orders = queuebench::LoadTest::new("orders").backends(["nats", "redis"]).rate("2k/s");
@@ -107,6 +110,13 @@ impl Harness {
 
     /// Reads the process's arguments and does what they say.
     pub fn main(self) -> ExitCode {
+        program::outside_runtime(|| self.run_command()).unwrap_or_else(|error| {
+            crate::ui::say(&format!("error: cannot start a thread: {error}"));
+            Exit::Failed.into()
+        })
+    }
+
+    fn run_command(self) -> ExitCode {
         if let Err(exit) = self.register() {
             return exit.into();
         }

@@ -7,7 +7,7 @@
 //! # A first test
 //!
 //! Add `tokio` and these lines to `Cargo.toml`, with the path of your clone. They build all queues, without our own
-//! pipeline and stores, and only on Linux:
+//! pipeline and servers, and only on Linux:
 //!
 //! ```toml
 //! [target.'cfg(target_os = "linux")'.dev-dependencies]
@@ -73,8 +73,13 @@
 //!
 //! # Any async function
 //!
-//! An [`operation`](LoadTest::operation) puts your own function under the same load, such as a request to your service or a
-//! write to your store. Give several, and the report compares them.
+//! An [`operation`](LoadTest::operation) puts your own function under the same load, such as a request to your service.
+//! Give several, and the report compares them.
+//!
+//! # Your key-value store
+//!
+//! Implement [`Store`] for its client, and give that to [`LoadTest::store`]. The test fails if the reads and writes are not
+//! linearizable. [`fault_with`](LoadTest::fault_with) breaks your nodes meanwhile.
 //!
 //! # Figures and gates
 //!
@@ -148,15 +153,14 @@ pub use load_test::{Broker, BrokerBuilder, Error, ErrorKind, LoadTest, PhaseRepo
 #[doc(inline)]
 pub use queuebench_harness::handler::Job;
 #[doc(inline)]
+pub use queuebench_harness::user_code::{Store, StoreError};
+#[doc(inline)]
 pub use queuebench_harness::{
     clock, envelope, event, ledger, operation, plan, profile, recorder, subject, trial, units,
 };
-#[cfg(not(feature = "servers"))]
-pub use queuebench_harness::{cluster, consistency, store};
 #[doc(no_inline)]
 pub use queuebench_queue as queue;
 #[doc(inline)]
 pub use queuebench_reports::finding;
-#[cfg(feature = "servers")]
 #[doc(inline)]
 pub use queuebench_stores::{cluster, consistency, store};

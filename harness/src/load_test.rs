@@ -5,11 +5,13 @@ use std::fmt::{self, Display};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use queuebench_harness::handler::{Function, Job};
 use queuebench_harness::messages::MakeBody;
 use queuebench_harness::operation::functions;
+use queuebench_harness::user_code::{AnyStore, FaultFunction, Store};
 
 use crate::cli::flags;
 use crate::envelope::Stamp;
@@ -20,12 +22,13 @@ use crate::run::experiment::servers::data_dir_of_environment;
 use crate::run::experiment::{Kind, Request};
 use crate::subject::Backend;
 use crate::subject::custom::Custom;
+use crate::units::Span;
 
 mod bench;
 mod broker;
 mod clock;
 mod error;
-mod operations;
+mod own_subjects;
 mod report;
 mod runner;
 mod subject_report;
@@ -42,8 +45,8 @@ const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A load, the systems that get it, and what must hold.
 ///
 /// A method takes the same text as the flag of the same name in `queuebench compare queues`, and has the same default.
-/// A later call overrides an earlier one, so tests can share a base. Only operations, faults, conditions and swept keys
-/// add up.
+/// A later call overrides an earlier one, so tests can share a base. Only operations, stores, faults, conditions and swept
+/// keys add up.
 ///
 /// [`run`](Self::run) checks all values before it starts a server. The [front page](crate) has examples.
 #[must_use = "a load test does nothing until you call `run`"]
@@ -58,6 +61,9 @@ pub struct LoadTest {
     make_body: Option<MakeBody>,
     /// By the name of their subject.
     operations: Vec<(String, functions::Function)>,
+    stores: Vec<(String, Arc<dyn AnyStore>)>,
+    /// By their name, in the order of the calls.
+    faults: Vec<(String, FaultFunction)>,
 }
 
 /// Writes a method's value into a request, or says what is wrong with the value.
@@ -80,6 +86,8 @@ impl LoadTest {
             allows_dead_letters: false,
             make_body: None,
             operations: Vec::new(),
+            stores: Vec::new(),
+            faults: Vec::new(),
         }
     }
 
@@ -120,7 +128,7 @@ impl LoadTest {
     /// [`handler_timeout`](Self::handler_timeout) is an error too. A panic ends the run.
     ///
     /// The sockets and tasks that a call opens belong to your runtime. The calls themselves are polled on one thread of
-    /// ours, or on `workload.producers` of a profile. So a call that computes or blocks delays the next.
+    /// ours, or on several with `flags(["--producers=4"])`. So a call that computes or blocks delays the next.
     pub fn operation<F, Done, T, E>(mut self, name: impl Into<String>, operation: F) -> Self
     where
         F: Fn(u64) -> Done + Send + Sync + 'static,
@@ -132,6 +140,42 @@ impl LoadTest {
             Box::pin(async move { done.await.map(drop).map_err(|error| format!("{error:#}")) })
         });
         self.operations.push((name.into(), function));
+        self
+    }
+
+    /// Makes your key-value store a subject, and fails the test if its history is not linearizable.
+    ///
+    /// ```no_run
+    /// use queuebench::{LoadTest, Store, StoreError};
+    /// # struct Client;
+    /// # impl Client {
+    /// #     async fn read(&self, _: &str) -> std::io::Result<Option<Vec<u8>>> { Ok(None) }
+    /// #     async fn write(&self, _: &str, _: &[u8]) -> std::io::Result<()> { Ok(()) }
+    /// # }
+    ///
+    /// impl Store for Client {
+    ///     async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
+    ///         self.read(key).await.map_err(StoreError::unknown)
+    ///     }
+    ///
+    ///     async fn put(&self, key: &str, value: &[u8]) -> Result<(), StoreError> {
+    ///         self.write(key, value).await.map_err(StoreError::unknown)
+    ///     }
+    /// }
+    ///
+    /// # async fn test(client: Client) -> Result<(), queuebench::Error> {
+    /// LoadTest::new("mine").store("mine", client).backends(["etcd"]).rate("500/s").run().await?.assert_passed();
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The default load has nine reads to one write, on eight keys. Each trial has keys of its own, and leaves them in
+    /// the store. [`backends`](Self::backends) adds `etcd` or `kv` as a rival under the same load.
+    ///
+    /// Errors are counted, and fail no test unless a gate limits them. But some reads and some writes must succeed, and
+    /// each key must be readable after the load. A call that outlasts the [`handler_timeout`](Self::handler_timeout) has
+    /// an unknown outcome. A panic ends the run.
+    pub fn store(mut self, name: impl Into<String>, store: impl Store) -> Self {
+        self.stores.push((name.into(), Arc::new(store)));
         self
     }
 
@@ -210,6 +254,55 @@ impl LoadTest {
     /// `flags(["--upgrade-to", "2.12.1"])`.
     pub fn fault(self, name: impl AsRef<str>) -> Self {
         self.parse("fault", name.as_ref(), |request, scenario| request.options.faults.push(scenario))
+    }
+
+    /// Adds a fault of your own. Every measured trial calls `fault`, a time like `"3s"` after its measured load began.
+    ///
+    /// ```no_run
+    /// # async fn test(test: queuebench::LoadTest) -> Result<(), queuebench::Error> {
+    /// let nats = std::sync::Arc::new(queuebench::Broker::start("nats").await?);
+    /// let test = test.duration("10s").fault_with("kill the broker", "3s", move || {
+    ///     let nats = nats.clone();
+    ///     async move { nats.fault("kill-leader").await }
+    /// });
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The fault lasts until the function returns, so undo it there. The report has its outage and the recovery, as for a
+    /// [`fault`](Self::fault) of ours. Warm-ups, holds and the curve get no faults.
+    ///
+    /// The function runs on a thread of its own, within your runtime. Its error or panic fails the test. So does a
+    /// function that has not returned a minute after its trial.
+    pub fn fault_with<F, Done, T, E>(
+        mut self,
+        name: impl Into<String>,
+        after: impl AsRef<str>,
+        fault: F,
+    ) -> Self
+    where
+        F: Fn() -> Done + Send + Sync + 'static,
+        Done: Future<Output = Result<T, E>> + 'static,
+        E: Display,
+    {
+        let name = name.into();
+        let function: FaultFunction = Arc::new(move || {
+            let done = fault();
+            Box::pin(async move { done.await.map(drop).map_err(|error| anyhow::anyhow!("{error:#}")) })
+        });
+        self.faults.push((name.clone(), function));
+        let after = after.as_ref().to_owned();
+        self.call("fault_with", move |request| {
+            let is_printable = !name.trim().is_empty() && !name.contains(char::is_control);
+            if !is_printable || name.chars().count() > own_subjects::NAME_CHARS_MAX {
+                return Err(format!(
+                    "{name:?} is no name; want 1 to {} characters on one line",
+                    own_subjects::NAME_CHARS_MAX
+                ));
+            }
+            let after = after.parse::<Span>().map_err(|error| error.to_string())?;
+            caller(request).faults.push((name.clone(), after));
+            Ok(())
+        })
     }
 
     /// Adds a condition to the objective, like `"p99 < 100ms"`.
@@ -322,7 +415,8 @@ impl LoadTest {
         self
     }
 
-    /// How long one attempt of the handler, or one call of an operation, may take before it counts as a hang. The default is 10 s.
+    /// How long one attempt of the handler, or one call of an operation or a store, may take before it counts as a hang.
+    /// The default is 10 s.
     pub fn handler_timeout(mut self, timeout: Duration) -> Self {
         self.handler_timeout = timeout;
         self
@@ -337,7 +431,7 @@ impl LoadTest {
     /// When a value is wrong, a backend cannot start, or the report cannot be written. A test that ran and failed is no
     /// error: see [`Report::passed`].
     pub async fn run(self) -> Result<Report, Error> {
-        runner::run(self).await
+        runner::run(self, tokio::runtime::Handle::try_current().ok()).await
     }
 
     fn call(
@@ -389,7 +483,7 @@ impl LoadTest {
                     .map_err(|reason| Error::of_method("flags", &reason.to_string()))?,
             }
         }
-        operations::add_to(&mut request, self)?;
+        own_subjects::add_to(&mut request, self)?;
         if request.options.require.is_empty() {
             request.options.require.push("all".to_owned());
         }
@@ -413,8 +507,8 @@ fn kind_of(request: &Request, names_profile: bool) -> Kind {
     let mut backends = request.backends.iter().map(|name| name.backend);
     if request.backends.is_empty() {
         if names_profile { Kind::Profile } else { Kind::Queues }
-    } else if backends.clone().all(Backend::is_function) {
-        Kind::Operations
+    } else if backends.clone().any(Backend::is_function) {
+        Kind::Functions
     } else if backends.clone().all(Backend::is_store) {
         Kind::Stores
     } else if backends.all(|backend| backend.of_pipeline().is_some()) {

@@ -23,12 +23,12 @@ use crate::subject::Backend;
 pub(crate) const NOT_BUILT: &str = "this program was built without the feature `servers`: use `cargo queuebench`, or \
                                     install it without `--no-default-features`";
 
-/// Fails if this build lacks the servers or the trials of one of `backends`.
+/// Fails if this build lacks the servers of one of `backends`.
 pub(crate) fn require(backends: impl IntoIterator<Item = Backend>) -> anyhow::Result<()> {
     for backend in backends {
         let is_built = match backend {
             _ if backend.of_pipeline().is_some() => cfg!(feature = "pipeline"),
-            _ if backend.is_store() || backend == Backend::Cluster => cfg!(feature = "servers"),
+            Backend::Kv | Backend::Cluster => cfg!(feature = "servers"),
             _ => true,
         };
         anyhow::ensure!(is_built, "{backend}: {NOT_BUILT}");

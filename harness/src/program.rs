@@ -20,6 +20,7 @@ const OF_A_RUN: [&str; 5] = ["shard", "victim", "serve", "kvnode", "clusternode"
 /// Marks the process of [`has_our_commands`], so that it does not start a further one.
 const PROBE_VARIABLE: &str = "QUEUEBENCH_PROBE";
 const PROBE_LIMIT: Duration = Duration::from_secs(10);
+const MAIN_STACK_BYTES: usize = 8 << 20;
 
 static IS_HOST: AtomicBool = AtomicBool::new(false);
 
@@ -56,7 +57,20 @@ pub(crate) fn spawn_main_thread(
     name: &str,
     work: impl FnOnce() + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name(name.to_owned()).stack_size(8 << 20).spawn(work)
+    std::thread::Builder::new().name(name.to_owned()).stack_size(MAIN_STACK_BYTES).spawn(work)
+}
+
+/// Runs `work` where it can block on a runtime of its own. Within `#[tokio::main]` that takes another thread.
+pub(crate) fn outside_runtime<T: Send>(work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
+    if tokio::runtime::Handle::try_current().is_err() {
+        return Ok(work());
+    }
+    // A report takes any other name of a thread for the name of a test.
+    let builder = std::thread::Builder::new().name("main".to_owned()).stack_size(MAIN_STACK_BYTES);
+    std::thread::scope(|scope| {
+        let ended = builder.spawn_scoped(scope, work)?.join();
+        Ok(ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
 }
 
 /// Turns a panic into an error with its message, since it may come from a user's client.

@@ -29,7 +29,6 @@ use crate::subject::{ClientSettings, QueueTrial, SubjectRequest};
 use crate::trial::{ShardClocks, TrialConfig};
 
 mod compat;
-#[cfg(feature = "servers")]
 mod operated;
 mod origin;
 
@@ -170,22 +169,11 @@ pub(crate) fn run_with(
     };
     let client = ClientSettings::from_json(&spec.config).context("`config` does not describe a subject")?;
     let operated = match &client {
-        ClientSettings::Function => {
-            let functions = trial.user_code.functions.as_ref();
-            let functions = functions.context("an operation runs only in the process of its load test")?;
-            // The record needs a class. The report shows none for an operation.
-            Some(ShardOutput::new(&trial, functions.run(&plan, &trial, stop, emit)?, Durability::Volatile))
-        }
-        #[cfg(feature = "servers")]
+        ClientSettings::Function => Some(operated::own_code(&plan, &trial, out, stop, emit)?),
         ClientSettings::Store { config, is_external } => {
             Some(operated::store(config, *is_external, &plan, &trial, out, stop, emit)?)
         }
-        #[cfg(feature = "servers")]
         ClientSettings::Cluster(config) => Some(operated::cluster(config, &plan, &trial, stop, emit)?),
-        #[cfg(not(feature = "servers"))]
-        ClientSettings::Store { .. } | ClientSettings::Cluster(_) => {
-            anyhow::bail!(crate::own_servers::NOT_BUILT)
-        }
         ClientSettings::Program(_) if !has_runner => {
             anyhow::bail!("a program runs only in a run with --allow-programs")
         }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test's helpers fail as the test does")]
 
 use std::process::{Command, ExitCode};
+use std::time::Duration;
 
 use queuebench::{Harness, LoadTest};
 
@@ -17,6 +18,8 @@ fn main() -> ExitCode {
             let test = LoadTest::new("hosted-sweep").operation("idle", async |_| Ok::<_, String>(()));
             Harness::new().bench([test.sweep("rate=50/s,100/s").duration("200ms").trials(1)])
         }
+        Ok("async bench") => bench_in_async_main(),
+        Ok("warnings") => pass_with_warnings(),
         Ok(role) => {
             let rate = if role == "bench" { "100/s" } else { "200/s" };
             let test = LoadTest::new("hosted").backends(["memory", "null"]).rate(rate).duration("200ms");
@@ -26,8 +29,43 @@ fn main() -> ExitCode {
             a_test_is_listed_without_running();
             a_bench_has_filters_and_baselines();
             each_point_of_a_sweep_has_a_line();
+            a_bench_runs_inside_a_runtime();
+            a_test_that_passes_warns_of_what_that_hides();
         }),
     }
+}
+
+/// The operation needs a task of this runtime, and the queue's trial starts the program again.
+#[tokio::main(worker_threads = 1)]
+async fn bench_in_async_main() -> ExitCode {
+    let (client, mut requests) = tokio::sync::mpsc::channel::<()>(1);
+    tokio::spawn(async move { while requests.recv().await.is_some() {} });
+    let calls = LoadTest::new("hosted-calls").operation("service", move |_| {
+        let client = client.clone();
+        async move { client.send(()).await }
+    });
+    let queue = LoadTest::new("hosted-queue").backends(["memory"]);
+    Harness::new().bench([calls, queue].map(|test| test.rate("100/s").duration("200ms").trials(1)))
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn pass_with_warnings() -> ExitCode {
+    // A trial has 100 calls to warm up, and 30 that are measured.
+    let slow_once = async |number: u64| {
+        tokio::time::sleep(Duration::from_millis(if number < 130 { 600 } else { 0 })).await;
+        Ok::<_, String>(())
+    };
+    let test = LoadTest::new("hosted-gate").operation("mine", slow_once).rate("100/s").duration("300ms");
+    test.trials(3).gate("*.steady.response_p50_us < 500ms").run().await.unwrap().assert_passed();
+
+    let slow = async |_| {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        Ok::<_, String>(())
+    };
+    let test = LoadTest::new("hosted-behind").backends(["memory"]).handler(slow).consumers(1).rate("80/s");
+    let test = test.duration("1s");
+    test.trials(1).run().await.unwrap().assert_passed();
+    ExitCode::SUCCESS
 }
 
 /// The exit code and the output.
@@ -65,4 +103,20 @@ fn each_point_of_a_sweep_has_a_line() {
     let names: Vec<_> = text.lines().map(|line| line.split(" ... bench: ").next().unwrap()).collect();
     let wanted = ["test load/hosted-sweep/idle/rate=50_s", "test load/hosted-sweep/idle/rate=100_s"];
     assert!(code == 0 && names == wanted && text.ends_with(" ns/iter (+/- 0)\n"), "{text}");
+}
+
+fn a_bench_runs_inside_a_runtime() {
+    let (code, text) = start("async bench", "--bench --discard-baseline");
+    assert!(code == 0 && text.matches(" p95: ").count() == 2, "{text}");
+}
+
+fn a_test_that_passes_warns_of_what_that_hides() {
+    let output = Command::new(std::env::current_exe().unwrap()).env(ROLE, "warnings").output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{said}");
+    assert!(
+        said.contains("warning: load test `hosted-gate`: 1 of 3 trials of mine broke the gate"),
+        "{said}"
+    );
+    assert!(said.contains("warning: load test `hosted-behind`: memory did not keep up"), "{said}");
 }

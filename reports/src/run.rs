@@ -23,7 +23,7 @@ mod warning_code;
 pub(crate) use capacity::{highest_held, is_unfinished};
 pub(crate) use counted::Counted;
 pub(crate) use profile::{PlannedPhase, WorkTime};
-pub(crate) use promise::{AckPromise, durability, provisioner, survives};
+pub(crate) use promise::{AckPromise, durability, provisioner};
 pub(crate) use tuning::Tuning;
 
 pub use profile::Profile;

@@ -18,3 +18,4 @@ mod sweep;
 pub(crate) mod title;
 mod upgrade;
 pub(crate) mod variants;
+pub(crate) mod violation;

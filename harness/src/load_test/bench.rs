@@ -9,8 +9,9 @@ use queuebench_reports::gate::differences;
 use queuebench_reports::main_figures::MainFigures;
 use queuebench_reports::record::Run;
 use queuebench_reports::sweep::{Axis, POINTS_FOLDER};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
-use super::runner::{Registered, target_folder};
+use super::runner::{self, Registered, target_folder};
 use super::{Error, LoadTest, Report, caller};
 use crate::cli::{BenchFlags, print};
 use crate::program;
@@ -35,10 +36,22 @@ struct Load {
 }
 
 pub(crate) fn run(tests: Vec<LoadTest>) -> Result<(), Error> {
-    run_all(tests, &BenchFlags::read()).map_err(Error::of)
+    let caller = match Handle::try_current() {
+        Ok(runtime) if runtime.runtime_flavor() != RuntimeFlavor::CurrentThread => Some(runtime),
+        Ok(runtime) if runtime.metrics().num_alive_tasks() > 0 => {
+            let reason = "it blocks the only thread of your runtime, whose tasks could then not run; leave out \
+                          `flavor = \"current_thread\"`";
+            return Err(Error::of_method("bench", reason));
+        }
+        _ => None,
+    };
+    program::outside_runtime(|| run_all(tests, &BenchFlags::read(), caller.as_ref()))
+        .flatten()
+        .map_err(Error::of)
 }
 
-fn run_all(tests: Vec<LoadTest>, flags: &BenchFlags) -> Result<()> {
+/// The tests' functions run in the runtime of the `caller`, or else in ours.
+fn run_all(tests: Vec<LoadTest>, flags: &BenchFlags, caller: Option<&Handle>) -> Result<()> {
     // A baseline that is missing must show before minutes of load.
     let loads = tests.into_iter().map(|test| Load::select(test, flags)).collect::<Result<Vec<_>>>()?;
     let runtime = program::runtime()?;
@@ -55,7 +68,7 @@ fn run_all(tests: Vec<LoadTest>, flags: &BenchFlags) -> Result<()> {
         }
         let name = load.test.name.clone();
         let (test, benches) = load.fit(flags);
-        let report = runtime.block_on(measure(test))?;
+        let report = runtime.block_on(measure(test, caller.unwrap_or(runtime.handle())))?;
         show(&report.to_string());
         show("");
         for bench in &benches {
@@ -84,9 +97,9 @@ fn run_all(tests: Vec<LoadTest>, flags: &BenchFlags) -> Result<()> {
     Ok(())
 }
 
-async fn measure(test: LoadTest) -> Result<Report> {
+async fn measure(test: LoadTest, caller: &Handle) -> Result<Report> {
     tokio::select! {
-        report = test.run() => Ok(report?),
+        report = runner::run(test, Some(caller.clone())) => Ok(report?),
         _ = tokio::signal::ctrl_c() => bail!("interrupted"),
     }
 }

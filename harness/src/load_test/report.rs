@@ -8,6 +8,7 @@ use queuebench_harness::handler::{Handled, Handler};
 use queuebench_reports::conclusion::Conclusion;
 use queuebench_reports::finding::{Finding, FindingKind};
 use queuebench_reports::folder::{REPORT_FILE, RunFolder};
+use queuebench_reports::gate::broken_in_trials;
 use queuebench_reports::record::Run;
 use queuebench_reports::run::WarningCode;
 use queuebench_reports::sweep::Sweep;
@@ -63,14 +64,26 @@ impl Report {
         };
         let points: Vec<_> = sweep.iter().flat_map(Sweep::runs).collect();
         let findings = Conclusion::of(&report.run, &points).findings;
+        let passed = failure.is_none() && report.exit(sweep.as_ref()) == Exit::Done;
+        let mut doubts = doubts(&findings, points.first().copied().unwrap_or(&report.run));
+        match &sweep {
+            _ if !passed => {}
+            None => doubts.extend(hidden_by_passing(&report.run)),
+            Some(sweep) => {
+                for (values, run) in sweep.swept_values().zip(sweep.runs()) {
+                    let point = values.join(", ");
+                    doubts.extend(hidden_by_passing(run).iter().map(|doubt| format!("at {point}, {doubt}")));
+                }
+            }
+        }
         Ok(Self {
             name: name.to_owned(),
-            passed: report.exit(sweep.as_ref()) == Exit::Done,
+            passed,
             text: printable(&text),
             folder: report.folder.clone(),
             page,
             subjects,
-            doubts: doubts(&findings, points.first().copied().unwrap_or(&report.run)),
+            doubts,
             findings,
             handled: handler.map(Handler::handled).unwrap_or_default(),
         })
@@ -157,5 +170,23 @@ fn doubts(findings: &[Finding], run: &Run) -> Vec<String> {
     let mut doubts: Vec<_> = undecided.map(Finding::to_string).collect();
     let paused = run.warnings.iter().filter(|warning| warning.code == WarningCode::PausedClock.as_str());
     doubts.extend(paused.map(|warning| warning.text.clone()));
+    doubts
+}
+
+/// What went wrong in a run, or in a point of a sweep, without failing the test.
+fn hidden_by_passing(run: &Run) -> Vec<String> {
+    let mut doubts = Vec::new();
+    // A search offers too much on purpose.
+    if run.capacity.is_none() {
+        for subject in Conclusion::of(run, &[]).subjects {
+            for (phase, carried) in subject.phases_behind() {
+                doubts.push(format!(
+                    "{} did not keep up in {phase}: it finished {:.0} a second, and its backlog reached {}.",
+                    subject.name, carried.delivered_per_s, carried.largest_backlog
+                ));
+            }
+        }
+    }
+    doubts.extend(broken_in_trials(run).iter().map(ToString::to_string));
     doubts
 }

@@ -9,11 +9,12 @@ use anyhow::{Context as _, bail, ensure};
 use queuebench_harness::handler::{Calls, Handler};
 use queuebench_harness::messages::Messages;
 use queuebench_harness::operation::functions::Functions;
+use queuebench_harness::user_code::{OwnFault, OwnStore, Supervisor, UserCode};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Error, ErrorKind, LoadTest, Report, clock, operations};
+use super::{Error, ErrorKind, LoadTest, Report, clock, own_subjects};
 use crate::program;
 use crate::run::experiment::{Isolation, Remarks, Resolved, Usage};
 use crate::run::run_resolved;
@@ -25,9 +26,9 @@ const TURN_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the end of a run waits for a handler that blocks its thread.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(test: LoadTest) -> Result<Report, Error> {
+/// `caller` is the runtime in which the test's functions run.
+pub(super) async fn run(test: LoadTest, caller: Option<Handle>) -> Result<Report, Error> {
     let stop = CancellationToken::new();
-    let caller = Handle::try_current().ok();
     let thread = std::thread::current();
     let (end, ended) = oneshot::channel();
     let _thread = OwnThread::start("queuebench", &stop, {
@@ -94,24 +95,22 @@ fn run_blocking(
             stop: stop.clone(),
         })
     });
-    let operations = std::mem::take(&mut test.operations);
-    let functions = (!operations.is_empty())
-        .then(|| Functions::new(operations, test.handler_timeout, caller.cloned(), stop.clone()));
-    let own_code = OwnCode::of(&test, handler.is_some(), functions.is_some());
+    let own_code = OwnCode::of(&test, handler.is_some());
+    let is_subject = matches!(own_code, Some(OwnCode::Operation | OwnCode::Store));
     // A client's panic ends the run through these.
-    let has_messages = own_code.is_some() && functions.is_none();
+    let has_messages = own_code.is_some() && !is_subject;
     let messages =
         has_messages.then(|| Messages::new(test.make_body.take(), handler.is_some(), stop.clone()));
-    super::caller(&mut request).handler.clone_from(&handler);
-    super::caller(&mut request).messages.clone_from(&messages);
-    super::caller(&mut request).functions.clone_from(&functions);
+    let supervisor = Supervisor::new(test.handler_timeout, caller.cloned(), stop.clone());
+    let user_code = UserCode { handler: handler.clone(), messages, ..supervised(&mut test, &supervisor) };
+    super::caller(&mut request).user_code = user_code.clone();
     let mut resolved = request.resolve(Remarks(&say))?;
     let isolation = isolation(&resolved, own_code, !test.clients.is_empty())?;
     resolved.experiment.run_for_caller(isolation);
-    if functions.is_some() {
-        operations::set_command(&mut resolved.experiment, callers_thread);
+    if is_subject || !user_code.faults.is_empty() {
+        own_subjects::set_command(&mut resolved.experiment, callers_thread);
     }
-    let is_paused = || (handler.is_some() || functions.is_some()) && caller.is_some_and(clock::is_paused);
+    let is_paused = || (handler.is_some() || is_subject) && caller.is_some_and(clock::is_paused);
     let latency_condition = clock::latency_condition(&resolved.experiment);
     if is_paused() {
         clock::refuse(latency_condition.as_deref())?;
@@ -126,8 +125,7 @@ fn run_blocking(
     let missing =
         report.run.skipped.iter().filter(|it| required.contains(&it.subject) || report.missing.contains(it));
     let missing: Vec<_> = missing.map(|it| format!("{}: {}", it.subject, it.reason)).collect();
-    let failure = messages.as_ref().and_then(Messages::failure).or_else(|| handler.as_ref()?.failure());
-    let failure = failure.or_else(|| functions.as_ref()?.failure());
+    let failure = user_code.failure();
     // A handler that fails in an early warm-up also interrupts the start of the other servers.
     if !missing.is_empty() && failure.is_none() {
         // Only a server that did not start is missing. One that refuses its settings has a wrong value.
@@ -141,21 +139,37 @@ fn run_blocking(
     Report::of(&test.name, &report, handler.as_ref(), failure)
 }
 
+/// Takes the operations, stores and faults out of the test.
+fn supervised(test: &mut LoadTest, supervisor: &Supervisor) -> UserCode {
+    let operations = std::mem::take(&mut test.operations);
+    let store = |(name, store)| OwnStore { name, store, supervisor: supervisor.clone() };
+    let fault = |(name, function)| OwnFault { name, function, supervisor: supervisor.clone() };
+    UserCode {
+        functions: (!operations.is_empty()).then(|| Functions::new(operations, supervisor.clone())),
+        stores: test.stores.drain(..).map(store).collect(),
+        faults: test.faults.drain(..).map(fault).collect(),
+        supervisor: Some(supervisor.clone()),
+        ..UserCode::default()
+    }
+}
+
 /// What a test has that only its own process can run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OwnCode {
     Messages,
     Handler,
     Operation,
+    Store,
     Client,
 }
 
 impl OwnCode {
-    fn of(test: &LoadTest, has_handler: bool, has_operations: bool) -> Option<Self> {
+    fn of(test: &LoadTest, has_handler: bool) -> Option<Self> {
         let all = [
             (test.make_body.is_some(), Self::Messages),
             (has_handler, Self::Handler),
-            (has_operations, Self::Operation),
+            (!test.operations.is_empty(), Self::Operation),
+            (!test.stores.is_empty(), Self::Store),
             (!test.clients.is_empty(), Self::Client),
         ];
         all.into_iter().find(|(has, _)| *has).map(|(_, code)| code)
@@ -166,6 +180,7 @@ impl OwnCode {
             Self::Messages => ".messages()",
             Self::Handler => "a handler",
             Self::Operation => "an operation",
+            Self::Store => "the store of .store()",
             Self::Client => "the client of .with()",
         }
     }

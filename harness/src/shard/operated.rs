@@ -1,8 +1,9 @@
-//! A shard of a trial over a store or a coordination cluster. Both flush their log before they answer.
+//! A shard of a trial over a subject that answers requests. Our stores and the cluster flush their log before they answer.
 
 use std::path::Path;
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use queuebench_model::Durability;
 use queuebench_model::histograms::Histograms;
 use tokio_util::sync::CancellationToken;
@@ -48,4 +49,22 @@ pub(super) fn cluster(
 ) -> anyhow::Result<(ShardOutput, Histograms)> {
     let measurement = cluster::measure(config, plan, spec, stop, &mut |event| emit(&event))?;
     Ok(ShardOutput::new(spec, measurement, Durability::PowerLoss))
+}
+
+/// An operation or a store of a load test. The record needs a class, but the report shows none for them.
+pub(super) fn own_code(
+    plan: &Arc<Plan>,
+    spec: &TrialConfig,
+    out: &Path,
+    stop: &CancellationToken,
+    emit: &dyn Fn(&Event),
+) -> anyhow::Result<(ShardOutput, Histograms)> {
+    if let Some(own) = spec.user_code.stores.iter().find(|own| own.name == spec.subject) {
+        let (measurement, of_history) = store::measure_own(own, plan, spec, out, stop, emit)?;
+        let (output, histograms) = ShardOutput::new(spec, measurement, Durability::Volatile);
+        return Ok((ShardOutput { store: Some(of_history), ..output }, histograms));
+    }
+    let functions = spec.user_code.functions.as_ref();
+    let functions = functions.context("a function of a load test runs only in the process of that test")?;
+    Ok(ShardOutput::new(spec, functions.run(plan, spec, stop, emit)?, Durability::Volatile))
 }

@@ -21,7 +21,9 @@ mod keeping_up;
 mod messages;
 mod operation;
 mod own_client;
+mod own_fault;
 mod stamp;
+mod store;
 
 /// 50 messages.
 const LOAD: &str = "name = 'short'\ntrials = 1\n\

@@ -138,6 +138,16 @@ async fn a_call_that_blocks_for_ever_ends_the_test() {
 }
 
 #[tokio::test]
+async fn each_producer_polls_calls_on_a_thread_of_its_own() {
+    let threads = Arc::new(Mutex::new(std::collections::HashSet::new()));
+    let seen = Arc::clone(&threads);
+    let note = move |_| ready(Ok::<_, String>(seen.lock().unwrap().insert(std::thread::current().id())));
+    let (test, _folder) = calls("producers");
+    test.operation("mine", note).flags(["--producers=3"]).run().await.unwrap().assert_passed();
+    assert_eq!(threads.lock().unwrap().len(), 3);
+}
+
+#[tokio::test]
 async fn objectives_searches_and_baselines_apply() {
     let (test, folder) = calls("objective");
     let baseline =
@@ -164,7 +174,7 @@ async fn what_only_a_queue_can_use_is_refused() {
     let test = || LoadTest::new("wrong").operation("mine", succeeds);
     for (test, wanted) in [
         (test().backends(["memory"]), ".backends() is for queues"),
-        (test().fault("kill-leader"), ".fault() is for queues"),
+        (test().fault("kill-leader"), "break your own with .fault_with()"),
         (test().payload("1KiB"), "`payload` is for queues"),
         (test().messages(|_| ""), ".messages() is for queues"),
         (test().operation("mine", succeeds), "is given twice"),

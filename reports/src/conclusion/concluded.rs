@@ -270,7 +270,8 @@ impl Concluded {
     /// CPU, disk, network and memory. They are those of the latency's phase, in which all subjects have one rate.
     pub(crate) fn cost_columns(&self) -> Vec<PhaseMetric> {
         // We do not know the server behind a user's function.
-        let Some(phase) = self.latency_phase().filter(|_| !self.has_functions()) else { return Vec::new() };
+        let has_unknown_servers = self.has_functions() || self.subjects.iter().any(Subject::is_own_store);
+        let Some(phase) = self.latency_phase().filter(|_| !has_unknown_servers) else { return Vec::new() };
         // A very short phase has no samples of its own.
         let cpu = if self
             .subjects

@@ -32,6 +32,7 @@ mod baseline;
 mod growth;
 mod reading;
 mod slo;
+mod trials;
 
 pub use crate::record::{AgainstBaseline, GateResult};
 pub use baseline::differences;
@@ -43,6 +44,8 @@ pub use growth::judge_growth;
 #[doc(inline)]
 pub use queuebench_model::condition::ParseGateError;
 pub use slo::Slo;
+#[doc(hidden)]
+pub use trials::{BrokenInTrials, broken_in_trials};
 
 /// A parsed gate.
 #[derive(Clone, Debug, PartialEq)]

@@ -165,6 +165,11 @@ impl DeliveryState {
 }
 
 impl SubjectConclusion {
+    /// The measured open phases in which its producers or its consumers fell behind.
+    pub fn phases_behind(&self) -> impl Iterator<Item = (&String, &KeepingUp)> {
+        self.phases.iter().filter(|(_, carried)| carried.fell_behind())
+    }
+
     pub(super) fn of(run: &Run, subject: &Subject, objective: Option<&Objective>) -> Self {
         let stages = subject
             .ledgers()

@@ -150,8 +150,8 @@ impl Warnings {
         let mut by_provisioner: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for subject in &run.subjects {
             by_durability.entry(AckPromise::of(subject)).or_default().push(&subject.name);
-            // An embedded queue is a different system, not another way to start the same one.
-            if !subject.is_embedded() {
+            // An embedded queue is a different system, not another way to start the same one. A test starts its store itself.
+            if !subject.is_embedded() && !subject.is_own_store() {
                 by_provisioner.entry(provisioner_word(subject.provisioner)).or_default().push(&subject.name);
             }
         }

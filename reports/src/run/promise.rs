@@ -9,6 +9,8 @@ pub(crate) struct AckPromise {
     /// `None` if the record does not tell.
     is_flushed: Option<bool>,
     is_replicated: bool,
+    /// For a test's own store. The other fields then have the weakest promise.
+    is_unknown: bool,
 }
 
 impl AckPromise {
@@ -20,11 +22,15 @@ impl AckPromise {
             class,
             is_flushed: flush.or((class != Durability::NodeLoss).then_some(class == Durability::PowerLoss)),
             is_replicated: replica.unwrap_or(class == Durability::NodeLoss),
+            is_unknown: subject.is_own_store(),
         }
     }
 
-    /// Whether it promises everything that `other` does.
+    /// Whether it promises everything that `other` does. A test that gives its store a rival takes the two for equals.
     pub(crate) fn covers(self, other: Self) -> bool {
+        if self.is_unknown || other.is_unknown {
+            return true;
+        }
         let flushes_too = self.is_flushed == other.is_flushed
             || self.is_flushed == Some(true)
             || other.is_flushed == Some(false);
@@ -45,17 +51,29 @@ impl AckPromise {
 
     /// The name of a group of subjects with this promise.
     pub(crate) fn label(self) -> String {
-        if self.class == Durability::Volatile { "volatile".to_owned() } else { self.facts() }
+        match self.class {
+            _ if self.is_unknown => "unknown durability".to_owned(),
+            Durability::Volatile => "volatile".to_owned(),
+            _ => self.facts(),
+        }
+    }
+
+    /// What acknowledgements survive.
+    pub(crate) fn class_survives(self) -> &'static str {
+        if self.is_unknown { "whatever the store's own design allows" } else { survives(self.class) }
     }
 
     /// What acknowledgements survive, with the facts that the class leaves open.
     pub(crate) fn survives(self) -> String {
-        let class = survives(self.class);
+        let class = self.class_survives();
         if self.is_replicated { format!("{class} ({})", self.facts()) } else { class.to_owned() }
     }
 
     /// The same for a narrow column.
     pub(crate) fn brief(self) -> String {
+        if self.is_unknown {
+            return "not known".to_owned();
+        }
         let is_both = self.class == Durability::NodeLoss && self.is_flushed == Some(true);
         format!("{}{}", durability(self.class), if is_both { ", flushed" } else { "" })
     }
@@ -63,6 +81,7 @@ impl AckPromise {
     /// The words that open a statement about subjects with this promise.
     pub(crate) fn qualifier(self) -> &'static str {
         match (self.is_flushed, self.is_replicated) {
+            _ if self.is_unknown => "with unknown durability",
             _ if self.class == Durability::Volatile => "without durability",
             (Some(true), true) => "with replicas and flushing",
             (Some(false), true) => "with replicas but no flushing",
@@ -94,7 +113,7 @@ pub(crate) fn durability(durability: Durability) -> &'static str {
 }
 
 /// The same in a sentence: what acknowledgements survive.
-pub(crate) fn survives(durability: Durability) -> &'static str {
+fn survives(durability: Durability) -> &'static str {
     match durability {
         Durability::Volatile => "nothing",
         Durability::ProcessCrash => "a crash of the server",

@@ -31,6 +31,7 @@ mod latency;
 mod over_time;
 mod rate;
 mod scaling;
+mod violation;
 
 pub(super) use latency::{percentile_points, rarest};
 
@@ -42,6 +43,7 @@ pub(super) fn all(
 ) -> (Option<Section>, Vec<Section>) {
     let sections = Sections { run, histograms, palette, groups: run.groups() };
     let mut drawn: Vec<Section> = Vec::new();
+    drawn.extend(sections.violation());
     drawn.extend(sections.capacity());
     drawn.extend(sections.events());
     drawn.extend(sections.curve());

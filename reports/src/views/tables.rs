@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::{
     conclusion::{Concluded, Judgement, Objective, Subject},
-    run::{Counted, provisioner, survives},
+    run::{Counted, provisioner},
     text::{Figure, capitalized},
     views::palette::Palette,
     words::{
@@ -123,7 +123,7 @@ pub(super) fn name(subject: &Subject, palette: &Palette) -> Name {
 
 fn how(subject: &Subject) -> String {
     let provisioner = provisioner(subject.provisioner);
-    if subject.is_function() {
+    if subject.is_function() || subject.is_own_store() {
         subject.backend.clone()
     } else if subject.version.is_empty() || subject.is_embedded() {
         provisioner.to_owned()
@@ -142,7 +142,7 @@ pub(super) fn answer(run: &Concluded, palette: &Palette) -> AnswerTable {
     };
     let groups = run.groups().into_iter().map(|group| AnswerGroup {
         label: capitalized(&group.label),
-        survives: survives(group.subjects[0].durability),
+        survives: group.subjects[0].promise.class_survives(),
         fsync: group.subjects[0].promise.fsync(),
         rows: group.subjects.into_iter().map(row).collect(),
     });

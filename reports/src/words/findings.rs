@@ -3,7 +3,7 @@
 use std::fmt;
 
 use indexmap::IndexMap;
-use queuebench_model::{Metric, Stage};
+use queuebench_model::{FaultKind, Metric, Stage};
 
 use super::answer::{Line, noun};
 use crate::{
@@ -156,7 +156,8 @@ pub(super) fn fault_noun(kind: &str) -> String {
         "kill-consumer" => "kill of a consumer".to_owned(),
         "kill-producer" => "kill of a producer".to_owned(),
         "cut-one-way" => "one-way cut".to_owned(),
-        other => other.replace('-', " "),
+        other if FaultKind::KNOWN.iter().any(|known| known.name() == other) => other.replace('-', " "),
+        own => format!("fault “{own}”"),
     }
 }
 

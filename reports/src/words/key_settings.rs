@@ -7,7 +7,7 @@ use crate::{
 
 /// Flushing, replication, batching, ids and the client, as a list in words.
 pub(crate) fn key_settings(run: &Concluded, subject: &Subject) -> String {
-    if subject.is_embedded() || subject.is_function() {
+    if subject.is_embedded() || subject.is_function() || subject.is_own_store() {
         return String::new();
     }
     let stated = if subject.is_durability_stated { " (as stated by you)" } else { "" };

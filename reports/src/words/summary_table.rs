@@ -42,7 +42,8 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
     };
     let row = |subject: &Subject| {
         let how = with_unit(provisioner(subject.provisioner), &subject.version);
-        let mut cells = vec![(subject.name.clone(), if subject.is_function() { String::new() } else { how })];
+        let is_of_test = subject.is_function() || subject.is_own_store();
+        let mut cells = vec![(subject.name.clone(), if is_of_test { String::new() } else { how })];
         cells.extend(columns.iter().map(|column| cell(run, subject, column)));
         if !subject.is_function() {
             cells.push((subject.promise.brief(), String::new()));

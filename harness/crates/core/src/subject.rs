@@ -88,6 +88,8 @@ enum Kind {
     Program(Option<Server>),
     /// An async function of a load test.
     Function,
+    /// A key-value store of a load test.
+    OwnStore,
 }
 
 #[expect(non_upper_case_globals, reason = "these were the variants of an enum")]
@@ -149,6 +151,7 @@ impl Backend {
             Kind::Composite(_) => Self::Composite.name(),
             Kind::Program(_) => program::NAME,
             Kind::Function => function::NAME,
+            Kind::OwnStore => function::STORE_NAME,
         }
     }
 
@@ -220,7 +223,7 @@ impl Backend {
             _ if queue == Self::Cluster => None,
             Kind::Named(name) => Some(queue.custom().and_then(|custom| custom.server).unwrap_or(name)),
             Kind::Program(server) => server.map(Server::name),
-            Kind::Composite(_) | Kind::Function => None,
+            Kind::Composite(_) | Kind::Function | Kind::OwnStore => None,
         };
         SERVERS.iter().find(|server| Some(server.name()) == name).map_or(&[], std::slice::from_ref)
     }

@@ -4,6 +4,14 @@ use crate::handler::Handler;
 use crate::messages::Messages;
 use crate::operation::functions::Functions;
 
+mod fault;
+mod store;
+mod supervisor;
+
+pub use fault::{FaultFunction, OwnFault};
+pub use store::{AnyStore, Call, Failure, OwnStore, Store, StoreError};
+pub use supervisor::{Poller, Supervisor, Unanswered, Watch};
+
 /// Empty on the command line. Clones share the functions and what those have recorded.
 #[derive(Clone, Debug, Default)]
 pub struct UserCode {
@@ -13,6 +21,12 @@ pub struct UserCode {
     pub messages: Option<Messages>,
     /// The operations, each a subject.
     pub functions: Option<Functions>,
+    /// The stores, each a subject.
+    pub stores: Vec<OwnStore>,
+    /// One for each such fault of the profile, in its order.
+    pub faults: Vec<OwnFault>,
+    /// That of the operations, the stores and the faults.
+    pub supervisor: Option<Supervisor>,
 }
 
 impl UserCode {
@@ -28,6 +42,6 @@ impl UserCode {
         let of_messages = self.messages.as_ref().and_then(Messages::failure);
         of_messages
             .or_else(|| self.handler.as_ref()?.failure())
-            .or_else(|| self.functions.as_ref()?.failure())
+            .or_else(|| self.supervisor.as_ref()?.failure())
     }
 }

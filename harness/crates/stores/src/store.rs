@@ -1,10 +1,11 @@
-//! Key-value stores as subjects: our own over HTTP, etcd over gRPC, under the same load by the same program.
+//! Key-value stores as subjects: our own over HTTP, etcd over gRPC, and those of a load test. All get the same trial.
 //!
 //! A trial works on keys of its own, so that every register begins absent. Writes and linearizable reads go
 //! to the leader, as long as it is known, for both stores alike; serializable reads are spread over all
 //! members. Every operation is recorded; after the load every key that was written is read once more, the
 //! members' states are compared, and the history is judged ([`consistency`](crate::consistency)).
 
+mod access;
 mod check;
 mod client;
 mod etcd;
@@ -12,14 +13,18 @@ mod etcd_messages;
 mod external;
 mod http;
 mod leader;
+mod own;
 mod ranges;
 mod recorder;
 mod response;
 mod subject;
 mod trial;
+mod values;
 
 #[doc(hidden)]
 pub use external::{has_keys, remove_keys};
+#[doc(hidden)]
+pub use own::measure_own;
 #[doc(inline)]
 pub use queuebench_harness::store::*;
 #[doc(hidden)]

@@ -1,23 +1,22 @@
 //! What only a load test can ask for, since no flag could carry it.
 
-use queuebench_harness::handler::Handler;
-use queuebench_harness::messages::Messages;
-use queuebench_harness::operation::functions::Functions;
+use std::time::Duration;
+
 use queuebench_harness::user_code::UserCode;
 
 use super::Usage;
 use super::resolve::Draft;
 use crate::envelope::Stamp;
-use crate::profile::Profile;
+use crate::profile::{FaultAction, Profile, ScheduledFault};
 use crate::units::Span;
 
 #[derive(Debug, Default)]
 pub(crate) struct Caller {
     /// Replaces the name that a load gets from its options.
     pub(crate) name: String,
-    pub(crate) handler: Option<Handler>,
-    pub(crate) messages: Option<Messages>,
-    pub(crate) functions: Option<Functions>,
+    pub(crate) user_code: UserCode,
+    /// The name of each own fault, and its time from the start of the measured load.
+    pub(crate) faults: Vec<(String, Span)>,
     pub(crate) stamp: Option<Stamp>,
     pub(crate) max_attempts: Option<u32>,
     pub(crate) backoff: Option<Span>,
@@ -26,14 +25,6 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    pub(super) fn user_code(&self) -> UserCode {
-        UserCode {
-            handler: self.handler.clone(),
-            messages: self.messages.clone(),
-            functions: self.functions.clone(),
-        }
-    }
-
     /// Leaves out the subjects that were not chosen, and the gates that are only about them.
     pub(super) fn choose(&self, draft: &mut Draft) {
         let Some(chosen) = &self.chosen else { return };
@@ -47,7 +38,8 @@ impl Caller {
 
     /// Call it after the last key is set: setting a key drops what TOML cannot hold.
     pub(super) fn apply(&self, profile: &mut Profile) -> Result<(), Usage> {
-        if let Some(handler) = &self.handler {
+        self.place_faults(profile)?;
+        if let Some(handler) = &self.user_code.handler {
             profile.use_handler(handler);
         }
         if let Some(stamp) = self.stamp {
@@ -64,6 +56,24 @@ impl Caller {
         consumer.max_attempts = self.max_attempts.unwrap_or(consumer.max_attempts);
         consumer.backoff = self.backoff.unwrap_or(consumer.backoff);
         profile.set_consumer(Some(consumer));
+        Ok(())
+    }
+
+    fn place_faults(&self, profile: &mut Profile) -> Result<(), Usage> {
+        let warm_up = profile.phases.iter().take_while(|phase| !phase.measured);
+        let start: Duration = warm_up.map(|phase| phase.duration.0).sum();
+        let measured = Span(profile.planned_duration() - start);
+        let mut timeline = profile.timeline();
+        for (name, after) in &self.faults {
+            if after.0 >= measured.0 {
+                return Err(Usage::new(format!(
+                    ".fault_with(): `{name}` is due after {after}, and the measured load lasts {measured}; give a \
+                     longer .duration()"
+                )));
+            }
+            timeline.push(ScheduledFault::new(Span(start + after.0), FaultAction::Own(name.clone())));
+        }
+        profile.set_timeline(timeline);
         Ok(())
     }
 }

@@ -76,7 +76,9 @@ pub(super) fn search(
     options.load.is_whole_load = profile_name.is_none();
     let mut slo = std::mem::take(&mut options.load.slo);
     let gates = options.gates.read(&[])?;
-    let mut profile = load_profile(profile_name.unwrap_or("standard"), options, remarks)?;
+    let has_own_store = backends.iter().any(|named| named.backend.is_own_store());
+    let default = if has_own_store { super::compare::OWN_STORE_PROFILE } else { "standard" };
+    let mut profile = load_profile(profile_name.unwrap_or(default), options, remarks)?;
     if profile.has_faults() || !profile.consumer_events().is_empty() {
         remarks.say(&format!("note: a search leaves out the faults and events of profile {}", profile.name));
         profile.clear_timeline();
@@ -92,10 +94,10 @@ pub(super) fn search(
         if subjects.iter().any(|subject| subject.name == name) {
             return Err(Usage::naming(|names| format!("{} names {name} twice", names.backends)).into());
         }
-        subjects.push(if backends.iter().any(|named| named.backend.is_function()) {
-            SubjectRequest::of_function(name)
-        } else {
-            SubjectRequest::new(name, &profile, options.place.durability).map_err(Usage::new)?
+        let own = backends.iter().find(|named| named.name == name).and_then(SubjectRequest::of_function);
+        subjects.push(match own {
+            Some(own) => own,
+            None => SubjectRequest::new(name, &profile, options.place.durability).map_err(Usage::new)?,
         });
     }
     systems::fit_objective(&mut slo, &subjects, remarks);
@@ -124,7 +126,7 @@ fn broken_rule(search: &SearchOptions, options: &RunOptions, names: &Names) -> O
         (load.rate.is_none(), format!("{}: a capacity search chooses its own rates", names.rate)),
         (load.headroom.is_none(), format!("--headroom: a capacity search ends at {}", names.to)),
         (
-            options.faults.is_empty(),
+            options.faults.is_empty() && !options.has_own_faults(),
             format!("{}: a capacity search injects no faults; see `compare queues`", names.faults),
         ),
         (

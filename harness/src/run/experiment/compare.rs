@@ -9,6 +9,9 @@ use super::{Remarks, Task, Usage, faults, quoted};
 use crate::profile::Profile;
 use crate::subject::{Backend, BackendName, SubjectRequest};
 
+/// The default load of a load test's store.
+pub(super) const OWN_STORE_PROFILE: &str = "kv-mixed";
+
 /// Compares backends under one profile.
 pub(super) fn queues(
     backends: &[BackendName],
@@ -47,18 +50,28 @@ pub(super) fn stores(
     compare_backends("kv", &or_usual(backends, &Backend::STORES), store, &profile, options, remarks)
 }
 
-/// Compares the operations of a load test under one profile.
-pub(super) fn operations(
+/// Compares the operations of a load test under one profile, or its stores and their rivals.
+pub(super) fn functions(
     named: &[BackendName],
     profile: Option<&str>,
     options: &mut RunOptions,
     remarks: Remarks<'_>,
 ) -> anyhow::Result<Draft> {
+    let has_stores = named.iter().any(|subject| subject.backend.is_own_store());
     // The usual default saturates its subject, which may be somebody's service.
-    let name = profile.map_or_else(|| options.load.choose_profile(&options.sweep).map(|_| "steady"), Ok)?;
+    let default = if has_stores { OWN_STORE_PROFILE } else { "steady" };
+    let name = profile.map_or_else(|| options.load.choose_profile(&options.sweep).map(|_| default), Ok)?;
     let profile = load_profile(name, options, remarks)?;
-    let subjects = named.iter().map(|operation| SubjectRequest::of_function(&operation.name)).collect();
-    rounds("operations", subjects, profile, String::new(), options)
+    let mut subjects = Vec::new();
+    for subject in named {
+        subjects.push(match SubjectRequest::of_function(subject) {
+            Some(own) => own,
+            None => {
+                SubjectRequest::new(&subject.name, &profile, options.place.durability).map_err(Usage::new)?
+            }
+        });
+    }
+    rounds(if has_stores { "kv" } else { "operations" }, subjects, profile, String::new(), options)
 }
 
 /// The `named` backends, or the `usual` ones if the request names none.

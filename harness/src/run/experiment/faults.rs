@@ -76,8 +76,11 @@ pub(crate) fn upgrade_path<'a>(
         .path(faults.into_iter().filter_map(|fault| Some((fault.release()?, fault.server_settings.as_ref()))))
 }
 
-/// Whether it hits a client or a node that each trial of the subject starts.
+/// Whether it hits a client or a node that each trial of the subject starts. A test's own fault may hit anything.
 pub(crate) fn hits_own_processes(fault: &ScheduledFault, subject: &SubjectRequest) -> bool {
+    if fault.is_own() {
+        return true;
+    }
     if fault.hits_client() {
         return Victim::is_possible(subject.backend) || subject.backend.is_program();
     }

@@ -133,6 +133,9 @@ impl<'a> Writer<'a> {
         let of_inputs = self.copy_inputs(place, &mut profile)?;
         profile.gates.retain(|gate| !needs_baseline(gate));
         profile.subjects.clear();
+        let (own_faults, faults): (Vec<_>, Vec<_>) =
+            profile.timeline().into_iter().partition(|fault| fault.is_own());
+        profile.set_timeline(faults);
         let mut outside = Vec::new();
         for (number, subject) in (1..).zip(subjects).filter(|(_, subject)| !subject.backend.is_function()) {
             let table = self.table_of(place, number, subject)?;
@@ -147,9 +150,12 @@ impl<'a> Writer<'a> {
         ];
         if subjects.iter().any(|subject| subject.backend.is_function()) {
             head = vec![
-                "Give this file to `LoadTest::profile` to repeat the load on the test's operations."
+                "Give this file to `LoadTest::profile` to repeat the load on the test's operations or stores."
                     .to_owned(),
             ];
+        }
+        if !own_faults.is_empty() {
+            head.push("It leaves out the faults of `LoadTest::fault_with`.".to_owned());
         }
         if text.contains(secrets::HIDDEN) {
             head.push(format!("Put your own secrets in place of {}.", secrets::HIDDEN));

@@ -71,7 +71,12 @@ impl Default for RunOptions {
 
 impl RunOptions {
     pub(super) fn handler(&self) -> Option<&Handler> {
-        self.caller.as_ref()?.handler.as_ref()
+        self.caller.as_ref()?.user_code.handler.as_ref()
+    }
+
+    /// Whether a load test has faults that are its own functions.
+    pub(super) fn has_own_faults(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| !caller.faults.is_empty())
     }
 }
 
@@ -81,6 +86,11 @@ pub(crate) fn load_profile(
     remarks: Remarks<'_>,
 ) -> anyhow::Result<Profile> {
     let mut profile = Profile::load(name, |text| remarks.warn(text))?;
+    if let Some(fault) = profile.timeline().iter().find(|fault| fault.is_own()) {
+        let text =
+            format!("{name}: take out the fault `{fault}`; only `LoadTest::fault_with` can add its kind");
+        return Err(super::Usage::new(text).into());
+    }
     if let Some(trials) = options.trials {
         profile.trials = trials;
     }

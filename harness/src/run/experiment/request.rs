@@ -25,8 +25,8 @@ pub(crate) enum Kind {
     Queues,
     Pipeline,
     Stores,
-    /// The operations of a load test.
-    Operations,
+    /// The operations of a load test, or its stores and their rivals.
+    Functions,
     /// The subjects that the profile names.
     Profile,
     Capacity,
@@ -58,7 +58,7 @@ impl Request {
             Kind::Queues => compare::queues(&backends, profile, &mut options, remarks),
             Kind::Pipeline => pipeline::compare(&backends, profile, &pipeline, &mut options, remarks),
             Kind::Stores => compare::stores(&backends, profile, &mut options, remarks),
-            Kind::Operations => compare::operations(&backends, profile, &mut options, remarks),
+            Kind::Functions => compare::functions(&backends, profile, &mut options, remarks),
             Kind::Profile => compare::file(profile.unwrap_or("standard"), &options, remarks),
             Kind::Capacity => capacity::search(&backends, profile, search, &mut options, remarks),
         }?;

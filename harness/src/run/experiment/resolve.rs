@@ -4,7 +4,6 @@ use queuebench_reports::run::Run;
 use queuebench_reports::sweep::label;
 use toml::Value;
 
-use super::caller::Caller;
 use super::key::{Key, Place};
 use super::options::RunOptions;
 use super::placement::{self, Placement};
@@ -96,7 +95,8 @@ impl Draft {
             baseline::keep_durability(&mut self.subjects, baseline, options, remarks);
         }
         let brokers = self.subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();
-        let has_faults = !options.faults.is_empty() || options.upgrade_to.is_some();
+        let has_faults =
+            !options.faults.is_empty() || options.upgrade_to.is_some() || options.has_own_faults();
         let reason = standard::reason_for_long_trials(&self.gates, has_faults);
         // A capacity search has phases of its own.
         let reason = reason.filter(|_| matches!(self.task, Task::Rounds));
@@ -177,7 +177,7 @@ impl Draft {
             data_dir,
             isolation: Isolation::Processes,
             notes: Vec::new(),
-            user_code: options.caller.as_ref().map(Caller::user_code).unwrap_or_default(),
+            user_code: options.caller.as_ref().map(|caller| caller.user_code.clone()).unwrap_or_default(),
         };
         Ok(Resolved { experiment, placement, options: fitted })
     }

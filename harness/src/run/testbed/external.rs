@@ -74,7 +74,6 @@ pub(super) async fn discard_queues(
     trial_id: u64,
     name: &str,
 ) -> anyhow::Result<()> {
-    #[cfg(feature = "servers")]
     if let Ok(crate::subject::ClientSettings::Store { config: store, .. }) =
         crate::subject::ClientSettings::from_json(config)
         && store.prefix == name

@@ -37,6 +37,9 @@ fn description(request: &SubjectRequest, profile: &Profile) -> Option<String> {
         backend if let Some(queue) = backend.of_pipeline() => {
             format!("HTTP requests through gateway, ingest and processor, with {queue} as the queue.")
         }
+        backend if backend.is_own_store() => {
+            "The test's own store. The run does not know what its acknowledgements survive.".to_owned()
+        }
         Backend::Kv => "Our own key-value store on Raft, through HTTP.".to_owned(),
         Backend::Etcd => "A key-value store on Raft, through gRPC.".to_owned(),
         Backend::Cluster => "Our own cluster, which tells the nodes of a key.".to_owned(),

@@ -114,6 +114,7 @@ async fn run(
     spec.profile.set_timeline(faults);
     let extension = LoadExtension::add_to(&mut spec.profile);
     let mut timeline = timeline.with_calm(extension.map(|extension| extension.calm).unwrap_or_default());
+    timeline.add_own_faults(&pass.profile.timeline(), &testbed.user_code.faults);
     if Victim::is_possible(request.backend) {
         timeline.kill_clients(
             &pass.profile.timeline(),

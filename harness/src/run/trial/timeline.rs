@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use queuebench_harness::plan_clock::PlanClock;
+use queuebench_harness::user_code::OwnFault;
 use queuebench_model::{self as model, Durability, Failover, Fault, Trial, Upgrade};
 use queuebench_reports::conclusion::measure_faults;
 use queuebench_testcontainers::{Disk, FaultError, Running, StartError};
@@ -29,6 +30,7 @@ use crate::victim::Victim;
 pub(crate) struct Timeline<'a> {
     targets: Vec<Target<'a>>,
     client_kills: Vec<(ScheduledFault, Victim)>,
+    own_faults: Vec<(ScheduledFault, OwnFault)>,
     /// The nodes of a coordination cluster, whose reaction to a node failure is observed.
     nodes: Option<&'a Nodes>,
     /// The name of the trial's queue, whose leader a fault may be meant for.
@@ -131,8 +133,14 @@ impl<'a> Timeline<'a> {
         self.client_kills.extend(kills.map(|fault| (fault.clone(), victim.clone())));
     }
 
+    /// Adds those of `faults` that are functions of a load test. `functions` has them in the same order.
+    pub(crate) fn add_own_faults(&mut self, faults: &[ScheduledFault], functions: &[OwnFault]) {
+        let own = faults.iter().filter(|fault| fault.is_own()).cloned();
+        self.own_faults.extend(own.zip(functions.iter().cloned()));
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.targets.is_empty() && self.client_kills.is_empty()
+        self.targets.is_empty() && self.client_kills.is_empty() && self.own_faults.is_empty()
     }
 
     /// Whether a fault takes more than a subject of this class promises to survive.
@@ -166,12 +174,15 @@ impl<'a> Timeline<'a> {
         let clients = self.client_kills.iter().map(async |(fault, victim)| {
             self.kill_client(fault, victim, plan_clock, origin, bar).await.map_err(failed(fault.at.0))
         });
+        let own = self.own_faults.iter().map(async |(fault, function)| {
+            self.inject_own(fault, function, plan_clock, origin, bar).await.map_err(failed(fault.at.0))
+        });
         // Wait for all faults before reporting the first failure, so that none is left half done.
-        let (servers, clients) = tokio::join!(join_all(servers), join_all(clients));
+        let (servers, clients, own) = tokio::join!(join_all(servers), join_all(clients), join_all(own));
         if self.stop.is_cancelled() {
             return Ok(());
         }
-        servers.into_iter().chain(clients).collect::<Result<(), _>>()?;
+        servers.into_iter().chain(clients).chain(own).collect::<Result<(), _>>()?;
         self.over.run_until_cancelled(tokio::time::sleep(self.calm)).await;
         Ok(())
     }
@@ -321,6 +332,26 @@ impl<'a> Timeline<'a> {
         let place = self.begin(kind.recorded(), model::Victim::Client, origin, bar);
         drop(process);
         self.done.lock()[place].end_s = Some(since_s(origin));
+        Ok(())
+    }
+
+    async fn inject_own(
+        &self,
+        fault: &ScheduledFault,
+        function: &OwnFault,
+        plan_clock: &PlanClock,
+        origin: Nanos,
+        bar: &TrialBar,
+    ) -> Result<(), Cause> {
+        let due = plan_clock.until(fault.at.0);
+        let too_late = Cause::TooLate { kind: "fault", target: "the test" };
+        self.over.run_until_cancelled(due).await.ok_or(too_late)?;
+        let start_s = since_s(origin);
+        bar.announce(&format!("{} at {start_s:.1} s", function.name));
+        function.inject(&self.over).await;
+        let end_s = since_s(origin);
+        bar.announce(&format!("{} has returned at {end_s:.1} s", function.name));
+        self.done.lock().push(Fault::own(&function.name, start_s, end_s));
         Ok(())
     }
 

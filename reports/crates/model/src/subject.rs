@@ -180,7 +180,14 @@ impl Subject {
 
     /// Whether it answers requests, and so has no consumers.
     pub fn takes_operations(&self) -> bool {
-        matches!(self.backend.as_str(), "kv" | "etcd" | "cluster") || self.is_function()
+        matches!(self.backend.as_str(), "kv" | "etcd" | "cluster")
+            || self.is_function()
+            || self.is_own_store()
+    }
+
+    /// Whether it is a store of a load test. The run knows its history, but neither its servers nor its durability.
+    pub fn is_own_store(&self) -> bool {
+        self.backend == "store"
     }
 
     /// Whether it is an operation of a load test. The run knows only what its calls returned.

@@ -133,6 +133,23 @@ pub enum Plot {
     Scaling(ScalingPlot),
     Sweep(SweepPlot),
     History(HistoryPlot),
+    Bars(Bars),
+}
+
+/// A few operations over time, one in each row.
+#[derive(Debug)]
+pub struct Bars {
+    pub ink: Ink,
+    pub rows: Vec<Bar>,
+}
+
+/// Its times count from the start of the first.
+#[derive(Debug)]
+pub struct Bar {
+    pub label: String,
+    pub start_ms: f64,
+    /// `None` if it may still go on.
+    pub end_ms: Option<f64>,
 }
 
 /// One row per subject: a dot with its interval on a shared axis.

@@ -8,6 +8,7 @@ use serde::{Serialize, Serializer};
 use crate::chart::{Chart, Plot, Width};
 use sheet::Caption;
 
+mod bars;
 mod canvas;
 mod curves;
 mod dots;
@@ -107,6 +108,7 @@ fn draw(chart: &Chart, id: &str, width: Width) -> String {
         Plot::Timeline(plot) => plot.draw(caption, width),
         Plot::Scaling(plot) => scaling::draw(caption, plot, width),
         Plot::Sweep(plot) => sweep::draw(caption, plot, width),
+        Plot::Bars(plot) => bars::draw(caption, plot, width),
         Plot::History(plot) => history::draw(caption, plot),
     }
 }

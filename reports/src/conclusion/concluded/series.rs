@@ -1,6 +1,8 @@
 //! What a chart or a list shows of one trial. It has no ledger.
 
-use queuebench_model::{Backlog, Evidence, Fault, Moment, Phase, Series, Trial, Window, moments};
+use queuebench_model::{
+    Backlog, Counterexample, Evidence, Fault, Moment, Phase, Series, Trial, Window, moments,
+};
 
 use crate::{conclusion::statistics::reading_groups, run::Run};
 
@@ -15,6 +17,7 @@ pub(crate) struct TrialSeries {
     pub(crate) moments: Vec<Moment>,
     pub(crate) faults: Vec<Fault>,
     pub(crate) evidence: Option<Evidence>,
+    pub(crate) counterexample: Option<Counterexample>,
     pub(crate) backlog: Option<Backlog>,
     /// Whether the load went on until a rolling fault was over.
     pub(crate) is_extended: bool,
@@ -30,6 +33,7 @@ impl TrialSeries {
             moments: trial.phases.iter().flat_map(of_phase).collect(),
             faults: trial.faults.clone(),
             evidence: trial.evidence.clone(),
+            counterexample: trial.counterexample.clone(),
             backlog: trial.backlog,
             is_extended: trial.extension_s.is_some(),
         }

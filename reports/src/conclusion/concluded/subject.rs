@@ -93,6 +93,10 @@ impl Subject {
         self.measured().is_function()
     }
 
+    pub(crate) fn is_own_store(&self) -> bool {
+        self.measured().is_own_store()
+    }
+
     pub(crate) fn memory_note(&self) -> Option<&'static str> {
         self.measured().memory_note()
     }

@@ -20,7 +20,9 @@ fn usual(subject: &Subject, phase: &str) -> Option<Bottleneck> {
 pub(in crate::conclusion) fn what_to_raise(subject: &Subject, phase: &str) -> Option<&'static str> {
     is_limited(subject, phase).then(|| match usual(subject, phase) {
         // A user's function cannot run on other machines.
-        None | Some(Bottleneck::Machine { .. }) if subject.is_function() => "give the test more cores",
+        None | Some(Bottleneck::Machine { .. }) if subject.is_function() || subject.is_own_store() => {
+            "give the test more cores"
+        }
         bottleneck => bottleneck.map_or(MORE_CPU, Bottleneck::remedy),
     })
 }

@@ -284,8 +284,10 @@ fn band_words(trial: &TrialSeries) -> String {
     let phase = |phase: &Phase| {
         format!("{} from {} to {} s", phase.name, trimmed(phase.start_s), trimmed(phase.end_s))
     };
-    let fault =
-        |fault: &Fault| format!("{} of {} at {} s", fault.name(), fault.victim, trimmed(fault.start_s));
+    let fault = |fault: &Fault| {
+        let victim = if fault.is_own() { String::new() } else { format!(" of {}", fault.victim) };
+        format!("{}{victim} at {} s", fault.name(), trimmed(fault.start_s))
+    };
     let all: Vec<_> = trial.phases.iter().map(phase).chain(trial.faults.iter().map(fault)).collect();
     format!("Phases: {}.", all.join("; "))
 }

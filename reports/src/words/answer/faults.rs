@@ -177,6 +177,9 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
 
 /// Describes a fault, like `killed`, `leader killed`, or `kafka paused` for a composite.
 pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
+    if fault.is_own() {
+        return fault.name().to_owned();
+    }
     let noun = fault.name().replace('-', " ");
     let verb = match fault.kind {
         FaultKind::KillConsumer => return "a consumer killed".to_owned(),
@@ -272,7 +275,8 @@ fn delivery_counts(run: &Concluded, subject: &Subject) -> Vec<String> {
     let mut parts = Vec::new();
     match concluded.state {
         DeliveryState::NotVerified => parts.push("loss not verified".to_owned()),
-        DeliveryState::NoneLost => parts.push("none lost".to_owned()),
+        // The run does not know what the calls of an operation did.
+        DeliveryState::NoneLost if !subject.is_function() => parts.push("none lost".to_owned()),
         _ => {}
     }
     if run.counted == Counted::Messages {

@@ -1,6 +1,6 @@
 //! The profiles that come with the program. Each is a file a user can print and change.
 
-const ALL: [(&str, &str); 31] = [
+const ALL: [(&str, &str); 32] = [
     ("smoke", include_str!("../../profiles/smoke.toml")),
     ("standard", include_str!("../../profiles/standard.toml")),
     ("long", include_str!("../../profiles/long.toml")),
@@ -30,6 +30,7 @@ const ALL: [(&str, &str); 31] = [
     ("kv-smoke", include_str!("../../profiles/kv-smoke.toml")),
     ("kv", include_str!("../../profiles/kv.toml")),
     ("kv-steady", include_str!("../../profiles/kv-steady.toml")),
+    ("kv-mixed", include_str!("../../profiles/kv-mixed.toml")),
     ("cluster-smoke", include_str!("../../profiles/cluster-smoke.toml")),
     ("cluster", include_str!("../../profiles/cluster.toml")),
 ];

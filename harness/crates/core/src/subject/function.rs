@@ -1,19 +1,28 @@
-//! The backend `operation`: an async function of a load test. No flag or profile can name it.
+//! The backends `operation` and `store`: async functions of a load test. No flag or profile can name them.
 
 use serde_json::Value;
 
 use super::overrides::Source;
 use super::{Backend, BackendName, ClientSettings, Kind, SettingsError, SubjectRequest};
+use crate::profile::Keys;
+use crate::store::StoreOperation;
 
 /// A user's own backend may have this name too.
 pub(super) const NAME: &str = "operation";
+pub(super) const STORE_NAME: &str = "store";
 const FUNCTION: Backend = Backend(Kind::Function);
+const OWN_STORE: Backend = Backend(Kind::OwnStore);
 
 #[doc(hidden)]
 impl Backend {
-    /// Whether it is an operation of a load test.
+    /// Whether it is an operation or a store of a load test.
     pub fn is_function(self) -> bool {
-        self == FUNCTION
+        self == FUNCTION || self == OWN_STORE
+    }
+
+    /// Whether it is a store of a load test. [`is_store`](Self::is_store) is about those with servers.
+    pub fn is_own_store(self) -> bool {
+        self == OWN_STORE
     }
 
     /// Whether it answers requests, and so has no consumers.
@@ -27,24 +36,50 @@ impl BackendName {
     pub fn of_function(name: &str) -> Self {
         Self { name: name.to_owned(), backend: FUNCTION }
     }
+
+    /// The test's store of this name.
+    pub fn of_own_store(name: &str) -> Self {
+        Self { name: name.to_owned(), backend: OWN_STORE }
+    }
 }
 
 impl SubjectRequest {
-    /// The operation of this name.
+    /// The subject, if `named` is an operation or a store of a load test.
     #[doc(hidden)]
-    pub fn of_function(name: &str) -> Self {
-        Self { name: name.to_owned(), backend: FUNCTION, durability: None, overrides: toml::Table::new() }
+    pub fn of_function(named: &BackendName) -> Option<Self> {
+        let BackendName { name, backend } = named.clone();
+        backend.is_function().then(|| Self { name, backend, durability: None, overrides: toml::Table::new() })
     }
 }
 
 pub(super) fn configure(source: Source<'_>) -> Result<Value, SettingsError> {
+    let is_store = source.request.backend.is_own_store();
     if let Some(key) = source.request.overrides.keys().next() {
-        return Err(source.refuse_key(&[key], "an operation has no settings"));
+        let what = if is_store { "a test's store" } else { "an operation" };
+        return Err(source.refuse_key(&[key], format!("{what} has no settings")));
+    }
+    if is_store {
+        return configure_store(source);
     }
     if let Some(phase) = source.profile.phases.iter().find(|phase| phase.operation.is_some()) {
         return Err(
             source.refuse(format!("phase `{}` has the `operation` of a store; leave it out", phase.name))
         );
+    }
+    Ok(ClientSettings::Function.to_json())
+}
+
+fn configure_store(source: Source<'_>) -> Result<Value, SettingsError> {
+    if source.profile.workload.keys == Keys::None {
+        return Err(source.refuse("a store needs keys in the profile's workload"));
+    }
+    for phase in &source.profile.phases {
+        let refuse = |reason: String| source.refuse(format!("phase `{}`: {reason}", phase.name));
+        let operation = StoreOperation::of_phase(phase.operation.as_deref()).map_err(refuse)?;
+        if matches!(operation, StoreOperation::GetSerializable | StoreOperation::Range) {
+            let name = operation.name();
+            return Err(refuse(format!("a test's store has no `{name}`; want put, get, mixed or cas")));
+        }
     }
     Ok(ClientSettings::Function.to_json())
 }

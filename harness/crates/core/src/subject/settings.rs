@@ -274,7 +274,7 @@ fn configure_cluster(source: Source<'_>, name: &str) -> Result<Value, SettingsEr
     if profile.workload.keys == Keys::None {
         return Err(source.refuse("a cluster needs keys in the profile's workload"));
     }
-    if profile.timeline().into_iter().any(|fault| fault.target.is_none()) {
+    if profile.timeline().into_iter().any(|fault| fault.target.is_none() && !fault.is_own()) {
         return Err(source.refuse("a fault must name the node: `target` is follower or leader"));
     }
     for phase in &profile.phases {

@@ -6,78 +6,69 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use queuebench_harness::clock;
-use queuebench_harness::envelope;
+use queuebench_harness::plan::Plan;
 use tokio::time::{Instant, sleep};
 
-use super::StoreConfig;
+use super::access::{Access, Session as _};
 use super::client::{Client, Request};
 use super::recorder::{Record, Recorder};
-use super::response::{StoreError, StoreResponse, ValueId, encode};
 use super::subject::blank;
+use super::{StoreConfig, values};
 use crate::consistency::history::Kind;
 
 /// Concurrent requests.
 const LANES: u32 = 16;
 /// How long members may take to have the same state.
 const EQUAL_LIMIT: Duration = Duration::from_secs(30);
-/// How long one request is retried. The members may still be starting after a fault.
-const REPEAT_LIMIT: Duration = Duration::from_secs(60);
-/// Values of the first fill are numbered from here: below those of the workers.
-const FIRST_VALUE: ValueId = 1;
 
-/// Writes every key once.
-pub(super) async fn fill<C: Client>(config: &StoreConfig, names: &[String]) -> Result<Recorder, String> {
-    each::<C>(config, names, |key| {
-        let id = FIRST_VALUE + u64::from(key);
+/// Writes every key.
+pub(super) async fn fill(access: &impl Access, plan: &Plan, names: &[String]) -> Result<Recorder, String> {
+    // An attempt may have taken effect although it failed, so the next one has another value.
+    each(access, names, |key, attempt| {
+        let id = values::of_fill(key, attempt);
         (
             Record { argument: Some(id), ..blank(Kind::Put, 0, key) },
-            Request::Put { value: encode(id, envelope::LEN, &[]) },
+            Request::Put { value: values::bytes(plan, id) },
         )
     })
     .await
 }
 
 /// Reads every key once, linearizably.
-pub(super) async fn read_all<C: Client>(config: &StoreConfig, names: &[String]) -> Result<Recorder, String> {
-    each::<C>(config, names, |key| (blank(Kind::Get, 0, key), Request::Get { serializable: false })).await
+pub(super) async fn read_all(access: &impl Access, names: &[String]) -> Result<Recorder, String> {
+    each(access, names, |key, _| (blank(Kind::Get, 0, key), Request::Get { serializable: false })).await
 }
 
-async fn each<C: Client>(
-    config: &StoreConfig,
+/// `request` gets the index of a key and the number of the attempt.
+async fn each<A: Access>(
+    access: &A,
     names: &[String],
-    request: impl Fn(u32) -> (Record, Request),
+    request: impl Fn(u32, u64) -> (Record, Request),
 ) -> Result<Recorder, String> {
-    let client = C::connect(config, LANES).await?;
+    let session = access.connect(LANES).await?;
     let recorder = RefCell::new(Recorder::default());
     let free = RefCell::new((0..LANES).collect::<Vec<_>>());
-    let keys = futures_util::stream::iter((0_u32..).zip(names));
-    let done = keys.map(|(key, name)| {
-        let (client, recorder, free) = (&client, &recorder, &free);
-        let (record, request) = request(key);
-        async move {
-            let lane = free.borrow_mut().pop().unwrap_or(0);
-            let deadline = Instant::now() + REPEAT_LIMIT;
-            let answer = loop {
-                let mut attempt = Record { lane, start: clock::now(), ..record };
-                let answer = client.send(lane, name, request.clone()).await;
-                attempt.end = clock::now();
-                attempt.settle(&answer);
-                recorder.borrow_mut().keep(attempt);
-                match answer {
-                    // Each value is written only once, so a write with an unknown outcome is not retried.
-                    Err(StoreError::Refused(_) | StoreError::Elsewhere) if Instant::now() < deadline => {
-                        sleep(Duration::from_millis(20)).await;
-                    }
-                    answer => break answer,
-                }
-            };
-            free.borrow_mut().push(lane);
+    let until_answered = async |(key, name): (u32, &String)| {
+        let lane = free.borrow_mut().pop().unwrap_or(0);
+        let began = Instant::now();
+        for attempt in 0.. {
+            let (record, request) = request(key, attempt);
+            let patience = access.patience(&request);
+            let mut record = Record { lane, start: clock::now(), ..record };
+            let answer = session.request(lane, name, request).await;
+            record.end = clock::now();
+            record.settle(&answer);
+            recorder.borrow_mut().keep(record);
             match answer {
-                Ok(StoreResponse::Written(_) | StoreResponse::Read(_)) => Ok(()),
-                other => Err(format!("{name}: {other:?}")),
+                Ok(_) => break,
+                Err(_) if began.elapsed() < patience => sleep(Duration::from_millis(20)).await,
+                Err(error) => return Err(format!("{name}: {error}")),
             }
         }
-    });
+        free.borrow_mut().push(lane);
+        Ok(())
+    };
+    let done = futures_util::stream::iter((0_u32..).zip(names)).map(&until_answered);
     done.buffer_unordered(LANES as usize).try_collect::<()>().await?;
     Ok(recorder.into_inner())
 }

@@ -1,23 +1,22 @@
 //! The store as an operated subject: turns a slot of the plan into a request, and the response into an outcome and a
 //! record.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::HashMap;
-use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use queuebench_harness::clock;
-use queuebench_harness::envelope;
 use queuebench_harness::operation::{Operate, Operation, OperationStatus, Worker};
 use queuebench_harness::plan::Plan;
+use queuebench_harness::profile::Keys;
 
-use super::StoreConfig;
-use super::StoreOperation;
-use super::client::{Client, Request};
+use super::access::{Access, Session};
+use super::client::Request;
 use super::ranges::Ranges;
 use super::recorder::{Record, Recorder};
-use super::response::{ReadValue, StoreError, StoreResponse, ValueId, encode};
+use super::response::{ReadValue, StoreError, StoreResponse};
+use super::{StoreOperation, values};
 use crate::consistency::history::{Completion, Kind};
 
 /// The number of keys on which compare-and-set operations contend.
@@ -29,67 +28,85 @@ const MIXED_EVERY: u64 = 10;
 /// How often a request is retried at a new leader.
 const RETRIES: u32 = 3;
 
-/// A store, accessed through the client `C`.
-pub(super) struct Store<C> {
-    pub(super) config: StoreConfig,
+/// A store, reached through `A`.
+pub(super) struct Store<A> {
+    pub(super) access: A,
     pub(super) plan: Arc<Plan>,
+    pub(super) keys: Keys,
     /// By phase.
     pub(super) operations: Vec<StoreOperation>,
-    pub(super) client: PhantomData<fn() -> C>,
 }
 
-impl<C: Client> Operate for Store<C> {
-    type Worker = StoreWorker<C>;
+impl<A: Access> Operate for Store<A> {
+    type Worker = StoreWorker<A::Session>;
 
-    async fn worker(&self, index: u16, lanes: u32) -> Result<StoreWorker<C>, String> {
-        let names = names(&self.config, &self.plan);
+    async fn worker(&self, _: u16, lanes: u32) -> Result<Self::Worker, String> {
+        let names = names(self.access.prefix(), &self.plan);
         let ranges = self.operations.contains(&StoreOperation::Range);
         Ok(StoreWorker {
-            client: C::connect(&self.config, lanes).await?,
-            timeout: Duration::from_millis(self.config.timeout_ms),
+            session: self.access.connect(lanes).await?,
+            timeout: self.access.timeout(),
             plan: Arc::clone(&self.plan),
+            keys: self.keys,
             ranges: if ranges { Ranges::new(&names) } else { Ranges::default() },
             names,
             operations: self.operations.clone(),
             recorder: RefCell::default(),
             known: RefCell::default(),
-            next_value: Cell::new(u64::from(index + 1) << 40),
         })
     }
 }
 
 /// The keys of the trial, by index.
-pub(super) fn names(config: &StoreConfig, plan: &Plan) -> Vec<String> {
-    let name = |key: &bytes::Bytes| format!("{}/{}", config.prefix, String::from_utf8_lossy(key));
-    plan.keys.iter().map(name).collect()
+pub(super) fn names(prefix: &str, plan: &Plan) -> Vec<String> {
+    plan.keys.iter().map(|key| format!("{prefix}/{}", String::from_utf8_lossy(key))).collect()
 }
 
-/// One worker's client and state.
-pub(super) struct StoreWorker<C> {
-    client: C,
+/// Where the reads between two writes of a mixed phase can cover all keys, the slots take the keys in turn. Otherwise a
+/// write could be replaced before any read, and its loss would not show.
+fn key_in_turn(keys: Keys, slot: u64) -> Option<u32> {
+    let Keys::Uniform { count } = keys else { return None };
+    let turn = if is_mixed_write(slot) { slot / MIXED_EVERY } else { slot - slot / MIXED_EVERY };
+    u32::try_from(turn % u64::from(count)).ok().filter(|_| u64::from(count) < MIXED_EVERY)
+}
+
+fn is_mixed_write(slot: u64) -> bool {
+    slot % MIXED_EVERY == MIXED_EVERY - 1
+}
+
+/// One worker's session and state.
+pub(super) struct StoreWorker<S> {
+    session: S,
     timeout: Duration,
     plan: Arc<Plan>,
+    keys: Keys,
     names: Vec<String>,
     ranges: Ranges,
     operations: Vec<StoreOperation>,
     recorder: RefCell<Recorder>,
     /// The last value that this worker saw for each hot key.
     known: RefCell<HashMap<u32, Option<ReadValue>>>,
-    next_value: Cell<ValueId>,
 }
 
-impl<C: Client> Worker for StoreWorker<C> {
+impl<S: Session> Worker for StoreWorker<S> {
     type Leaves = Recorder;
 
     async fn operate(&self, operation: Operation) -> OperationStatus {
         let Operation { phase, slot, lane, .. } = operation;
+        self.session.enter_phase(phase);
         let key = self.plan.phases[phase].keys.of_slot(slot);
         let answer = match self.operations[phase] {
             StoreOperation::Put => self.put(operation, key).await,
             StoreOperation::Get => self.get(lane, key, false).await,
             StoreOperation::GetSerializable => self.get(lane, key, true).await,
-            StoreOperation::Mixed if slot % MIXED_EVERY == MIXED_EVERY - 1 => self.put(operation, key).await,
-            StoreOperation::Mixed => self.get(lane, key, false).await,
+            StoreOperation::Mixed => {
+                let key = key_in_turn(self.keys, slot).unwrap_or(key);
+                if is_mixed_write(slot) {
+                    self.put(operation, key).await
+                } else {
+                    self.get(lane, key, false).await
+                }
+            }
             StoreOperation::Cas => self.cas(operation, key % HOT_KEYS).await,
             StoreOperation::Range => self.range(lane, key).await,
         };
@@ -109,15 +126,15 @@ impl<C: Client> Worker for StoreWorker<C> {
 
     fn leave(self) -> Recorder {
         let mut recorder = self.recorder.into_inner();
-        recorder.new_leaders = self.client.leader().changes();
+        recorder.new_leaders = self.session.new_leaders();
         recorder
     }
 }
 
-impl<C: Client> StoreWorker<C> {
+impl<S: Session> StoreWorker<S> {
     async fn put(&self, operation: Operation, key: u32) -> Result<StoreResponse, StoreError> {
-        let id = self.fresh();
-        let value = self.value(operation, id);
+        let id = values::of_operation(operation);
+        let value = values::bytes(&self.plan, id);
         let record = Record { argument: Some(id), ..blank(Kind::Put, operation.lane, key) };
         self.recorded(record, Request::Put { value }).await
     }
@@ -131,7 +148,7 @@ impl<C: Client> StoreWorker<C> {
     async fn range(&self, lane: u32, key: u32) -> Result<StoreResponse, StoreError> {
         let start = clock::now();
         let range = Request::Range { limit: RANGE_LIMIT };
-        let answer = self.client.send(lane, &self.names[key as usize], range).await;
+        let answer = self.session.request(lane, &self.names[key as usize], range).await;
         let end = clock::now();
         if let Ok(StoreResponse::Ranged(found)) = &answer {
             let reads = || self.ranges.reads(&self.names, key, found);
@@ -152,8 +169,8 @@ impl<C: Client> StoreWorker<C> {
                 _ => None,
             },
         };
-        let id = self.fresh();
-        let value = self.value(operation, id);
+        let id = values::of_operation(operation);
+        let value = values::bytes(&self.plan, id);
         let record = Record {
             argument: Some(id),
             expected: expected.map(|seen| seen.value),
@@ -177,28 +194,17 @@ impl<C: Client> StoreWorker<C> {
     async fn recorded(&self, mut record: Record, request: Request) -> Result<StoreResponse, StoreError> {
         record.start = clock::now();
         let name = &self.names[record.key as usize];
-        let mut answer = self.client.send(record.lane, name, request.clone()).await;
+        let mut answer = self.session.request(record.lane, name, request.clone()).await;
         for _ in 0..RETRIES {
             if answer != Err(StoreError::Elsewhere) {
                 break;
             }
-            answer = self.client.send(record.lane, name, request.clone()).await;
+            answer = self.session.request(record.lane, name, request.clone()).await;
         }
         record.end = clock::now();
         record.settle(&answer);
         self.recorder.borrow_mut().keep(record);
         answer
-    }
-
-    fn fresh(&self) -> ValueId {
-        let id = self.next_value.get();
-        self.next_value.set(id + 1);
-        id
-    }
-
-    fn value(&self, operation: Operation, id: ValueId) -> bytes::Bytes {
-        let body = self.plan.phases[operation.phase].bodies.body(operation.slot);
-        encode(id, envelope::LEN, &body)
     }
 }
 

@@ -1,7 +1,6 @@
 //! One trial over a store, in this process: fill, load, read all, compare, judge.
 
 use std::collections::BTreeSet;
-use std::marker::PhantomData;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,17 +10,17 @@ use queuebench_harness::operation;
 use queuebench_harness::plan::Plan;
 use queuebench_harness::runtime::{block_on_local, on_this_thread};
 use queuebench_harness::trial::{Measurement, TrialConfig};
-use queuebench_model::{DeliveryVerdict, ViolationKind};
+use queuebench_model::{Counterexample, ViolationKind};
 use tokio_util::sync::CancellationToken;
 
-use super::client::Client;
+use super::access::{Access, Members};
 use super::etcd::EtcdClient;
 use super::http::HttpClient;
-use super::recorder::Recorder;
+use super::recorder::{Record, Recorder};
 use super::subject::{Store, names};
 use super::{Api, HISTORY_FILE, StoreConfig, StoreOperation, StoreResult, check};
-use crate::consistency::history::{self, Entry};
-use crate::consistency::{self, STEPS_MAX, Verdict};
+use crate::consistency::history::{self, Completion, Entry, Kind};
+use crate::consistency::{self, Examination, STEPS_MAX, Verdict};
 use crate::rejections;
 
 /// The most keys that are filled before the load. With more, none are filled and reads may find nothing.
@@ -40,13 +39,13 @@ pub fn measure(
     events: &mut dyn FnMut(Event),
 ) -> anyhow::Result<(Measurement, StoreResult)> {
     match config.api {
-        Api::Kv => with_client::<HttpClient>(config, plan, spec, out, stop, events),
-        Api::Etcd => with_client::<EtcdClient>(config, plan, spec, out, stop, events),
+        Api::Kv => with_access(Members::<HttpClient>::new(config), plan, spec, out, stop, events),
+        Api::Etcd => with_access(Members::<EtcdClient>::new(config), plan, spec, out, stop, events),
     }
 }
 
-fn with_client<C: Client>(
-    config: &StoreConfig,
+pub(super) fn with_access<A: Access>(
+    access: A,
     plan: &Arc<Plan>,
     spec: &TrialConfig,
     out: &Path,
@@ -59,23 +58,19 @@ fn with_client<C: Client>(
         .map(|phase| StoreOperation::of_phase(phase.operation.as_deref()))
         .collect::<Result<Vec<_>, _>>()
         .map_err(anyhow::Error::msg)?;
-    let names = names(config, plan);
+    let names = names(access.prefix(), plan);
     let runtime = on_this_thread()?;
 
     let reads = operations.iter().any(|operation| *operation != StoreOperation::Put);
     // Only the first shard of the trial fills the keys.
     let filled = if reads && names.len() <= FILL_MAX && spec.shard.index == 0 {
-        block_on_local(&runtime, check::fill::<C>(config, &names))
+        block_on_local(&runtime, check::fill(&access, plan, &names))
             .map_err(|reason| anyhow!("filling the keys: {reason}"))?
     } else {
         Recorder::default()
     };
-    let store = Arc::new(Store::<C> {
-        config: config.clone(),
-        plan: Arc::clone(plan),
-        operations,
-        client: PhantomData,
-    });
+    let keys = spec.profile.workload.keys;
+    let store = Arc::new(Store { access, plan: Arc::clone(plan), keys, operations });
     let (mut trial, leaves) = operation::measure(&store, plan, spec, stop, events)?;
     rejections::record(&mut trial.trial, leaves.iter().map(|left| &left.rejections));
 
@@ -84,40 +79,44 @@ fn with_client<C: Client>(
         times.new_leaders.extend(new_leaders.map(|at| at.saturating_sub(trial.started_ns)));
     }
 
-    let mut findings = Vec::new();
+    let mut findings = Vec::from_iter(one_sided(&leaves));
     let written: BTreeSet<u32> =
         leaves.iter().chain([&filled]).flat_map(|l| &l.records).map(|record| record.key).collect();
     let read: Vec<String> = written.iter().map(|&key| names[key as usize].clone()).collect();
-    let last = match block_on_local(&runtime, check::read_all::<C>(config, &read)) {
+    let last = match block_on_local(&runtime, check::read_all(&store.access, &read)) {
         Ok(last) => last,
         Err(reason) => {
             findings.push(format!("not every key could be read at the end: {reason}"));
             Recorder::default()
         }
     };
-    let equal = block_on_local(&runtime, check::equal_states::<C>(config));
+    let equal = block_on_local(&runtime, store.access.equal_states());
 
     let dropped: u64 = leaves.iter().map(|l| l.dropped).sum();
     let mut entries = history_entries(&[filled], &names, 1 << 32);
     entries.extend(history_entries(&leaves, &names, 0));
     entries.extend(history_entries(&[last], &read, 2 << 32));
+    if !A::HAS_REVISIONS {
+        entries.iter_mut().for_each(|entry| entry.revision = None);
+    }
     entries.sort_by_key(|entry| entry.start);
     let path = out.join(HISTORY_FILE);
     std::fs::create_dir_all(out)
         .and_then(|()| history::write(&path, &entries))
         .with_context(|| format!("cannot write {}", path.display()))?;
 
-    let judged = consistency::judge(&entries, STEPS_MAX);
+    let Examination { judgement: judged, mut anomalies, other_findings } =
+        consistency::examine(&entries, STEPS_MAX);
     let mut verdict = judged.verdict;
     if spec.shard.of > 1 {
         verdict = verdict.max(Verdict::Undecided);
         findings.push("each shard saw a part of the history only".to_owned());
     }
-    if dropped > 0 {
+    let is_whole = dropped == 0;
+    if !is_whole {
         verdict = Verdict::Undecided;
+        anomalies.clear();
         findings.push(format!("{dropped} operations exceeded the history's limit and were not recorded"));
-    } else {
-        findings.extend(judged.findings);
     }
     match equal {
         Ok(()) => {}
@@ -130,7 +129,20 @@ fn with_client<C: Client>(
     if !findings.is_empty() {
         verdict = verdict.max(Verdict::Undecided);
     }
-    judge(&mut trial, verdict, judged.lost, &findings);
+    trial.trial.delivery.promise.delivery = "linearizable".to_owned();
+    trial.trial.delivery.lost = judged.lost;
+    if verdict == Verdict::Violated {
+        trial.trial.counterexample =
+            anomalies.first().map(|anomaly| anomaly.counterexample(trial.started_ns));
+        let of_keys = trial.trial.counterexample.as_ref().map(|first| sentence(first, anomalies.len() - 1));
+        let of_history = other_findings.into_iter().filter(|_| is_whole);
+        for violation in of_keys.into_iter().chain(of_history).chain(findings.iter().cloned()) {
+            trial.trial.add_violation(ViolationKind::Other, violation);
+        }
+    }
+    if is_whole {
+        findings.extend(judged.findings);
+    }
     if verdict == Verdict::Undecided && spec.shard.of == 1 {
         trial.trial.set_not_verified(format!("its history is undecided: {}", findings.join("; ")));
     }
@@ -138,16 +150,28 @@ fn with_client<C: Client>(
     Ok((trial, result))
 }
 
-fn judge(trial: &mut Measurement, verdict: Verdict, lost: u64, findings: &[String]) {
-    let delivery = &mut trial.trial.delivery;
-    delivery.promise.delivery = "linearizable".to_owned();
-    delivery.lost = lost;
-    if verdict == Verdict::Violated {
-        delivery.verdict = DeliveryVerdict::Violated;
-        for finding in findings {
-            trial.trial.add_violation(ViolationKind::Other, finding.clone());
-        }
-    }
+/// One sentence for all keys without a legal order.
+fn sentence(first: &Counterexample, other_keys: usize) -> String {
+    let others = match other_keys {
+        0 => String::new(),
+        1 => "; one more key has no legal order".to_owned(),
+        count => format!("; {count} more keys have no legal order"),
+    };
+    format!("on the key {}, {}{others}", first.key, first.reason)
+}
+
+/// Says so if all writes of the load failed, or all its reads. Any store would pass with such a history.
+fn one_sided(workers: &[Recorder]) -> Option<String> {
+    let have_all_failed = |kinds: [Kind; 2]| {
+        let records = workers.iter().flat_map(|worker| &worker.records);
+        let mut of_kinds = records.filter(|record| kinds.contains(&record.kind)).peekable();
+        let has_failed =
+            |record: &Record| matches!(record.outcome, Completion::Refused | Completion::Unknown);
+        of_kinds.peek().is_some() && of_kinds.all(has_failed)
+    };
+    let sides = [("write", [Kind::Put, Kind::Cas]), ("read", [Kind::Get, Kind::GetStale])];
+    let (side, _) = sides.into_iter().find(|(_, kinds)| have_all_failed(*kinds))?;
+    Some(format!("no {side} of the load succeeded"))
 }
 
 /// Converts the records of some workers to history entries; their processes are numbered from `first`.

@@ -25,6 +25,7 @@ fn trial_keys(trial: &mut Trial, keys: &mut Keys<'_>) {
     keys.detail("message_times", &mut trial.message_times);
     keys.detail("fault_costs", &mut trial.fault_costs);
     keys.detail("evidence", &mut trial.evidence);
+    keys.detail("counterexample", &mut trial.counterexample);
     keys.detail("program", &mut trial.program);
     keys.detail("consumer_periods", &mut trial.consumer_periods);
     keys.detail("upgrades", &mut trial.upgrades);
@@ -189,7 +190,9 @@ impl From<Phase> for record::Phase {
 
 impl From<record::Fault> for Fault {
     fn from(record::Fault { kind, target, start_s, end_s }: record::Fault) -> Self {
-        let known = FaultKind::KNOWN.into_iter().find(|known| known.name() == kind);
+        // A test may give its own fault the name of one of ours.
+        let known =
+            FaultKind::KNOWN.into_iter().find(|known| known.name() == kind && target != Fault::OWN_TARGET);
         let with_role = target.strip_suffix(')').and_then(|rest| rest.rsplit_once(" ("));
         let victim = match with_role {
             Some((names, role))

@@ -24,12 +24,12 @@ pub enum FaultKind {
     TornPowerCut,
     Upgrade,
     Rollback,
-    /// One of a later version, by its name.
+    /// One of a later version or of a load test, by its name.
     Other(String),
 }
 
 impl FaultKind {
-    pub(crate) const KNOWN: [Self; 17] = [
+    pub const KNOWN: [Self; 17] = [
         Self::Kill,
         Self::KillConsumer,
         Self::KillProducer,
@@ -104,6 +104,19 @@ impl fmt::Display for Victim {
 }
 
 impl Fault {
+    /// What the record names as the victim of a load test's own fault.
+    pub(crate) const OWN_TARGET: &str = "the test's choice";
+
+    /// A function of a load test.
+    pub fn own(name: &str, start_s: f64, end_s: f64) -> Self {
+        let victim = Victim::Servers { names: Self::OWN_TARGET.to_owned(), role: None };
+        Self { kind: FaultKind::Other(name.to_owned()), victim, start_s, end_s: Some(end_s) }
+    }
+
+    pub fn is_own(&self) -> bool {
+        matches!(&self.victim, Victim::Servers { names, .. } if names == Self::OWN_TARGET)
+    }
+
     pub fn name(&self) -> &str {
         self.kind.name()
     }

@@ -36,25 +36,29 @@ pub enum FaultAction {
     Basic(FaultKind),
     /// One member after the other stops, and starts on its data as this release: `2.12.1`, `valkey` or `valkey@9.1`.
     Upgrade(String),
+    /// A function of a load test, by the name that `LoadTest::fault_with` gave it.
+    Own(String),
 }
 
 impl FaultAction {
     pub(super) const UPGRADE: &str = "upgrade";
+    pub(super) const OWN: &str = "own";
 
     /// The name used in profiles.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Basic(kind) => kind.name(),
             Self::Upgrade(_) => Self::UPGRADE,
+            Self::Own(_) => Self::OWN,
         }
     }
 
-    /// `None` for an upgrade.
+    /// `None` for an upgrade, and for a test's own fault.
     #[doc(hidden)]
     pub fn basic_kind(&self) -> Option<FaultKind> {
         match self {
             Self::Basic(kind) => Some(*kind),
-            Self::Upgrade(_) => None,
+            Self::Upgrade(_) | Self::Own(_) => None,
         }
     }
 }
@@ -70,7 +74,7 @@ impl ScheduledFault {
     pub fn release(&self) -> Option<&str> {
         match &self.action {
             FaultAction::Upgrade(release) => Some(release),
-            FaultAction::Basic(_) => None,
+            FaultAction::Basic(_) | FaultAction::Own(_) => None,
         }
     }
 }
@@ -79,6 +83,11 @@ impl ScheduledFault {
 impl ScheduledFault {
     pub fn is(&self, kind: FaultKind) -> bool {
         self.action.basic_kind() == Some(kind)
+    }
+
+    /// Whether it is a function of a load test. The run knows neither what that hits nor how long it takes.
+    pub fn is_own(&self) -> bool {
+        matches!(self.action, FaultAction::Own(_))
     }
 
     /// Whether one member after the other stops and starts again.
@@ -113,7 +122,7 @@ impl ScheduledFault {
     /// A restart takes as long as the server does, and a killed client stays dead. Other faults last as long as the
     /// profile says.
     pub fn has_duration(&self) -> bool {
-        !self.is(FaultKind::Restart) && !self.is_rolling() && !self.hits_client()
+        !self.is(FaultKind::Restart) && !self.is_rolling() && !self.hits_client() && !self.is_own()
     }
 
     /// The role of the members that it targets, if it targets one.
@@ -127,7 +136,7 @@ impl ScheduledFault {
         let is_of_other_child = self.child.is_some() && self.child.as_deref() != child;
         let is_of_other_server = self.release().is_some_and(|release| !server.takes_release(release));
         let lacks_links = count == 1 && self.of_links().is_some();
-        if is_of_other_child || is_of_other_server || lacks_links || self.hits_client() {
+        if is_of_other_child || is_of_other_server || lacks_links || self.hits_client() || self.is_own() {
             return 0;
         }
         match self.target.unwrap_or(FaultTarget::All) {
@@ -142,6 +151,9 @@ impl ScheduledFault {
 
     /// Whether both faults could be active on the same server at the same time.
     pub(in crate::profile) fn overlaps(&self, other: &Self) -> bool {
+        if self.is_own() || other.is_own() {
+            return false;
+        }
         let end = |fault: &Self| fault.at.0 + fault.duration.map(|span| span.0).unwrap_or_default();
         let hit_other_children = self.child.is_some() && other.child.is_some() && self.child != other.child;
         // Faults on members may never overlap: the leader after the first fault is unknown, and each fault is measured
@@ -166,6 +178,7 @@ impl fmt::Display for ScheduledFault {
                 write!(f, "upgrade {server} to {release}")?;
             }
             (FaultAction::Upgrade(release), _) => write!(f, "upgrade to {release}")?,
+            (FaultAction::Own(name), _) => f.write_str(name)?,
         }
         match &self.child {
             Some(child) => write!(f, " in the child {child}"),

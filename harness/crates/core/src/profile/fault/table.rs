@@ -40,6 +40,9 @@ pub(super) struct FaultTable {
     child: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     server_settings: Option<toml::Table>,
+    /// Only a load test writes it, for its trials and its record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
 }
 
 /// Reads the word alone. The other keys then fill in the action's parameters.
@@ -47,6 +50,9 @@ fn read_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FaultAction, 
     let word = String::deserialize(deserializer)?.to_ascii_lowercase();
     if word == FaultAction::UPGRADE {
         return Ok(FaultAction::Upgrade(String::new()));
+    }
+    if word == FaultAction::OWN {
+        return Ok(FaultAction::Own(String::new()));
     }
     let kind: Result<_, serde::de::value::Error> = FaultKind::deserialize(word.into_deserializer());
     kind.map(FaultAction::Basic)
@@ -73,7 +79,17 @@ impl TryFrom<FaultTable> for ScheduledFault {
             version,
             child,
             server_settings,
+            name,
         } = table;
+        match (&word, name) {
+            (FaultAction::Own(_), Some(name)) => return Ok(Self::new(at, FaultAction::Own(name))),
+            (FaultAction::Own(_), None) | (_, Some(_)) => {
+                return Err(
+                    "`name` and the kind own are only for the faults of `LoadTest::fault_with`".to_owned()
+                );
+            }
+            (_, None) => {}
+        }
         let kind = word.basic_kind();
         let hits_client = kind.is_some_and(FaultKind::hits_client);
         if hits_client && child.is_some() {
@@ -157,6 +173,7 @@ impl From<ScheduledFault> for FaultTable {
         let ScheduledFault { at, action, target, duration, child, server_settings } = fault;
         let server_settings =
             server_settings.map(|all| all.into_iter().map(|(key, value)| (key, value.into())).collect());
+        let name = if let FaultAction::Own(name) = &action { Some(name.clone()) } else { None };
         let link = match action.basic_kind() {
             Some(FaultKind::SlowLink(link)) => link,
             Some(FaultKind::SlowDisk(latency)) => Degradation { latency, ..Degradation::default() },
@@ -178,6 +195,7 @@ impl From<ScheduledFault> for FaultTable {
             version,
             child,
             server_settings,
+            name,
         }
     }
 }

@@ -1,0 +1,105 @@
+//! What a trial needs of a store, whether it runs on servers or belongs to a load test.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use queuebench_harness::clock::Nanos;
+
+use super::StoreConfig;
+use super::check::{self, StateCheckError};
+use super::client::{Client, Request};
+use super::response::{StoreError, StoreResponse};
+
+/// How long one request around the load is retried. The members may still be starting after a fault.
+pub(super) const REPEAT_LIMIT: Duration = Duration::from_secs(60);
+
+/// The way to one store in one trial.
+pub(super) trait Access: Send + Sync + 'static {
+    type Session: Session;
+
+    /// Whether the revisions in its responses give the order of the writes. Otherwise they only identify a value.
+    const HAS_REVISIONS: bool;
+
+    /// The prefix of every key of the trial.
+    fn prefix(&self) -> &str;
+
+    fn connect(&self, lanes: u32) -> impl Future<Output = Result<Self::Session, String>>;
+
+    /// After how long a request is given up.
+    fn timeout(&self) -> Duration;
+
+    /// How long this request is retried before or after the load.
+    fn patience(&self, request: &Request) -> Duration;
+
+    /// Waits until all members have the same state, as far as they tell.
+    fn equal_states(&self) -> impl Future<Output = Result<(), StateCheckError>>;
+}
+
+/// The requests of one thread. Each ends within a timeout.
+pub(super) trait Session: 'static {
+    fn request(
+        &self,
+        lane: u32,
+        key: &str,
+        request: Request,
+    ) -> impl Future<Output = Result<StoreResponse, StoreError>>;
+
+    /// Says which phase the next requests belong to.
+    fn enter_phase(&self, _index: usize) {}
+
+    /// When it learnt of each new leader.
+    fn new_leaders(&self) -> Vec<Nanos>;
+}
+
+/// The members of a store, reached through the client `C`.
+pub(super) struct Members<C> {
+    config: StoreConfig,
+    client: PhantomData<fn() -> C>,
+}
+
+impl<C> Members<C> {
+    pub(super) fn new(config: &StoreConfig) -> Self {
+        Self { config: config.clone(), client: PhantomData }
+    }
+}
+
+impl<C: Client> Access for Members<C> {
+    type Session = C;
+
+    const HAS_REVISIONS: bool = true;
+
+    fn prefix(&self) -> &str {
+        &self.config.prefix
+    }
+
+    fn connect(&self, lanes: u32) -> impl Future<Output = Result<C, String>> {
+        C::connect(&self.config, lanes)
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.config.timeout_ms)
+    }
+
+    fn patience(&self, _: &Request) -> Duration {
+        REPEAT_LIMIT
+    }
+
+    fn equal_states(&self) -> impl Future<Output = Result<(), StateCheckError>> {
+        check::equal_states::<C>(&self.config)
+    }
+}
+
+impl<C: Client> Session for C {
+    fn request(
+        &self,
+        lane: u32,
+        key: &str,
+        request: Request,
+    ) -> impl Future<Output = Result<StoreResponse, StoreError>> {
+        self.send(lane, key, request)
+    }
+
+    fn new_leaders(&self) -> Vec<Nanos> {
+        self.leader().changes()
+    }
+}

@@ -1,0 +1,92 @@
+//! A function of the test as a fault.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use queuebench::{ErrorKind, LoadTest};
+use queuebench_reports::folder::RunFolder;
+
+use super::{PAYLOAD, short};
+
+async fn returns() -> Result<(), String> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn it_comes_in_every_trial_after_the_warm_up_and_lasts_until_it_returns() {
+    let calls = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&calls);
+    let count = move |_| std::future::ready(Ok::<_, String>(counter.fetch_add(1, Relaxed)));
+    let calls_before = Arc::new(Mutex::new(Vec::new()));
+    let noted = Arc::clone(&calls_before);
+    let fault = move || {
+        noted.lock().unwrap().push(calls.load(Relaxed));
+        async {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            returns().await
+        }
+    };
+    // A trial has 100 calls to warm up, and 150 that are measured.
+    let test = LoadTest::new("own-fault").operation("mine", count).rate("100/s").duration("1500ms").trials(2);
+    let report = test.fault_with("power-cut", "300ms", fault).run().await.unwrap();
+    report.assert_passed();
+    let calls_before = calls_before.lock().unwrap().clone();
+    assert!(matches!(calls_before[..], [101..250, 351..500]), "{calls_before:?}");
+    let run = RunFolder::open(report.folder()).unwrap().record().unwrap();
+    for trial in &run.subjects[0].trials {
+        let fault = &trial.faults[0];
+        assert!(fault.start_s >= 1.3 && fault.end_s >= Some(fault.start_s + 0.3), "{fault:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_queue_gets_it_too_and_the_runs_profile_stays_usable() {
+    let (test, _folder) = short("own-fault-queue", PAYLOAD);
+    let test = test.duration("1500ms").fault_with("drop the cache", "200ms", returns);
+    let report = test.fault_with("drop the index", "800ms", returns).run().await.unwrap();
+    report.assert_passed();
+    let text = report.to_string();
+    assert!(text.contains("memory: drop the cache") && text.contains("memory: drop the index"), "{text}");
+    let again = LoadTest::new("own-fault-queue").profile(report.folder().join("profile.toml"));
+    again.duration("200ms").run().await.unwrap().assert_passed();
+}
+
+#[tokio::test]
+async fn its_error_or_panic_fails_the_test_even_after_the_load() {
+    let fails_late = async || {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        Err::<(), _>("no such node")
+    };
+    let (test, _folder) = short("own-fault-fails", PAYLOAD);
+    let report = test.fault_with("kill", "100ms", fails_late).run().await.unwrap();
+    assert!(
+        !report.passed() && report.to_string().contains("the fault `kill` failed: no such node"),
+        "{report}"
+    );
+
+    async fn panics() -> Result<(), String> {
+        panic!("no leader")
+    }
+    let (test, _folder) = short("own-fault-fails", PAYLOAD);
+    let report = test.fault_with("kill", "100ms", panics).run().await.unwrap();
+    assert!(
+        !report.passed() && report.to_string().contains("the fault `kill` panicked: no leader"),
+        "{report}"
+    );
+}
+
+#[tokio::test]
+async fn a_fault_that_could_never_come_is_refused() {
+    let test = || LoadTest::new("wrong").backends(["memory"]).rate("10/s").duration("2s");
+    let search = test().capacity("10/s", "20/s").slo("p50 < 1s");
+    for (test, wanted) in [
+        (test().fault_with("kill", "2s", returns), "the measured load lasts 2s"),
+        (test().fault_with("kill", "soon", returns), ".fault_with(): "),
+        (test().fault_with("", "1s", returns), "is no name"),
+        (search.fault_with("kill", "1s", returns), "injects no faults"),
+    ] {
+        let error = test.run().await.unwrap_err();
+        assert!(error.kind() == ErrorKind::WrongValue && error.to_string().contains(wanted), "{error}");
+    }
+}
