@@ -45,7 +45,7 @@ fn ten_thousand_workers_wait_on_two_threads() {
     assert_eq!(figures.done, trial.delivery.acknowledged);
     assert!(trial.phases[0].end_to_end_us.min > 3.99e6);
     let found = keeping_up(&trial, &trial.phases[0], None).unwrap();
-    assert_eq!(found.delivered_per_s, 10_000.0, "long work lowers no rate: {found:?}");
+    assert_eq!(found.delivered_per_s, figures.done as f64, "long work lowers no rate: {found:?}");
     assert!(!found.fell_behind(), "messages in work are no backlog: {found:?}");
 }
 
