@@ -19,7 +19,9 @@ fn acknowledgements_alone_do_not_win() {
     let mut run = pair(3);
     for trial in &mut run.subjects[1].trials {
         trial.phases[3].received_per_s = 20_000.0;
-        trial.series.windows.iter_mut().zip(0..).for_each(|(window, at)| window.backlog = Some(at * 49_000));
+        let saturated =
+            trial.series.windows.iter_mut().filter(|window| window.start_s >= trial.phases[3].start_s);
+        saturated.zip(1..).for_each(|(window, at)| window.backlog = Some(at * 49_000));
     }
     summarize(&mut run);
     let page = page(&mut run);
