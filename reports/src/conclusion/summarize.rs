@@ -66,3 +66,18 @@ pub fn summarize(run: &mut Run) {
     run.warnings.splice(0..0, found);
     run.verdicts.delivery = super::delivery_verdict(run);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_finished_record_has_its_conclusion_and_reads_back_without_it() {
+        let root = tempfile::tempdir().unwrap();
+        let (run, _) = crate::sample::run();
+        let path = RunFolder::create(root.path(), &run.id).unwrap().write_concluded_record(&run).unwrap();
+        let written: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        assert_eq!(written["conclusion"]["subjects"][1]["phases"]["steady-2k"]["kept_up"], "yes");
+        assert_eq!(read_record(&path).unwrap(), run);
+    }
+}

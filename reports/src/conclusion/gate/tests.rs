@@ -335,3 +335,17 @@ fn a_gate_reads_the_tail_from_a_record_whose_summary_lacks_it() {
         assert_eq!(of_store.metric().key(), key.replace("end_to_end", "response"));
     }
 }
+
+#[test]
+fn a_gate_asks_who_kept_up_and_fails_if_that_is_not_decided() {
+    let (mut run, _) = sample::raw(2);
+    run.subjects[1].trials.iter_mut().for_each(|trial| trial.phases[1].achieved_per_s /= 2.0);
+    run.subjects[2].trials[0].phases[1].achieved_per_s /= 2.0;
+    crate::statistics::summarize(&mut run);
+    let found = |text: &str| text.parse::<Gate>().unwrap().evaluate(&run, None).unwrap();
+    let results =
+        Vec::from_iter(found("*.steady-2k.kept_up == 1").iter().map(|result| (result.value, result.holds)));
+    assert_eq!(results, [(Some(1.0), true), (Some(0.0), false), (None, false), (Some(1.0), true)]);
+    assert_eq!(found("memory.*.kept_up == 1").len(), 2, "the closed phase has no rate to keep up with");
+    assert!("*.sale.kept_up == 2".parse::<Gate>().unwrap_err().expected.contains("1 or 0"));
+}
