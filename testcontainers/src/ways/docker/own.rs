@@ -50,13 +50,12 @@ pub(crate) async fn mounts(program: &Path) -> Result<Vec<String>, StartError> {
     Ok(std::iter::once(format!("{}:{MOUNTED_PROGRAM}:ro,z", program.display())).chain(libraries).collect())
 }
 
-/// The files in a list like `libc.so.6 => /lib/libc.so.6 (0x7f…)`, the loader without an arrow.
+/// The files in a list like `libc.so.6 => /lib/libc.so.6 (0x7f…)`. The kernel looks for the loader at the path that the
+/// program names, which stands first on its line. On Arch an arrow to another path follows it.
 fn libraries(listed: &str) -> Vec<PathBuf> {
     let file = |line: &str| {
-        let line = line.trim();
-        let path = line.split_once(" => ").map_or(line, |(_, path)| path);
-        let path = path.rsplit_once(" (").map_or(path, |(path, _)| path);
-        path.starts_with('/').then(|| PathBuf::from(path))
+        let names = line.rsplit_once(" (").map_or(line, |(names, _)| names);
+        names.trim().split(" => ").find(|name| name.starts_with('/')).map(PathBuf::from)
     };
     listed.lines().filter_map(file).collect()
 }
@@ -72,5 +71,11 @@ mod tests {
         let found = libraries(listed);
         assert_eq!(found, [Path::new("/lib/x/libc.so.6"), Path::new("/lib64/ld-linux-x86-64.so.2")]);
         assert!(libraries("\tnot a dynamic executable\n").is_empty());
+    }
+
+    #[test]
+    fn a_loader_with_an_arrow_is_mounted_where_the_program_names_it() {
+        let listed = "\t/lib64/ld-linux-x86-64.so.2 => /usr/lib64/ld-linux-x86-64.so.2 (0x00007f20)\n";
+        assert_eq!(libraries(listed), [Path::new("/lib64/ld-linux-x86-64.so.2")]);
     }
 }
