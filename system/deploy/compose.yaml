@@ -231,7 +231,8 @@ services:
 
   cadvisor:
     profiles: [monitoring]
-    image: ghcr.io/google/cadvisor:v0.53.0
+    # Releases before 0.54 cannot read the image store that Docker 29 has by default.
+    image: ghcr.io/google/cadvisor:v0.60.5
     restart: unless-stopped
     volumes:
       - /:/rootfs:ro
