@@ -8,6 +8,8 @@ use tracing::callsite::Identifier;
 use tracing::{Level, Metadata};
 
 const CLIENTS: [&str; 2] = ["queuebench_queue", "async_nats"];
+/// The target of all lines that come through the `log` crate, as those of rdkafka do. Each level counts as one statement.
+const OF_LOG_CRATE: &str = "log";
 const PERIOD: Duration = Duration::from_secs(60);
 const LINES_PER_PERIOD: u32 = 5;
 
@@ -18,7 +20,8 @@ pub(super) struct Repeats(Mutex<HashMap<Identifier, (Instant, u32)>>);
 impl Repeats {
     /// Counts a line, and says whether it is written.
     pub(super) fn allows(&self, metadata: &Metadata<'_>) -> bool {
-        let is_client = CLIENTS.iter().any(|client| metadata.target().starts_with(client));
+        let target = metadata.target();
+        let is_client = target == OF_LOG_CRATE || CLIENTS.iter().any(|client| target.starts_with(client));
         if !is_client || *metadata.level() > Level::INFO {
             return true;
         }
@@ -54,13 +57,15 @@ mod tests {
             for _ in 0..20 {
                 tracing::warn!(target: "queuebench_queue::kafka", "connection refused");
                 tracing::debug!(target: "async_nats", "a detail");
+                tracing::error!(target: "log", "Global error");
                 tracing::warn!("one of ours");
             }
         });
         let mut text = String::new();
         file.rewind().unwrap();
         file.read_to_string(&mut text).unwrap();
-        let counts = ["connection refused", "a detail", "one of ours"].map(|line| text.matches(line).count());
-        assert_eq!(counts, [5, 20, 20]);
+        let counts = ["connection refused", "Global error", "a detail", "one of ours"]
+            .map(|line| text.matches(line).count());
+        assert_eq!(counts, [5, 5, 20, 20]);
     }
 }
