@@ -1,7 +1,7 @@
 //! Builds a server with the Go toolchain.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{env, fs};
 
 use futures_util::future::LocalBoxFuture;
 
@@ -12,20 +12,63 @@ use crate::request::{StartError, StartOptions};
 /// Debug information takes a tenth of the build. Stack traces and profiles name their functions without it.
 const FLAGS: [&str; 3] = ["-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-w"];
 
+/// The minor version of the Go that builds every release that we know.
+const WANTED_MINOR: u32 = 26;
+/// Since this minor version, Go can fetch the newer toolchain that a module asks for.
+const FETCHES_SINCE_MINOR: u32 = 21;
+const TOOLCHAIN: &str = "GOTOOLCHAIN";
+
 const GO: Toolchain = Toolchain {
     name: "Go",
     package: CondaPackage { name: "go-nocgo", version: "1.26", program: "go", takes_spaces: true },
-    on_machine: || on_path("go").filter(|go| !is_too_old(go)),
+    on_machine: go_of_machine,
     hint: "install Go 1.21 or newer, or micromamba, which brings it",
 };
 
-/// Since 1.21, Go fetches the newer toolchain that a module asks for. One that does not state its version is tried.
-fn is_too_old(go: &Path) -> bool {
-    let minor = || {
-        let version = fs::read_to_string(go.canonicalize().ok()?.parent()?.with_file_name("VERSION")).ok()?;
-        version.strip_prefix("go1.")?.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u32>().ok()
-    };
-    minor().is_some_and(|minor| minor < 21)
+/// A Go that is held to an older toolchain still builds older releases, so it gives way only where a newer one can be
+/// had. One that does not state its version is tried.
+fn go_of_machine() -> Option<PathBuf> {
+    let go = on_path("go")?;
+    match newest_minor(&go, users_toolchain()) {
+        Some(minor) if minor < FETCHES_SINCE_MINOR => None,
+        Some(minor) if minor < WANTED_MINOR && CondaPackage::can_be_installed() => None,
+        _ => Some(go),
+    }
+}
+
+/// The minor version of the newest toolchain that this Go uses. `None` if it fetches any, or does not say.
+fn newest_minor(go: &Path, users_toolchain: Option<String>) -> Option<u32> {
+    let root = go.canonicalize().ok()?.parent()?.parent()?.to_owned();
+    let own = minor_of(&fs::read_to_string(root.join("VERSION")).ok()?)?;
+    if own < FETCHES_SINCE_MINOR {
+        return Some(own);
+    }
+    // Without any setting, Go keeps to its own toolchain.
+    let setting = users_toolchain.or_else(|| toolchain_in(&root.join("go.env"))).unwrap_or_default();
+    if setting.ends_with("auto") { None } else { Some(minor_of(&setting).unwrap_or(own)) }
+}
+
+/// The 24 of `go1.24.3`.
+fn minor_of(version: &str) -> Option<u32> {
+    version.strip_prefix("go1.")?.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+}
+
+/// The variable, or else what `go env -w` has written.
+fn users_toolchain() -> Option<String> {
+    let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
+    variable(TOOLCHAIN).or_else(|| {
+        let file = variable("GOENV")
+            .or_else(|| Some(variable("XDG_CONFIG_HOME")? + "/go/env"))
+            .or_else(|| Some(variable("HOME")? + "/.config/go/env"))?;
+        toolchain_in(Path::new(&file))
+    })
+}
+
+fn toolchain_in(file: &Path) -> Option<String> {
+    let text = fs::read_to_string(file).ok()?;
+    text.lines()
+        .rev()
+        .find_map(|line| Some(line.strip_prefix(TOOLCHAIN)?.strip_prefix('=')?.trim().to_owned()))
 }
 
 /// A server that is built from its Go sources.
@@ -77,13 +120,18 @@ impl Installer for GoPackage {
             let built = once(options, &step, &target, self.program, |directory| {
                 let output = directory.display().to_string();
                 // No cgo, and no cross-compilation, whose result could not run here.
-                let env = [("GOBIN", output.as_str()), ("CGO_ENABLED", "0"), ("GOOS", ""), ("GOARCH", "")];
+                let mut env =
+                    vec![("GOBIN", output.as_str()), ("CGO_ENABLED", "0"), ("GOOS", ""), ("GOARCH", "")];
+                if go_of_machine().is_none() {
+                    // The user's values are meant for the Go that was passed over.
+                    env.extend([(TOOLCHAIN, "auto"), ("GOROOT", "")]);
+                }
                 let mut args = (self.arguments)(directory, version)?;
                 args.splice(1..1, FLAGS.map(str::to_owned));
                 Ok(Invocation {
                     program: go,
                     args,
-                    env: env.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec(),
+                    env: env.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
                     directory: Some(directory.to_owned()),
                 })
             });
@@ -95,15 +143,25 @@ impl Installer for GoPackage {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_go_of_debian_12_is_passed_over() {
+    fn a_go_reaches_newer_toolchains_only_if_it_may_fetch_them() {
         let root = tempfile::tempdir().unwrap();
         let go = root.path().join("bin/go");
         std::fs::create_dir(root.path().join("bin")).unwrap();
         std::fs::write(&go, "").unwrap();
-        for (version, is_too_old) in [("go1.19.8", true), ("go1.21.0\ntime 2023", false), ("devel", false)] {
+        for (version, of_distribution, of_user, newest) in [
+            ("go1.19.8", "", Some("auto"), Some(19)),
+            ("go1.21.0\ntime 2023", "GOTOOLCHAIN=auto", None, None),
+            ("go1.24.3", "GOTOOLCHAIN=auto", Some("local"), Some(24)),
+            ("go1.24.3", "# Fedora\nGOTOOLCHAIN=local", None, Some(24)),
+            ("go1.24.3", "GOTOOLCHAIN=local", Some("go1.25.0+auto"), None),
+            ("go1.26.1", "GOTOOLCHAIN=auto", Some("go1.23.0"), Some(23)),
+            ("devel", "", Some("local"), None),
+        ] {
             std::fs::write(root.path().join("VERSION"), version).unwrap();
-            assert_eq!(super::is_too_old(&go), is_too_old, "{version}");
+            std::fs::write(root.path().join("go.env"), of_distribution).unwrap();
+            assert_eq!(super::newest_minor(&go, of_user.map(str::to_owned)), newest, "{version} {of_user:?}");
         }
+        assert_eq!(super::GO.package.version, format!("1.{}", super::WANTED_MINOR));
     }
 
     /// With other flags, Go would compile every package again.
