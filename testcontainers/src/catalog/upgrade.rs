@@ -73,7 +73,9 @@ impl Release {
             if from.fork == to.fork && from.version == to.version {
                 return Err(format!("{from} cannot change to {to}: it runs that release already"));
             }
-            if let Some(Rule { text, source, .. }) = self.rules_for(from, &to, Verdict::Refused).first() {
+            if let Some(Rule { text, source, .. }) = self.rules_for(from, &to, Verdict::Refused).first()
+                && self.beyond_rules(from, &to).is_none()
+            {
                 return Err(format!("{from} cannot change to {to}: {text} ({source})"));
             }
             path.push(to);
@@ -81,10 +83,20 @@ impl Release {
         Ok(path)
     }
 
-    /// A sentence for each step of `path` that the makers advise against.
+    /// A sentence for each step of `path` that the makers advise against, or that is newer than our rules.
     pub fn advice(&self, path: &[Self]) -> Vec<String> {
         let mut sentences = Vec::new();
         for (from, to) in std::iter::once(self).chain(path).zip(path) {
+            if let Some((newest, guide)) = self.beyond_rules(from, to) {
+                let mut sentence = format!(
+                    "The makers' rules are known here only up to {newest}, so check the change from {from} to {to} in \
+                     their guide ({guide})."
+                );
+                if let Some(rule) = self.rules_for(from, to, Verdict::Refused).first() {
+                    sentence += &format!(" By the known rules it would be refused: {}.", rule.text);
+                }
+                sentences.push(sentence);
+            }
             for Rule { text, source, .. } in self.rules_for(from, to, Verdict::Discouraged) {
                 sentences.push(format!(
                     "The makers advise against a change from {from} to {to}: {text} ({source})."
@@ -130,6 +142,14 @@ impl Release {
         let next = Self { server: self.server, fork, version, settings: None };
         next.setup(ServerSetup::default()).check_release(self.server)?;
         Ok(next)
+    }
+
+    /// If either release is of a series after the newest that the rules know: that series, and the makers' guide.
+    fn beyond_rules(&self, from: &Self, to: &Self) -> Option<(String, &'static str)> {
+        let (newest, guide) = self.server.recipe().upgrade_rules().known_until?;
+        let is_newer = |numbers: Vec<u32>| numbers.iter().take(newest.len()).gt(newest);
+        let parts: Vec<_> = newest.iter().map(u32::to_string).collect();
+        [from, to].into_iter().filter_map(Self::numbers).any(is_newer).then(|| (parts.join("."), guide))
     }
 
     /// `self` created the data. Nothing is known of a change between forks, or of a release that has not started yet.
@@ -228,6 +248,8 @@ mod tests {
             ("rabbitmq", "3.13.7", "4.2", ""),
             ("rabbitmq", "3.12.14", "4.0", "want 3.13 first"),
             ("rabbitmq", "4.1.0", "4.3", "want 4.2 first"),
+            ("rabbitmq", "4.2.5", "4.4", ""),
+            ("rabbitmq", "4.0.9", "4.4", "want 4.2 first"),
             ("rabbitmq", "3.13.7", "4.2 3.13.7", "no downgrade"),
             ("etcd", "3.5.26", "3.6.6 3.5.26", ""),
             ("etcd", "3.4.16", "3.6.6", "one minor version"),
@@ -251,10 +273,25 @@ mod tests {
             ("nats", "2.15.1", "2.15.2", ""),
             ("etcd", "3.6.6", "3.7.0", "3.6.11"),
             ("etcd", "3.6.11", "3.7.0", ""),
+            ("rabbitmq", "4.2.5", "4.4.9", ""),
+            ("rabbitmq", "4.4.1", "5.0", "known here only up to 4.4"),
+            ("rabbitmq", "4.5.0", "4.4", "would be refused: RabbitMQ supports no downgrade"),
+            ("etcd", "3.7.0", "4.0.0", "known here only up to 3.7"),
+            ("postgres", "18.1", "18.9", ""),
+            ("postgres", "18.1", "19", "pg_upgrade"),
         ] {
             let first = Release::reported(Server::named(server), first);
             let advice = first.advice(&first.path([(word, None)]).unwrap()).concat();
             assert!(advice.contains(wanted) && advice.is_empty() == wanted.is_empty(), "{word}: {advice}");
+        }
+    }
+
+    #[test]
+    fn the_rules_know_the_usual_release() {
+        for server in Server::ALL {
+            let Some(usual) = server.recipe().releases().first() else { continue };
+            let usual = Release::reported(server, usual.installer.version());
+            assert_eq!(usual.beyond_rules(&usual, &usual), None, "{server}");
         }
     }
 

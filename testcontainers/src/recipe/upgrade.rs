@@ -11,6 +11,9 @@ pub(crate) const HAND_OVER_LIMIT: Duration = Duration::from_secs(150);
 /// How the makers of a server want it upgraded.
 pub(crate) struct UpgradeRules {
     pub(crate) rules: &'static [Rule],
+    /// The newest release series whose guide the rules follow, and the page of the current guide. The makers may allow
+    /// more for a newer one, so no rule refuses that.
+    pub(crate) known_until: Option<(&'static [u32], &'static str)>,
     /// The first release that delivers delayed messages. Empty if all do, or none.
     pub(crate) delays_since: &'static [u32],
     /// Their command that makes a member write its lasting files, where no request does.
@@ -54,6 +57,7 @@ impl UpgradeRules {
     /// Any change is tried, and the new release says itself whether it takes the data.
     pub(crate) const ANY: Self = Self {
         rules: &[],
+        known_until: None,
         delays_since: &[],
         write_files: None,
         not_forced: None,

@@ -45,6 +45,7 @@ pub(super) const RULES: UpgradeRules = UpgradeRules {
             source: GUIDE_3_7,
         },
     ],
+    known_until: Some((&[3, 7], "https://etcd.io/docs/")),
     not_forced: Some("a snapshot of its Raft log"),
     ..UpgradeRules::ANY
 };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::version::Levels;
 use super::wire::{Reader, WireRequest};
 use super::{ready, version};
 use crate::recipe::Endpoint;
@@ -15,6 +16,16 @@ const ELECT_LEADERS: u16 = 43;
 const INCREMENTAL_ALTER_CONFIGS: u16 = 44;
 const UPDATE_FEATURES: u16 = 57;
 const REQUEST_LIMIT_MS: i32 = 10_000;
+
+/// Levels that a release may support before an upgrade sets them, mostly as a preview. Each has the `metadata.version`
+/// since which an upgrade does. A quorum can change to `kraft.version` 1 only since Kafka 4.1.
+const SUPPORTED_EARLY: [(&str, i16, i16); 5] = [
+    ("kraft.version", 1, 26),
+    ("eligible.leader.replicas.version", 1, 26),
+    ("share.version", 1, 28),
+    ("streams.version", 1, 29),
+    ("share.version", 2, 31),
+];
 
 /// A partition begins a segment only with a message, so an idle broker never does.
 const ROLL_LIMIT: Duration = Duration::from_secs(5);
@@ -30,6 +41,7 @@ pub(super) const RULES: UpgradeRules = UpgradeRules {
                release, and upgrade before the rollback",
         source: "https://cwiki.apache.org/confluence/display/KAFKA/KIP-1155:+Metadata+Version+Downgrades",
     }],
+    known_until: Some((&[4, 4], "https://kafka.apache.org/documentation/#upgrade")),
     not_forced: Some("a snapshot of its metadata, or a new segment of an idle partition"),
     ..UpgradeRules::ANY
 };
@@ -80,29 +92,48 @@ async fn set_roll_ms(address: &str, value: Option<&str>) -> Result<(), String> {
     }
 }
 
-/// Raises `metadata.version` to that of the running release. Succeeds once every broker reports it.
+/// Raises all features to the levels of the running release, as `kafka-features.sh upgrade --release-version` does.
+/// Succeeds once every broker reports them.
 pub(super) async fn finalize_upgrade(brokers: &[Endpoint]) -> Result<(), String> {
     for broker in brokers {
         let frame = version::api_versions(broker.address()).await.map_err(|error| error.to_string())?;
-        let (Some(current), Some(highest)) =
-            (version::metadata_version(&frame), version::supported_metadata_version(&frame))
+        let (Some(current), Some(supported)) =
+            (version::finalized_features(&frame), version::supported_features(&frame))
         else {
-            return Err("a broker states no metadata.version".to_owned());
+            return Err("a broker states no features".to_owned());
         };
-        if current < highest {
-            let answer = raise(broker.address(), highest).await.map_err(|error| error.to_string())?;
-            return Err(format!("metadata.version stays at {current} of {highest}: {}", words_in(&answer)));
+        let missing = missing_levels(&current, supported);
+        if !missing.is_empty() {
+            let answer = raise(broker.address(), &missing).await.map_err(|error| error.to_string())?;
+            return Err(format!("the features do not reach {missing:?}: {}", words_in(&answer)));
         }
     }
     Ok(())
 }
 
-async fn raise(address: &str, level: i16) -> io::Result<Vec<u8>> {
-    const ONE_FEATURE: u8 = 2;
+/// The levels of the release that the cluster lacks.
+fn missing_levels(current: &Levels, mut supported: Levels) -> Levels {
+    let release = supported.get(version::METADATA_VERSION).copied().unwrap_or(0);
+    for (feature, level, since) in SUPPORTED_EARLY {
+        if let Some(highest) = supported.get_mut(feature).filter(|_| release < since) {
+            *highest = (level - 1).min(*highest);
+        }
+    }
+    supported.retain(|feature, level| *level > current.get(feature).copied().unwrap_or(0));
+    supported
+}
+
+async fn raise(address: &str, levels: &Levels) -> io::Result<Vec<u8>> {
     const NO_DOWNGRADE: u8 = 0;
-    let features = WireRequest::flexible(UPDATE_FEATURES, 0).i32(REQUEST_LIMIT_MS).bytes(&[ONE_FEATURE]);
-    let feature = features.compact_string(version::METADATA_VERSION).bytes(&level.to_be_bytes());
-    feature.bytes(&[NO_DOWNGRADE]).no_tags().no_tags().send(address).await
+    // The length of a compact array is one more than its count.
+    let length = i8::try_from(levels.len() + 1).map_err(io::Error::other)?;
+    let mut request =
+        WireRequest::flexible(UPDATE_FEATURES, 0).i32(REQUEST_LIMIT_MS).bytes(&length.to_be_bytes());
+    for (feature, level) in levels {
+        request =
+            request.compact_string(feature).bytes(&level.to_be_bytes()).bytes(&[NO_DOWNGRADE]).no_tags();
+    }
+    request.no_tags().send(address).await
 }
 
 /// The last broker to restart leads nothing, until Kafka's own check comes by after up to five minutes.
@@ -127,4 +158,22 @@ fn words_in(frame: &[u8]) -> String {
     let texts = frame.split(|byte| !(b' '..=b'~').contains(byte));
     let longest = texts.max_by_key(|text| text.len()).unwrap_or_default();
     String::from_utf8_lossy(longest).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_step_raises_every_feature_but_a_preview() {
+        let levels = |pairs: &[(&str, i16)]| -> Levels {
+            pairs.iter().map(|(name, level)| (format!("{name}.version"), *level)).collect()
+        };
+        let current = levels(&[("metadata", 21), ("group", 1)]);
+        let of_4_1 = levels(&[("metadata", 27), ("group", 1), ("transaction", 2), ("share", 1)]);
+        assert_eq!(missing_levels(&current, of_4_1), levels(&[("metadata", 27), ("transaction", 2)]));
+        let later = levels(&[("metadata", 40), ("share", 2), ("unknown", 1)]);
+        assert_eq!(missing_levels(&current, later.clone()), later);
+        assert_eq!(missing_levels(&later, later.clone()), Levels::new());
+    }
 }

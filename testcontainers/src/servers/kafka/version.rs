@@ -1,9 +1,10 @@
 //! Infers the release of a Kafka cluster from its metadata version.
 //!
-//! A broker does not report its version to clients. It reports the cluster's finalized `metadata.version` (ApiVersions,
-//! version 3), which is raised once every broker runs the release that introduced it. So the result is the release
+//! A broker does not report its version to clients. It reports the cluster's finalized `metadata.version` (in
+//! ApiVersions), which is raised once every broker runs the release that introduced it. So the result is the release
 //! whose format is in use, not a patch version. The request works over plaintext only.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -30,20 +31,32 @@ pub(super) async fn ask(bootstrap: &str) -> Option<String> {
     })
 }
 
-/// The response to ApiVersions.
+/// The level of each feature.
+pub(super) type Levels = BTreeMap<String, i16>;
+
+/// The response to ApiVersions. Before version 4, which Kafka has since 3.9, it leaves out the features that can be off.
 pub(super) async fn api_versions(address: &str) -> std::io::Result<Vec<u8>> {
-    let body = WireRequest::flexible(API_VERSIONS, 3).compact_string("queuebench").compact_string("1");
-    body.no_tags().send(address).await
+    let ask = |version| {
+        let body =
+            WireRequest::flexible(API_VERSIONS, version).compact_string("queuebench").compact_string("1");
+        body.no_tags().send(address)
+    };
+    let frame = ask(4).await?;
+    if supported_features(&frame).is_some() { Ok(frame) } else { ask(3).await }
 }
 
-/// The highest level of `metadata.version` that the broker supports.
-pub(super) fn supported_metadata_version(frame: &[u8]) -> Option<i16> {
-    levels_of(tagged_field(frame, SUPPORTED_FEATURES)?, METADATA_VERSION).map(|[_, highest]| highest)
+/// The highest levels that the broker supports.
+pub(super) fn supported_features(frame: &[u8]) -> Option<Levels> {
+    levels_of(tagged_field(frame, SUPPORTED_FEATURES)?, |[_, highest]| highest)
 }
 
-/// The finalized level of `metadata.version` in a response.
-pub(super) fn metadata_version(frame: &[u8]) -> Option<i16> {
-    levels_of(tagged_field(frame, FINALIZED_FEATURES)?, METADATA_VERSION).map(|[highest, _]| highest)
+/// The levels that the cluster uses. A feature that is off has none.
+pub(super) fn finalized_features(frame: &[u8]) -> Option<Levels> {
+    levels_of(tagged_field(frame, FINALIZED_FEATURES)?, |[highest, _]| highest)
+}
+
+fn metadata_version(frame: &[u8]) -> Option<i16> {
+    finalized_features(frame)?.remove(METADATA_VERSION)
 }
 
 fn tagged_field(frame: &[u8], wanted: u64) -> Option<&[u8]> {
@@ -69,19 +82,17 @@ fn tagged_field(frame: &[u8], wanted: u64) -> Option<&[u8]> {
     None
 }
 
-/// The two levels of a feature. The lowest comes first among the supported ones, and last among the finalized ones.
-fn levels_of(features: &[u8], wanted: &str) -> Option<[i16; 2]> {
+/// Each feature has two levels. The lowest comes first among the supported ones, and last among the finalized ones.
+fn levels_of(features: &[u8], choose: fn([i16; 2]) -> i16) -> Option<Levels> {
     let mut reader = Reader(features);
+    let mut levels = Levels::new();
     for _ in 1..reader.varint()? {
         let length = usize::try_from(reader.varint()?.checked_sub(1)?).ok()?;
-        let name = reader.bytes(length)?;
-        let levels = [reader.i16()?, reader.i16()?];
+        let name = String::from_utf8_lossy(reader.bytes(length)?).into_owned();
+        levels.insert(name, choose([reader.i16()?, reader.i16()?]));
         reader.skip_tagged()?;
-        if name == wanted.as_bytes() {
-            return Some(levels);
-        }
     }
-    None
+    Some(levels)
 }
 
 /// The release that introduced this level.

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 const MAX_FRAME: u32 = 1 << 20;
 pub(super) const CORRELATION: u32 = 0x7162_7631;
 
-/// A request, written field by field. Its strings are constants of under 127 bytes.
+/// A request, written field by field. Its strings are names of under 127 bytes.
 pub(super) struct WireRequest(Vec<u8>);
 
 impl WireRequest {

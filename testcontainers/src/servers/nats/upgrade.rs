@@ -35,6 +35,7 @@ pub(super) const RULES: UpgradeRules = UpgradeRules {
             source: GUIDE_2_15,
         },
     ],
+    known_until: Some((&[2, 15], "https://docs.nats.io/release-notes")),
     delays_since: &[2, 12],
     not_forced: Some("a new block of messages"),
     hand_over_signal: Some(Signal::USR2),

@@ -6,14 +6,17 @@ use tokio_postgres::{Error, NoTls};
 use crate::recipe::Endpoint;
 use crate::recipe::upgrade::{Rule, UpgradeRules, Verdict};
 
+const GUIDE: &str = "https://www.postgresql.org/docs/current/upgrading.html";
+
 pub(super) const RULES: UpgradeRules = UpgradeRules {
     rules: &[Rule {
         applies: |change| change.from.first() != change.to.first(),
         verdict: Verdict::Refused,
         text: "another major version of PostgreSQL does not read the data without pg_upgrade or a dump; \
                want a minor version",
-        source: "https://www.postgresql.org/docs/current/upgrading.html",
+        source: GUIDE,
     }],
+    known_until: Some((&[18], GUIDE)),
     ..UpgradeRules::ANY
 };
 

@@ -51,6 +51,7 @@ pub(super) const RULES: UpgradeRules = UpgradeRules {
             source: GUIDE,
         },
     ],
+    known_until: Some((&[4, 4], GUIDE)),
     write_files: Some(("rabbitmqctl", &["eval", ROLL_OVER_LOGS])),
     not_forced: Some("a snapshot of a quorum queue, or a new segment of a stream or a classic queue"),
     enable_features: Some(("rabbitmqctl", &["enable_feature_flag", "all"])),
@@ -59,10 +60,11 @@ pub(super) const RULES: UpgradeRules = UpgradeRules {
     ..UpgradeRules::ANY
 };
 
-/// The farthest series that one upgrade reaches. Only 4.0 and 4.1 may be left out.
+/// The farthest series that one upgrade reaches. Only 4.0, 4.1 and 4.3 may be left out.
 fn next_series(from: (u32, u32)) -> (u32, u32) {
     match from {
         (3, 13) | (4, 0 | 1) => (4, 2),
+        (4, 2) => (4, 4),
         (major, minor) => (major, minor + 1),
     }
 }
