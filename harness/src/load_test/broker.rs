@@ -147,6 +147,9 @@ impl BrokerBuilder {
     /// Leaves out our tuning, so that the server has its maker's defaults and your [`setting`](Self::setting)s.
     ///
     /// Its addresses, folders and log-ins stay ours, and so does what joins replicas.
+    ///
+    /// PostgreSQL gets the locale of its official image, `en_US.utf8`, or `C.UTF-8` on a machine without it. Redis has
+    /// modules such as JSON only in a container of its official image. RabbitMQ has no plugins.
     pub fn stock(mut self) -> Self {
         self.is_stock = true;
         self

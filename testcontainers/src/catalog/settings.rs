@@ -51,11 +51,13 @@ impl ServerSetup {
         })?;
         let replaced = if users.has_file { users.dialect.our_tuning() } else { &[] };
         all.retain(|ours| !users.taken.contains_key(&ours.key) && !replaced.contains(&ours.key.as_str()));
+        text.clear();
         if self.is_stock {
             all.retain(|ours| !is_listed(users.dialect.not_stock(), &ours.key));
+            text.push_str(&users.dialect.stock_preamble(&all));
         }
         all.extend(users.taken.into_values());
-        *text = users.dialect.write(&all);
+        text.push_str(&users.dialect.write(&all));
         Ok(())
     }
 

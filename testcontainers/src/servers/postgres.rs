@@ -40,6 +40,10 @@ const CONFIG_FILE: &str = "postgresql.conf";
 const AS_NOBODY: &str = "if tool=$(command -v gosu || command -v su-exec); then as=\"$tool 65534:65534\"; \
     else as='setpriv --reuid=65534 --regid=65534 --clear-groups'; fi";
 
+/// Shell words for the locale of the official image. On a machine that lacks it, `C.UTF-8` knows the same letters, but
+/// sorts by code point.
+const STOCK_LOCALE: &str = "$(locale -a 2>/dev/null | grep -iEx -m1 \"en_US.utf-?8\" || echo C.UTF-8)";
+
 /// The server.
 #[derive(Debug)]
 pub(super) struct Postgres;
@@ -273,8 +277,10 @@ fn packaged(usr: &Path) -> Option<PathBuf> {
 fn initialise(layout: &Layout) -> String {
     let primary = layout.membership.all()[0];
     if *primary == layout.membership.own {
-        return "initdb --username=postgres --auth=trust --encoding=UTF8 --locale=C --no-sync -D \"$1\""
-            .to_owned();
+        let locale = if layout.needs.setup.is_stock { STOCK_LOCALE } else { "C" };
+        return format!(
+            "initdb --username=postgres --auth=trust --encoding=UTF8 --locale={locale} --no-sync -D \"$1\""
+        );
     }
     let from = format!("-d postgres://postgres@{}", primary.address);
     format!(

@@ -33,6 +33,8 @@ const OLDEST: (u32, u32) = (7, 0);
 const PROGRAM: &str = "redis-server";
 /// The official image.
 const IMAGE: &str = "redis:8.8";
+/// Since Redis 8, the official image has modules here, such as JSON and search, and its entrypoint loads them.
+const IMAGE_MODULES: &str = "/usr/local/lib/redis/modules";
 const CONFIG_FILE: &str = "redis.conf";
 
 /// The server.
@@ -160,10 +162,25 @@ impl Recipe for Redis {
 
     fn contained(&self, layout: &Layout, _: Option<&Program>) -> ContainerSpec {
         // Skip the image's entrypoint: it drops privileges that our containers never have.
-        let arguments = vec![format!("{CONFIG_DIR}/{CONFIG_FILE}")];
+        let config = format!("{CONFIG_DIR}/{CONFIG_FILE}");
         let program = if layout.needs.setup.fork == Some(VALKEY) { VALKEY_PACKAGE.program } else { PROGRAM };
-        ContainerSpec { entrypoint: Some(program), arguments, ..ContainerSpec::default() }
+        if !layout.needs.setup.is_stock {
+            return ContainerSpec {
+                entrypoint: Some(program),
+                arguments: vec![config],
+                ..ContainerSpec::default()
+            };
+        }
+        let arguments = vec!["-c".to_owned(), with_modules(IMAGE_MODULES), program.to_owned(), config];
+        ContainerSpec { entrypoint: Some("/bin/sh"), arguments, ..ContainerSpec::default() }
     }
+}
+
+/// A script that runs the server `$0` with its arguments and with every module in `folder`.
+fn with_modules(folder: &str) -> String {
+    format!(
+        r#"for file in {folder}/*.so; do test -x "$file" && set -- "$@" --loadmodule "$file"; done; exec "$0" "$@""#
+    )
 }
 
 /// The configuration file. With the default `everysec` the server may acknowledge before it writes, so that setting is
@@ -219,6 +236,26 @@ mod tests {
         assert!(config(&layout).contains("appendonly yes\nappendfsync no\n"));
         layout.durability = Durability::PowerLoss;
         assert!(config(&layout).contains("appendfsync always\n"));
+    }
+
+    #[test]
+    fn a_stock_container_loads_the_modules_of_its_image() {
+        let mut layout = sample();
+        layout.needs.setup.is_stock = true;
+        let spec = Redis.contained(&layout, None);
+        let modules = tempfile::tempdir().unwrap();
+        let folder = modules.path().to_str().unwrap();
+        let command_line = || {
+            let words = spec
+                .arguments
+                .iter()
+                .map(|word| word.replace(IMAGE_MODULES, folder).replace(PROGRAM, "echo"));
+            let output = std::process::Command::new(spec.entrypoint.unwrap()).args(words).output().unwrap();
+            String::from_utf8(output.stdout).unwrap()
+        };
+        assert_eq!(command_line(), format!("{CONFIG_DIR}/redis.conf\n"));
+        std::os::unix::fs::symlink("/bin/sh", modules.path().join("json.so")).unwrap();
+        assert_eq!(command_line(), format!("{CONFIG_DIR}/redis.conf --loadmodule {folder}/json.so\n"));
     }
 
     #[test]

@@ -14,3 +14,5 @@ mod failures;
 mod limits;
 mod native;
 mod settings;
+mod stock;
+mod upgrade;

@@ -326,3 +326,32 @@ fn any_line_ending_is_read_and_utf_16_is_named() {
     }
     assert!(written("redis", &setup(Some("h\0z\0 \x005\0"), &[]).0).unwrap_err().contains("UTF-16"));
 }
+
+/// A new line of tuning in a recipe must go into `not_stock` too.
+#[test]
+fn a_stock_server_keeps_only_its_addresses_its_folders_and_what_joins_replicas() {
+    for (server, kept) in [
+        ("nats", "server_name listen http jetstream.store_dir cluster.*"),
+        // The policy is the default. The official image has no protected mode either.
+        ("redis", "bind port dir protected-mode maxmemory-policy proc-title-template"),
+        (
+            "postgres",
+            "data_directory *_file listen_addresses port unix_socket_* cluster_name synchronous_standby_names \
+            wal_keep_size wal_retrieve_retry_interval",
+        ),
+        (
+            "kafka",
+            "process.roles node.id controller.* *listener* log.dirs *.replication.factor *.min.isr min.insync.replicas",
+        ),
+        ("rabbitmq", "listeners.* cluster_* loopback_users log.console.use_colors"),
+        // A file, unlike flags, has to name the last two defaults.
+        ("etcd", "name data-dir *-urls initial-cluster* enable-grpc-gateway logger"),
+    ] {
+        let text = written(server, &ServerSetup { is_stock: true, ..ServerSetup::default() }).unwrap();
+        let settings = super::settings_in(server.parse().unwrap(), &text);
+        assert!(!settings.is_empty(), "{server}");
+        for (key, _) in settings {
+            assert!(crate::recipe::setup::rules::is_listed(kept, &key), "{server} has {key}");
+        }
+    }
+}

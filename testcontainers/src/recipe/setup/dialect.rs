@@ -119,6 +119,11 @@ pub(crate) trait Dialect: Sync {
         ""
     }
 
+    /// The lines that a stock server reads before `settings`, such as an include of the file that its makers' tool writes.
+    fn stock_preamble(&self, _settings: &[Setting]) -> String {
+        String::new()
+    }
+
     /// The patterns of the keys that only our load relies on, and not the start of the server or its faults.
     fn only_for_load(&self) -> &'static str {
         ""

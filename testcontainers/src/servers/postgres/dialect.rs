@@ -84,6 +84,12 @@ impl Dialect for Postgres {
         "fsync shared_buffers max_wal_size max_connections"
     }
 
+    /// `initdb` writes the locale's settings there, such as the language of full-text search.
+    fn stock_preamble(&self, settings: &[Setting]) -> String {
+        let data = settings.iter().find(|setting| setting.key == "data_directory");
+        data.map(|data| format!("include '{}/postgresql.conf'\n", data.value)).unwrap_or_default()
+    }
+
     fn only_for_load(&self) -> &'static str {
         "default_transaction_isolation synchronous_commit"
     }

@@ -63,6 +63,10 @@ impl Dialect for Rabbitmq {
         write_lines(settings, " = ")
     }
 
+    fn not_stock(&self) -> &'static str {
+        "log.connection.level"
+    }
+
     fn rules(&self) -> &'static Rules {
         &RULES
     }
