@@ -108,6 +108,10 @@ macro_rules! family {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.depth_or_gone().await),+ }
             }
 
+            async fn pin_identity(&self) -> Result<(), QueueError> {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.pin_identity().await),+ }
+            }
+
             async fn declare_group(&self, group: &str) -> Result<(), QueueError> {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.declare_group(group).await),+ }
             }

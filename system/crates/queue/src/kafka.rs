@@ -43,6 +43,7 @@ mod client;
 mod config;
 mod counters;
 mod defaults;
+mod identity;
 mod in_flight_limit;
 mod membership;
 #[cfg(test)]
@@ -231,6 +232,7 @@ impl Queue for Kafka {
                 inner.config.transactions.is_some(),
                 Arc::clone(&inner.counters),
             );
+            shared.topic_id = inner.admin.pinned().cloned();
             shared.share = self.prepare_share(&options).await?;
             let shared = Arc::new(shared);
             // Create the subscriber before waiting, so that cancelling the wait drops it and stops the thread.
@@ -262,6 +264,11 @@ impl Queue for Kafka {
         self.check_open()?;
         let inner = Arc::clone(&self.0);
         blocking::run("depth", move || inner.depth()).await?
+    }
+
+    async fn pin_identity(&self) -> Result<(), QueueError> {
+        let inner = Arc::clone(&self.0);
+        blocking::run("identity", move || inner.admin.pin_identity()).await?
     }
 
     fn client_errors(&self) -> crate::ClientErrors {
@@ -328,6 +335,15 @@ impl Inner {
 
     fn depth(&self) -> Result<Depth, DepthError> {
         self.admin.check_not_gone()?;
+        let depth = self.count()?;
+        if self.admin.pinned().is_some() {
+            // It must not be the count of a new topic.
+            self.admin.check_not_gone()?;
+        }
+        Ok(depth)
+    }
+
+    fn count(&self) -> Result<Depth, QueueError> {
         let groups: Vec<String> = self.groups.lock().iter().cloned().collect();
         if groups.is_empty() {
             let ready = self.admin.lag(None)?.iter().map(|lag| lag.end - lag.begin).sum::<i64>();

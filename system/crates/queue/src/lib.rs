@@ -171,6 +171,13 @@ pub trait Queue: Send + Sync + 'static {
         async { self.depth().await.map_err(DepthError::decode) }
     }
 
+    /// Ties this client to the topic or stream that has the name now. If the server later has another one of that name,
+    /// [`depth_or_gone`](Self::depth_or_gone) says that the queue is gone. Call it before the queue has subscribers.
+    #[doc(hidden)]
+    fn pin_identity(&self) -> impl Future<Output = Result<(), QueueError>> + Send {
+        async { Ok(()) }
+    }
+
     /// Keeps messages for a group that subscribes later. Only a backend that routes each message to the groups that
     /// exist at that moment needs to act.
     fn declare_group(&self, _group: &str) -> impl Future<Output = Result<(), QueueError>> + Send {

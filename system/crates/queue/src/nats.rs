@@ -17,8 +17,8 @@
 //! Bounds: `max_in_flight` messages per connection, `prefetch` per subscriber, and a timeout for every wait.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::AckPolicy;
@@ -89,6 +89,8 @@ pub(crate) struct Inner {
     /// For JetStream API requests, not for messages.
     js: Context,
     stream_created: bool,
+    /// When the stream was created, once its identity is pinned.
+    pinned_ns: OnceLock<i128>,
     has_schedules: bool,
     delay: Mutex<Option<Duration>>,
     publishing: tokio::sync::Mutex<Vec<Arc<PublishConnection>>>,
@@ -148,6 +150,7 @@ impl Nats {
                     config: Arc::new(config),
                     js,
                     stream_created,
+                    pinned_ns: OnceLock::new(),
                     has_schedules,
                     delay: Mutex::default(),
                     publishing: tokio::sync::Mutex::default(),
@@ -161,6 +164,15 @@ impl Nats {
 }
 
 impl Inner {
+    /// Fails if the identity is pinned, and another stream has taken the name.
+    async fn check_identity(&self) -> Result<(), DepthError> {
+        let Some(&pinned_ns) = self.pinned_ns.get() else { return Ok(()) };
+        if admin::stream::created_ns(&self.js, &self.config.stream).await.map_err(failed)? != pinned_ns {
+            return Err(DepthError::gone(BACKEND, &"another stream has taken its name"));
+        }
+        Ok(())
+    }
+
     /// Cancels `connecting` when the queue is closed. `close` waits for the lock on the connection list, which the
     /// connecting task holds, and it would miss a connection added later.
     async fn unless_closed<T>(
@@ -387,11 +399,26 @@ impl Queue for Nats {
             }
         });
         compiled_here(async move {
-            let (depth, stream) = (counting.await, &self.inner.config.stream);
+            let stream = &self.inner.config.stream;
+            let mut depth = counting.await;
+            // After the count, so that it is never the count of a new stream.
+            if let Ok(counted) = depth {
+                depth = self.inner.check_identity().await.map(|()| counted);
+            }
             if depth.is_err() && admin::stream::is_absent(&self.inner.js, stream).await == Ok(true) {
                 return Err(DepthError::gone(BACKEND, &"stream not found"));
             }
             depth
+        })
+    }
+
+    fn pin_identity(&self) -> impl Future<Output = Result<(), QueueError>> + Send {
+        compiled_here(async move {
+            let inner = &self.inner;
+            let created_ns =
+                admin::stream::created_ns(&inner.js, &inner.config.stream).await.map_err(failed)?;
+            inner.pinned_ns.get_or_init(|| created_ns);
+            Ok(())
         })
     }
 

@@ -4,9 +4,11 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use queuebench_system::queue::kafka::{Kafka, Sasl, SaslMechanism, Secret};
-use queuebench_system::queue::{Durability, Queue, QueueError};
+use queuebench_system::queue::{DepthError, Durability, Queue, QueueError};
 
-use super::common::{fresh, open, publish_all, shared_topic};
+use super::common::{
+    PATIENCE, close_and_remove, eventually, fresh, open, publish_all, shared_topic, subscribe, take,
+};
 
 #[tokio::test]
 #[ignore = "needs Kafka"]
@@ -125,4 +127,47 @@ async fn a_login_that_the_broker_does_not_know_is_an_error_within_the_limit() {
     assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     assert!(error.contains("SASL"), "{error}");
     assert!(!error.contains("hunter2"), "{error}");
+}
+
+/// A member reads 20 messages, and commits that after its topic was replaced by one with the messages 100 to 129. Returns
+/// the old client's last depth, and what the next member sees as the backlog and as the first message.
+async fn after_a_late_commit(is_pinned: bool) -> (Result<(), DepthError>, Option<u64>, usize) {
+    let mut config = shared_topic("replaced");
+    config.partitions = 1;
+    // Only leaving the group commits.
+    config.commit_interval_ms = 3_600_000;
+    let open_client = async || {
+        let queue = open(config.clone()).await;
+        if is_pinned {
+            queue.pin_identity().await.unwrap();
+        }
+        queue
+    };
+    let old = open_client().await;
+    publish_all(&old, 0..20).await;
+    let mut member = subscribe(&old).await;
+    for _ in 0..20 {
+        take(&mut member).await;
+    }
+    old.remove().await.unwrap();
+    let is_gone = |depth: &Result<_, _>| matches!(depth, Err(DepthError::Gone { .. }));
+    eventually("the deletion", async || old.depth_or_gone().await, is_gone).await;
+
+    let new = open_client().await;
+    publish_all(&new, 100..130).await;
+    let last_depth = old.depth_or_gone().await.map(drop);
+    old.close(PATIENCE).await.unwrap();
+    let mut member = subscribe(&new).await;
+    let backlog = new.depth().await.unwrap().total();
+    let first = take(&mut member).await;
+    close_and_remove(&new).await;
+    (last_depth, backlog, first)
+}
+
+#[tokio::test]
+#[ignore = "needs Kafka"]
+async fn an_offset_of_an_earlier_topic_skips_nothing_in_a_pinned_one() {
+    let (by_name, pinned) = tokio::join!(after_a_late_commit(false), after_a_late_commit(true));
+    assert_eq!(by_name, (Ok(()), Some(10), 120), "the race is forced");
+    assert_eq!(pinned, (Err(DepthError::gone("kafka", &"another topic has taken its name")), Some(30), 100));
 }

@@ -3,7 +3,7 @@
 //! Every call here blocks, up to the configured timeout, and runs on its own thread.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -17,13 +17,15 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 use super::config::builtin_features;
+use super::identity::TopicId;
 use super::stats::{ClientStatus, NoStatistics};
 use super::{BACKEND, KafkaConfig};
+use crate::QueueError;
 use crate::guest::RUN_PREFIX;
-use crate::{DepthError, QueueError};
 
 mod assignment;
 mod examine;
+mod pinned;
 mod share_groups;
 
 /// The polling interval while waiting for the cluster.
@@ -82,8 +84,18 @@ pub(super) struct Admin {
     probe: BaseConsumer<Probe>,
     status: Arc<ClientStatus>,
     created: bool,
+    pinned: OnceLock<TopicId>,
     /// One client per group to read its committed offsets. These clients do not join the group.
     readers: Mutex<HashMap<String, Arc<BaseConsumer<NoStatistics>>>>,
+}
+
+/// What the metadata says of a topic whose partitions all have a leader.
+#[derive(Clone, Copy)]
+struct FoundTopic {
+    partitions: usize,
+    replicas: usize,
+    /// The broker that leads the first partition.
+    first_leader: i32,
 }
 
 impl std::fmt::Debug for Admin {
@@ -104,9 +116,13 @@ impl Admin {
         if admin.find_topic(until)?.is_none() {
             admin.created = admin.create_topic(until, false)?;
         }
-        // The refusal says more than a failure to clean up.
-        admin.check_topic(until).inspect_err(|_| drop(admin.remove(&[])))?;
-        Ok(admin)
+        let Err(error) = admin.check_topic(until) else { return Ok(admin) };
+        // Processes that take any topic share it, and another one may have published to ours already.
+        if !admin.config.any_partitions || matches!(error, QueueError::Clash { .. }) {
+            // The refusal says more than a failure to clean up.
+            drop(admin.remove(&[]));
+        }
+        Err(error)
     }
 
     fn connect(config: KafkaConfig, status: Arc<ClientStatus>) -> Result<Self, QueueError> {
@@ -116,7 +132,7 @@ impl Admin {
             .set("isolation.level", "read_uncommitted")
             .create_with_context(Probe(Arc::clone(&status)))
             .map_err(|error| failed("client", &error))?;
-        Ok(Self { config, probe, status, created: false, readers: Mutex::default() })
+        Ok(Self { config, probe, status, created: false, pinned: OnceLock::new(), readers: Mutex::default() })
     }
 
     /// The settings, with the size limit and the durability class that the topic has.
@@ -145,8 +161,8 @@ impl Admin {
         }
     }
 
-    /// The topic's partition and replica counts; `None` if it does not exist. Retries until a broker responds.
-    fn find_topic(&self, until: Instant) -> Result<Option<(usize, usize)>, QueueError> {
+    /// `None` if the topic does not exist. Retries until a broker responds.
+    fn find_topic(&self, until: Instant) -> Result<Option<FoundTopic>, QueueError> {
         loop {
             let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             let answer =
@@ -158,9 +174,12 @@ impl Admin {
                     match topic.error().map(RDKafkaErrorCode::from) {
                         None => {
                             let ready = topic.partitions().iter().all(|partition| partition.leader() >= 0);
-                            if ready && !topic.partitions().is_empty() {
-                                let replicas = topic.partitions()[0].replicas().len();
-                                return Ok(Some((topic.partitions().len(), replicas)));
+                            if ready && let Some(first) = topic.partitions().first() {
+                                return Ok(Some(FoundTopic {
+                                    partitions: topic.partitions().len(),
+                                    replicas: first.replicas().len(),
+                                    first_leader: first.leader(),
+                                }));
                             }
                         }
                         Some(RDKafkaErrorCode::UnknownTopicOrPartition | RDKafkaErrorCode::UnknownTopic) => {
@@ -180,14 +199,6 @@ impl Admin {
                 return Err(self.unreachable());
             }
             std::thread::sleep(STEP);
-        }
-    }
-
-    /// Fails if a broker answers that the topic does not exist. Asking for its offsets would only time out.
-    pub(super) fn check_not_gone(&self) -> Result<(), DepthError> {
-        match self.find_topic(Instant::now() + Duration::from_secs(1)) {
-            Ok(None) => Err(DepthError::gone(BACKEND, &"unknown topic or partition")),
-            _ => Ok(()),
         }
     }
 
@@ -256,7 +267,7 @@ impl Admin {
 
     /// Compares the topic with the settings. For a topic that we created, this proves that the broker applied them.
     fn check_topic(&mut self, until: Instant) -> Result<(), QueueError> {
-        let (partitions, replicas) = loop {
+        let FoundTopic { partitions, replicas, .. } = loop {
             match self.find_topic(until)? {
                 Some(found) => break found,
                 None if Instant::now() >= until => return Err(self.unreachable()),
@@ -264,6 +275,14 @@ impl Admin {
             }
         };
         if self.config.any_partitions {
+            if partitions < self.config.partitions as usize {
+                tracing::warn!(
+                    topic = self.config.topic,
+                    partitions,
+                    wanted = self.config.partitions,
+                    "the topic exists with fewer partitions than wanted; only as many consumers get work"
+                );
+            }
             self.config.partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
         }
         let mut there = self.describe_topic(until)?;
@@ -390,6 +409,7 @@ impl Admin {
             if let (Ok(index), Offset::Offset(offset)) =
                 (usize::try_from(element.partition()), element.offset())
                 && let Some(lag) = all.get_mut(index)
+                && !self.pinned().is_some_and(|id| id.disowns(&element))
             {
                 lag.committed = Some(offset);
             }

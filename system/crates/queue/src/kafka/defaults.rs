@@ -91,10 +91,11 @@ mod tests {
 
     #[test]
     fn no_property_is_set_in_silence() {
-        // Names, the login, sizes that follow the load, and values that are the defaults.
+        // Names, the login, sizes that follow the load, values that are the defaults, and who creates the topic.
         const HARMLESS: &str = "bootstrap.servers client.id group.id security.protocol socket.keepalive.enable \
                                 statistics.interval.ms message.max.bytes queue.buffering.max.messages \
-                                queue.buffering.max.kbytes acks compression.type enable.auto.commit";
+                                queue.buffering.max.kbytes acks compression.type enable.auto.commit \
+                                allow.auto.create.topics";
         let tuned = KafkaConfig { replication: 3, batch_bytes: 1_000, ..KafkaConfig::default() };
         for (producer, consumer) in [clients(&tuned), clients(&tuned.clone().with_stock_defaults())] {
             for key in producer.config_map().into_keys().chain(consumer.config_map().into_keys()) {

@@ -17,7 +17,9 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
+use super::BACKEND;
 use super::counters::Counters;
+use super::identity::TopicId;
 use super::native::{Answer, Route};
 use super::share::ShareState;
 use super::stats::ClientStatus;
@@ -50,6 +52,8 @@ pub(super) enum Phase {
 #[derive(Debug)]
 pub(super) struct Membership {
     pub(super) topic: String,
+    /// `Some` if the topic's identity is pinned.
+    pub(super) topic_id: Option<TopicId>,
     pub(super) group: String,
     pub(super) counters: Arc<Counters>,
     pub(super) status: Arc<ClientStatus>,
@@ -89,6 +93,7 @@ impl Membership {
     ) -> Self {
         Self {
             topic,
+            topic_id: None,
             group,
             status: Arc::new(ClientStatus::new(Arc::clone(&counters))),
             counters,
@@ -280,6 +285,9 @@ impl Membership {
                 tracing::error!(%error, "cannot store an offset");
             }
         });
+        if let (Some(id), Some(positions)) = (&self.topic_id, &positions) {
+            id.mark(positions);
+        }
         positions
     }
 }
@@ -306,6 +314,15 @@ impl ConsumerContext for GroupEvents {
         let shared = &self.0;
         match rebalance {
             Rebalance::Assign(partitions) => {
+                if let Some(id) = &shared.topic_id
+                    && let Err(error) = id.rewind(consumer, partitions)
+                {
+                    // Going on could skip messages, and starting at the beginning would repeat the whole topic.
+                    let reason = format!("cannot read the group's offsets: {error}");
+                    shared.end(SubscribeError::Client { backend: BACKEND, reason });
+                    shared.advance(Phase::Stopping);
+                    return;
+                }
                 for element in partitions.elements() {
                     // Route the partition before it is fetched, so that even its first message reaches our queue.
                     if let Some(route) = &*shared.route.lock() {

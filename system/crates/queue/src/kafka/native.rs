@@ -7,6 +7,7 @@
 //! - [`message_status`]: whether the broker may have stored a failed message.
 //! - [`ShareConsumer`] and [`alter_group`]: share groups.
 //! - [`partitions_of_members`]: groups of the protocol `consumer`.
+//! - [`topic_id()`]: the identity of a topic.
 
 use std::ffi::{CString, c_char, c_int, c_void};
 use std::marker::PhantomData;
@@ -28,10 +29,12 @@ use crate::message::{Headers, Message, MessageId};
 mod group_members;
 mod group_settings;
 mod share;
+mod topic_id;
 
 pub(super) use group_members::partitions_of_members;
 pub(super) use group_settings::{Change, alter_group};
 pub(super) use share::{Answer, ShareConsumer};
+pub(super) use topic_id::topic_id;
 
 /// librdkafka's `RD_KAFKA_PARTITION_UA`: let the partitioner choose. A macro in C, so not in the bindings.
 const ANY_PARTITION: i32 = -1;

@@ -31,6 +31,10 @@ const WAIT: Duration = Duration::from_millis(20);
 /// The longest wait at the prefetch limit.
 const WAIT_FOR_ROOM: Duration = Duration::from_millis(5);
 
+/// The least time between two stores of offsets that carry the topic's id. The id costs two copies for each partition,
+/// which thus do not grow with the rate.
+const MARKED_STORE_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Where the broker assigns the partitions, a member learns them from a later heartbeat. This allows for three at the
 /// broker's default interval.
 pub(super) const HEARTBEATS: Duration = Duration::from_secs(15);
@@ -125,6 +129,7 @@ struct Poller {
 
 impl Poller {
     fn run(&mut self) {
+        let mut stored_at = Instant::now();
         loop {
             self.serve_events(Duration::ZERO);
             self.report_joined();
@@ -137,7 +142,12 @@ impl Poller {
                 }
                 Phase::Stopping => return,
             }
-            self.store_processed();
+            if self.shared.topic_id.is_none() {
+                self.store_processed();
+            } else if stored_at.elapsed() >= MARKED_STORE_INTERVAL {
+                stored_at = Instant::now();
+                self.store_processed();
+            }
             let wait = match self.shared.redeliver_due() {
                 Some(next) => next.saturating_duration_since(Instant::now()).min(WAIT),
                 None => WAIT,

@@ -11,7 +11,7 @@ use rdkafka::consumer::Consumer as _;
 use rdkafka::{Message as _, Offset, TopicPartitionList};
 use serde_json::{Value, json};
 
-use super::{Admin, failed};
+use super::{Admin, FoundTopic, failed};
 use crate::guest::{
     Choices, Existing, Findings, Flushing, Guest, Proof, Replication, SHORT_RETENTION_MS, UNREAD,
 };
@@ -108,7 +108,7 @@ impl Admin {
         let cluster = self.probe.fetch_metadata(None, limit).map_err(|_| self.unreachable())?;
         findings.queues(cluster.topics().iter().map(|topic| topic.name()));
         findings.unused = self.config.overridden();
-        let (topic, replicas) = if let Some((partitions, replicas)) = found {
+        let (topic, replicas) = if let Some(FoundTopic { partitions, replicas, .. }) = found {
             findings.unused.extend((partitions != self.config.partitions as usize).then_some("partitions"));
             self.check_topic(until)?;
             findings.existing = Some(self.existing()?);

@@ -2,7 +2,7 @@
 
 use rdkafka::ClientConfig;
 
-use super::tuning::{OF_CONSUMER, OF_PRODUCER, OF_SHARE_CONSUMER};
+use super::tuning::{OF_CONSUMER, OF_SHARE_CONSUMER};
 use super::{KafkaConfig, SaslMechanism};
 use crate::kafka::stats::INTERVAL_MS;
 
@@ -139,7 +139,7 @@ impl KafkaConfig {
 
     /// Properties of the administrative client, which librdkafka takes for a producer.
     pub(in crate::kafka) fn admin(&self) -> ClientConfig {
-        self.without_acks(self.base(&OF_PRODUCER))
+        self.without_acks(self.producer_base())
     }
 
     /// Properties of a consumer that only reads metadata and offsets.
@@ -152,7 +152,7 @@ impl KafkaConfig {
 
     /// Properties of a producer; `number` tells a queue's transactional producers apart.
     pub(in crate::kafka) fn producer(&self, number: usize) -> ClientConfig {
-        let mut config = self.base(&OF_PRODUCER);
+        let mut config = self.producer_base();
         config
             .set("enable.idempotence", (!self.is_leader_only()).to_string())
             .set("acks", "all")

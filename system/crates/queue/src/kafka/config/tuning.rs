@@ -62,7 +62,15 @@ impl KafkaConfig {
     }
 
     pub(in crate::kafka) fn stock_producer(&self) -> ClientConfig {
-        self.within_topic_limit(self.with_properties(self.base(&OF_PRODUCER)))
+        self.within_topic_limit(self.with_properties(self.producer_base()))
+    }
+
+    /// What all producers share. By default a producer makes the broker create a topic that is gone, with the broker's
+    /// settings in place of ours. Consumers never do.
+    pub(super) fn producer_base(&self) -> ClientConfig {
+        let mut config = self.base(&OF_PRODUCER);
+        config.set("allow.auto.create.topics", "false");
+        config
     }
 
     pub(in crate::kafka) fn stock_consumer(&self) -> ClientConfig {
