@@ -6,6 +6,12 @@
 //! acknowledged to a client is processed. Two processors on one NATS or Kafka share the work.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+#[path = "pipeline_brokers/deployment.rs"]
+mod deployment;
+#[path = "pipeline_brokers/migration.rs"]
+mod migration;
+#[path = "pipeline_brokers/operator.rs"]
+mod operator;
 #[path = "pipeline_brokers/outages.rs"]
 mod outages;
 
@@ -279,4 +285,25 @@ async fn the_pipeline_keeps_its_guarantees_over_every_durable_queue() {
     }
     nats.stop(Duration::from_secs(20)).await.unwrap();
     kafka.stop(Duration::from_secs(20)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
+async fn a_message_too_large_for_nats_is_told_how_much_fits() {
+    let nats = deployment::Broker::start(Server::Nats).await;
+    let subject = Subject::start(&[("QUEUE_TYPE", "nats"), ("NATS_URL", &nats.nats_url())], true).await;
+    let post = async |bytes: usize| {
+        let body = format!(r#"{{"data":"{}"}}"#, "x".repeat(bytes));
+        let request = http::Request::post(format!("http://{}/api/v1/ingest", subject.pipeline.address()));
+        let answer = subject.http.request(request.body(Full::new(body.into())).unwrap()).await.unwrap();
+        let status = answer.status().as_u16();
+        let text = answer.into_body().collect().await.unwrap().to_bytes();
+        (status, String::from_utf8_lossy(&text).into_owned())
+    };
+    let (status, text) = post(790_000).await;
+    let figures: Vec<usize> = text.split(' ').filter_map(|word| word.parse().ok()).collect();
+    assert_eq!((status, figures.first()), (413, Some(&1_048_576)), "{text}");
+    assert_eq!(post(figures[1]).await.0, 200, "{text}");
+    assert_eq!(post(figures[1] + 1_000).await.0, 413, "{text}");
+    subject.shutdown().await;
 }

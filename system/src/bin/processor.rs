@@ -38,7 +38,8 @@ fn main() -> ExitCode {
   QUEUE_EPHEMERAL             at shutdown, delete the stream or topic created at startup [false]
   BIND_HOST                   address to bind [::, which includes IPv4]
   MAX_BODY_BYTES              maximum request body size at the gateway; an encoded message may be
-                              eight times that [1048576]
+                              eight times that [1048576]. The broker has its own limit: by default, NATS and
+                              Kafka take about 786,000 bytes of data
   MAX_CONNECTIONS             maximum open connections [4096]
   MAX_IN_FLIGHT               maximum requests in flight [4096]
   MAX_IN_FLIGHT_BYTES         maximum body bytes in flight [67108864]

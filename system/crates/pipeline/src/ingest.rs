@@ -103,11 +103,12 @@ fn failed(retry_after_s: u16) -> Reply {
 }
 
 /// The client's reply, given the processor's response.
-fn reply_for(status: u16, retry_after_s: u16, id: &Id) -> Reply {
+fn reply_for(status: u16, retry_after_s: u16, body: &[u8], id: &Id) -> Reply {
     match StatusCode::from_u16(status) {
         Ok(StatusCode::ACCEPTED) => accepted(id),
-        // The message is within this service's limit but too large for the queue, so a retry will not help.
-        Ok(StatusCode::PAYLOAD_TOO_LARGE) => Reply::too_large(),
+        // The message is within this service's limit but too large for the queue, so a retry will not help. The
+        // processor names the limit.
+        Ok(StatusCode::PAYLOAD_TOO_LARGE) => Reply { body: body.to_vec().into(), ..Reply::too_large() },
         _ => failed(retry_after_s),
     }
 }
@@ -160,7 +161,7 @@ impl Inner {
                 if answer.status != StatusCode::ACCEPTED.as_u16() {
                     tracing::debug!(status = answer.status, "message not taken by the processor");
                 }
-                reply_for(answer.status, answer.retry_after_s, &id)
+                reply_for(answer.status, answer.retry_after_s, &answer.body, &id)
             }
             Err(error) => {
                 tracing::debug!(%error, "message not handed to the processor");
@@ -286,8 +287,8 @@ impl StreamService for Inner {
             let callback = Box::new(move |answer: Result<_, _>| {
                 target.record(answer.as_ref().err());
                 let response = match answer {
-                    Ok(stream::frame::AnswerFrame { status, retry_after_s, .. }) => {
-                        reply_for(status, retry_after_s, &id)
+                    Ok(stream::frame::AnswerFrame { status, retry_after_s, body, .. }) => {
+                        reply_for(status, retry_after_s, &body, &id)
                     }
                     Err(error) => failed(u16::from(error.is_unsent())),
                 };

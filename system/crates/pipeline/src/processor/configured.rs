@@ -24,7 +24,7 @@ pub(super) async fn start<P: Processing>(
         let dead_letters = DeadLetterQueues::open(dead_letters, strategy).await?;
         return start_with(config, Parts { queue, processing, dead_letters, results: None }).await;
     }
-    let queue = Supervised::spawn(messages.remove(0), None);
+    let queue = Supervised::spawn(messages.remove(0));
     queue.opened().await?;
     let dead_letters = DeadLetterQueues::open(dead_letters, Strategy::FailFast).await?;
     start_with(config, Parts { queue, processing, dead_letters, results: None }).await
@@ -47,7 +47,7 @@ impl DeadLetterQueues {
         }
         let mut producers = Vec::new();
         for plan in plans {
-            let queue = Supervised::spawn(plan, None);
+            let queue = Supervised::spawn(plan);
             if strategy == Strategy::FailFast {
                 queue.opened().await?;
             }

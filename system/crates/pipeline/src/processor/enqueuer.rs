@@ -27,8 +27,9 @@ pub(super) enum EnqueueError {
     /// The queue is full, or too many messages wait for an outcome.
     #[error("queue is full")]
     Full,
+    /// `limit` is in bytes. An outcome does not state it.
     #[error("message is larger than the queue takes")]
-    TooLarge,
+    TooLarge { limit: Option<usize> },
     /// The queue rejected the message itself.
     #[error("{0}")]
     Refused(String),
@@ -51,7 +52,7 @@ impl From<PublishError> for EnqueueError {
     fn from(error: PublishError) -> Self {
         match error {
             PublishError::Full => Self::Full,
-            PublishError::TooLarge { .. } => Self::TooLarge,
+            PublishError::TooLarge { limit, .. } => Self::TooLarge { limit: Some(limit) },
             PublishError::Invalid { .. } => Self::Refused(error.to_string()),
             other => Self::NotTaken(other.to_string()),
         }
@@ -89,7 +90,7 @@ impl Completions for PendingMessages {
         let result = match outcome {
             Outcome::Acknowledged => Ok(()),
             Outcome::Rejected(RejectReason::Full) => Err(EnqueueError::Full),
-            Outcome::Rejected(RejectReason::TooLarge) => Err(EnqueueError::TooLarge),
+            Outcome::Rejected(RejectReason::TooLarge) => Err(EnqueueError::TooLarge { limit: None }),
             Outcome::Rejected(reason @ RejectReason::NotSent) => {
                 Err(EnqueueError::NotTaken(reason.to_string()))
             }

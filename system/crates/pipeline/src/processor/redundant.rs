@@ -34,15 +34,17 @@ impl Redundant {
     /// Opens the children, which are in the order of preference. `best-effort` needs one of them, and keeps trying the
     /// others.
     pub(super) async fn open(plans: Vec<Plan>, strategy: Strategy) -> Result<Self, QueueError> {
-        let mut queues = Vec::new();
-        for plan in plans {
-            queues.push(Supervised::spawn(plan, Some(&queues)));
-        }
+        let queues = Supervised::spawn_children(plans);
         wait_for_start(&queues, strategy).await?;
         tracing::info!(?strategy, "the composite is open");
         let config = CompositeConfig { strategy, ..CompositeConfig::new(queues.clone()) };
         let merged = Composite::open(config, |queue| std::future::ready(Ok(queue))).await?;
         Ok(Self { merged, children: Arc::new(Children::open(queues, strategy).await?) })
+    }
+
+    /// The lowest limit on the size of a message, in bytes, with which a child has refused one.
+    pub(super) fn size_limit(&self) -> Option<usize> {
+        self.children.size_limit()
     }
 
     /// Why publishes are refused although a child answers: `fail-fast` needs every child.

@@ -208,7 +208,10 @@ impl<Q: Queue> Inner<Q> {
                 self.full.increment();
                 Reply::unavailable("Queue is full\n", 1)
             }
-            Err(EnqueueError::TooLarge) => Reply::too_large(),
+            Err(EnqueueError::TooLarge { limit }) => {
+                let limit = limit.or_else(|| self.composite()?.size_limit());
+                limit.map_or_else(Reply::too_large, too_large_for_queue)
+            }
             Err(error) => {
                 tracing::debug!(%error, "cannot enqueue the message");
                 let body = "Failed to enqueue message\n".into();
@@ -218,11 +221,15 @@ impl<Q: Queue> Inner<Q> {
         }
     }
 
+    fn composite(&self) -> Option<&Redundant> {
+        (&*self.queue as &dyn Any).downcast_ref()
+    }
+
     async fn ready(&self) -> Result<(), String> {
         if self.lifecycle.drain.is_cancelled() {
             return Err("draining".into());
         }
-        if let Some(refusal) = (&*self.queue as &dyn Any).downcast_ref().and_then(Redundant::refusal) {
+        if let Some(refusal) = self.composite().and_then(Redundant::refusal) {
             return Err(refusal);
         }
         self.depth.refresh(&*self.queue).await.map(|_| ()).map_err(|error| error.reason)
@@ -233,6 +240,18 @@ impl<Q: Queue> Inner<Q> {
         let (backend, counted) = (self.queue.backend(), self.queue.statistics());
         stats::body(backend, &counted, depth, &self.pool.counters, self.config.workers)
     }
+}
+
+/// The queue's limit covers the encoded message, so the client is also told how much data that is.
+fn too_large_for_queue(limit: usize) -> Reply {
+    /// For the id, the time and the headers.
+    const ENVELOPE_BYTES: usize = 512;
+    let data = limit.saturating_sub(ENVELOPE_BYTES) / 4 * 3;
+    let body = format!(
+        "Request body too large: the queue takes {limit} bytes a message. Data travels in base64, so about {data} \
+         bytes of it fit, less the source and the metadata.\n"
+    );
+    Reply { body: body.into(), ..Reply::too_large() }
 }
 
 /// A circuit breaker that refuses messages while the queue acknowledges none, so that clients fail fast.

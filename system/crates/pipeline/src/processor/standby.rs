@@ -5,6 +5,9 @@
 //! standby copy once the owner has delivered that far, and processes it if the owner has failed since it was sent. A copy
 //! that names no owner is always processed.
 //!
+//! While a deployment changes the order of its children, copies name either child as their owner. A child waits only
+//! for one that comes before it, because two children that wait for each other would both stand still.
+//!
 //! Progress is told by the publishers' wall clocks. Clocks that differ drop standby copies early or late; they lose
 //! nothing that the owner keeps.
 
@@ -53,6 +56,9 @@ fn sent_ms(message: &Message) -> Option<u64> {
 #[derive(Debug)]
 pub(super) struct Progress {
     name: String,
+    /// Whether a delivery counts only after a probe. A new queue of the same name delivers later messages too, without
+    /// having delivered those of the lost one.
+    needs_probe: bool,
     seen: watch::Sender<Seen>,
 }
 
@@ -61,14 +67,16 @@ struct Seen {
     is_up: bool,
     /// The child has delivered what was sent until this time.
     passed_ms: u64,
+    /// The same, but no probe has confirmed it yet.
+    delivered_ms: u64,
     /// The child may have lost what was sent until this time.
     doubted_ms: u64,
     reconnects: u64,
 }
 
 impl Progress {
-    pub(super) fn new(name: &str) -> Self {
-        Self { name: name.to_owned(), seen: watch::Sender::default() }
+    pub(super) fn new(name: &str, needs_probe: bool) -> Self {
+        Self { name: name.to_owned(), needs_probe, seen: watch::Sender::default() }
     }
 
     pub(super) fn now_ms() -> u64 {
@@ -84,6 +92,23 @@ impl Progress {
             }
             seen.is_up = is_up;
         });
+    }
+
+    /// Notes the delivery of a message that was sent at `time_ms`.
+    fn delivered(&self, time_ms: u64, reconnects: u64) {
+        if !self.needs_probe {
+            return self.passed(time_ms, reconnects);
+        }
+        // No waiting copy has to be judged again.
+        self.seen.send_if_modified(|seen| {
+            seen.delivered_ms = seen.delivered_ms.max(time_ms.min(Self::now_ms()));
+            false
+        });
+    }
+
+    /// What a probe that begins now confirms.
+    pub(super) fn delivered_ms(&self) -> u64 {
+        self.seen.borrow().delivered_ms
     }
 
     /// Notes that the child has delivered until `time_ms`. A new count of `reconnects` reveals an outage between probes.
@@ -118,17 +143,24 @@ impl Seen {
     }
 }
 
+/// The children of a composite, as one of them sees them.
+#[derive(Clone)]
+pub(super) struct Siblings {
+    /// In the order of preference.
+    pub(super) all: Arc<[Arc<Progress>]>,
+    /// The child's own place among them.
+    pub(super) own: usize,
+}
+
 /// Takes the standby copies out of one child's deliveries. Holds at most one batch.
 pub(super) struct StandbyFilter<D> {
-    own: Arc<Progress>,
-    /// The children that can own a message of which this child has a copy.
-    owners: Arc<[Arc<Progress>]>,
+    siblings: Siblings,
     held: VecDeque<D>,
 }
 
 impl<D: Delivery> StandbyFilter<D> {
-    pub(super) fn new(own: Arc<Progress>, owners: Arc<[Arc<Progress>]>) -> Self {
-        Self { own, owners, held: VecDeque::new() }
+    pub(super) fn new(siblings: Siblings) -> Self {
+        Self { siblings, held: VecDeque::new() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -139,7 +171,7 @@ impl<D: Delivery> StandbyFilter<D> {
     pub(super) fn add(&mut self, arrived: &mut Vec<D>, reconnects: u64) {
         let owned = arrived.iter().map(D::message).filter(|message| header(message, OWNER).is_none());
         if let Some(newest) = owned.filter_map(sent_ms).max() {
-            self.own.passed(newest, reconnects);
+            self.siblings.all[self.siblings.own].delivered(newest, reconnects);
         }
         self.held.extend(arrived.drain(..));
     }
@@ -156,12 +188,16 @@ impl<D: Delivery> StandbyFilter<D> {
         let mut count = 0;
         while count < max {
             let Some(next) = self.held.pop_front() else { break };
-            let Some((sent_ms, mut owner)) = self.owner_of(next.message()) else {
+            let Some((sent_ms, place)) = self.owner_of(next.message()) else {
                 into.push(next);
                 count += 1;
                 continue;
             };
-            let verdict = owner.borrow_and_update().verdict(sent_ms, Progress::now_ms());
+            let mut owner = self.siblings.all[place].seen.subscribe();
+            let verdict = match owner.borrow_and_update().verdict(sent_ms, Progress::now_ms()) {
+                Verdict::Wait if place > self.siblings.own => Verdict::Drop,
+                verdict => verdict,
+            };
             match verdict {
                 Verdict::Process => {
                     into.push(next);
@@ -186,11 +222,11 @@ impl<D: Delivery> StandbyFilter<D> {
         count
     }
 
-    /// The time and the owner of a standby copy. `None` also if this processor does not read that owner.
-    fn owner_of(&self, message: &Message) -> Option<(u64, watch::Receiver<Seen>)> {
+    /// The time of a standby copy, and its owner's place. `None` also if this processor does not read that owner.
+    fn owner_of(&self, message: &Message) -> Option<(u64, usize)> {
         let name = header(message, OWNER)?;
-        let owner = self.owners.iter().find(|owner| owner.name.as_bytes() == name)?;
-        Some((sent_ms(message)?, owner.seen.subscribe()))
+        let place = self.siblings.all.iter().position(|owner| owner.name.as_bytes() == name);
+        Some((sent_ms(message)?, place.filter(|place| *place != self.siblings.own)?))
     }
 }
 
@@ -203,9 +239,34 @@ mod tests {
 
     use super::*;
 
+    fn children(names: [&str; 2]) -> Arc<[Arc<Progress>]> {
+        let all = names.map(|name| Arc::new(Progress::new(name, true)));
+        for child in &all {
+            child.set_up(true, false);
+        }
+        all.into()
+    }
+
+    #[tokio::test]
+    async fn a_copy_from_before_a_change_of_order_is_neither_processed_nor_waited_for() {
+        let queue = Memory::<Message>::open(MemoryConfig::default()).unwrap();
+        let options = SubscribeOptions { group: "g".into(), prefetch: 8, acknowledge: Acknowledge::Explicit };
+        let mut subscriber = queue.subscriber(options).await.unwrap();
+        let mut stamped = Message::new("standby");
+        stamp(&mut stamped);
+        let producer = Producer::open(&queue, 8).await.unwrap();
+        producer.publish(copy_for_standby(&stamped, "nats")).await.unwrap().await;
+
+        let mut filter = StandbyFilter::new(Siblings { all: children(["kafka", "nats"]), own: 0 });
+        filter.add(&mut vec![subscriber.recv().await.unwrap()], 0);
+        let stop = CancellationToken::new();
+        assert_eq!(filter.pass(8, &mut Vec::new(), &stop, || true).now_or_never(), Some(0));
+        assert_eq!(queue.statistics().acked, 1);
+    }
+
     #[test]
     fn a_copy_is_processed_only_if_its_owner_has_failed_since_it_was_sent() {
-        let owner = Seen { is_up: true, passed_ms: 200, doubted_ms: 100, reconnects: 0 };
+        let owner = Seen { is_up: true, passed_ms: 200, doubted_ms: 100, ..Seen::default() };
         assert_eq!(owner.verdict(100, 300), Verdict::Process);
         assert_eq!(owner.verdict(200, 300), Verdict::Drop);
         assert_eq!(owner.verdict(201, 300), Verdict::Wait);
@@ -224,9 +285,9 @@ mod tests {
         for message in [Message::new("foreign"), copy_for_standby(&stamped, "nats")] {
             producer.publish(message).await.unwrap().await;
         }
-        let owner = Arc::new(Progress::new("nats"));
-        owner.set_up(true, false);
-        let mut filter = StandbyFilter::new(Arc::new(Progress::new("kafka")), [Arc::clone(&owner)].into());
+        let all = children(["nats", "kafka"]);
+        let owner = Arc::clone(&all[0]);
+        let mut filter = StandbyFilter::new(Siblings { all, own: 1 });
         let mut arrived = vec![subscriber.recv().await.unwrap(), subscriber.recv().await.unwrap()];
         filter.add(&mut arrived, 0);
 
@@ -237,6 +298,12 @@ mod tests {
             filter.pass(8, &mut passed, &stop, || true).now_or_never(),
             None,
             "the owner has a backlog"
+        );
+        owner.delivered(Progress::now_ms(), 0);
+        assert_eq!(
+            filter.pass(8, &mut passed, &stop, || true).now_or_never(),
+            None,
+            "the later message may come from a new stream"
         );
         owner.passed(Progress::now_ms(), 1);
         assert_eq!(filter.pass(8, &mut passed, &stop, || true).await, 1);

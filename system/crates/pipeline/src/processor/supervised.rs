@@ -1,7 +1,8 @@
 //! One queue of the processor, which is opened again when its client cannot go on.
 //!
 //! A broker's client reconnects by itself, but it does not create a lost stream or topic again. So a task watches the
-//! queue (`supervisor`) and replaces the client. The publisher and the subscribers move to the new client.
+//! queue (`supervisor`) and replaces the client. The publisher and the subscribers move to the new client. A client
+//! belongs to one stream or topic, and a new one of the same name needs a new client.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::standby::{Progress, StandbyFilter};
+use super::standby::{Progress, Siblings, StandbyFilter};
 use queuebench_queue::any::AnyPublisher;
 use queuebench_queue::message::Message;
 use queuebench_queue::{
@@ -53,8 +54,8 @@ pub(super) enum Replace {
 #[derive(Clone)]
 pub(super) struct Supervised {
     shared: Arc<Shared>,
-    /// The queues that a composite prefers to this one, if this is a composite's child.
-    preferred: Option<Arc<[Arc<Progress>]>>,
+    /// `Some` for a composite's child.
+    siblings: Option<Siblings>,
     /// Ends the supervisor with the last handle.
     _stop: Arc<DropGuard>,
 }
@@ -124,20 +125,21 @@ impl Shared {
     /// Asks the broker for the depth.
     async fn ask(&self, client: &Client, limit: Duration) -> Result<Depth, DepthError> {
         let asked_at = Progress::now_ms();
+        let delivered_ms = self.progress.delivered_ms();
         let depth = tokio::time::timeout(limit, client.queue.depth_or_gone()).await;
         let depth = depth.map_err(|_| self.failed(format!("no answer within {limit:?}")))??;
-        if depth.total() == Some(0) {
-            self.progress.passed(asked_at, client.queue.statistics().reconnects);
-        }
+        // The answer also proves that what was delivered before came from the queue that was opened.
+        let passed_ms = if depth.total() == Some(0) { asked_at } else { delivered_ms };
+        self.progress.passed(passed_ms, client.queue.statistics().reconnects);
         Ok(depth)
     }
 }
 
 impl Supervised {
-    /// Begins to open the queue in the background, and keeps trying. `preferred` is for a composite's child.
-    pub(super) fn spawn(plan: Plan, preferred: Option<&[Self]>) -> Self {
+    /// Begins to open the queue in the background, and keeps trying.
+    pub(super) fn spawn(plan: Plan) -> Self {
         let shared = Arc::new(Shared {
-            progress: Arc::new(Progress::new(&plan.name)),
+            progress: Arc::new(Progress::new(&plan.name, plan.replace != Replace::Never)),
             plan,
             client: watch::Sender::new(None),
             health: watch::Sender::new(None),
@@ -146,9 +148,17 @@ impl Supervised {
             stop: CancellationToken::new(),
         });
         tokio::spawn(shared.stop.clone().run_until_cancelled_owned(supervisor::run(Arc::clone(&shared))));
-        let preferred =
-            preferred.map(|queues| queues.iter().map(|queue| Arc::clone(&queue.shared.progress)).collect());
-        Self { _stop: Arc::new(shared.stop.clone().drop_guard()), shared, preferred }
+        Self { _stop: Arc::new(shared.stop.clone().drop_guard()), shared, siblings: None }
+    }
+
+    /// Spawns the children of a composite, which are in the order of preference.
+    pub(super) fn spawn_children(plans: Vec<Plan>) -> Vec<Self> {
+        let mut children: Vec<_> = plans.into_iter().map(Self::spawn).collect();
+        let all: Arc<[_]> = children.iter().map(|child| Arc::clone(&child.shared.progress)).collect();
+        for (own, child) in children.iter_mut().enumerate() {
+            child.siblings = Some(Siblings { all: Arc::clone(&all), own });
+        }
+        children
     }
 
     pub(super) fn plan(&self) -> &Plan {
@@ -208,10 +218,7 @@ impl Queue for Supervised {
     }
 
     async fn subscriber(&self, options: SubscribeOptions) -> Result<SupervisedSubscriber, QueueError> {
-        let filter = self
-            .preferred
-            .clone()
-            .map(|preferred| StandbyFilter::new(Arc::clone(&self.shared.progress), preferred));
+        let filter = self.siblings.clone().map(StandbyFilter::new);
         SupervisedSubscriber::open(Arc::clone(&self.shared), options, filter).await
     }
 
@@ -224,7 +231,7 @@ impl Queue for Supervised {
         const CHILD_LIMIT: Duration = Duration::from_millis(700);
         self.health()?;
         let client = self.shared.client().ok_or_else(|| self.not_open())?;
-        let limit = if self.preferred.is_some() { CHILD_LIMIT } else { super::depth::LIMIT };
+        let limit = if self.siblings.is_some() { CHILD_LIMIT } else { super::depth::LIMIT };
         self.shared.ask(&client, limit).await
     }
 
@@ -242,7 +249,7 @@ impl Queue for Supervised {
     async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
         self.shared.stop.cancel();
         let Some(client) = self.shared.client() else { return Ok(()) };
-        if self.preferred.is_some() && self.health().is_err() {
+        if self.siblings.is_some() && self.health().is_err() {
             // Its siblings have what it could not take, so the composite's work is done.
             let _ = client.queue.close(deadline.min(CLOSE_WHILE_DOWN)).await;
             return Ok(());
@@ -278,4 +285,32 @@ fn add(total: &mut Statistics, more: &Statistics) {
     total.acknowledged += more.acknowledged;
     total.delivered += more.delivered;
     total.redelivered += more.redelivered;
+}
+
+#[cfg(test)]
+mod tests {
+    use queuebench_queue::MemoryConfig;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_cannot_publish_is_replaced_although_its_broker_answers() {
+        let queue = Supervised::spawn(Plan {
+            name: "memory".to_owned(),
+            config: QueueConfig::Memory(MemoryConfig::default()),
+            patience: Duration::from_secs(1),
+            replace: Replace::WhileFailing,
+            drops_repeated_ids: false,
+        });
+        queue.opened().await.unwrap();
+        let first = queue.shared.client().unwrap();
+        let is_replaced = async |error: PublishError| {
+            first.note(&error);
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            !Arc::ptr_eq(&first, &queue.shared.client().unwrap())
+        };
+        assert!(!is_replaced(PublishError::Full).await);
+        assert!(is_replaced(PublishError::Client { backend: "memory", reason: "fatal".to_owned() }).await);
+        assert_eq!(queue.health(), Ok(()));
+    }
 }

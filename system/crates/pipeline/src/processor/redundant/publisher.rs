@@ -43,6 +43,8 @@ struct Child {
     producer: Producer<Supervised>,
     /// When the child left a message unanswered, unless it has answered one since.
     missed_at: Mutex<Option<Instant>>,
+    /// The limit with which the child last refused a message as too large.
+    size_limit: Mutex<Option<usize>>,
 }
 
 impl Child {
@@ -60,7 +62,10 @@ impl Child {
             match self.producer.publish(message).await {
                 Ok(acknowledgement) => acknowledgement.await,
                 Err(PublishError::Full) => Outcome::Rejected(RejectReason::Full),
-                Err(PublishError::TooLarge { .. }) => Outcome::Rejected(RejectReason::TooLarge),
+                Err(PublishError::TooLarge { limit, .. }) => {
+                    *self.size_limit.lock() = Some(limit);
+                    Outcome::Rejected(RejectReason::TooLarge)
+                }
                 Err(PublishError::Invalid { .. }) => Outcome::Rejected(RejectReason::Refused),
                 Err(PublishError::Closed | PublishError::Client { .. }) => {
                     Outcome::Rejected(RejectReason::NotSent)
@@ -80,7 +85,7 @@ impl Children {
         let mut all = Vec::new();
         for queue in queues {
             let producer = Producer::open(&queue, IN_FLIGHT).await?;
-            all.push(Child { queue, producer, missed_at: Mutex::default() });
+            all.push(Child { queue, producer, missed_at: Mutex::default(), size_limit: Mutex::default() });
         }
         let tasks = TaskTracker::new();
         Ok(Self { all, strategy, tasks, acknowledged: AtomicU64::new(0), partial: AtomicU64::new(0) })
@@ -93,6 +98,10 @@ impl Children {
             partial: self.partial.load(Relaxed),
             ..received
         }
+    }
+
+    pub(super) fn size_limit(&self) -> Option<usize> {
+        self.all.iter().filter_map(|child| *child.size_limit.lock()).min()
     }
 
     /// Refuses further messages, and waits for the outcomes of the others.

@@ -35,6 +35,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 async fn open(shared: &Shared) -> Result<Arc<Client>, QueueError> {
     let queue = shared.plan.config.clone().open().await?;
+    if shared.plan.replace != Replace::Never {
+        // Someone else may create a lost queue again between two probes.
+        queue.pin_identity().await?;
+    }
     let publisher = queue.publisher(Arc::clone(&shared.outcomes) as Arc<dyn Completions>).await?;
     Ok(Arc::new(Client { queue, publisher, is_broken: AtomicBool::new(false) }))
 }
