@@ -18,9 +18,17 @@ impl AckPromise {
         let class = subject.durability;
         let flush = subject.flushing.and_then(When::is_before_ack);
         let replica = subject.replication.and_then(When::is_before_ack);
+        // The class tells what a server of ours does, but only the least that a given one does.
+        let is_unread =
+            subject.flushing == Some(When::Unknown) && subject.provisioner == Provisioner::External;
+        let of_class = match class {
+            Durability::PowerLoss => Some(true),
+            Durability::NodeLoss => None,
+            _ => (!is_unread).then_some(false),
+        };
         Self {
             class,
-            is_flushed: flush.or((class != Durability::NodeLoss).then_some(class == Durability::PowerLoss)),
+            is_flushed: flush.or(of_class),
             is_replicated: replica.unwrap_or(class == Durability::NodeLoss),
             is_unknown: subject.is_own_store(),
         }
@@ -39,7 +47,11 @@ impl AckPromise {
 
     /// `flushed`, `not flushed, replicated`.
     pub(crate) fn facts(self) -> String {
-        let flushing = self.is_flushed.map(|is_flushed| if is_flushed { "flushed" } else { "not flushed" });
+        let flushing = match self.is_flushed {
+            Some(true) => Some("flushed"),
+            Some(false) => Some("not flushed"),
+            None => (!self.is_replicated).then_some("flushing unknown"),
+        };
         flushing.into_iter().chain(self.is_replicated.then_some("replicated")).collect::<Vec<_>>().join(", ")
     }
 
@@ -66,7 +78,11 @@ impl AckPromise {
     /// What acknowledgements survive, with the facts that the class leaves open.
     pub(crate) fn survives(self) -> String {
         let class = self.class_survives();
-        if self.is_replicated { format!("{class} ({})", self.facts()) } else { class.to_owned() }
+        if self.is_replicated || self.is_flushed.is_none() {
+            format!("{class} ({})", self.facts())
+        } else {
+            class.to_owned()
+        }
     }
 
     /// The same for a narrow column.
@@ -85,7 +101,8 @@ impl AckPromise {
             _ if self.class == Durability::Volatile => "without durability",
             (Some(true), true) => "with replicas and flushing",
             (Some(false), true) => "with replicas but no flushing",
-            (None, _) => "with replicas",
+            (None, true) => "with replicas",
+            (None, false) => "with unknown flushing",
             (Some(true), false) => "with flushing",
             (Some(false), false) => "without flushing",
         }

@@ -11,7 +11,7 @@ use std::{env, fs, thread};
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::client::{Client as _, QueueSpec};
 use queuebench_queue::message::Message;
-use queuebench_queue::rabbitmq::{Rabbitmq as Queue, RabbitmqConfig, inspect, read_address};
+use queuebench_queue::rabbitmq::{Rabbitmq as Queue, RabbitmqConfig, inspect, other_product, read_address};
 use queuebench_queue::{Outcome, Producer, Queue as _};
 
 use crate::install::{CondaPackage, Installer, Program};
@@ -158,7 +158,11 @@ impl Recipe for Rabbitmq {
             let mut info =
                 inspect(&RabbitmqConfig { connect_timeout_ms: 1_500, ..target.settings::<Queue>()? }).await?;
             target.check_identity(&info.remove("cluster_name").unwrap_or_default())?;
-            Ok(Ready { version: info.remove("version") })
+            let named = |version| match other_product(&info) {
+                Some(product) => format!("{product} {version}"),
+                None => version,
+            };
+            Ok(Ready { version: info.get("version").cloned().map(named) })
         }))
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::Durability;
 use queuebench_queue::client::{Client as _, QueueSpec};
-use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect, read_address, read_info};
+use queuebench_queue::redis::{Redis as Queue, RedisConfig, inspect, other_product, read_address, read_info};
 
 use crate::install::{CondaPackage, Installer, Program};
 use crate::machine::Invocation;
@@ -220,9 +220,13 @@ async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     {
         return Err(format!("another server answers, `{title}`").into());
     }
-    // Valkey also reports the version of Redis from which it was forked.
-    let of_valkey = info.get("valkey_version").map(|version| format!("{VALKEY} {version}"));
-    Ok(Ready { version: of_valkey.or_else(|| info.get("redis_version").cloned()) })
+    // Valkey and the others also report the version of Redis that they follow.
+    let own = other_product(&info).or_else(|| Some((VALKEY, info.get("valkey_version")?.as_str())));
+    Ok(Ready {
+        version: own
+            .map(|(product, version)| format!("{product} {version}"))
+            .or_else(|| info.get("redis_version").cloned()),
+    })
 }
 
 #[cfg(test)]

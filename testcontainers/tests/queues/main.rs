@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
+mod compatible;
 mod kafka;
 mod managed_postgres;
 mod nats;

@@ -1,7 +1,7 @@
 //! What a server says about itself before it gets load, and the rules that follow from it.
 //!
 //! Each backend only reads its server ([`Findings`]). The rules are here, and are the same for all: which server is too
-//! old, which queue belongs to somebody else, and which durability class is proven. Examining changes nothing.
+//! old, which queue belongs to somebody else, and which durability class is proven. Examining leaves nothing behind.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -82,6 +82,15 @@ impl Findings {
             self.obstacles.push(format!("version {version} is too old: want {major}.{minor} or later"));
         }
         !is_old
+    }
+
+    /// Notes the name and the version of another maker's server that speaks the protocol. Its numbers say nothing of what
+    /// it can do, so the caller tries the commands.
+    pub(crate) fn compatible(&mut self, product: &str, version: Option<&str>) {
+        self.fact(
+            "version",
+            version.map_or_else(|| product.to_owned(), |version| format!("{product} {version}")),
+        );
     }
 
     /// Notes those of the server's queues that runs created.

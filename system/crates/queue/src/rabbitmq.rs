@@ -79,7 +79,13 @@ struct Queues {
     dead_letter_exchange: Option<String>,
 }
 
-/// The properties that a server reports when a client connects: `version`, `cluster_name`, `platform`.
+/// The name of a server that is not RabbitMQ, such as LavinMQ, from the properties that [`inspect`] returns.
+#[doc(hidden)]
+pub fn other_product(properties: &BTreeMap<String, String>) -> Option<&str> {
+    properties.get("product").map(String::as_str).filter(|product| !product.contains("RabbitMQ"))
+}
+
+/// The properties that a server reports when a client connects: `product`, `version`, `cluster_name`, `platform`.
 ///
 /// # Errors
 /// As [`Rabbitmq::open`].
@@ -102,6 +108,8 @@ pub struct Rabbitmq {
     created: bool,
     /// Whether the queues keep a dead letter until its new queue has it.
     keeps_dead_letters: bool,
+    /// Whether the server is RabbitMQ itself, whose kinds of queues we know.
+    is_rabbitmq: bool,
     queues: Mutex<Queues>,
     /// A stream has one reader for each group.
     readers: Box<tokio::sync::Mutex<BTreeMap<String, Arc<DeliveryContext<u64>>>>>,
@@ -126,14 +134,18 @@ impl Rabbitmq {
         let created = connection.ensure_exchange(&config.exchange).await?;
         let version = connection.properties.get("version").map(String::as_str);
         // The queues of an exchange that was there before have their arguments already.
-        let keeps_dead_letters =
-            created && variant.kind == Kind::Quorum && Findings::default().version(version, (3, 10));
+        let is_rabbitmq = other_product(&connection.properties).is_none();
+        let keeps_dead_letters = created
+            && is_rabbitmq
+            && variant.kind == Kind::Quorum
+            && Findings::default().version(version, (3, 10));
         connection.close().await;
         let this = Self {
             config: Arc::new(config),
             variant,
             created,
             keeps_dead_letters,
+            is_rabbitmq,
             queues: Mutex::default(),
             readers: Box::default(),
             unacknowledged: Arc::default(),
@@ -213,7 +225,10 @@ impl Queue for Rabbitmq {
             delivery: DeliveryPromise::AtLeastOnce,
             ordered_per_key: true,
             ordered_among_consumers: true,
-            durability: self.variant.kind.proof(&self.config, None).class().unwrap_or(self.config.durability),
+            durability: Some(self.variant.kind.proof(&self.config, None))
+                .filter(|_| self.is_rabbitmq)
+                .and_then(|proof| proof.class())
+                .unwrap_or(self.config.durability),
         }
     }
 

@@ -53,7 +53,7 @@ pub use address::read_address;
 pub use config::RedisConfig;
 pub use control::inspect;
 #[doc(hidden)]
-pub use control::{read_info, read_settings};
+pub use control::{other_product, read_info, read_settings};
 pub use subscriber::RedisSubscriber;
 
 use crate::connections::{Connections, every};

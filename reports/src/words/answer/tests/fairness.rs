@@ -51,6 +51,15 @@ fn of_two_promises_only_the_stronger_can_win() {
 }
 
 #[test]
+fn a_given_server_that_hides_its_flushing_is_not_called_unflushed() {
+    let mut run = pair(3);
+    run.subjects[1].provisioner = queuebench_model::Provisioner::External;
+    run.subjects[1].settings.insert("durability.flushing".to_owned(), "unknown".into());
+    let page = page(&mut run);
+    assert!(page.contains("flushing unknown") && page.contains("Not the same promise"));
+}
+
+#[test]
 fn neither_a_flush_nor_a_replica_covers_the_other() {
     let mut run = pair(3);
     (run.subjects[0].durability, run.subjects[1].durability) = (Durability::NodeLoss, Durability::PowerLoss);

@@ -315,6 +315,7 @@ impl Admin {
             match there.get(&name) {
                 Some(there) if *there == wanted => {}
                 Some(there) => differences.push(format!("{name}: {there} there, {wanted} wanted")),
+                None if examine::is_only_for_class(config, &name) => {}
                 None => differences.push(format!("{name}: unknown to the broker, {wanted} wanted")),
             }
         }

@@ -162,7 +162,7 @@ impl Connection {
         start.try_get_u16()?;
         frame::table(&mut start, |name, _, value| {
             if let Some(name) =
-                ["version", "cluster_name", "platform"].into_iter().find(|known| name == *known)
+                ["product", "version", "cluster_name", "platform"].into_iter().find(|known| name == *known)
             {
                 this.properties.insert(name.to_owned(), String::from_utf8_lossy(&value).into_owned());
             }

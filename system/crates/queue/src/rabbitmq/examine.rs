@@ -10,8 +10,8 @@ use super::config::setting;
 use super::connection::{ACCESS_REFUSED, Connection, ConnectionError, timed_out};
 use super::frame::{self, Frame};
 use super::variant::{Kind, Variant};
-use super::{BACKEND, Rabbitmq, RabbitmqConfig, content, management};
-use crate::guest::{Existing, Findings, Guest, RUN_PREFIX, UNREAD};
+use super::{BACKEND, Rabbitmq, RabbitmqConfig, content, management, other_product};
+use crate::guest::{Existing, Findings, Flushing, Guest, Proof, RUN_PREFIX, Replication, UNREAD};
 use crate::message::Message;
 use crate::{Options, QueueError};
 
@@ -51,22 +51,38 @@ impl Guest for Rabbitmq {
 }
 
 async fn examine(config: &RabbitmqConfig, options: &Options) -> Result<Findings, QueueError> {
-    let Variant { kind, delivery_limit, .. } = Variant::read(config, options)?;
+    let variant @ Variant { kind, delivery_limit, .. } = Variant::read(config, options)?;
     let route = Route::of(&config.address).map_err(|reason| setting("address", &reason))?;
     let (mut connection, mut findings) = (Connection::open(config).await?, Findings::of(BACKEND));
     let oldest = if kind == Kind::Stream { (3, 9) } else { (3, 8) };
-    findings.version(connection.properties.get("version").map(String::as_str), oldest);
+    let version = connection.properties.get("version").map(String::as_str);
+    let product = other_product(&connection.properties).map(str::to_owned);
+    if let Some(product) = &product {
+        findings.compatible(product, version);
+        findings.fact("flushing", UNREAD);
+    } else {
+        findings.version(version, oldest);
+        findings
+            .fact("flushing", "quorum queues flush before they confirm, streams and classic queues do not");
+    }
     findings.parameters(
         &route.address,
         &[&USED[..], if config.tls.is_some() { &USED_WITH_TLS } else { &[] }].concat(),
     );
-    findings.fact("flushing", "quorum queues flush before they confirm, streams and classic queues do not");
     let exists = connection.has_exchange(&config.exchange).await?;
     rights(&mut connection, config, &mut findings).await?;
     if findings.obstacles.is_empty() {
         timeout(config.answer_timeout(), alarms(&mut connection, &mut findings))
             .await
             .map_err(|_| timed_out())??;
+    }
+    if let Some(product) = product.as_deref().filter(|_| findings.obstacles.is_empty()) {
+        match try_queue(&mut connection, config, variant).await {
+            Err(ConnectionError::Closed(_, reason)) => {
+                findings.obstacles.push(format!("{product} refuses a queue with our arguments: {reason}"));
+            }
+            tried => tried?,
+        }
     }
     connection.close().await;
 
@@ -85,6 +101,9 @@ async fn examine(config: &RabbitmqConfig, options: &Options) -> Result<Findings,
         nodes.map_or(NEEDS_MANAGEMENT.to_owned(), |count| format!("{count} running nodes")),
     );
     findings.proof = kind.proof(config, nodes);
+    if product.is_some() {
+        findings.proof = without_rabbitmqs_rules(findings.proof);
+    }
     findings.proof.require(
         BACKEND,
         format!("node-loss needs 3 running nodes, and the cluster has {}", nodes.unwrap_or(0)),
@@ -120,14 +139,38 @@ async fn examine(config: &RabbitmqConfig, options: &Options) -> Result<Findings,
     Ok(findings)
 }
 
+/// Another server may take the arguments of a quorum queue, and then flush and replicate in its own way.
+fn without_rabbitmqs_rules(proof: Proof) -> Proof {
+    let replication = match proof.replication {
+        Replication::Synchronous(count) => Replication::Stated(count),
+        other => other,
+    };
+    Proof { flushing: Flushing::Unread, replication, ..proof }
+}
+
+/// The name of a queue that does not exist, and that the user's rights cover if they cover ours.
+fn absent_queue(config: &RabbitmqConfig) -> String {
+    format!("{}.{RUN_PREFIX}{}", config.exchange, uuid::Uuid::new_v4().simple())
+}
+
+/// Declares a queue as a trial does, and deletes it.
+async fn try_queue(
+    connection: &mut Connection,
+    config: &RabbitmqConfig,
+    variant: Variant,
+) -> Result<(), ConnectionError> {
+    let queue = absent_queue(config);
+    connection.declare_queue(&queue, variant, config.replicas, None).await?;
+    connection.delete(frame::QUEUE_DELETE, &queue).await
+}
+
 /// Deleting a queue that does not exist changes nothing, but needs the right to configure it.
 async fn rights(
     connection: &mut Connection,
     config: &RabbitmqConfig,
     findings: &mut Findings,
 ) -> Result<(), QueueError> {
-    let absent = format!("{}.{RUN_PREFIX}{}", config.exchange, uuid::Uuid::new_v4().simple());
-    match connection.delete(frame::QUEUE_DELETE, &absent).await {
+    match connection.delete(frame::QUEUE_DELETE, &absent_queue(config)).await {
         Ok(()) => findings.fact(
             "rights",
             format!("`{}` may create queues in the virtual host `{}`", config.user, config.vhost),

@@ -48,6 +48,16 @@ pub async fn read_info(config: RedisConfig) -> Result<BTreeMap<String, String>, 
     Control::open(Arc::new(config)).await?.info().await
 }
 
+/// Other makers' servers, each with the field of `INFO` that has its own version.
+const OTHER_PRODUCTS: [(&str, &str); 3] =
+    [("Dragonfly", "dragonfly_version"), ("Garnet", "garnet_version"), ("Kvrocks", "kvrocks_version")];
+
+/// The name and the version of a server that only speaks the protocol of Redis, from the fields of its `INFO`.
+#[doc(hidden)]
+pub fn other_product(info: &BTreeMap<String, String>) -> Option<(&'static str, &str)> {
+    OTHER_PRODUCTS.iter().find_map(|&(product, field)| Some((product, info.get(field)?.as_str())))
+}
+
 /// The connection for administrative commands. It reconnects after a failure.
 #[derive(Debug)]
 pub(super) struct Control {
@@ -276,11 +286,10 @@ impl Control {
     pub(super) async fn evidence(&self) -> Result<BTreeMap<String, String>, QueueError> {
         let mut evidence = self.settings(&EVIDENCE).await?;
         let info = self.info().await?.into_iter();
-        evidence.extend(
-            info.filter(|(name, _)| {
-                ["redis_version", "valkey_version", "redis_mode"].contains(&name.as_str())
-            }),
-        );
+        evidence.extend(info.filter(|(name, _)| {
+            ["redis_version", "valkey_version", "redis_mode"].contains(&name.as_str())
+                || OTHER_PRODUCTS.iter().any(|(_, field)| field == name)
+        }));
         Ok(evidence)
     }
 

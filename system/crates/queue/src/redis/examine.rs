@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::connection::{Connection, ConnectionError, beside, within};
 use super::control::{Control, EVIDENCE, text};
 use super::resp::Item;
-use super::{BACKEND, Redis, RedisConfig, address, entry, failed};
+use super::{BACKEND, Redis, RedisConfig, address, entry, failed, other_product};
 use crate::guest::{Choices, Existing, Findings, Flushing, Guest, Proof, RUN_PREFIX, Replication, UNREAD};
 use crate::{Durability, Options, QueueError};
 
@@ -61,7 +61,9 @@ async fn examine(config: Arc<RedisConfig>) -> Result<Findings, QueueError> {
     let broken = |error: ConnectionError| failed(&error.to_string());
     let info = control.info().await?;
     let field = |name: &str| info.get(name).map(String::as_str);
-    if !findings.version(field("valkey_version").or(field("redis_version")), OLDEST) {
+    if let Some((product, version)) = other_product(&info) {
+        findings.compatible(product, Some(version));
+    } else if !findings.version(field("valkey_version").or(field("redis_version")), OLDEST) {
         return Ok(findings);
     }
     let (given, _) = address::of_setting(&config.address).map_err(|reason| failed(&reason))?;
@@ -154,7 +156,7 @@ async fn threads_wait_for_the_file(control: &Control) -> Result<bool, QueueError
     Ok(version.is_some_and(|version| version.starts_with("7.")))
 }
 
-/// The server checks the rights to a command when a transaction queues it. The transaction is never executed.
+/// The server looks a command up, and checks the rights to it, when a transaction queues it. The transaction is never executed.
 async fn rights(config: &RedisConfig, findings: &mut Findings) -> Result<(), ConnectionError> {
     let mut connection = Connection::connect(config).await?;
     if connection.request(&[b"MULTI"]).await.is_err() {
@@ -162,6 +164,7 @@ async fn rights(config: &RedisConfig, findings: &mut Findings) -> Result<(), Con
         return Ok(());
     }
     let mut denied = Vec::new();
+    let mut unknown = Vec::new();
     for command in COMMANDS.into_iter().filter(|command| config.trim || !command.starts_with("XTRIM")) {
         let words: Vec<_> = command
             .split(' ')
@@ -171,9 +174,21 @@ async fn rights(config: &RedisConfig, findings: &mut Findings) -> Result<(), Con
             Err(ConnectionError::Refused(reason)) if reason.starts_with("NOPERM") => {
                 denied.push(text(words[0]))
             }
+            Err(ConnectionError::Refused(reason))
+                if reason.to_ascii_lowercase().contains("unknown command") =>
+            {
+                unknown.push(text(words[0]));
+            }
             Ok(_) | Err(ConnectionError::Refused(_)) => {}
             Err(failure) => return Err(failure),
         }
+    }
+    unknown.dedup();
+    if !unknown.is_empty() {
+        findings
+            .obstacles
+            .push(format!("the server lacks commands that a run needs: {}", unknown.join(", ")));
+        return Ok(());
     }
     denied.dedup();
     if denied.is_empty() {

@@ -33,6 +33,12 @@ const INHERITED: [(&str, &str); 6] = [
     ("retention.ms", "log.retention.ms"),
 ];
 
+/// Whether we set this key of a topic only for the sake of the durability class. Redpanda, for one, flushes and
+/// replicates in its own way, and shows neither key. Its class is then the user's word.
+pub(super) fn is_only_for_class(config: &KafkaConfig, key: &str) -> bool {
+    ["flush.messages", "min.insync.replicas"].contains(&key) && !config.topic_settings.contains_key(key)
+}
+
 impl Guest for Kafka {
     fn queue_name(config: &KafkaConfig) -> &str {
         &config.topic
@@ -89,12 +95,15 @@ pub(super) fn proof(config: &KafkaConfig, topic: &Settings, replicas: usize) -> 
         flushing: match topic.get("flush.messages").map(String::as_str) {
             Some("1") => Flushing::Flushed,
             Some(_) => Flushing::Written,
-            None => Flushing::AtLeastWritten,
+            None => Flushing::Unread,
         },
-        replication: if in_sync >= Some(2) && !config.is_leader_only() {
-            Replication::by_majority(replicas)
-        } else {
-            Replication::Unprotected(replicas)
+        replication: match in_sync {
+            _ if config.is_leader_only() => Replication::Unprotected(replicas),
+            Some(2..) => Replication::by_majority(replicas),
+            None if replicas >= 3 && config.durability == Durability::NodeLoss => {
+                Replication::Stated(replicas)
+            }
+            _ => Replication::Unprotected(replicas),
         },
         asked: Some(config.durability),
     }
@@ -177,7 +186,12 @@ impl Admin {
                 .iter()
                 .filter_map(|&(own, default)| Some((own.to_owned(), broker.get(default)?.clone()))),
         );
-        topic.extend(self.config.wanted_topic_settings());
+        for (key, value) in self.config.wanted_topic_settings() {
+            // Our wish proves nothing of a broker that does not show the setting.
+            if topic.contains_key(&key) || !is_only_for_class(&self.config, &key) {
+                topic.insert(key, value);
+            }
+        }
         match self.config.replication {
             0 => (topic, number("default.replication.factor").unwrap_or(1)),
             replicas => (topic, replicas.into()),
@@ -208,5 +222,25 @@ impl Admin {
             .filter(|group| group.members().iter().any(|member| member.metadata().is_some_and(subscribes)));
         let readers = readers.map(|group| group.name().to_owned()).collect();
         Ok(Existing { what: format!("the topic `{topic}`"), oldest, readers, is_consumed: false })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_class_of_a_broker_that_hides_its_settings_is_only_stated() {
+        let shown = [("log.flush.interval.messages", "9223372036854775807"), ("min.insync.replicas", "1")];
+        let shown = Settings::from(shown.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        for durability in [Durability::ProcessCrash, Durability::PowerLoss, Durability::NodeLoss] {
+            let admin =
+                admin(KafkaConfig { durability, replication: 3, ..KafkaConfig::new("", "t") }).unwrap();
+            for (broker, is_stated) in [(&shown, false), (&Settings::new(), true)] {
+                let (topic, replicas) = admin.new_topic(broker);
+                let proof = proof(&admin.config, &topic, replicas);
+                assert_eq!((proof.class(), proof.is_stated()), (Some(durability), is_stated), "{proof:?}");
+            }
+        }
     }
 }
