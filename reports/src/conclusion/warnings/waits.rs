@@ -53,6 +53,7 @@ mod tests {
     fn a_wait_of_over_a_second_is_named() {
         let told = |wait_s: f64| {
             let (mut run, _) = crate::sample::raw(3);
+            run.profile["phase"] = serde_json::json!([{ "name": "steady-2k" }, { "name": "steady-10k" }]);
             for trial in &mut run.subjects[0].trials[..2] {
                 let later = trial.phases[1].end_s + wait_s - trial.phases[2].start_s;
                 for phase in &mut trial.phases[2..] {
