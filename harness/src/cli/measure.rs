@@ -18,10 +18,10 @@ pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
     let resolved = request.resolve(Remarks(&say))?;
     let Resolved { experiment, placement, .. } = &resolved;
     let runtime = runtime()?;
+    preview::length(experiment).iter().for_each(|line| say(line));
     if placement.is_none() {
         runtime.block_on(missing::lines(&resolved)).iter().for_each(|line| say(line));
     }
-    preview::length(experiment).iter().for_each(|line| say(line));
     if placement.is_none() {
         forecast::warnings(experiment).iter().for_each(|text| say(&format!("warning: {text}")));
     }

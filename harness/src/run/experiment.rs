@@ -67,8 +67,6 @@ pub(crate) struct Experiment {
     pub(crate) points: Vec<Point>,
     /// The commands that repeat the run from its folder.
     pub(crate) repeat: folder_profile::Repeat,
-    /// Whether flags shape the load, so that the user has no file of it.
-    pub(crate) has_load_of_flags: bool,
     /// Where the servers keep their data, unless it is the default.
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) isolation: Isolation,
@@ -107,7 +105,6 @@ impl From<RunSpec> for Experiment {
             spec,
             axes: Vec::new(),
             points: vec![point],
-            has_load_of_flags: false,
             data_dir: None,
             isolation: Isolation::Processes,
             notes: Vec::new(),

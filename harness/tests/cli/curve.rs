@@ -40,11 +40,23 @@ fn a_run_has_a_curve_by_default_only_if_the_user_chose_no_load() {
 }
 
 #[test]
-fn a_long_run_says_so_and_names_a_shorter_one() {
+fn every_run_begins_with_its_length_and_a_long_one_names_a_shorter_one() {
     let said = |command: &str| text(&queuebench(with_profile(QUICK).path(), &words(command)).stderr);
     let long = said("compare kv --dry-run");
-    assert!(long.contains("this takes about 7 min") && long.contains("`--profile kv-steady`"), "{long}");
-    assert!(!said("compare kv --profile kv-steady --dry-run").contains("this takes"));
+    assert!(long.contains("7 min for 6 trials") && long.contains("`--profile kv-steady`"), "{long}");
+    for (command, wanted) in [
+        ("compare queues --backends memory --profile steady --trials 2", "for 2 trials;"),
+        ("compare queues --backends memory,nats", "to measure the curve"),
+        ("compare queues --backends memory,nats --no-curve --budget 4m", "to 4 min for trials until"),
+        ("capacity --backends memory --slo p99<1s", "up to 15 min"),
+    ] {
+        let all = said(&format!("{command} --dry-run"));
+        let first = all.lines().find(|line| !line.starts_with("objective")).unwrap_or_default();
+        assert!(
+            first.contains("this takes") && first.contains(wanted) && !all.contains("first look"),
+            "{all}"
+        );
+    }
 }
 
 /// Forty workers with 27 ms of work finish at most 1,481 messages a second, which is 1 % short of a step.

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
+use queuebench_model::TRIALS_MIN;
 use queuebench_reports::sweep::label;
 
 use super::probe::per_second;
 use super::question::{TRIAL_OVERHEAD, time_behind};
 use super::{CapacityTask, Experiment, Point, Task, remote_servers, sweep};
 use crate::profile::{Profile, builtin};
+use crate::run::testbed::warm_up::WarmUpPlan;
 use crate::subject::{Deployment, SubjectRequest};
 use crate::units::Span;
 
-/// A run that is planned for longer than this says so, whatever its flags.
+/// A run that is planned for longer than this names a shorter one.
 const LONG_RUN: Duration = Duration::from_secs(5 * 60);
 /// A subject's curve takes about as long as this many steps, with the checks of its highest rate.
 const USUAL_STEPS: usize = 55;
@@ -84,21 +86,14 @@ fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
     std::iter::once(head).chain(lines).collect::<Vec<_>>().join("\n")
 }
 
-/// What a run with a fixed number of rounds says about its length before it starts. A short one without a load of flags
-/// says nothing.
+/// What a run says about its length before it starts.
 pub(crate) fn length(experiment: &Experiment) -> Vec<String> {
-    let Experiment { spec, points, has_load_of_flags, .. } = experiment;
-    if spec.profile.trials == Profile::AUTO_TRIALS || !matches!(spec.task, Task::Rounds) {
-        return Vec::new();
-    }
+    let Experiment { spec, points, .. } = experiment;
+    let mut lines = vec![estimate(&parts(experiment))];
     let round = round_length(points);
     let curves: Duration = points.iter().map(curve_length).sum();
-    let is_long = round.saturating_mul(spec.profile.trials) + curves >= LONG_RUN;
-    let mut lines = Vec::new();
-    if is_long || *has_load_of_flags {
-        lines.push(estimate(experiment));
-    }
-    if is_long {
+    let has_fixed_rounds = spec.profile.trials != Profile::AUTO_TRIALS && matches!(spec.task, Task::Rounds);
+    if has_fixed_rounds && round.saturating_mul(spec.profile.trials) + curves >= LONG_RUN {
         lines.extend(shorter(experiment, round));
     }
     lines
@@ -137,30 +132,100 @@ fn curve_length(point: &Point) -> Duration {
     times(step, USUAL_STEPS * able(point).len())
 }
 
-/// How long a fixed number of rounds takes, with all that follows them.
-fn estimate(Experiment { spec, points, .. }: &Experiment) -> String {
-    let trials_of = |point: &Point| able(point).len() * spec.profile.trials as usize;
-    let total = rough(round_length(points).saturating_mul(spec.profile.trials));
-    let at = if points.len() > 1 { format!(" at {} points", points.len()) } else { String::new() };
-    let trials: usize = points.iter().map(trials_of).sum();
-    let mut text =
-        format!("this takes about {total} for {trials} trial{}{at}", if trials == 1 { "" } else { "s" });
-    let servers: usize =
-        (0..spec.subjects.len()).map(|at| sweep::deployments(points.iter().map(|it| &it.subjects[at]))).sum();
-    let search =
-        points.iter().filter_map(|it| Some(times(it.headroom.as_ref()?.time_limit, it.subjects.len()))).sum();
-    let holds = points.iter().flat_map(|point| &point.holds).map(|(_, length)| *length).sum();
-    // Each hold has fresh servers.
-    let servers = servers + points.iter().map(|point| point.holds.len()).sum::<usize>();
-    for (bound, time, what) in [
-        ("up to", times(spec.profile.warm_up_limit(), servers), "warm up"),
-        ("about", points.iter().map(curve_length).sum(), "measure the curve"),
-        ("up to", search, "search for headroom"),
-        ("about", holds, "hold"),
-    ] {
-        text.extend((!time.is_zero()).then(|| format!(", plus {bound} {} to {what}", rough(time))));
+/// One part of a run's time.
+struct Part {
+    least: Duration,
+    most: Duration,
+    /// Like `to warm up`.
+    purpose: String,
+}
+
+impl Part {
+    fn about(time: Duration, purpose: &str) -> Self {
+        Self { least: time, most: time, purpose: purpose.to_owned() }
     }
-    text + "; Ctrl-C keeps what was measured"
+
+    fn up_to(time: Duration, purpose: &str) -> Self {
+        Self { least: Duration::ZERO, ..Self::about(time, purpose) }
+    }
+}
+
+/// The trials that give the figures, and all that comes with them.
+fn parts(Experiment { spec, points, .. }: &Experiment) -> Vec<Part> {
+    let profile = &spec.profile;
+    let is_auto = profile.trials == Profile::AUTO_TRIALS;
+    let rounds = if is_auto { TRIALS_MIN } else { profile.trials as usize };
+    let servers: usize = (0..spec.subjects.len())
+        .map(|at| sweep::deployments(points.iter().map(|point| &point.subjects[at])))
+        .sum();
+    // Each hold has fresh servers.
+    let held: usize = points.iter().map(|point| point.holds.len()).sum();
+    let mut warm_ups = servers + held;
+    let main = match &spec.task {
+        Task::Capacity(search) => Part::up_to(search.time_limit, "to search"),
+        Task::Rounds
+            if is_auto
+                && points
+                    .iter()
+                    .all(|point| point.curve.is_none() || point.wants_all_rounds(&spec.gates)) =>
+        {
+            // The budget includes the first warm-ups.
+            warm_ups = held;
+            let least = times(round_length(points), rounds);
+            Part {
+                least,
+                most: profile.budget.0.max(least),
+                purpose: "for trials until the answer is decided".to_owned(),
+            }
+        }
+        Task::Rounds => {
+            let trials: usize = points.iter().map(|point| able(point).len() * rounds).sum();
+            let at = if points.len() > 1 { format!(" at {} points", points.len()) } else { String::new() };
+            let purpose = format!("for {trials} trial{}{at}", if trials == 1 { "" } else { "s" });
+            Part::about(times(round_length(points), rounds), &purpose)
+        }
+    };
+    let warm_up = WarmUpPlan::of(profile, is_auto && matches!(spec.task, Task::Rounds)).limit;
+    let searches = points
+        .iter()
+        .filter_map(|point| Some(times(point.headroom.as_ref()?.time_limit, point.subjects.len())));
+    let holds = points.iter().flat_map(|point| &point.holds).map(|(_, length)| *length);
+    let others = [
+        Part::up_to(times(warm_up, warm_ups), "to warm up"),
+        Part::about(points.iter().map(curve_length).sum(), "to measure the curve"),
+        Part::up_to(searches.sum(), "to search for headroom"),
+        Part::about(holds.sum(), "to hold"),
+    ];
+    std::iter::once(main).chain(others.into_iter().filter(|part| !part.most.is_zero())).collect()
+}
+
+/// The whole time first, and then its parts.
+fn estimate(parts: &[Part]) -> String {
+    let sum =
+        |time: fn(&Part) -> Duration| parts.iter().map(time).fold(Duration::ZERO, Duration::saturating_add);
+    let whole = between(sum(|part| part.least), sum(|part| part.most));
+    let text = match parts {
+        [only] => format!("{whole} {}", only.purpose),
+        _ => {
+            let each =
+                parts.iter().map(|part| format!("{} {}", between(part.least, part.most), part.purpose));
+            format!("{whole}: {}", each.collect::<Vec<_>>().join(", ").replace("about ", ""))
+        }
+    };
+    format!("this takes {text}; Ctrl-C keeps what was measured")
+}
+
+/// Like `about 40 s`, `about 4 to 6 min` or `up to 15 min`.
+fn between(least: Duration, most: Duration) -> String {
+    let [low, high] = [least, most].map(rough);
+    if least.is_zero() {
+        format!("up to {high}")
+    } else if low == high {
+        format!("about {high}")
+    } else {
+        let shared_unit = high.split_once(' ').and_then(|(_, unit)| low.strip_suffix(unit));
+        format!("about {} to {high}", shared_unit.unwrap_or(&low).trim_end())
+    }
 }
 
 fn rough(time: Duration) -> String {

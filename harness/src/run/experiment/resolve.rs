@@ -149,9 +149,6 @@ impl Draft {
         for point in &mut points {
             point.command = command.clone() + &sweep::words(&axes, &point.values);
         }
-        let is_shaped =
-            options.load.given().next().is_some() || !options.load.slo.is_empty() || !axes.is_empty();
-        let has_load_of_flags = is_shaped && matches!(self.task, Task::Rounds);
         let swept = sweep::words(&axes, &Vec::from_iter(axes.iter().map(|axis| axis.values.join(","))));
         let repeat = repeat::in_folder(&self, options);
         let spec = RunSpec {
@@ -173,7 +170,6 @@ impl Draft {
             axes,
             points,
             repeat,
-            has_load_of_flags,
             data_dir,
             isolation: Isolation::Processes,
             notes: Vec::new(),

@@ -74,7 +74,7 @@ impl SteadyStateDetector {
 /// How long a benchmark may warm up.
 #[derive(Clone)]
 pub(crate) struct WarmUpPlan {
-    limit: Duration,
+    pub(crate) limit: Duration,
     is_on_budget: bool,
 }
 
