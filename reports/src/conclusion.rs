@@ -23,10 +23,12 @@ mod findings;
 pub mod gate;
 mod groups;
 mod jobs;
+mod main_change;
 pub(crate) mod main_figures;
 pub mod merge;
 pub(crate) mod objective;
 mod ranking;
+mod replay;
 mod statistics;
 mod subject;
 mod summarize;
@@ -42,12 +44,14 @@ pub(crate) use curve::{Curves, Range, RangeRanking, SubjectCurve};
 pub(crate) use finding::{Detail, Gathered, LogQuote, StageCount};
 pub(crate) use groups::{Conditions, Group, is_fair};
 pub(crate) use jobs::{ConsumerJobs, LimitedJobs, ProgramJobs};
+pub(crate) use main_change::MainChange;
 pub(crate) use objective::{HEADROOM_FOLDER, Judgement, Miss, Objective, hold::how_cut};
 pub(crate) use ranking::{
     Entry, Unranked,
     leaders::Lead,
     standing::{Ranking, Rivals, Standing},
 };
+pub(crate) use replay::{Backlog, Carried, LoadOutcome, Replay};
 pub(crate) use statistics::{
     FailoverFigure, LONG_S, PhaseMetric, Point as ScalingPoint, Rule, Scaling, Trends, changes,
 };

@@ -3,6 +3,7 @@
 pub(crate) mod answer;
 pub(crate) mod change;
 mod children;
+mod client;
 pub(crate) mod columns;
 pub(crate) mod curve;
 pub(crate) mod fault_cost;

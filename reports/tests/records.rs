@@ -118,7 +118,7 @@ fn a_stored_run_draws_into_its_folder() {
 fn the_folders_of_the_releases_draw_with_their_findings() {
     for (commit, findings) in [
         ("c493bb45", ["sweep of consumers", "memory meets end to end p99"]),
-        ("09d36436", ["valkey lost 600 of", "nats meets end to end p50"]),
+        ("09d36436", ["valkey lost none of the load's 899 messages and 600 of", "nats meets end to end p50"]),
         ("c4f2e321", ["from 7.2.11 to 8.8.0", "1 message is only in nats"]),
     ] {
         let root = tempfile::TempDir::new().unwrap();
@@ -131,6 +131,12 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
             fs::remove_file(&summary).unwrap();
             let page = write_all(&RunFolder::open(summary.parent().unwrap()).unwrap()).unwrap();
             assert!(page.is_file());
+            let id = summary.parent().unwrap().file_name().unwrap().to_str().unwrap();
+            let released = include_str!("data/charts.txt").lines().find_map(|line| line.strip_prefix(id));
+            for name in released.unwrap_or_default().split_whitespace() {
+                let file = page.with_file_name(format!("charts/chart-{name}.svg"));
+                assert!(file.is_file(), "{commit} wrote {}", file.display());
+            }
             summaries += &fs::read_to_string(summary).unwrap();
         }
         assert!(findings.iter().all(|finding| summaries.contains(finding)), "{commit}: {summaries}");
@@ -185,10 +191,9 @@ fn no_line_of_a_terminal_is_wider_than_a_hundred_columns() {
     }
     run.skipped[0].reason = "a reason in many words ".repeat(20);
     assert!(terminal::summary_within(&run, None, 1).contains("delivery:"), "any width will do");
-    for (text, columns) in
-        [(terminal::summary(&run, None), 100), (terminal::summary_within(&run, None, 60), 60)]
-    {
-        assert!(text.contains(if columns == 100 { "─────" } else { "    delivery: ✓ none lost" }), "{text}");
+    for columns in [100, 60, 44] {
+        let text = terminal::summary_within(&run, None, columns);
+        assert!(text.contains(if columns > 44 { "─────" } else { "    delivery: ✓ none lost" }), "{text}");
         for line in text.lines() {
             assert!(line.chars().count() <= columns, "{} columns: {line}", line.chars().count());
         }

@@ -76,6 +76,16 @@ fn contents(folder: &Path) -> BTreeSet<String> {
     found
 }
 
+/// The charts that a release wrote for a stored run, without those that need figures which a machine may not give.
+fn charts_of(id: &str) -> Vec<String> {
+    let list = Path::new(env!("CARGO_MANIFEST_DIR")).join("../reports/tests/data/charts.txt");
+    let list = fs::read_to_string(list).expect("the names of the released charts");
+    let names = list.lines().find_map(|line| line.strip_prefix(id)).unwrap_or_default().split_whitespace();
+    let is_certain =
+        |name: &&str| !["disk", "network", "drift-0-4"].iter().any(|chart| name.starts_with(chart));
+    names.filter(is_certain).map(|name| format!("/charts/chart-{name}.svg")).collect()
+}
+
 /// Repeats the run `id` that `commit` wrote, and returns the contents of the new folder.
 #[track_caller]
 fn assert_nothing_is_gone(commit: &str, id: &str) -> BTreeSet<String> {
@@ -94,6 +104,7 @@ fn assert_nothing_is_gone(commit: &str, id: &str) -> BTreeSet<String> {
     wanted.retain(|path| !CIRCUMSTANTIAL.iter().any(|part| path.contains(part)));
     // The archives leave out the first two, and 0.1.4 alone did not always write the third.
     wanted.extend(["/index.html", "/charts", "/result.json/calibration"].map(str::to_owned));
+    wanted.extend(charts_of(id));
     let written = contents(&dir.path().join("reports/runs/latest"));
     let gone: Vec<_> = wanted.difference(&written).collect();
     assert!(gone.is_empty(), "{commit} wrote these for `{}`: {gone:#?}", record.command);

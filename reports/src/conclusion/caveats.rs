@@ -261,9 +261,10 @@ impl<'r> Question<'r> {
         )
     }
 
-    /// The phase whose latency is the answer. Under a limit or a fault, falling behind is a result.
+    /// The phase whose latency is the answer. Under a limit, under a fault and in a replay, falling behind is a result.
     fn steady_phase(&self) -> Option<String> {
         let has_events = !ranking_metrics(self.run).0.is_empty()
+            || self.concluded.replay.is_some()
             || self.run.trials().any(|trial| !trial.faults.is_empty());
         headline_phase(self.run)
             .filter(|_| !self.has_limit && !has_events && self.concluded.curves().is_none())

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use queuebench_model::{self as model, CapacitySearch, Metric, NOISE_THRESHOLD, PacingFacts, Phase};
 
 use super::{
-    Conclusion, Curves, Finding, FindingKind, Group, RunComparison, SubjectConclusion,
+    Conclusion, Curves, Finding, FindingKind, Group, Replay, RunComparison, SubjectConclusion,
     finding::Breach,
     gate::canonical_load,
     groups,
+    main_change::{self, MainChange},
     objective::{Judgement, Objective},
     ranking::leaders::{Lead, leads},
     statistics::{self, PhaseMetric, Rule, Scaling, Trends, bootstrap::seed_of},
@@ -49,6 +50,8 @@ pub(crate) struct Concluded {
     pub(crate) counted: Counted,
     pub(crate) pacing: Option<PacingFacts>,
     pub(crate) rule: Rule,
+    /// `None` unless the load is open, and changes or meets a fault.
+    pub(crate) replay: Option<Replay>,
     pub(super) run: Arc<Run>,
     conclusion: Conclusion,
 }
@@ -82,6 +85,7 @@ impl Concluded {
             counted: run.counted(),
             pacing: run.pacing(),
             rule: Rule::of(&run),
+            replay: Replay::of(&run),
             conclusion: Conclusion::of_run(&run, points),
             run,
         }
@@ -117,6 +121,16 @@ impl Concluded {
         let [phase] = <[String; 1]>::try_from(self.run.measured_phases()).ok()?;
         let per_s = self.run.phases_named(&phase).next()?.offered_per_s?;
         (!self.run.rate_varies(&phase)).then_some((phase, per_s))
+    }
+
+    /// Whether a subject's rate in a phase is only a lower bound: the harness was the limit, or the curve shows that it keeps
+    /// up with more than the phase's number in flight allowed.
+    pub(crate) fn is_rate_capped(&self, subject: &Subject, phase: &str) -> bool {
+        let is_closed = self.phases_named(phase).all(|phase| phase.offered_per_s.is_none());
+        let kept = self.curves().and_then(|curves| curves.subject(&subject.name)?.curve.last_kept());
+        let burst_per_s = subject.median(phase, Metric::Throughput).filter(|_| is_closed);
+        subject.is_limited(phase)
+            || kept.zip(burst_per_s).is_some_and(|(kept, per_s)| kept.offered_per_s > per_s)
     }
 
     /// Each subject with what is concluded about it.
@@ -202,6 +216,14 @@ impl Concluded {
         leads(&self.run, phase, metric)
     }
 
+    /// The p95 and the throughput of a later run against those of this one.
+    pub(crate) fn main_changes(&self, later: &Self) -> Vec<MainChange> {
+        match self.curves().zip(later.curves()) {
+            Some((before, after)) => main_change::on_curves(before, after),
+            None => main_change::in_rounds(&self.run, &later.run),
+        }
+    }
+
     /// The figures of a later run against those of this one.
     pub(crate) fn compared_with(&self, later: &Self) -> Vec<RunComparison> {
         statistics::comparisons_across(&self.run, &later.run)
@@ -224,6 +246,10 @@ impl Concluded {
 
     pub(crate) fn rate_varies(&self, phase: &str) -> bool {
         self.run.rate_varies(phase)
+    }
+
+    pub(crate) fn asked_per_s(&self, phase: &str) -> Option<f64> {
+        self.run.asked_per_s(phase)
     }
 
     /// The phases that the objective applies to. Empty without an objective.

@@ -14,8 +14,10 @@ use crate::{
     text::{distinct, magnitude},
 };
 
+mod comparisons;
 mod leads;
 
+pub(super) use comparisons::decide_by_curve;
 pub(crate) use leads::Range;
 
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -91,6 +91,9 @@ pub struct Finding {
     pub(crate) count: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) out_of: Option<u64>,
+    /// The part of a loss that is not of the user's load.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) in_witness: Option<WitnessPart>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) metric: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -112,6 +115,28 @@ pub struct Finding {
     pub(crate) detail: Detail,
     #[serde(skip)]
     pub(crate) breach: Option<Breach>,
+}
+
+/// How much the witness queue adds to a finding's `count` and `out_of`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct WitnessPart {
+    pub(crate) count: u64,
+    pub(crate) out_of: u64,
+}
+
+impl WitnessPart {
+    /// `None` unless the subject's counts include those of a witness queue, as they do after a power cut.
+    pub(super) fn of_loss(subject: &Subject) -> Option<Self> {
+        let witnesses = subject.trials.iter().filter_map(|trial| trial.witness.as_ref());
+        witnesses
+            .filter(|witness| !witness.is_apart)
+            .map(|witness| Self { count: witness.delivery.lost, out_of: witness.delivery.acknowledged })
+            .reduce(Self::plus)
+    }
+
+    fn plus(self, other: Self) -> Self {
+        Self { count: self.count + other.count, out_of: self.out_of + other.out_of }
+    }
 }
 
 /// A few whole lines of a server's log.
@@ -186,6 +211,7 @@ impl Finding {
             stage: None,
             count: None,
             out_of: None,
+            in_witness: None,
             metric: None,
             value: None,
             cause: None,
@@ -297,6 +323,7 @@ impl Gathered {
             sum.add_count(*part);
         }
         sum.out_of = sum.out_of.into_iter().chain(other.out_of).reduce(|a, b| a + b);
+        sum.in_witness = sum.in_witness.into_iter().chain(other.in_witness).reduce(WitnessPart::plus);
         if sum.detail != other.detail && sum.kind != FindingKind::PromiseBroken {
             sum.detail = Detail::None;
         }

@@ -5,7 +5,7 @@ use queuebench_model::{Fault, Holding, Metric, Stage, Subject, Trial, Verdict, V
 use super::{
     calls::are_errors_allowed,
     faults::{self, FaultResult},
-    finding::{Breach, Detail, Finding, FindingKind, LogQuote, StageCount},
+    finding::{Breach, Detail, Finding, FindingKind, LogQuote, StageCount, WitnessPart},
     ranking::leaders::Lead,
     upgrade::{self, UpgradeResult},
 };
@@ -106,6 +106,7 @@ impl Finder<'_> {
         let loss = self.counting(kind, |stage| stage.counts.lost, |counts| counts.acknowledged);
         let mut finding =
             loss.filter(|_| self.is_loss_forbidden()).unwrap_or_else(|| self.finding(kind, None));
+        finding.in_witness = finding.count.and_then(|_| WitnessPart::of_loss(self.subject));
         let broken: Vec<_> = self.subject.trials.iter().filter(|trial| trial.is_broken()).collect();
         let of_first = broken.first().map_or(&[][..], |trial| &trial.delivery.violations);
         finding.cause = (!of_first.is_empty()).then(|| of_first.join("; "));
@@ -202,6 +203,7 @@ impl Finder<'_> {
         }
         let lost = |stage: &StageCounts| if stage.may_be_late { 0 } else { stage.counts.lost };
         let mut finding = self.counting(FindingKind::AllowedLoss, lost, |counts| counts.acknowledged)?;
+        finding.in_witness = WitnessPart::of_loss(self.subject);
         // The other stages have no faults, so no fault explains what was lost there.
         if finding.stage == Some(Stage::Rounds) {
             finding.detail = self.occasion_of_loss();

@@ -61,6 +61,7 @@ impl RunFolder {
 /// Fills in summaries, comparisons and the delivery verdict, and renews the warnings that follow from the trials.
 pub fn summarize(run: &mut Run) {
     fill_in(run);
+    super::curve::decide_by_curve(run);
     let found = warnings::find(run);
     run.warnings.retain(|known| !known.code.is_some_and(WarningCode::is_derived));
     run.warnings.splice(0..0, found);

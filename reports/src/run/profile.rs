@@ -1,6 +1,6 @@
 //! The profile of a run, as far as a report needs it: its phases, its workload and the table `[consumer]`.
 
-use queuebench_model::{AUTO, Phase};
+use queuebench_model::{AUTO, Phase, spelling};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -31,6 +31,8 @@ pub(crate) struct PlannedPhase {
     length: Option<jiff::SignedDuration>,
     consumes: bool,
     rate_varies: bool,
+    /// The highest rate that it names. `None` for a closed phase and a trace.
+    pub(crate) peak_per_s: Option<f64>,
     pub(crate) operation: Option<String>,
     pub(crate) as_written: Value,
 }
@@ -103,6 +105,23 @@ fn read<T: DeserializeOwned>(key: &str, value: &Value, unreadable: &mut Vec<Stri
     })
 }
 
+/// The highest rate in a constant one like `2.5k/s`, or in a ramp, a spike or steps.
+fn peak_per_s(rate: &Value) -> Option<f64> {
+    match rate {
+        Value::String(text) => {
+            let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+            let (messages, seconds) = spelling::rate(unit)?;
+            Some(number.parse::<f64>().ok()? * messages / seconds)
+        }
+        Value::Array(steps) => steps.iter().filter_map(peak_per_s).reduce(f64::max),
+        Value::Object(shape) => ["from", "to", "steps", "base", "peak"]
+            .into_iter()
+            .filter_map(|key| peak_per_s(shape.get(key)?))
+            .reduce(f64::max),
+        _ => None,
+    }
+}
+
 impl From<Value> for Profile {
     fn from(profile: Value) -> Self {
         let mut unreadable = Vec::new();
@@ -113,6 +132,7 @@ impl From<Value> for Profile {
             length: phase["duration"].as_str().and_then(|text| text.parse().ok()),
             consumes: phase["consumers"].as_str().is_none_or(|state| state == "running"),
             rate_varies: phase["rate"].is_object() || phase["rate"].is_array(),
+            peak_per_s: peak_per_s(&phase["rate"]),
             operation: phase["operation"].as_str().map(str::to_owned),
             as_written: phase.clone(),
         };
@@ -150,6 +170,13 @@ impl Run {
     /// Whether the profile lets consumers run in a phase.
     pub(crate) fn consumes_in(&self, phase: &str) -> bool {
         self.planned(phase).is_none_or(|planned| planned.consumes)
+    }
+
+    /// The constant rate that was asked for. Random arrivals come to a slightly different one in each trial.
+    pub(crate) fn asked_per_s(&self, phase: &str) -> Option<f64> {
+        let offered_per_s =
+            self.phases_named(phase).next()?.offered_per_s.filter(|_| !self.rate_varies(phase))?;
+        Some(self.planned(phase).and_then(|planned| planned.peak_per_s).unwrap_or(offered_per_s))
     }
 
     /// Whether the phase has a ramp, steps, a spike or a trace, which a mean rate describes poorly.

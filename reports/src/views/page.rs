@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 use queuebench_outputs::{
-    chart::{Table, Width},
+    chart::{Chart, Table, Width},
     render::standalone,
     summary::{Note, Summary},
 };
@@ -44,6 +44,8 @@ pub(crate) struct Page {
     interval_note: String,
     notes: Vec<Notes>,
     sections: Vec<Section>,
+    #[serde(skip)]
+    files_only: Vec<Chart>,
     gates: Vec<tables::GateRow>,
     pairs: tables::Pairs,
     ledger: tables::Ledger,
@@ -83,7 +85,7 @@ impl Page {
     ) -> Self {
         let palette = Palette::of([run]);
         let mut summary = summary::of_run(run);
-        let (first, sections) = sections::all(run, histograms, &palette);
+        let sections::Charts { first, sections, files_only } = sections::all(run, histograms, &palette);
         // The page has these sentences beside their tables and charts.
         let mut placed: Vec<String> = summary.changes.iter().map(ToString::to_string).collect();
         placed.extend(run.objective().into_iter().flat_map(|objective| objective.explanations(run)));
@@ -105,6 +107,7 @@ impl Page {
             notes: notes(&summary.notes),
             summary,
             sections,
+            files_only,
             gates: tables::gates(run),
             pairs: tables::pairs(run, &palette),
             ledger: tables::ledger(run, &palette),
@@ -126,7 +129,7 @@ impl Page {
     /// The charts of the run itself as SVG files: name and content.
     pub(crate) fn chart_files(&self) -> Vec<(String, String)> {
         let charts = || self.first.iter().chain(&self.sections).flat_map(|section| &section.charts);
-        let mut files: Vec<_> = charts().flat_map(standalone).collect();
+        let mut files: Vec<_> = charts().chain(&self.files_only).flat_map(standalone).collect();
         // Scripts find the leading chart under one name, whatever the run was asked.
         if let Some(lead) = charts().find(|chart| chart.widths == Width::BOTH) {
             let renamed = |(name, svg): (String, _)| (name.replacen(&lead.id, "chart-overview", 1), svg);

@@ -1,7 +1,7 @@
 //! The page of several runs side by side, each later run compared with the first.
 
 use queuebench_model::{Interval, Metric};
-use queuebench_outputs::chart::{Chart, Curve, Dot, Dots, Plot, Width};
+use queuebench_outputs::chart::{Chart, Curve, Dot, Dots, Ink, LoadCurve, Plot, Width};
 use serde::Serialize;
 
 use super::{
@@ -10,15 +10,17 @@ use super::{
     tables,
 };
 use crate::{
-    conclusion::{Concluded, RunComparison},
+    conclusion::{Concluded, MainChange, RunComparison},
     histograms::{Histograms, Kind},
     record::ComparisonVerdict,
+    run::Counted,
     text::{Figure, Scale, and, count, distinct, ratio},
     views::{
         chart::{Section, estimate, section, tick_of},
+        curve,
         palette::Palette,
     },
-    words::summary_table::State,
+    words::{answer::short_noun, summary_table::State},
 };
 use differences::{differences, unmatched};
 
@@ -29,6 +31,9 @@ const LETTERS: [&str; 4] = ["A", "B", "C", "D"];
 /// Opacity of the first run's curves; that of the last is 1.
 const PALEST: f64 = 0.45;
 
+const DIRECTIONS: [(ComparisonVerdict, &str); 2] =
+    [(ComparisonVerdict::Worse, "worse"), (ComparisonVerdict::Better, "better")];
+
 /// The most runs that a page holds.
 pub const RUNS_MAX: usize = LETTERS.len();
 
@@ -37,6 +42,10 @@ pub const RUNS_MAX: usize = LETTERS.len();
 pub(crate) struct Page {
     title: String,
     headline: String,
+    /// The curves of all runs in one chart.
+    curves: Option<Section>,
+    /// p95 and throughput: one for each later run.
+    main_tables: Vec<PhaseTable>,
     runs: Vec<RunHead>,
     differences: Vec<Vec<String>>,
     unmatched: Vec<String>,
@@ -66,7 +75,7 @@ struct PhaseTable {
 struct Row {
     subject: String,
     place: u8,
-    metric: &'static str,
+    metric: String,
     unit: &'static str,
     first: Figure,
     second: Figure,
@@ -111,10 +120,26 @@ impl Page {
             }
         }
         let ids: Vec<&str> = runs.iter().map(|one| one.run.id.as_str()).collect();
-        let headlines: Vec<String> = compared.iter().map(|(letter, found)| headline(letter, found)).collect();
+        let mut headlines = Vec::new();
+        let mut main_tables = Vec::new();
+        for (later, (letter, found)) in runs.iter().skip(1).zip(&compared) {
+            let changes = runs[0].run.main_changes(later.run);
+            let counted = later.run.counted;
+            headlines.push(headline(letter, &changes, found, counted));
+            let named = |change: &MainChange| Row {
+                metric: figure_name(change, counted),
+                ..row(&change.comparison, &palette)
+            };
+            if !changes.is_empty() {
+                let phase = format!("p95 and throughput, {letter} against A");
+                main_tables.push(PhaseTable { phase, letter, rows: changes.iter().map(named).collect() });
+            }
+        }
         Self {
             title: format!("{} · queuebench", and(&ids)),
             headline: headlines.join(" "),
+            curves: curves(&runs, &palette),
+            main_tables,
             runs: runs
                 .iter()
                 .map(|LabelledRun { letter, run, .. }| RunHead {
@@ -134,8 +159,52 @@ impl Page {
     }
 }
 
-/// What changed from the first run to a later one, in one sentence per direction.
-fn headline(letter: &str, compared: &[RunComparison]) -> String {
+/// Like `p95 at 500/s`.
+fn figure_name(change: &MainChange, counted: Counted) -> String {
+    format!("{} {}", short_noun(change.comparison.metric, counted), change.load.replace(" messages/s", "/s"))
+}
+
+/// What became of p95 and throughput in a later run. The other figures get words only if those two did not change.
+fn headline(letter: &str, changes: &[MainChange], all: &[RunComparison], counted: Counted) -> String {
+    let mut sentences = Vec::new();
+    for (verdict, word) in DIRECTIONS {
+        let name = |change: &MainChange| {
+            let RunComparison { subject, ratio, .. } = &change.comparison;
+            format!("the {} of {subject} ({})", figure_name(change, counted), ratio::against(*ratio))
+        };
+        let names: Vec<String> =
+            changes.iter().filter(|change| change.comparison.verdict == verdict).map(name).collect();
+        sentences.extend(changed_in(letter, word, &names));
+    }
+    if !sentences.is_empty() {
+        return sentences.join(" ");
+    }
+    let is_judged = changes.iter().any(|change| change.comparison.verdict == ComparisonVerdict::Same);
+    let has_other_changes =
+        all.iter().any(|other| DIRECTIONS.iter().any(|(verdict, _)| other.verdict == *verdict));
+    match (is_judged, has_other_changes) {
+        (true, true) => format!(
+            "From A to {letter}, neither p95 nor throughput clearly changed. {}",
+            other_changes(letter, all)
+        ),
+        (true, false) => format!("No difference between A and {letter} could be shown."),
+        (false, _) => other_changes(letter, all),
+    }
+}
+
+/// Like `B is worse in a, b and c, and in 2 more below.` `None` without names.
+fn changed_in(letter: &str, word: &str, names: &[String]) -> Option<String> {
+    let found = distinct(names);
+    let (shown, rest) = found.split_at(found.len().min(3));
+    let more = match rest.len() {
+        0 => String::new(),
+        more => format!(", and in {more} more below"),
+    };
+    (!found.is_empty()).then(|| format!("{letter} is {word} in {}{more}.", and(shown)))
+}
+
+/// What changed among all figures, in one sentence per direction.
+fn other_changes(letter: &str, compared: &[RunComparison]) -> String {
     if compared.is_empty() {
         return format!("A and {letter} have no subject and phase in common.");
     }
@@ -155,19 +224,8 @@ fn headline(letter: &str, compared: &[RunComparison]) -> String {
         };
         main.into_iter().chain(others).map(name).collect()
     };
-    let sentences = [(ComparisonVerdict::Worse, "worse"), (ComparisonVerdict::Better, "better")]
-        .into_iter()
-        .filter_map(|(verdict, word)| {
-            let names = of(verdict);
-            let found = distinct(&names);
-            let (shown, rest) = found.split_at(found.len().min(3));
-            let more = match rest.len() {
-                0 => String::new(),
-                more => format!(" ({more} more below)"),
-            };
-            (!found.is_empty()).then(|| format!("{letter} is {word} in {}{more}.", and(shown)))
-        })
-        .collect::<Vec<_>>();
+    let sentences: Vec<String> =
+        DIRECTIONS.into_iter().filter_map(|(verdict, word)| changed_in(letter, word, &of(verdict))).collect();
     if sentences.is_empty() {
         format!("No difference between A and {letter} could be shown.")
     } else {
@@ -181,7 +239,7 @@ fn row(comparison: &RunComparison, palette: &Palette) -> Row {
     Row {
         subject: comparison.subject.clone(),
         place: palette.place(&comparison.subject),
-        metric: comparison.metric.title(),
+        metric: comparison.metric.title().to_owned(),
         unit: scale.word,
         first: scale.figure(&comparison.first),
         second: scale.figure(&comparison.second),
@@ -189,6 +247,36 @@ fn row(comparison: &RunComparison, palette: &Palette) -> Row {
         interval: comparison.ci95.map(ratio::between),
         state: tables::comparison_state(comparison.verdict, comparison.ci95),
     }
+}
+
+/// `None` if no run has a curve.
+fn curves(runs: &[LabelledRun<'_>], palette: &Palette) -> Option<Section> {
+    let mut joined: Option<Chart> = None;
+    for LabelledRun { letter, run, .. } in runs.iter().rev() {
+        let Some(curves) = run.curves() else { continue };
+        let mut chart = curve::chart("chart-curve", curve::TITLE, curves, palette).with_caption("");
+        let Plot::LoadCurve(LoadCurve { lines, .. }) = &mut chart.plot else { continue };
+        for line in lines.iter_mut() {
+            if joined.is_some() {
+                line.ink = Ink::Earlier(palette.place(&line.name));
+            }
+            line.name = format!("{} {letter}", line.name);
+            for heading in line.points.iter_mut().filter_map(|point| point.hint.first_mut()) {
+                *heading = format!("{letter}: {heading}");
+            }
+        }
+        for row in &mut chart.table.rows {
+            row[0] = format!("{} {letter}", row[0]);
+        }
+        if let Some(Chart { plot: Plot::LoadCurve(later), table, .. }) = &mut joined {
+            later.lines.splice(0..0, lines.drain(..));
+            table.rows.splice(0..0, chart.table.rows);
+        } else {
+            joined = Some(chart);
+        }
+    }
+    let text = "Earlier runs are pale. Further right and lower is better.";
+    section("curve", curve::TITLE, text, "one", Vec::from_iter(joined))
 }
 
 fn sections(

@@ -30,33 +30,54 @@ mod first_screen;
 mod latency;
 mod over_time;
 mod rate;
+mod replay;
 mod scaling;
 mod violation;
 
 pub(super) use latency::{percentile_points, rarest};
 
-/// The charts of the first screen, and the other sections.
-pub(super) fn all(
-    run: &Concluded,
-    histograms: &Histograms,
-    palette: &Palette,
-) -> (Option<Section>, Vec<Section>) {
+/// All charts of a run.
+pub(super) struct Charts {
+    /// Those of the first screen.
+    pub(super) first: Option<Section>,
+    pub(super) sections: Vec<Section>,
+    /// Those that the page does not show. A release wrote them as files, so a script may copy them.
+    pub(super) files_only: Vec<Chart>,
+}
+
+pub(super) fn all(run: &Concluded, histograms: &Histograms, palette: &Palette) -> Charts {
     let sections = Sections { run, histograms, palette, groups: run.groups() };
     let mut drawn: Vec<Section> = Vec::new();
     drawn.extend(sections.violation());
     drawn.extend(sections.capacity());
-    drawn.extend(sections.events());
+    let mut files_only = Vec::new();
+    match sections.replay() {
+        Some(timeline) => {
+            drawn.push(timeline);
+            files_only.extend(
+                sections
+                    .events()
+                    .or_else(|| sections.comparison())
+                    .into_iter()
+                    .flat_map(|section| section.charts),
+            );
+        }
+        None => drawn.extend(sections.events()),
+    }
     drawn.extend(sections.curve());
     drawn.extend(sections.drift());
     drawn.extend(sections.end_to_end());
     drawn.extend(sections.response());
-    drawn.extend(sections.throughput());
+    drawn.extend(sections.throughput(&mut files_only));
     drawn.extend(sections.failovers());
     drawn.extend(sections.scaling());
     drawn.extend(sections.over_time());
     drawn.extend(sections.by_percentile());
     drawn.extend(sections.parts());
-    if run.capacity.is_none() && run.curves().is_none() {
+    if run.curves().is_some() {
+        let replaced = [sections.comparison(), sections.by_rate()];
+        files_only.extend(replaced.into_iter().flatten().flat_map(|section| section.charts));
+    } else if run.capacity.is_none() {
         drawn.extend(sections.by_rate());
     }
     drawn.extend(sections.cost());
@@ -68,7 +89,7 @@ pub(super) fn all(
     {
         section.text += &sections.promise_note();
     }
-    (sections.first_screen(&mut drawn), drawn)
+    Charts { first: sections.first_screen(&mut drawn), sections: drawn, files_only }
 }
 
 /// The charts of a search or of events, for a run within a run. They need no histograms.
@@ -140,8 +161,12 @@ impl Sections<'_> {
         let mut cells = Vec::new();
         for subject in subjects {
             let interval = subject.figure(phase, metric);
-            let text =
-                interval.map_or_else(|| "not measured".to_owned(), |interval| scale.labelled(&interval));
+            let is_capped = metric.unit() == Unit::PerSecond && self.run.is_rate_capped(subject, phase);
+            let bound = if is_capped { "at least " } else { "" };
+            let text = interval.map_or_else(
+                || "not measured".to_owned(),
+                |interval| format!("{bound}{}", scale.labelled(&interval)),
+            );
             let bounds = or_dash(interval.and_then(|interval| scale.figure(&interval).interval));
             let trials = interval.map_or(0, |interval| interval.trials).to_string();
             cells.push(vec![subject.name.clone(), text.clone(), bounds, trials]);
@@ -235,7 +260,8 @@ impl Sections<'_> {
         )
     }
 
-    fn throughput(&self) -> Option<Section> {
+    /// Puts a chart that looks like the one beside it into `files_only`.
+    fn throughput(&self, files_only: &mut Vec<Chart>) -> Option<Section> {
         let measured = self.run.measured_phases();
         let saturated: Vec<String> = measured
             .iter()
@@ -271,13 +297,14 @@ impl Sections<'_> {
             let is_shown = |metric: Metric| {
                 metric == self.run.rate_metric(phase) || acknowledged_rate_differs(self.run, phase)
             };
-            for (metric, word) in metrics.into_iter().filter(|(metric, _)| is_shown(*metric)) {
+            for (metric, word) in metrics {
                 let id = format!(
                     "chart-throughput-{index}-{}",
                     if metric == Metric::Received { metric.title() } else { word }
                 );
                 let caption = format!("{caption}, {word}");
-                charts.extend(self.dots(&id, &caption, phase, metric, Some(axis.clone())));
+                let place = if is_shown(metric) { &mut charts } else { &mut *files_only };
+                place.extend(self.dots(&id, &caption, phase, metric, Some(axis.clone())));
             }
         }
         // Put the acknowledged and received charts of a phase side by side.
@@ -288,13 +315,14 @@ impl Sections<'_> {
     fn phase_caption(&self, phase: &str) -> String {
         if self.run.counted == Counted::Operations {
             let first = self.run.phases_named(phase).next();
-            let load = first.and_then(|first| match (first.model, first.offered_per_s, first.in_flight) {
-                (Model::Open, Some(offered), _) => Some(format!("{}/s", text::rate(offered))),
-                (Model::Closed, _, Some(clients)) => {
-                    Some(plural(usize::try_from(clients).unwrap_or(usize::MAX), "client"))
-                }
-                _ => None,
-            });
+            let load =
+                first.and_then(|first| match (first.model, self.run.asked_per_s(phase), first.in_flight) {
+                    (Model::Open, Some(offered), _) => Some(format!("{}/s", text::rate(offered))),
+                    (Model::Closed, _, Some(clients)) => {
+                        Some(plural(usize::try_from(clients).unwrap_or(usize::MAX), "client"))
+                    }
+                    _ => None,
+                });
             return load.map_or_else(|| phase.to_owned(), |load| format!("{phase}: {load}"));
         }
         let load = self.run.load_of(phase);

@@ -1,20 +1,19 @@
 //! The tables of the page, from the answer to every trial.
 
 use queuebench_model::{Metric, Unit};
-use queuebench_outputs::axis::rate_tick;
 use serde::Serialize;
 
 use crate::{
     conclusion::{Concluded, Judgement, Objective, Subject},
-    run::{Counted, provisioner},
+    run::provisioner,
     text::{Figure, capitalized},
     views::palette::Palette,
     words::{
         answer::slo_words,
-        columns::{CapacityCell, Column, CurveCell, CurveColumn},
+        columns::{CapacityCell, Column, CurveCell, CurveColumn, behind_note, phase_heading},
         hold,
         key_settings::{key_settings, many_changed_defaults},
-        load::{column_scale, is_leading, megabytes_per_s, rate_unit},
+        load::{brief_load, column_scale, is_leading, megabytes_per_s, rate_unit},
         summary_table::{State, delivery},
         title::description,
         variants::label,
@@ -175,7 +174,10 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                 figure: interval.map(|interval| column_scale(run, phase, *metric).figure(&interval)),
                 href: row_id(run, subject, phase),
                 aside: rate.and_then(|rate| megabytes_per_s(run, Some(phase), rate.median)),
-                flag: flag(run, subject, phase, *metric).map(str::to_owned),
+                flag: behind_note(run, subject, phase, *metric)
+                    .filter(|_| subject.unsent_share(phase).is_none())
+                    .map(|note| format!("△ {note}"))
+                    .or_else(|| flag(run, subject, phase, *metric).map(str::to_owned)),
             }
         }
         Column::Held(metric, phase) => {
@@ -187,6 +189,11 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                 flag: drift.flatten().map(str::to_owned),
             }
         }
+        Column::Backlog(column) => Cell {
+            figure: column.cell(run, subject).map(plain),
+            href: "replay".to_owned(),
+            ..Cell::default()
+        },
         Column::Program(column) => {
             Cell { figure: column.cell(subject).map(plain), href: of_trial(), ..Cell::default() }
         }
@@ -218,6 +225,12 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
             let unit = column_scale(run, phase, *metric).word.replace("/s", "per s");
             Heading { unit: format!("{unit}, {held}"), brief: format!("{}, {held}", beside.brief), ..beside }
         }
+        Column::Backlog(column) => Heading {
+            title: capitalized(column.heading()),
+            unit: String::new(),
+            brief: column.heading().to_owned(),
+            leads: false,
+        },
         Column::Program(column) => Heading {
             title: capitalized(column.title),
             unit: column.detail.to_owned(),
@@ -254,6 +267,10 @@ fn heading_of_figure(run: &Concluded, metric: Metric, phase: &str) -> Heading {
         Metric::RssPeak => format!("{word} at peak"),
         _ => format!("{word} {load}"),
     };
+    if let Some(title) = phase_heading(run, phase, metric) {
+        let unit = if run.rate_varies(phase) { word.to_owned() } else { unit };
+        return Heading { brief: format!("{title}, {unit}"), title, unit, leads: true };
+    }
     let (events, usual) = run.ranking_metrics();
     let leads = run.capacity.is_none() && events.iter().chain(&usual).any(|(ranked, _)| *ranked == metric);
     Heading {
@@ -268,16 +285,7 @@ fn short_load(run: &Concluded, phase: &str) -> String {
     if run.capacity.is_some() {
         return "at that rate".to_owned();
     }
-    let offered = run.phases_named(phase).find_map(|phase| phase.offered_per_s);
-    match offered.filter(|_| run.counted == Counted::Messages && !run.rate_varies(phase)) {
-        Some(offered) => format!("at {}", rate_tick(to_four_digits(offered))),
-        None => run.load_of(phase),
-    }
-}
-
-/// The offered rate of a phase that was extended is no round number.
-fn to_four_digits(value: f64) -> f64 {
-    format!("{value:.3e}").parse().unwrap_or(value)
+    brief_load(run, phase)
 }
 
 /// A warning label for a figure. Of the figures of one phase, only the leading ones carry it.

@@ -1,7 +1,7 @@
 //! Summarizes a run's comparisons in plain sentences.
 //!
 //! The headline depends on the load: recovery after a fault, drain time after a backlog, the limit after a capacity
-//! search, the ranges of a curve, otherwise what consumers get. It states a difference only if the interval's verdict
+//! search, the ranges of a curve, who keeps up with a replay, otherwise what consumers get. It states a difference only if the interval's verdict
 //! supports it. Every subject appears, with its figure or the reason why it has none. The gravest findings come first: a
 //! fast queue that loses messages has not won.
 
@@ -29,6 +29,7 @@ mod faults;
 mod phrases;
 mod program;
 mod ranking;
+mod replay;
 mod stages;
 
 pub(crate) use capacity::slo_words;
@@ -192,10 +193,19 @@ fn of_trials(run: &Concluded) -> Sentences {
                 .filter(|_| run.subjects.len() > 1 && !has_curve),
         );
     }
+    let carried = replay::line(run);
+    let has_carried = carried.is_some();
+    match carried {
+        Some(line) if is_broken || is_rehearsal => all.findings.push(line.to_string()),
+        Some(line) => all.comparisons.insert(0, line),
+        None => {}
+    }
     all.findings.extend(run.subjects.iter().filter_map(failover::sentence));
     all.findings.extend(clients::sentences(run));
     all.findings.extend(caveats::sentences(run));
-    all.findings.extend(run.measured_phases().iter().filter_map(|phase| fell_behind(run, phase)));
+    if !has_carried {
+        all.findings.extend(run.measured_phases().iter().filter_map(|phase| fell_behind(run, phase)));
+    }
     all.findings.extend(run.headline_phase().and_then(|phase| refused(run, &phase)));
     all.findings.extend(run.scalings().iter().map(Scaling::words));
     all

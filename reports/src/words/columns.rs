@@ -13,22 +13,28 @@ use crate::{
 mod capacity;
 mod curve;
 mod program;
+mod replay;
 
 pub(crate) use capacity::CapacityCell;
 pub(crate) use curve::{CurveCell, CurveColumn};
 pub(crate) use program::ProgramColumn;
+pub(crate) use replay::{BacklogColumn, behind_note, phase_heading};
 
 /// The columns of the answer: what a user gets, with the acknowledgement beside it, then CPU and memory.
 pub(crate) fn answer_columns(run: &Concluded) -> Vec<PhaseMetric> {
     let (mut columns, _) = run.ranking_metrics();
-    if let Some(phase) = run.latency_phase() {
+    if let Some(replay) = run.replay.as_ref().filter(|replay| replay.shown.len() > 1) {
+        columns.extend(replay.shown.iter().map(|phase| (run.latency_metric(phase), phase.clone())));
+    } else if let Some(phase) = run.latency_phase() {
         let metrics: &[Metric] = match run.latency_metric(&phase) {
             Metric::EndToEndP95 => &[Metric::EndToEndP95, Metric::EndToEndP99, Metric::ResponseP95],
             _ => &[Metric::ResponseP95, Metric::ResponseP99],
         };
         columns.extend(metrics.iter().map(|metric| (*metric, phase.clone())));
     }
-    if let Some(phase) = run.throughput_phase().or_else(|| run.headline_phase()) {
+    if let Some(phase) =
+        run.throughput_phase().or_else(|| run.headline_phase()).filter(|_| run.replay.is_none())
+    {
         columns.push((run.rate_metric(&phase), phase.clone()));
         if acknowledged_rate_differs(run, &phase) {
             columns.push((Metric::Throughput, phase));
@@ -59,6 +65,7 @@ pub(crate) enum Column {
     Held(Metric, String),
     Program(&'static ProgramColumn),
     Curve(CurveColumn),
+    Backlog(BacklogColumn),
 }
 
 impl Column {
@@ -90,6 +97,10 @@ impl Column {
                 columns.push(Self::Held(metric, phase));
             }
         }
+        let is_cost = |column: &Self| matches!(column, Self::Figure(metric, _) if metric.is_cost());
+        let before_costs = columns.iter().position(is_cost).unwrap_or(columns.len());
+        columns
+            .splice(before_costs..before_costs, BacklogColumn::all(run).iter().copied().map(Self::Backlog));
         columns.extend(ProgramColumn::of(run).iter().map(Self::Program));
         columns
     }

@@ -243,7 +243,7 @@ impl Located<'_> {
         let number = count(finding.count.unwrap_or(0));
         let share = format!("{number} of {}", count(finding.out_of.unwrap_or(0)));
         let place = format!("{}{at}", stages(finding));
-        let loss = format!("{name} lost {share} acknowledged {things}{place}");
+        let loss = format!("{name} lost {}{place}", lost_messages(finding));
         let broke = format!("broke its {}", finding.counted.promise());
         match finding.kind {
             FindingKind::PromiseBroken if finding.count.is_none() => format!("{name} {broke}{at}"),
@@ -379,6 +379,24 @@ impl Located<'_> {
         };
         Some(format!("{value} for {}{phase}{}{limit}", result.subject, self.at))
     }
+}
+
+/// Like `5 of 400 acknowledged messages`. The user did not send those of a witness queue, so they are told apart.
+fn lost_messages(finding: &Finding) -> String {
+    let lost = finding.count.unwrap_or(0);
+    let acknowledged = finding.out_of.unwrap_or(0);
+    let things = finding.counted.many();
+    let Some(witness) = finding.in_witness else {
+        return format!("{} of {} acknowledged {things}", count(lost), count(acknowledged));
+    };
+    let some = |number: u64| if number == 0 { "none".to_owned() } else { count(number) };
+    format!(
+        "{} of the load's {} {things} and {} of the {} that waited in a witness queue",
+        some(lost.saturating_sub(witness.count)),
+        count(acknowledged.saturating_sub(witness.out_of)),
+        some(witness.count),
+        count(witness.out_of)
+    )
 }
 
 /// Like ` in the hold`, or ` (5 in the rounds, 37 in the hold)`. The rounds alone need no words.

@@ -81,6 +81,9 @@ pub(crate) fn burst_note(run: &Concluded) -> Option<String> {
         };
         return run.subjects.iter().all(|subject| subject.holds.is_empty()).then_some(note);
     }
+    if run.replay.is_some() && held(run).is_none() {
+        return None;
+    }
     if run.compared != "queues" || run.capacity.is_some() || has_events || run.objective().is_some() {
         return None;
     }

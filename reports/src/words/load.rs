@@ -9,15 +9,21 @@ use crate::{
 };
 
 /// The unit of a metric in every table, so that a figure is rounded the same everywhere. p95 and p99 share one unit,
-/// because readers compare them.
+/// and so do the phases of a replay, because readers compare them.
 pub(crate) fn column_scale(run: &Concluded, phase: &str, metric: Metric) -> Scale {
     let tail = [Metric::ResponseP95, Metric::ResponseP99, Metric::EndToEndP95, Metric::EndToEndP99];
     let metrics = if tail.contains(&metric) { &tail[..] } else { &[metric] };
-    let figures = run
-        .subjects
-        .iter()
-        .flat_map(|subject| metrics.iter().filter_map(|metric| subject.figure(phase, *metric)));
-    Scale::of(metric.unit(), figures.map(|interval| interval.median))
+    let mut phases = vec![phase];
+    if let Some(replay) = run.replay.as_ref().filter(|_| tail.contains(&metric)) {
+        phases.extend(replay.shown.iter().map(String::as_str));
+    }
+    let mut medians = Vec::new();
+    for subject in &run.subjects {
+        for phase in &phases {
+            medians.extend(metrics.iter().filter_map(|metric| subject.median(phase, *metric)));
+        }
+    }
+    Scale::of(metric.unit(), medians)
 }
 
 /// Whether a metric is the latency or the rate that a user gets in a phase.

@@ -10,7 +10,7 @@ use super::{
     hold,
     key_settings::many_changed_defaults,
     summary_table,
-    title::title,
+    title::{description_with_promise, title},
 };
 use crate::{
     conclusion::{Caveat, Concluded, FindingKind, LogQuote, Subject, is_routine, place},
@@ -38,6 +38,12 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
         )),
         tables: super::fault_cost::lead(run, summary_table::of(run)),
         burst_note: hold::burst_note(run),
+        subjects: run
+            .groups()
+            .into_iter()
+            .flat_map(|group| group.subjects)
+            .filter_map(|subject| Some((subject.name.clone(), description_with_promise(run, subject)?)))
+            .collect(),
         findings: said.findings.clone(),
         changes: said.changes.clone(),
         settings: settings(run, many_changed_defaults),

@@ -11,11 +11,13 @@ use crate::{
     run::{Counted, provisioner},
     text::{count, or_dash, with_unit},
     words::{
-        columns::{CapacityCell, Column, CurveColumn},
+        columns::{CapacityCell, Column, CurveColumn, behind_note, phase_heading},
         hold,
         load::{brief_load, column_scale, is_leading},
     },
 };
+
+const IN_WITNESS: &str = "lost in the witness queue, as allowed";
 
 pub(crate) fn of(run: &Concluded) -> SummaryTable {
     with(run, &|_| true)
@@ -38,8 +40,12 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
     let is_secondary = |at: &usize| match &columns[at - 1] {
         Column::Figure(Metric::Recovery | Metric::DrainTime | Metric::RssPeak, _) => false,
         Column::Figure(metric, phase) => !is_leading(run, phase, *metric),
+        // Under a fault, the time to recover says more.
+        Column::Backlog(_) => !run.ranking_metrics().0.is_empty(),
         _ => false,
     };
+    // The lines of the answer name the promises where they differ, so that column is secondary too.
+    let promise = (!run.has_functions()).then_some(columns.len() + 1);
     let row = |subject: &Subject| {
         let how = with_unit(provisioner(subject.provisioner), &subject.version);
         let is_of_test = subject.is_function() || subject.is_own_store();
@@ -54,7 +60,7 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
     SummaryTable {
         right_aligned: (0..head.len()).map(|at| (1..=columns.len()).contains(&at)).collect(),
         head,
-        secondary: (1..=columns.len()).filter(is_secondary).collect(),
+        secondary: promise.into_iter().chain((1..=columns.len()).filter(is_secondary)).collect(),
         rows: run.groups().into_iter().flat_map(|group| group.subjects).map(row).collect(),
         // A capacity keeps its smaller text, which may say "at least".
         intervals_from: 1 + usize::from(run.capacity.is_some()),
@@ -66,12 +72,16 @@ fn heading(run: &Concluded, column: &Column) -> String {
     match column {
         Column::Capacity => format!("highest {}/s", run.counted.many()),
         Column::Figure(metric @ (Metric::CpuPerMessage | Metric::RssPeak), phase) => short(*metric, phase),
+        Column::Figure(metric, phase) if phase_heading(run, phase, *metric).is_some() => {
+            format!("p95 {} in {phase}", column_scale(run, phase, *metric).word)
+        }
         Column::Figure(metric, phase) => format!("{} {}", short(*metric, phase), brief_load(run, phase)),
         Column::Held(metric, phase) => {
             format!("{} {}", short(*metric, phase), hold::held(run).unwrap_or_default())
         }
         Column::Program(column) => column.heading(),
         Column::Curve(column) => column.heading(run),
+        Column::Backlog(column) => column.heading().to_owned(),
     }
 }
 
@@ -84,12 +94,15 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
         Column::Figure(metric, phase) => subject.figure(phase, *metric).map(|interval| {
             let figure = column_scale(run, phase, *metric).figure(&interval);
             let note = subject.memory_note().filter(|_| *metric == Metric::RssPeak).map(str::to_owned);
+            let note =
+                note.or_else(|| behind_note(run, subject, phase, *metric).map(|_| "fell behind".to_owned()));
             let is_capped = metric.unit() == Unit::PerSecond && subject.is_limited(phase);
             (format!("{}{}", if is_capped { "≥" } else { "" }, figure.value), note.or(figure.interval))
         }),
         Column::Held(metric, phase) => {
             hold::cell(run, subject, phase, *metric).map(|(value, drift)| (value, drift.map(str::to_owned)))
         }
+        Column::Backlog(column) => column.cell(run, subject).map(|value| (value, None)),
         Column::Program(column) => column.cell(subject).map(|value| (value, None)),
         Column::Curve(column) => column.cell(run, subject).map(|cell| match column {
             // That some trials fell behind matters more than the rate in MB/s.
@@ -126,11 +139,19 @@ pub(crate) fn delivery(run: &Concluded, subject: &Subject) -> State {
         DeliveryState::Missing => {
             let kinds = [
                 (FindingKind::AllowedLoss, "lost, as allowed"),
-                (FindingKind::AllowedWitnessLoss, "lost in the witness queue, as allowed"),
+                (FindingKind::AllowedWitnessLoss, IN_WITNESS),
                 (FindingKind::Undelivered, "not yet received"),
             ];
             let part = |(kind, words): (FindingKind, &str)| {
-                Some(format!("{} {words}", count(run.finding(subject, kind)?.count()?)))
+                let finding = run.finding(subject, kind)?;
+                let all = finding.count()?;
+                Some(match finding.in_witness.map_or(0, |witness| witness.count.min(all)) {
+                    0 => format!("{} {words}", count(all)),
+                    unread if unread == all => format!("{} {IN_WITNESS}", count(all)),
+                    unread => {
+                        format!("{} lost of the load; {} {IN_WITNESS}", count(all - unread), count(unread))
+                    }
+                })
             };
             State::plain("△", kinds.into_iter().filter_map(part).collect::<Vec<_>>().join("; "))
         }

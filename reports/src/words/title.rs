@@ -45,9 +45,11 @@ pub(crate) fn title(run: &Concluded) -> String {
     format!("{who} {what}")
 }
 
-/// What a subject is, and what in this run explains its figures. Empty if the record says neither.
+/// What a subject is, and what in this run explains its figures. Empty if the record says neither. Backticks enclose a
+/// name or a setting.
 pub(crate) fn description(run: &Concluded, subject: &Subject) -> String {
     let mut sentences = Vec::from_iter(subject.setup.description.clone());
+    sentences.extend(super::client::sentence(run, subject));
     let curve =
         run.curves().and_then(|curves| curves.subject(&subject.name)).filter(|_| !subject.is_embedded());
     if let Some(from_per_s) = curve.and_then(|found| found.curve.fills_machine_from_per_s()) {
@@ -57,4 +59,18 @@ pub(crate) fn description(run: &Concluded, subject: &Subject) -> String {
         sentences.push("It was not warm yet, and may get faster.".to_owned());
     }
     sentences.join(" ")
+}
+
+/// The same, and what its acknowledgements mean, for an output whose table has no groups. `None` for a function.
+pub(super) fn description_with_promise(run: &Concluded, subject: &Subject) -> Option<String> {
+    if subject.is_function() {
+        return None;
+    }
+    let fsync = subject.promise.fsync().map(|words| format!("; {words}")).unwrap_or_default();
+    let text = format!(
+        "{} Its acknowledgements survive {}{fsync}.",
+        description(run, subject),
+        subject.promise.class_survives()
+    );
+    Some(text.trim_start().to_owned())
 }

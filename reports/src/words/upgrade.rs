@@ -134,7 +134,7 @@ mod tests {
         }
         let page = crate::render::html(&run, &crate::histograms::Histograms::default()).unwrap();
         assert!(page.contains("steps</b>; response p95"));
-        assert!(page.contains("at 10k") && !page.contains("at 10.000"));
+        assert!(page.contains("ms at 10,000&#x2f;s") && !page.contains("at 10.000"));
     }
 
     #[test]

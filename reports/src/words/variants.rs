@@ -75,7 +75,7 @@ fn value_in_effect<'s>(subject: &'s Subject, key: &str) -> Option<&'s str> {
 }
 
 /// What was chosen for a subject's server and client.
-fn choices(subject: &Subject) -> IndexMap<String, String> {
+pub(crate) fn choices(subject: &Subject) -> IndexMap<String, String> {
     let asked = subject.deployment.clone();
     let mut all: IndexMap<_, _> = asked.server_settings.into_iter().collect();
     let of_server = [

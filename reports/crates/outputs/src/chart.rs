@@ -102,6 +102,8 @@ impl Width {
 pub enum Ink {
     /// The subject with this palette index.
     Subject(u8),
+    /// The same subject in an earlier run. Its lines and points are pale.
+    Earlier(u8),
     /// Grid lines.
     Grid,
     /// Tick labels and notes.
@@ -130,6 +132,7 @@ pub enum Plot {
     Parts(Parts),
     Panel(Panel),
     Timeline(Timeline),
+    Replay(ReplayPlot),
     Scaling(ScalingPlot),
     Sweep(SweepPlot),
     History(HistoryPlot),
@@ -344,6 +347,29 @@ impl Timeline {
             Chart::new(id, title, &format!("One line per subject over time{events}."), Plot::Timeline(self));
         Some(chart.with_widths(Width::BOTH).with_data(&["Subject", "At s", "Value"], rows))
     }
+}
+
+/// A load over time in two panels: the rates above, and the latencies below.
+#[derive(Debug)]
+pub struct ReplayPlot {
+    pub offered: Line,
+    pub lines: Vec<ReplayLine>,
+    /// In order of time. Those with [`Ink::Phase`] are shaded.
+    pub phases: Vec<Band>,
+    /// Faults, and what the profile does to the consumers. In order of time.
+    pub events: Vec<Band>,
+    pub marks: Vec<Marks>,
+    pub end_s: f64,
+    pub rate_axis: Axis,
+    pub rate_title: String,
+    pub latency_title: String,
+}
+
+#[derive(Debug)]
+pub struct ReplayLine {
+    pub name: String,
+    pub rate_per_s: Line,
+    pub latency_us: Line,
 }
 
 /// Latency against the offered rate.

@@ -17,6 +17,7 @@ mod history;
 mod load_curve;
 mod marks;
 mod parts;
+mod replay;
 mod scaling;
 mod sheet;
 mod sweep;
@@ -106,6 +107,7 @@ fn draw(chart: &Chart, id: &str, width: Width) -> String {
         Plot::Parts(plot) => parts::draw(caption, plot),
         Plot::Panel(plot) => time::draw(caption, plot),
         Plot::Timeline(plot) => plot.draw(caption, width),
+        Plot::Replay(plot) => replay::draw(caption, plot, width),
         Plot::Scaling(plot) => scaling::draw(caption, plot, width),
         Plot::Sweep(plot) => sweep::draw(caption, plot, width),
         Plot::Bars(plot) => bars::draw(caption, plot, width),

@@ -17,6 +17,8 @@ pub struct Summary {
     /// Each with its heading. A run has one, without a heading.
     pub tables: Vec<(Option<String>, SummaryTable)>,
     pub burst_note: Option<String>,
+    /// Each subject's name, with what it is, what its client does and what its acknowledgements mean.
+    pub subjects: Vec<(String, String)>,
     /// What happened, beyond the lines.
     pub findings: Vec<String>,
     /// The changes between variants for which the top has no room.
@@ -104,7 +106,7 @@ pub struct Log {
 pub struct SummaryTable {
     pub head: Vec<String>,
     pub right_aligned: Vec<bool>,
-    /// The indices of the columns that stand beside the leading figures.
+    /// The indices of the columns that stand beside the leading figures. A narrow table drops them, the last first.
     pub secondary: Vec<usize>,
     /// A cell's text, and the smaller one below it.
     pub rows: Vec<Vec<(String, String)>>,

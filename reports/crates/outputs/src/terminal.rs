@@ -11,6 +11,10 @@ use crate::summary::{Summary, SummaryTable, Weight};
 const LINES: usize = 30;
 /// A table is shortened if it leaves fewer lines than this for the notes.
 const NOTE_LINES: usize = 7;
+/// A column is wide enough for its heading to take no more lines than this.
+const HEAD_LINES: usize = 2;
+/// No column is dropped to make the last one, which has words, wider than this.
+const WORDS_WIDTH: usize = 16;
 const INCOMPLETE: &str = "△ incomplete: what was measured is kept\n";
 
 /// Shows the first of `tables` that fits.
@@ -130,27 +134,60 @@ fn without_intervals(mut table: SummaryTable) -> SummaryTable {
     table
 }
 
+/// The table without its least important secondary column; `None` if it has none.
+fn narrower(table: &SummaryTable) -> Option<SummaryTable> {
+    let mut table = table.clone();
+    let dropped = table.secondary.pop()?;
+    table.head.remove(dropped);
+    table.right_aligned.remove(dropped);
+    for row in &mut table.rows {
+        row.remove(dropped);
+    }
+    for column in table.secondary.iter_mut().filter(|column| **column > dropped) {
+        *column -= 1;
+    }
+    Some(table)
+}
+
 /// The fullest table that fits `lines`, or else the shortest. Columns go first, and then the intervals.
 fn fitting_table(tables: &[SummaryTable], width: usize, lines: usize) -> String {
+    let mut tables: Vec<SummaryTable> = tables.iter().map(brief).collect();
+    while let Some(next) = tables.last().filter(|last| !is_in_columns(last, width)).and_then(narrower) {
+        tables.push(next);
+    }
     let mut choices = Vec::new();
     for has_intervals in [true, false] {
-        for table in tables {
-            let mut table = if has_intervals { table.clone() } else { without_intervals(table.clone()) };
-            for row in &mut table.rows {
-                // The version takes much width.
-                row[0].1.clear();
-                table.secondary.iter().for_each(|at| row[*at].1.clear());
-            }
+        for table in &tables {
+            let table = if has_intervals { table.clone() } else { without_intervals(table.clone()) };
             let mut text = String::new();
             push_table(&mut text, &table, width);
-            let wraps = widths(&table, width) != widths(&table, usize::MAX);
+            let wraps = !is_in_columns(&table, width);
             if has_intervals && !wraps && text.lines().count() <= lines {
                 return text;
             }
-            choices.push(((text.lines().count().max(lines), !has_intervals, wraps), text));
+            choices.push(((text.lines().count().max(lines), wraps, !has_intervals), text));
         }
     }
     choices.into_iter().min_by_key(|(drawbacks, _)| *drawbacks).map(|(_, text)| text).unwrap_or_default()
+}
+
+/// Without the smaller texts that take much width and say little: the version, and those of the secondary columns.
+fn brief(table: &SummaryTable) -> SummaryTable {
+    let mut table = table.clone();
+    for row in &mut table.rows {
+        row[0].1.clear();
+        table.secondary.iter().for_each(|at| row[*at].1.clear());
+    }
+    table
+}
+
+/// Whether it fits without wrapping a figure. The words of the last column may wrap.
+fn is_in_columns(table: &SummaryTable, width: usize) -> bool {
+    let mut wanted = widths(table, usize::MAX);
+    if let (Some(last), Some(least)) = (wanted.last_mut(), widths(table, 0).last()) {
+        *last = (*last).min(WORDS_WIDTH).max(*least);
+    }
+    wanted.iter().sum::<usize>() + 2 * wanted.len() <= width
 }
 
 fn push_table(out: &mut String, table: &SummaryTable, width: usize) {
@@ -204,20 +241,28 @@ fn widths(table: &SummaryTable, width: usize) -> Vec<usize> {
     let least: Vec<usize> = columns
         .clone()
         .map(|column| {
-            let texts = cells(column).chain([&table.head[column]]);
-            longest(texts.flat_map(|text| pieces(text)).map(str::trim_end))
+            let of_cells = longest(cells(column).flat_map(|text| pieces(text)).map(str::trim_end));
+            of_cells.max(head_width(&table.head[column]))
         })
         .collect();
-    let mut widths: Vec<usize> = columns
-        // Headings always wrap, so only their longest word matters.
-        .map(|column| longest(cells(column).map(String::as_str)).max(least[column]))
-        .collect();
+    let mut widths: Vec<usize> =
+        columns.map(|column| longest(cells(column).map(String::as_str)).max(least[column])).collect();
     while widths.iter().sum::<usize>() + 2 * widths.len() > width {
-        let widest = (0..widths.len()).filter(|&at| widths[at] > least[at]).max_by_key(|&at| widths[at]);
+        let can_shrink = |at: &usize| widths[*at] > least[*at];
+        let words =
+            widths.len().checked_sub(1).filter(|last| can_shrink(last) && widths[*last] > WORDS_WIDTH);
+        let widest = words.or_else(|| (0..widths.len()).filter(can_shrink).max_by_key(|&at| widths[at]));
         let Some(at) = widest else { break };
         widths[at] -= 1;
     }
     widths
+}
+
+/// The least width at which a heading keeps to its lines.
+fn head_width(head: &str) -> usize {
+    let whole = head.chars().count();
+    let longest_word = longest(pieces(head).map(str::trim_end));
+    (longest_word..whole).find(|width| wrap_cell(head, *width).len() <= HEAD_LINES).unwrap_or(whole)
 }
 
 fn longest<'t>(texts: impl Iterator<Item = &'t str>) -> usize {
@@ -286,6 +331,37 @@ pub(super) fn wrap(text: &str, width: usize, hanging: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn columns_are_dropped_before_a_heading_takes_a_third_line() {
+        let head = [
+            "subject",
+            "end to end p95 ms at 10,000/s",
+            "CPU µs per message at 10,000/s",
+            "ack survives",
+            "delivery",
+        ];
+        let row = ["nats", "0.93", "19.6", "process crash", "✓ none lost"];
+        let table = SummaryTable {
+            head: head.map(str::to_owned).into(),
+            right_aligned: vec![false; head.len()],
+            secondary: vec![3, 2],
+            rows: vec![row.map(|text| (text.to_owned(), String::new())).into()],
+            intervals_from: 1,
+        };
+        for (width, kept) in [(80, ["19.6", "crash"].as_slice()), (60, &["crash"]), (40, &[])] {
+            let text = fitting_table(std::slice::from_ref(&table), width, LINES);
+            assert_eq!(text.lines().position(|line| line.contains('─')), Some(2), "{text}");
+            assert!(
+                text.contains("0.93") && text.lines().all(|line| line.chars().count() <= width),
+                "{text}"
+            );
+            assert_eq!(
+                Vec::from_iter(["19.6", "crash"].into_iter().filter(|cell| text.contains(cell))),
+                kept
+            );
+        }
+    }
 
     #[test]
     fn a_full_screen_drops_settings_but_no_finding() {

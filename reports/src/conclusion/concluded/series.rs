@@ -13,7 +13,6 @@ pub(crate) struct TrialSeries {
     pub(crate) phases: Vec<Phase>,
     pub(crate) series: Series,
     /// All its open phases over time, in order.
-    #[allow(dead_code, reason = "the timeline of a replay draws them")]
     pub(crate) moments: Vec<Moment>,
     pub(crate) faults: Vec<Fault>,
     pub(crate) evidence: Option<Evidence>,

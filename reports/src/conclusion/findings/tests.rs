@@ -112,6 +112,33 @@ fn a_server_that_kept_nothing_has_not_lost_none() {
 }
 
 #[test]
+fn a_power_cut_tells_the_load_from_the_witness_queue() {
+    let run = nats(1, |run| {
+        let trial = trial(run);
+        trial.delivery = Delivery { lost: 401, ..sample::delivery(1_050) };
+        trial.faults.push(sample::fault("power-cut", "nats", 14.0, 15.0));
+        trial.edit(|trial| {
+            trial.witness = Some(Witness {
+                delivery: Delivery { lost: 401, ..sample::delivery(1_000) },
+                not_verified: None,
+                is_apart: false,
+                before_fault: 401,
+                violation_kinds: Vec::new(),
+            })
+        });
+    });
+    let summary = terminal::summary_within(&run, None, 400);
+    let wanted = "In a power cut, nats lost none of the load's 50 messages and 401 of the 1,000 that waited in a \
+                  witness queue, as allowed.";
+    assert!(summary.starts_with(wanted) && summary.contains("△ 401 lost in the witness queue"), "{summary}");
+    let finding = json!(Conclusion::of(&run, &[]).findings[0]);
+    assert_eq!(
+        [&finding["count"], &finding["out_of"], &finding["in_witness"]["out_of"]],
+        [401, 1_050, 1_000]
+    );
+}
+
+#[test]
 fn rejections_are_not_called_falling_behind() {
     for (rejected, falls_behind) in [(8_000, false), (1_000, true)] {
         let run = nats(1, |run| {

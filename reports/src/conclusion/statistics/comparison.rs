@@ -5,7 +5,7 @@
 //! a fixed number of trials, a verdict needs the whole interval to be more than [`NOISE_THRESHOLD`] away from 1. With
 //! sequential trials the interval accounts for the stopping rule, and excluding 1 is enough.
 
-use queuebench_model::{Direction, Metric, NOISE_THRESHOLD, Subject, TRIALS_MIN};
+use queuebench_model::{Direction, Metric, Model, NOISE_THRESHOLD, Subject, TRIALS_MIN, Unit};
 
 use super::{bootstrap, calm, difference};
 use crate::{
@@ -90,6 +90,13 @@ pub(crate) fn compare(
     }
     let log_ratios = log_ratios(a, b, phase, metric);
     let (ratio, ci95, verdict) = judge(&log_ratios, metric.better(), rule)?;
+    // Subjects that keep up with an open rate deliver that rate. What is left between them is no difference.
+    let is_open_rate = metric.unit() == Unit::PerSecond
+        && measured_as(a, phase).all(|(_, phase)| phase.model == Model::Open);
+    let verdict = match ci95 {
+        Some(ci95) if is_open_rate => self::verdict(ci95, metric.better(), NOISE_THRESHOLD),
+        _ => verdict,
+    };
     // A rate that the harness capped is a lower bound, so it cannot lose.
     let is_capped = |subject| metric.better() == Direction::Higher && is_limited(subject, phase);
     let verdict = match verdict {

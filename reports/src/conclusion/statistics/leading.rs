@@ -1,9 +1,9 @@
 //! Chooses the metrics that the answer ranks by.
 
-use queuebench_model::Metric;
+use queuebench_model::{Metric, Model};
 
 use crate::{
-    conclusion::statistics::{headline_phase, throughput_phase},
+    conclusion::statistics::{headline_phase, peak_phase, throughput_phase},
     run::{Counted, Run},
 };
 
@@ -20,8 +20,11 @@ pub(crate) fn ranking_metrics(run: &Run) -> (Vec<PhaseMetric>, Vec<PhaseMetric>)
             .map(|phase| (metric, phase))
     };
     let events = [Metric::Recovery, Metric::DrainTime].into_iter().filter_map(first).collect();
-    let latency = headline_phase(run).map(|phase| (latency_metric(run, &phase), phase));
-    let throughput = throughput_phase(run).map(|phase| (rate_metric(run, &phase), phase));
+    let latency =
+        peak_phase(run).or_else(|| headline_phase(run)).map(|phase| (latency_metric(run, &phase), phase));
+    // At an open rate, nobody has the highest throughput: a subject keeps up, or it does not.
+    let is_closed = |name: &String| run.phases_named(name).any(|phase| phase.model == Model::Closed);
+    let throughput = throughput_phase(run).filter(is_closed).map(|phase| (rate_metric(run, &phase), phase));
     (events, latency.into_iter().chain(throughput).collect())
 }
 

@@ -42,13 +42,20 @@ pub(crate) fn comparisons_across(first: &Run, second: &Run) -> Vec<RunComparison
     for phase in first.measured_phases().iter().filter(|phase| phases.contains(phase)) {
         for a in &first.subjects {
             let Some(b) = second.subject(&a.name) else { continue };
-            found.extend(metrics.iter().filter_map(|metric| compare(first.seed, a, b, phase, *metric)));
+            found
+                .extend(metrics.iter().filter_map(|metric| compare_across(first.seed, a, b, phase, *metric)));
         }
     }
     found
 }
 
-fn compare(seed: u64, a: &Subject, b: &Subject, phase: &str, metric: Metric) -> Option<RunComparison> {
+pub(crate) fn compare_across(
+    seed: u64,
+    a: &Subject,
+    b: &Subject,
+    phase: &str,
+    metric: Metric,
+) -> Option<RunComparison> {
     let (of_a, of_b) = (values(a, phase, metric), values(b, phase, metric));
     let seed = bootstrap::seed_of(seed, &["across runs", &a.name, phase, metric.key()]);
     let (first, second) = (super::interval(&of_a, seed)?, super::interval(&of_b, seed ^ 1)?);
@@ -81,8 +88,13 @@ pub(crate) fn ratio_across(
     phase: &str,
     metric: Metric,
 ) -> Option<(f64, Option<[f64; 2]>)> {
-    let (below, above) = (values(earlier, phase, metric), values(later, phase, metric));
-    let (first, second) = (bootstrap::median(&below)?, bootstrap::median(&above)?);
+    ratio_of(&values(earlier, phase, metric), &values(later, phase, metric))
+}
+
+/// The same for the trials' values themselves.
+pub(crate) fn ratio_of(below: &[f64], above: &[f64]) -> Option<(f64, Option<[f64; 2]>)> {
+    let first = bootstrap::median(below)?;
+    let second = bootstrap::median(above)?;
     if first <= 0.0 || second <= 0.0 {
         return None;
     }
@@ -92,7 +104,7 @@ pub(crate) fn ratio_across(
         |values: &[f64]| -> Vec<f64> { values.iter().map(|value| value.max(1e-3).ln()).collect() };
     let enough = below.len().min(above.len()) >= TRIALS_MIN;
     let ci95 = enough.then(|| {
-        let interval = difference::unpaired95(&logarithms(&below), &logarithms(&above));
+        let interval = difference::unpaired95(&logarithms(below), &logarithms(above));
         difference::widened_to(interval, ratio.ln()).map(f64::exp)
     });
     Some((ratio, ci95))

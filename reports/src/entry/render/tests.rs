@@ -290,16 +290,89 @@ fn two_runs_are_matched_by_subject_and_phase() {
     assert!(
         page.contains("B is worse in response p95 of nats in steady-2k, response p95 of nats in steady-10k")
     );
-    assert!(page.contains("50 % higher"));
+    assert!(page.contains("50 % higher") && page.contains("neither p95 nor throughput clearly changed"));
     let same = html_runs(&[(&run, &histograms); 2]).unwrap();
     assert!(same.contains("No difference between A and B could be shown."));
     let three = html_runs(&[(&run, &histograms), (&run, &histograms), (&later, &histograms)]).unwrap();
     assert_sound(&three);
-    assert!(
-        three.contains("No difference between A and B could be shown. C is worse in response p95 of nats")
-    );
+    assert!(three.contains("No difference between A and B could be shown. From A to C, neither p95 nor"));
     assert!(three.contains("memory is only in A and B."));
     assert!(three.contains(", C against A") && three.contains(">nats C</text>"));
+}
+
+/// The sample, in which nats has a curve with this p95 that ends at this rate.
+fn with_curve(p95_us: f64, kept_per_s: f64) -> Run {
+    let (mut run, _) = sample::raw(3);
+    let mut steps = Vec::new();
+    for offered_per_s in [500.0, 1e3, 2e3, 5e3, 1e4, 2e4] {
+        steps.extend([0.98, 1.0, 1.02].map(|factor| queuebench_model::RateStep {
+            offered_per_s,
+            p95_us: p95_us * factor,
+            kept_up: offered_per_s <= kept_per_s,
+            ..Default::default()
+        }));
+    }
+    run.subjects[1].edit(|subject| subject.curve.steps = steps);
+    summarize(&mut run);
+    run
+}
+
+#[test]
+fn two_runs_lead_with_both_curves_and_list_only_what_was_chosen() {
+    let none = Histograms::default();
+    let before = with_curve(1e3, 1e4);
+    let mut after = with_curve(1.5e3, 2e3);
+    after.environment.load_average_1m = Some(3.0);
+    for (key, value) in
+        [("servers", "nats://127.0.0.1:4"), ("server.store_dir", "data/x"), ("storage", "memory")]
+    {
+        after.subjects[1].settings.insert(key.to_owned(), value.into());
+    }
+    let page = html_runs(&[(&before, &none), (&after, &none)]).unwrap().replace("&#x2f;", "/");
+    assert_sound(&page);
+    let (top, _) = page.split_once("Figure by figure").unwrap();
+    let headline =
+        "B is worse in the p95 at 500/s of nats (50 % higher) and the throughput on the curve of nats (";
+    assert!(top.contains(headline), "{top}");
+    assert!(top.contains(">nats A</text>") && top.contains(">nats B</text>"));
+    let (_, differences) = top.split_once("What differs").unwrap();
+    let (differences, _) = differences.split_once("</table>").unwrap();
+    assert!(
+        differences.contains("nats: storage") && differences.matches("scope=\"row\"").count() == 1,
+        "{differences}"
+    );
+
+    let a_step_lower = html_runs(&[(&before, &none), (&with_curve(1e3, 5e3), &none)]).unwrap();
+    assert!(a_step_lower.contains("No difference between A and B could be shown."));
+}
+
+#[test]
+fn a_burst_below_a_rate_that_was_kept_is_a_lower_bound() {
+    let mut run = with_curve(1e3, 1e4);
+    let is_marked = |run: &Run| html(run, &Histograms::default()).unwrap().contains(">at least ");
+    assert!(!is_marked(&run));
+    for trial in &mut run.subjects[1].trials {
+        trial.phases[3].achieved_per_s = 6e3;
+        trial.phases[3].received_per_s = 6e3;
+    }
+    summarize(&mut run);
+    assert!(is_marked(&run));
+}
+
+#[test]
+fn a_run_with_a_curve_still_writes_the_charts_that_the_curve_replaced() {
+    let run = with_curve(1e3, 1e4);
+    let none = Histograms::default();
+    let page = html(&run, &none).unwrap();
+    let files = charts(&run, &none).unwrap();
+    for id in [
+        "chart-latency-0-wide",
+        "chart-latency-1-narrow",
+        "chart-rate-0-wide",
+        "chart-throughput-0-acknowledged",
+    ] {
+        assert!(files.iter().any(|(name, _)| *name == format!("{id}.svg")) && !page.contains(id), "{id}");
+    }
 }
 
 #[test]

@@ -22,17 +22,27 @@ const RATE_AXIS: f64 = 3.0;
 const SAME_WITHIN_S: f64 = 1.0;
 
 impl Sections<'_> {
-    pub(super) fn events(&self) -> Option<Section> {
+    /// Each subject's trial with the gravest fate of a message, or else the one with the median p95.
+    pub(super) fn eventful_trials(&self) -> Vec<(&Subject, &TrialSeries)> {
         let mut shown = self.shown_trials();
         for (subject, trial) in &mut shown {
             // On a tie, the first stays.
-            *trial =
-                [*trial].into_iter().chain(&subject.trials).min_by_key(|it| gravity(it)).unwrap_or(trial);
+            *trial = [*trial]
+                .into_iter()
+                .chain(&subject.trials)
+                .min_by_key(|other| gravity(other))
+                .unwrap_or(trial);
         }
-        let marks: Vec<_> = shown
-            .iter()
-            .flat_map(|(subject, trial)| marks_of(&subject.name, trial, self.ink(subject)))
-            .collect();
+        shown
+    }
+
+    pub(super) fn marks(&self, shown: &[(&Subject, &TrialSeries)]) -> Vec<Marks> {
+        shown.iter().flat_map(|(subject, trial)| marks_of(&subject.name, trial, self.ink(subject))).collect()
+    }
+
+    pub(super) fn events(&self) -> Option<Section> {
+        let shown = self.eventful_trials();
+        let marks = self.marks(&shown);
         let bands = self.bands(&shown);
         bands.iter().find(|band| band.ink == Ink::Fault)?;
         let phases = || shown.iter().flat_map(|(_, trial)| &trial.phases);
@@ -83,7 +93,7 @@ impl Sections<'_> {
         Some(Section { findings, ..section("events", "The timeline", &text, "pair", charts)? })
     }
 
-    fn bands(&self, shown: &[(&Subject, &TrialSeries)]) -> Vec<Band> {
+    pub(super) fn bands(&self, shown: &[(&Subject, &TrialSeries)]) -> Vec<Band> {
         let mut faults: Vec<(Band, &str, Vec<&str>)> = Vec::new();
         for (subject, trial) in shown {
             for fault in &trial.faults {

@@ -22,7 +22,7 @@ struct Figures {
     load: String,
     /// In the order of the subjects.
     intervals: Vec<Option<Interval>>,
-    /// Whether the harness limited each of them.
+    /// Whether the rate of each is only a lower bound.
     are_limited: Vec<bool>,
     limit: Option<f64>,
     /// Each subject may have been held at another rate.
@@ -36,7 +36,7 @@ impl Sections<'_> {
             return self.objective(objective);
         }
         if let Some(at) =
-            drawn.iter().position(|section| ["capacity", "events", "curve"].contains(&section.id))
+            drawn.iter().position(|section| ["capacity", "replay", "events", "curve"].contains(&section.id))
         {
             return Some(drawn.remove(at));
         }
@@ -64,7 +64,7 @@ impl Sections<'_> {
             scale: column_scale(self.run, phase, metric),
             load: self.run.load_of(phase) + &self.with_work(),
             intervals,
-            are_limited: subjects.iter().map(|subject| subject.is_limited(phase)).collect(),
+            are_limited: subjects.iter().map(|subject| self.run.is_rate_capped(subject, phase)).collect(),
             limit,
             is_held: false,
         }
@@ -94,7 +94,7 @@ impl Sections<'_> {
     }
 
     /// p95 beside throughput.
-    fn comparison(&self) -> Option<Section> {
+    pub(super) fn comparison(&self) -> Option<Section> {
         let steady = self.run.latency_phase()?;
         let highest = self.run.throughput_phase().unwrap_or_else(|| steady.clone());
         let (subjects, headings) = self.grouped();

@@ -176,9 +176,10 @@ impl Sections<'_> {
         sections
     }
 
-    /// Each subject's trial with the median p95 in the headline phase.
+    /// Each subject's trial with the median p95 in the phase whose p95 is ranked.
     pub(super) fn shown_trials(&self) -> Vec<(&Subject, &TrialSeries)> {
-        let phase = self.run.latency_phase();
+        let phase =
+            self.run.replay.as_ref().map(|replay| replay.peak.clone()).or_else(|| self.run.latency_phase());
         let is_end_to_end = self.is_end_to_end();
         let p95 = |trial: &TrialSeries| {
             let found = phase.as_ref().and_then(|name| trial.phase(name));

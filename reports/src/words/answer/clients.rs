@@ -3,6 +3,7 @@
 use crate::{
     conclusion::{Concluded, Subject},
     text::significant,
+    words::client::is_same_queue,
 };
 
 pub(super) fn sentences(run: &Concluded) -> Vec<String> {
@@ -18,11 +19,6 @@ pub(super) fn sentences(run: &Concluded) -> Vec<String> {
         format!("{} used the stock client library{}.", stock.name, cost().unwrap_or_default())
     };
     run.subjects.iter().filter(is_stock).map(sentence).collect()
-}
-
-/// Whether a difference in cost can be put down to the clients.
-fn is_same_queue(a: &Subject, b: &Subject) -> bool {
-    a.backend == b.backend && a.tuning.queue == b.tuning.queue
 }
 
 fn client_cpu(subject: &Subject) -> Option<String> {

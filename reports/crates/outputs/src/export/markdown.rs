@@ -29,6 +29,9 @@ pub fn of(summary: &Summary) -> String {
     if let Some(note) = &summary.burst_note {
         let _ = writeln!(out, "\n{note}");
     }
+    let subjects =
+        summary.subjects.iter().map(|(name, text)| format!("**{}**: {}", escape(name), with_code(text)));
+    push_list(&mut out, "What was measured", subjects);
     push_list(&mut out, "Gates", summary.gates.iter().map(|result| escape(result)));
     let skipped = summary.skipped.iter().map(|(subject, reason)| escape(&format!("{subject}: {reason}")));
     push_list(&mut out, "Not measured", skipped);
@@ -59,7 +62,7 @@ fn fenced(text: &str) -> String {
 /// Escapes a text, but keeps the flags and keys that it has between backticks as code.
 fn with_code(text: &str) -> String {
     let is_plain =
-        |part: &str| !part.is_empty() && part.chars().all(|c| c.is_alphanumeric() || " -_.".contains(c));
+        |part: &str| !part.is_empty() && part.chars().all(|c| c.is_alphanumeric() || " -_.=\"".contains(c));
     let parts = text.split('`').zip([false, true].into_iter().cycle());
     parts
         .map(|(part, is_code)| if is_code && is_plain(part) { format!("`{part}`") } else { escape(part) })

@@ -27,6 +27,7 @@ impl Ink {
             Self::Phase => (4, 0),
             Self::Fault => (5, 0),
             Self::Neutral => (6, 0),
+            Self::Earlier(index) => (7, index),
         };
         RGBColor(role, index, 0)
     }
@@ -44,6 +45,7 @@ fn class(color: BackendColor) -> String {
         (4, ..) => "phase".to_owned(),
         (5, ..) => "fault".to_owned(),
         (6, ..) => "neutral".to_owned(),
+        (7, index, _) => format!("s{index} earlier"),
         _ => "fg".to_owned(),
     }
 }

@@ -105,6 +105,24 @@ pub(super) fn chart(
 }
 
 impl Sheet<'_> {
+    /// A part of this sheet between two heights in pixels, with its own y axis. It shows no hints.
+    pub(super) fn panel(&self, top: f64, bottom: f64, y: Axis) -> Self {
+        let Self { left, right, .. } = *self;
+        let area = (fine(left)..fine(right), fine(bottom)..fine(top));
+        let plot = self.root.apply_coord_spec(Cartesian2d::new(self.x.clone(), y.clone(), area));
+        Self {
+            root: self.root.clone(),
+            plot,
+            hints: RefCell::default(),
+            x: self.x.clone(),
+            y,
+            left,
+            right,
+            top,
+            bottom,
+        }
+    }
+
     /// Vertical grid lines with their labels below.
     pub(super) fn x_axis(&self, ticks: &[f64], label: Tick) {
         let mut free_from = f64::NEG_INFINITY;

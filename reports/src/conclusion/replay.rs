@@ -1,0 +1,111 @@
+//! What an open load shows as a whole: who carried all of it, and how far the others fell behind.
+
+use queuebench_model::{KeepingUp, KeptUp};
+
+use super::{
+    Concluded, FindingKind, Subject,
+    statistics::{latency_metric, open_load, peak_per_s, peak_phase},
+};
+use crate::{run::Run, sort::sort_by};
+
+/// A table has a column for each phase, unless they are more than this.
+const COLUMNS_MAX: usize = 4;
+
+/// The phases of an open load that changes or meets a fault.
+#[derive(Debug)]
+pub(crate) struct Replay {
+    /// The phase with the highest rate. The answer ranks its p95.
+    pub(crate) peak: String,
+    /// Those whose p95 a table shows, in order of time: all, or else the usual one, the peak and the worst one.
+    pub(crate) shown: Vec<String>,
+}
+
+impl Replay {
+    pub(super) fn of(run: &Run) -> Option<Self> {
+        let peak = peak_phase(run)?;
+        let mut shown = run.measured_phases();
+        if shown.len() > COLUMNS_MAX {
+            let mut by_rate = shown.clone();
+            sort_by(&mut by_rate, |a, b| peak_per_s(run, a).total_cmp(&peak_per_s(run, b)));
+            let usual = &by_rate[(by_rate.len() - 1) / 2];
+            let slowest_us = |phase: &str| {
+                let metric = latency_metric(run, phase);
+                run.subjects.iter().filter_map(|subject| subject.median(phase, metric)).fold(0.0, f64::max)
+            };
+            let worst = by_rate.iter().max_by(|a, b| slowest_us(a).total_cmp(&slowest_us(b)));
+            shown.retain(|phase| phase == usual || *phase == peak || Some(phase) == worst);
+        }
+        Some(Self { peak, shown })
+    }
+}
+
+/// How one subject did over all phases of an open load.
+#[derive(Debug)]
+pub(crate) struct Carried<'r> {
+    pub(crate) subject: &'r Subject,
+    pub(crate) outcome: LoadOutcome,
+    /// Its largest one. `None` if no more waited than were in work.
+    pub(crate) backlog: Option<Backlog>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LoadOutcome {
+    KeptUp,
+    /// Of the phases in which it did, this one has the largest backlog.
+    FellBehind {
+        phase: String,
+    },
+    /// Too many requests failed, and no backlog grew.
+    Failed {
+        phase: String,
+    },
+    /// Also if its delivery or its recovery from a fault is in doubt.
+    NotDecided,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Backlog {
+    pub(crate) messages: u64,
+    /// `None` if the load ended first.
+    pub(crate) catch_up_s: Option<f64>,
+}
+
+impl Concluded {
+    /// Each subject that had a trial, in the order of the table. Empty unless the run has one open load.
+    pub(crate) fn carried(&self) -> Vec<Carried<'_>> {
+        let Some(phases) = open_load(&self.run) else { return Vec::new() };
+        let subjects = self.groups().into_iter().flat_map(|group| group.subjects);
+        subjects.filter_map(|subject| self.carried_by(subject, &phases)).collect()
+    }
+
+    fn carried_by<'r>(&self, subject: &'r Subject, phases: &[String]) -> Option<Carried<'r>> {
+        let judged: Vec<(&String, KeepingUp)> =
+            phases.iter().filter_map(|phase| Some((phase, subject.keeping_up(phase)?))).collect();
+        judged.first()?;
+        let largest = |is_meant: fn(&KeepingUp) -> bool| {
+            // On a tie, this takes the first.
+            judged
+                .iter()
+                .rev()
+                .filter(|(_, found)| is_meant(found))
+                .max_by_key(|(_, found)| found.largest_backlog)
+        };
+        let behind = largest(KeepingUp::fell_behind);
+        let has_kept_all =
+            judged.len() == phases.len() && judged.iter().all(|(_, found)| found.kept_up == KeptUp::Yes);
+        let is_in_doubt =
+            !self.about(subject).is_sound() || self.finding(subject, FindingKind::NotRecovered).is_some();
+        let outcome = if let Some((phase, _)) = behind {
+            LoadOutcome::FellBehind { phase: (*phase).clone() }
+        } else if let Some((phase, _)) = judged.iter().find(|(_, found)| found.kept_up == KeptUp::No) {
+            LoadOutcome::Failed { phase: (*phase).clone() }
+        } else if has_kept_all && !is_in_doubt {
+            LoadOutcome::KeptUp
+        } else {
+            LoadOutcome::NotDecided
+        };
+        let backlog = largest(|found| found.fell_behind() || found.catch_up_s != Some(0.0))
+            .map(|(_, found)| Backlog { messages: found.largest_backlog, catch_up_s: found.catch_up_s });
+        Some(Carried { subject, outcome, backlog })
+    }
+}

@@ -1,0 +1,77 @@
+//! Says who kept up with all of an open load, and how far the others fell behind.
+
+use super::Line;
+use crate::{
+    conclusion::{Backlog, Carried, Concluded, LoadOutcome},
+    text::{and, count, span},
+};
+
+/// So many subjects that fell behind get a sentence each. The table has the others.
+const SENTENCES_MAX: usize = 3;
+
+/// `None` for a constant load that nobody fell behind with, because its p95 says it all.
+pub(super) fn line(run: &Concluded) -> Option<Line> {
+    let all = run.carried();
+    let named = |is_meant: fn(&LoadOutcome) -> bool| {
+        let meant = all.iter().filter(|carried| is_meant(&carried.outcome));
+        Vec::from_iter(meant.map(|carried| carried.subject.name.as_str()))
+    };
+    let kept = named(|outcome| *outcome == LoadOutcome::KeptUp);
+    let behind = named(|outcome| matches!(outcome, LoadOutcome::FellBehind { .. }));
+    if behind.is_empty() && (run.replay.is_none() || kept.is_empty()) {
+        return None;
+    }
+    let undecided = named(|outcome| *outcome == LoadOutcome::NotDecided);
+    let mut rest: Vec<String> = all.iter().filter_map(|carried| shortfall(run, carried)).collect();
+    if rest.len() > SENTENCES_MAX {
+        let more = rest.split_off(SENTENCES_MAX - 1).len();
+        rest.push(format!("The table has the other {more}."));
+    }
+    if !undecided.is_empty() {
+        rest.push(format!("The trials do not decide whether {} {}.", and(&undecided), keeps_up(&undecided)));
+    }
+    let load = if run.replay.is_some() { "the whole load" } else { "the load" };
+    let result = match (&kept[..], all.len()) {
+        ([], 1) => format!("{} does not keep up with {load}", behind[0]),
+        ([], _) if undecided.is_empty() => format!("None keeps up with {load}"),
+        ([], _) => format!("None is shown to keep up with {load}"),
+        ([_, _], 2) => format!("Both keep up with {load}"),
+        ([_, _, ..], subjects) if kept.len() == subjects => format!("All keep up with {load}"),
+        (_, 2..) if undecided.is_empty() => format!("Only {} {} with {load}", and(&kept), keeps_up(&kept)),
+        _ => format!("{} {} with {load}", and(&kept), keeps_up(&kept)),
+    };
+    let is_kept_in_a_fault = |carried: &Carried<'_>| {
+        carried.outcome == LoadOutcome::KeptUp && carried.subject.faults().next().is_some()
+    };
+    let exception = if all.iter().any(is_kept_in_a_fault) { ", apart from the fault itself" } else { "" };
+    let rest = rest.iter().map(|sentence| format!(" {sentence}")).collect();
+    Some(Line { rest, ..Line::from(format!("{result}{exception}.")) })
+}
+
+fn keeps_up(names: &[&str]) -> &'static str {
+    if names.len() == 1 { "keeps up" } else { "keep up" }
+}
+
+/// Like `redis falls 3,600 messages behind in sale, and needs 4.5 s to catch up.`
+fn shortfall(run: &Concluded, Carried { subject, outcome, backlog }: &Carried<'_>) -> Option<String> {
+    let name = if run.subjects.len() == 1 { "It" } else { &subject.name };
+    let place =
+        |phase: &str| if run.measured_phases().len() > 1 { format!(" in {phase}") } else { String::new() };
+    match (outcome, backlog) {
+        (LoadOutcome::FellBehind { phase }, Some(Backlog { messages, catch_up_s })) => {
+            let end = match catch_up_s {
+                Some(seconds) => format!("needs {} to catch up", span(*seconds)),
+                None => "has not caught up when the load ends".to_owned(),
+            };
+            let things = run.counted.many();
+            Some(format!("{name} falls {} {things} behind{}, and {end}.", count(*messages), place(phase)))
+        }
+        (LoadOutcome::Failed { phase }, _) => {
+            Some(format!("{name} does not accept all requests{}.", place(phase)))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,203 @@
+//! Replays on queues whose backlog is arithmetic.
+
+#![expect(clippy::cast_possible_truncation, reason = "small invented counts")]
+
+use queuebench_model::{Slice, Timeline, Track, Waits};
+use serde_json::json;
+
+use crate::{
+    answer::answer,
+    histograms::Histograms,
+    record::{Phase, Run},
+    render::{charts, html},
+    sample,
+    statistics::summarize,
+    terminal::summary_within,
+};
+
+const SLICE_S: f64 = 0.25;
+const SHOP: [(&str, f64, f64); 3] = [("usual", 500.0, 5.0), ("sale", 2_500.0, 3.0), ("after", 500.0, 7.0)];
+
+/// A phase at one rate, on a queue that finishes `capacity_per_s` and else takes `wait_us`. It carries `backlog` on.
+fn track(per_s: f64, slices: &[Slice], capacity_per_s: f64, wait_us: f64, backlog: &mut f64) -> Track {
+    let inherited = *backlog as u64;
+    let waits = |slice: &Slice| {
+        let before = *backlog;
+        *backlog = (before + (per_s - capacity_per_s) * SLICE_S).max(0.0);
+        let us = wait_us + *backlog / capacity_per_s * 1e6;
+        Waits {
+            count: slice.due,
+            min_us: us,
+            mean_us: us,
+            p95_us: us,
+            done: (slice.due as f64 + before - *backlog) as u64,
+            backlog: *backlog as u64,
+            peak: before.max(*backlog) as u64,
+            peak_s: if before > *backlog { slice.end_s - SLICE_S } else { slice.end_s },
+        }
+    };
+    let slices: Vec<Waits> = slices.iter().map(waits).collect();
+    Track {
+        copies: 1,
+        usual_wait_us: wait_us,
+        inherited,
+        done: slices.iter().map(|waits| waits.done).sum(),
+        slices,
+    }
+}
+
+/// `load` has each phase's name, rate and length. `queues` has the capacity and the usual p95 in ms of each subject.
+fn replayed(load: &[(&str, f64, f64)], queues: &[(f64, f64)]) -> Run {
+    let (mut run, _) = sample::raw(3);
+    run.skipped.clear();
+    run.subjects.remove(0);
+    run.subjects.truncate(queues.len());
+    let planned = |(name, per_s, length_s): &(&str, f64, f64)| json!({ "name": name, "model": "open", "rate": format!("{}k/s", per_s / 1e3), "duration": format!("{length_s}s") });
+    run.profile["phase"] = load.iter().map(planned).collect();
+    for (subject, (capacity_per_s, ms)) in run.subjects.iter_mut().zip(queues) {
+        for trial in &mut subject.trials {
+            let like = trial.phases[1].clone();
+            trial.phases.clear();
+            let mut start_s = 0.0;
+            let mut backlog = 0.0;
+            for &(name, per_s, length_s) in load {
+                let slice =
+                    |number: u32| Slice { end_s: f64::from(number) * SLICE_S, due: (per_s * SLICE_S) as u64 };
+                let slices: Vec<Slice> = (1..=(length_s / SLICE_S) as u32).map(slice).collect();
+                let deliveries = track(per_s, &slices, *capacity_per_s, ms * 1e3, &mut backlog);
+                let mut phase = Phase {
+                    name: name.to_owned(),
+                    start_s,
+                    end_s: start_s + length_s,
+                    // Random arrivals miss the rate a little.
+                    offered_per_s: Some(per_s * 0.995),
+                    achieved_per_s: per_s * 0.995,
+                    received_per_s: deliveries.done as f64 / length_s,
+                    ..like.clone()
+                };
+                phase.end_to_end_us.p95 =
+                    deliveries.slices.iter().map(|waits| waits.p95_us).fold(0.0, f64::max);
+                let responses = track(per_s, &slices, 1e6, 100.0, &mut 0.0);
+                let timeline = Timeline { slices, responses, deliveries: Some(deliveries), is_unread: false };
+                phase.edit(|phase| phase.timeline = Some(timeline));
+                trial.phases.push(phase);
+                start_s += length_s;
+            }
+        }
+    }
+    summarize(&mut run);
+    run
+}
+
+fn shop() -> Run {
+    replayed(&SHOP, &[(1_300.0, 5.0), (10_000.0, 18.0), (2_300.0, 30.0)])
+}
+
+#[test]
+fn the_answer_names_who_carries_the_whole_load_and_then_who_is_fastest_at_the_peak() {
+    assert_eq!(
+        answer(&shop()).headline,
+        "Only kafka keeps up with the whole load. composite falls 600 messages behind in sale, and needs 0.3 s to catch \
+         up. nats falls 3,600 messages behind in sale, and needs 4.5 s to catch up. Lowest p95 at 2,500/s: kafka, 18.0 ms \
+         (composite 291 ms, nats 2,770 ms)."
+    );
+}
+
+#[test]
+fn each_outcome_has_its_sentence() {
+    let [strong, weak] = [(1e4, 5.0), (1_300.0, 5.0)];
+    for (load, queues, wanted) in [
+        (&SHOP[..], [strong, strong].as_slice(), "Both keep up with the whole load. Lowest p95 at 2,500/s"),
+        (&SHOP, &[strong], "nats keeps up with the whole load. p95 at 2,500/s"),
+        (&SHOP, &[weak, weak], "None keeps up with the whole load. nats falls"),
+        (&SHOP[1..2], &[strong, strong], "Lowest p95 at 2,500/s"),
+        (
+            &SHOP[1..2],
+            &[weak],
+            "nats does not keep up with the load. It falls 3,600 messages behind, and has not caught up when the load ends.",
+        ),
+    ] {
+        let headline = answer(&replayed(load, queues)).headline;
+        assert!(headline.starts_with(wanted) && !headline.contains("hroughput"), "{headline}");
+    }
+}
+
+#[test]
+fn the_first_screen_has_the_timeline_and_the_p95_of_each_phase() {
+    let run = shop();
+    let none = Histograms::default();
+    let page = html(&run, &none).unwrap().replace("&#x2f;", "/");
+    let (top, _) = page.split_once(">Load: ").unwrap();
+    let mut rest = top;
+    for wanted in [
+        "chart-replay-wide",
+        ">sale</text>",
+        "p95, by when a message was due",
+        "<b>p95, usual</b>ms at 500/s",
+        "<b>p95, sale</b>ms at 2,500/s",
+        "<b>p95, after</b>",
+        "Largest backlog",
+        "fell behind: 1,300/s",
+        ">3,600<",
+    ] {
+        rest = rest.split_once(wanted).unwrap_or_else(|| panic!("no {wanted}")).1;
+    }
+    let files = charts(&run, &none).unwrap();
+    assert!(
+        !page.contains("chart-latency-0") && files.iter().any(|(name, _)| name == "chart-latency-0-wide.svg")
+    );
+
+    let terminal = summary_within(&run, None, 80);
+    let row = terminal.lines().find(|line| line.starts_with("  nats  ")).unwrap();
+    assert_eq!(
+        row.split_whitespace().take(6).collect::<Vec<_>>(),
+        ["nats", "5.00", "2,770", "2,620", "3,600", "4.5"]
+    );
+}
+
+#[test]
+fn of_many_phases_the_table_has_the_usual_one_the_peak_and_the_worst() {
+    let day = [
+        ("night", 100.0, 3.0),
+        ("morning", 500.0, 3.0),
+        ("noon", 2_500.0, 3.0),
+        ("lunch", 2_000.0, 3.0),
+        ("evening", 400.0, 3.0),
+    ];
+    let page = html(&replayed(&day, &[(1_300.0, 5.0)]), &Histograms::default()).unwrap();
+    let shown =
+        day.iter().map(|(name, ..)| *name).filter(|name| page.contains(&format!("<b>p95, {name}</b>")));
+    assert_eq!(Vec::from_iter(shown), ["morning", "noon", "lunch"]);
+}
+
+#[test]
+fn a_fault_is_marked_on_the_timeline_and_its_released_charts_are_still_written() {
+    let mut run = replayed(&SHOP[..1], &[(1e4, 5.0)]);
+    for trial in &mut run.subjects[0].trials {
+        trial.faults.push(sample::fault("pause", "nats", 2.0, 3.0));
+    }
+    summarize(&mut run);
+    let files = charts(&run, &Histograms::default()).unwrap();
+    let file = |name: &str| &files.iter().find(|(own, _)| own == name).unwrap().1;
+    assert!(file("chart-overview-wide.svg").contains(">offered</text>"));
+    assert!(
+        file("chart-replay-narrow.svg").contains(">paused</text>")
+            && file("chart-events-p95-wide.svg").contains("paused")
+    );
+}
+
+#[test]
+fn at_an_open_rate_nobody_has_the_better_throughput_for_keeping_up() {
+    let mut run = replayed(&SHOP, &[(1e4, 5.0), (1e4, 5.0), (1_300.0, 5.0)]);
+    run.profile["trials"] = "auto".into();
+    for phase in run.subjects[0].trials.iter_mut().flat_map(|trial| &mut trial.phases) {
+        phase.received_per_s *= 1.002;
+    }
+    summarize(&mut run);
+    let verdict = |other: &str| {
+        let mut of_sale =
+            run.comparisons.iter().filter(|found| found.phase == "sale" && found.metric == "received_per_s");
+        json!(of_sale.find(|found| found.a == "nats" && found.b == other).unwrap().verdict)
+    };
+    assert_eq!([verdict("kafka"), verdict("composite")], ["same", "better"]);
+}

@@ -1,0 +1,82 @@
+//! Says what a subject's client does, so that nobody takes the figures of a tuned client for those of an ordinary one.
+
+use crate::{
+    conclusion::{Concluded, Subject},
+    text::count,
+};
+
+/// A sentence on a tuned or stock client. Backticks enclose a name or a setting. `None` if the backend has no choice.
+pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
+    let library = match subject.backend.as_str() {
+        "postgres" => "tokio-postgres",
+        "nats" => "async-nats",
+        "kafka" => "rdkafka",
+        "rabbitmq" => "lapin",
+        "redis" | "valkey" => "the redis crate",
+        _ => return None,
+    };
+    let is_postgres = subject.backend == "postgres";
+    if subject.tuning.is_stock() {
+        let how = if is_postgres { ", with a commit for each message" } else { "" };
+        return Some(format!("The client is {library}{how}."));
+    }
+    subject.tuning.client.as_ref().filter(|client| *client == "tuned")?;
+    let twin = twin(run, subject);
+    Some(match (subject.backend.as_str(), subject.tuning.batch_messages) {
+        ("postgres", batch) if batch != Some(1) => {
+            let many = batch.map_or_else(|| "many".to_owned(), |most| format!("up to {}", count(most)));
+            format!("Our tuned client commits {many} messages at once; `{twin}` commits each by itself.")
+        }
+        ("kafka", _) => format!("Our tuned client calls librdkafka directly; `{twin}` uses {library}."),
+        _ => format!("Our tuned client speaks the protocol itself; `{twin}` uses {library}."),
+    })
+}
+
+/// Whether two subjects are one queue, so that a difference in their figures can be put down to their clients.
+pub(super) fn is_same_queue(a: &Subject, b: &Subject) -> bool {
+    a.backend == b.backend && a.tuning.queue == b.tuning.queue
+}
+
+/// The subject of this run that has the stock client, or else what the user writes to get one.
+fn twin<'r>(run: &'r Concluded, tuned: &Subject) -> &'r str {
+    match run.subjects.iter().find(|other| other.tuning.is_stock() && is_same_queue(other, tuned)) {
+        Some(stock) => &stock.name,
+        None if tuned.backend == "postgres" && tuned.tuning.queue.kind.is_none() => "postgres-stock",
+        None => "client = \"stock\"",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        export::{Format, to_string},
+        record::Durability,
+        render::html,
+        sample,
+    };
+
+    #[test]
+    fn a_tuned_client_is_explained_beside_its_figures_and_names_its_twin() {
+        let (mut run, histograms) = sample::run();
+        for subject in &mut run.subjects[1..3] {
+            subject.settings.insert("client".to_owned(), "tuned".into());
+        }
+        let postgres = &mut run.subjects[2];
+        postgres.backend = "postgres".to_owned();
+        postgres.durability = Durability::PowerLoss;
+        postgres.settings.insert("batch_messages".to_owned(), 500.into());
+
+        let page = html(&run, &histograms).unwrap();
+        assert!(
+            page.contains("commits up to 500 messages at once; <code>postgres-stock</code> commits each by")
+        );
+        let markdown = to_string(&run, &histograms, Format::Markdown).unwrap();
+        let (unfolded, _) = markdown.split_once("<details>").unwrap();
+        for wanted in [
+            "`postgres-stock` commits each by itself. Its acknowledgements survive a loss of power; each waits for an fsync.",
+            "`client = \"stock\"` uses async-nats. Its acknowledgements survive a crash of the server; none waits for an",
+        ] {
+            assert!(unfolded.contains(wanted), "{unfolded}");
+        }
+    }
+}
