@@ -14,6 +14,8 @@ use crate::profile::Profile;
 use crate::shard::recorded_durability;
 use crate::subject::{ClientSettings, Deployment, SubjectRequest};
 
+pub(crate) mod store;
+
 /// The name of the queue that is asked about. It is never created. Rights often go by a name's beginning.
 pub(crate) const PROBE: &str = "qb-probe";
 
@@ -33,6 +35,8 @@ pub(crate) struct Admission {
     pub(crate) warnings: Vec<Warning>,
     /// Whether its servers list what other runs left.
     pub(crate) lists_leftovers: bool,
+    /// For a server whose readiness probe could not read it.
+    version: Option<String>,
     durability: Option<Durability>,
     facts: Option<DurabilityFacts>,
     settings: Settings,
@@ -49,6 +53,10 @@ pub(crate) async fn admit(
     is_given: bool,
 ) -> Admission {
     let mut admission = Admission::default();
+    if is_given && let Some(findings) = store::examine_subject(config, profile).await {
+        admission.judge(&findings, request);
+        admission.version = store::version(&findings);
+    }
     let Some(queue) = queue_of(config) else { return admission };
     // Each topic of a queue that the user named may exist.
     let topics = if is_given && !guest::is_named_after(&queue, PROBE) { profile.queues() } else { 1 };
@@ -194,6 +202,9 @@ impl Admission {
 
     /// Writes the facts into the subject's record.
     pub(crate) fn describe(self, subject: &mut Subject) {
+        if let Some(version) = self.version {
+            subject.version = version;
+        }
         subject.durability = self.durability.unwrap_or(subject.durability);
         subject.settings.retain(|name, _| !self.unused.contains(name));
         subject.settings.extend(self.settings);

@@ -170,8 +170,9 @@ pub(crate) fn run_with(
     let client = ClientSettings::from_json(&spec.config).context("`config` does not describe a subject")?;
     let operated = match &client {
         ClientSettings::Function => Some(operated::own_code(&plan, &trial, out, stop, emit)?),
-        ClientSettings::Store { config, is_external } => {
-            Some(operated::store(config, *is_external, &plan, &trial, out, stop, emit)?)
+        ClientSettings::Store { config, access } => {
+            let target = crate::store::Target::new(config.clone(), access.clone());
+            Some(operated::store(&target, &plan, &trial, out, stop, emit)?)
         }
         ClientSettings::Cluster(config) => Some(operated::cluster(config, &plan, &trial, stop, emit)?),
         ClientSettings::Program(_) if !has_runner => {

@@ -12,27 +12,27 @@ use super::ShardOutput;
 use crate::cluster::{self, ClusterConfig};
 use crate::event::Event;
 use crate::plan::Plan;
-use crate::store::{self, StoreConfig};
+use crate::store::{self, Target};
 use crate::trial::TrialConfig;
 
-/// The history goes to `out`. A store that `is_external` keeps none of the load's keys.
+/// The history goes to `out`. A store that the run did not start keeps none of the load's keys.
 pub(super) fn store(
-    config: &StoreConfig,
-    is_external: bool,
+    target: &Target,
     plan: &Arc<Plan>,
     spec: &TrialConfig,
     out: &Path,
     stop: &CancellationToken,
     emit: &dyn Fn(&Event),
 ) -> anyhow::Result<(ShardOutput, Histograms)> {
-    let prefix = &config.prefix;
-    if is_external && store::has_keys(config).map_err(anyhow::Error::msg)? {
+    let prefix = &target.config.prefix;
+    let is_external = target.access.is_external;
+    if is_external && store::has_keys(target).map_err(anyhow::Error::msg)? {
         anyhow::bail!(
             "the store has keys under `{prefix}/`, which the load would overwrite: name another `prefix`, or none"
         );
     }
-    let result = store::measure(config, plan, spec, out, stop, &mut |event| emit(&event));
-    if is_external && let Err(reason) = store::remove_keys(config) {
+    let result = store::measure(target, plan, spec, out, stop, &mut |event| emit(&event));
+    if is_external && let Err(reason) = store::remove_keys(target) {
         emit(&Event::Warning { text: format!("keys under `{prefix}/` are left in the store: {reason}") });
     }
     let (measurement, of_history) = result?;

@@ -13,6 +13,7 @@ use super::{
     text, wait_until, with_profile, words,
 };
 
+mod etcd;
 mod guest;
 mod host;
 mod jobs;

@@ -24,7 +24,8 @@ impl External {
     /// `NATS_URL` with `NATS_USER`, `NATS_PASSWORD`, `NATS_TOKEN`, `NATS_CREDS`, `NATS_CA`, `NATS_CERT`,
     /// `NATS_KEY`; or `KAFKA_BROKERS` with `KAFKA_SECURITY_PROTOCOL`, `KAFKA_SASL_MECHANISM`,
     /// `KAFKA_SASL_USERNAME`, `KAFKA_SASL_PASSWORD`, `KAFKA_SSL_CA`, `KAFKA_SSL_CERT`, `KAFKA_SSL_KEY`.
-    /// etcd: `ETCDCTL_ENDPOINTS`; our own store: `KV_URLS`; several with commas. None where the address is not set.
+    /// etcd: `ETCDCTL_ENDPOINTS` with `ETCDCTL_USER`, `ETCDCTL_PASSWORD`, `ETCDCTL_CACERT`, `ETCDCTL_CERT`,
+    /// `ETCDCTL_KEY`; our own store: `KV_URLS`; several with commas. None where the address is not set.
     ///
     /// `NATS_URL` may include credentials (`nats://user:password@host:4222`), which take precedence over the other
     /// variables.

@@ -18,9 +18,10 @@ use crate::recipe::{
     CONFIG_DIR, ContainerSpec, Endpoint, Entry, Layout, Lookup, Members, Membership, Peer, Readiness, Recipe,
     STORE_QUOTA_BYTES,
 };
-use crate::request::{StartError, StartOptions};
+use crate::request::{External, StartError, StartOptions};
 
 mod dialect;
+mod external;
 mod upgrade;
 
 /// What is built where no server is installed.
@@ -51,6 +52,14 @@ pub(super) struct Etcd;
 impl Recipe for Etcd {
     fn address_variable(&self) -> Option<&'static str> {
         Some("ETCDCTL_ENDPOINTS")
+    }
+
+    fn external(&self, address: String, lookup: &dyn Fn(&str) -> Option<String>) -> External {
+        external::describe(address, lookup)
+    }
+
+    fn check_address(&self, address: &str) -> Result<(), String> {
+        external::read_address(address).map(drop).map_err(|error| error.to_string())
     }
 
     fn url(&self, address: &str) -> Option<String> {
@@ -256,19 +265,18 @@ async fn member(host: &str, predicate: impl Fn(&Value) -> bool) -> Result<Value,
 
 /// Ready when the member serves linearizable reads, which needs a leader, and reports the configured name.
 async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
+    let Some(identity) = target.identity else { return external::attempt(target.address).await };
     let host = host(target.address);
     let health = ask(host, "GET", "/health", &Value::Null).await?;
     if health["health"] != "true" {
         return Err(format!("unhealthy: {health}").into());
     }
-    if let Some(identity) = target.identity {
-        let list = ask(host, "POST", "/v3/cluster/member/list", &json!({})).await?;
-        let own = &list["header"]["member_id"];
-        let members = list["members"].as_array().into_iter().flatten();
-        let name = members.filter(|member| member["ID"] == *own).find_map(|member| member["name"].as_str());
-        if name != Some(identity) {
-            return Err(format!("another member answers, {name:?}").into());
-        }
+    let list = ask(host, "POST", "/v3/cluster/member/list", &json!({})).await?;
+    let own = &list["header"]["member_id"];
+    let members = list["members"].as_array().into_iter().flatten();
+    let name = members.filter(|member| member["ID"] == *own).find_map(|member| member["name"].as_str());
+    if name != Some(identity) {
+        return Err(format!("another member answers, {name:?}").into());
     }
     let version = ask(host, "GET", "/version", &Value::Null).await?;
     Ok(Ready { version: version["etcdserver"].as_str().map(str::to_owned) })

@@ -1,5 +1,9 @@
 //! The settings and results of key-value stores as subjects. Their trials are in the crate `queuebench-stores`.
 
+use queuebench_queue::Credentials;
+use queuebench_queue::address::split_scheme;
+use queuebench_queue::nats::Secret;
+use queuebench_queue::redis::Tls;
 use serde::{Deserialize, Serialize};
 
 use crate::consistency::Verdict;
@@ -33,6 +37,50 @@ pub struct StoreConfig {
     /// Clients that share one connection; gRPC only.
     #[serde(default = "default_clients_per_connection")]
     pub clients_per_connection: u32,
+}
+
+/// What the run adds to a store's settings. A profile cannot set it.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoreAccess {
+    /// Whether the run did not start the store.
+    #[serde(skip)]
+    pub is_external: bool,
+    /// Whether a trial stops before it fills the store.
+    pub guards_quota: bool,
+    pub tls: Option<Tls>,
+    pub user: Option<String>,
+    pub password: Option<Secret>,
+}
+
+impl StoreAccess {
+    /// The access to a store that the run did not start.
+    pub fn external(credentials: &Credentials, allows_harm: bool) -> Self {
+        let Credentials { user, password, security_protocol, tls_ca, tls_certificate, tls_key, .. } =
+            credentials.clone();
+        Self {
+            is_external: true,
+            guards_quota: !allows_harm,
+            tls: security_protocol.map(|_| Tls { ca: tls_ca, certificate: tls_certificate, key: tls_key }),
+            user,
+            password: password.map(Secret::new),
+        }
+    }
+}
+
+impl StoreConfig {
+    /// The default settings for the members at these addresses, which may have a scheme.
+    #[doc(hidden)]
+    pub fn at<'a>(api: Api, addresses: impl Iterator<Item = &'a str>, prefix: &str) -> Self {
+        Self {
+            api,
+            endpoints: addresses.map(|address| split_scheme(address).1.to_owned()).collect(),
+            prefix: prefix.to_owned(),
+            timeout_ms: default_timeout_ms(),
+            clients_per_connection: default_clients_per_connection(),
+        }
+    }
 }
 
 fn default_timeout_ms() -> u64 {

@@ -9,7 +9,7 @@ use queuebench_harness::trial::{TrialOutcome, TrialSpec};
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{self, ClusterConfig};
-use crate::store::{self, StoreConfig, StoreResult};
+use crate::store::{self, StoreAccess, StoreConfig, StoreResult, Target};
 
 /// Runs a trial; the history goes to `out`.
 ///
@@ -23,7 +23,8 @@ pub fn run_store(
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
 ) -> anyhow::Result<(TrialOutcome, StoreResult)> {
-    let (measurement, result) = store::measure(config, plan, &spec.clone().into(), out, stop, events)?;
+    let target = Target::new(config.clone(), StoreAccess::default());
+    let (measurement, result) = store::measure(&target, plan, &spec.clone().into(), out, stop, events)?;
     Ok((measurement.into(), result))
 }
 

@@ -18,3 +18,9 @@ pub(crate) fn record<'a>(trial: &mut Trial, of_workers: impl Iterator<Item = &'a
         trial.add_rejections(reason.to_owned(), trial.delivery.rejected);
     }
 }
+
+/// Records the most frequent error of the writes whose outcome is unknown. It may name a limit of the server.
+pub(crate) fn record_unknown<'a>(trial: &mut Trial, of_workers: impl Iterator<Item = &'a ClientErrors>) {
+    let errors: ClientErrors = of_workers.cloned().sum();
+    trial.client_errors = errors.most_frequent().map(|error| (errors.count(), error.to_owned()));
+}

@@ -18,15 +18,18 @@ mod ranges;
 mod recorder;
 mod response;
 mod subject;
+mod target;
 mod trial;
 mod values;
 
 #[doc(hidden)]
-pub use external::{has_keys, remove_keys};
+pub use external::{examine, has_keys, remove_keys};
 #[doc(hidden)]
 pub use own::measure_own;
 #[doc(inline)]
 pub use queuebench_harness::store::*;
+#[doc(hidden)]
+pub use target::Target;
 #[doc(hidden)]
 pub use trial::measure;
 

@@ -65,6 +65,9 @@ async fn rows(server: Server, external: &External) -> anyhow::Result<Vec<(&'stat
             admission::examine(&serde_json::from_value(config)?).await.map_err(anyhow::Error::msg)?;
         rows.extend(findings.iter().flat_map(rows_of));
     }
+    if let Some(findings) = admission::store::examine_server(server, external).await {
+        rows.extend(rows_of(&findings));
+    }
     if !version.is_empty() && !rows.iter().any(|(topic, _)| *topic == "version") {
         rows.insert(0, ("version", version));
     }

@@ -74,11 +74,12 @@ pub(super) async fn discard_queues(
     trial_id: u64,
     name: &str,
 ) -> anyhow::Result<()> {
-    if let Ok(crate::subject::ClientSettings::Store { config: store, .. }) =
+    if let Ok(crate::subject::ClientSettings::Store { config: store, access }) =
         crate::subject::ClientSettings::from_json(config)
         && store.prefix == name
     {
-        let removed = tokio::task::spawn_blocking(move || crate::store::remove_keys(&store));
+        let target = crate::store::Target::new(store, access);
+        let removed = tokio::task::spawn_blocking(move || crate::store::remove_keys(&target));
         return removed.await?.map_err(anyhow::Error::msg);
     }
     let (Some(queue), workload) = (admission::queue_of(config), &profile.workload) else { return Ok(()) };

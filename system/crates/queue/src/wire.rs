@@ -96,6 +96,15 @@ impl Tls {
         Ok(Box::new(secured?))
     }
 
+    /// A connector that checks the server's authority and name.
+    ///
+    /// # Errors
+    /// When a file cannot be used.
+    #[doc(hidden)]
+    pub fn connector(&self) -> io::Result<TlsConnector> {
+        Ok(Arc::new(self.client(Verify::Host)?).into())
+    }
+
     fn client(&self, verify: Verify) -> io::Result<ClientConfig> {
         let (mut roots, mut named) = (RootCertStore::empty(), Vec::new());
         match &self.ca {

@@ -9,7 +9,7 @@ use super::custom::Custom;
 use super::pipeline::PipelineConfig;
 use super::program::ProgramConfig;
 use crate::cluster::ClusterConfig;
-use crate::store::StoreConfig;
+use crate::store::{StoreAccess, StoreConfig};
 
 /// They reach a shard as the JSON that [`configure`](super::configure) makes, because only that keeps the secrets.
 #[derive(Clone, Debug)]
@@ -30,8 +30,7 @@ pub enum ClientSettings {
     Function,
     Store {
         config: StoreConfig,
-        /// Whether the run did not start it.
-        is_external: bool,
+        access: StoreAccess,
     },
     Cluster(ClusterConfig),
 }

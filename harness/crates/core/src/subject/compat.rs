@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::program::{self, ProgramConfig};
 use super::{Backend, ClientSettings, Kind, SubjectConfig, SubjectRequest, custom};
 use crate::profile::Profile;
+use crate::store::StoreAccess;
 
 const PIPELINE: &str = "pipeline";
 const STORE: &str = "store";
@@ -27,6 +28,7 @@ struct Beside {
     strategy: Option<queuebench_queue::composite::Strategy>,
     witnesses: Vec<queuebench_queue::QueueConfig>,
     given: bool,
+    access: StoreAccess,
     queue: String,
     address: String,
     logs: Option<PathBuf>,
@@ -47,11 +49,14 @@ impl ClientSettings {
         let Some(kind) = kind else {
             return Ok(SubjectConfig::deserialize(json)?.queue().map_or(Self::Null, Self::Queue));
         };
-        let Beside { strategy, witnesses, given, queue, address, logs } = Beside::deserialize(json)?;
+        let Beside { strategy, witnesses, given, access, queue, address, logs } = Beside::deserialize(json)?;
         let table = &json[kind];
         Ok(match kind {
             PIPELINE => Self::Pipeline { config: Deserialize::deserialize(table)?, strategy, witnesses },
-            STORE => Self::Store { config: Deserialize::deserialize(table)?, is_external: given },
+            STORE => Self::Store {
+                config: Deserialize::deserialize(table)?,
+                access: StoreAccess { is_external: given, ..access },
+            },
             CLUSTER => Self::Cluster(Deserialize::deserialize(table)?),
             FUNCTION => Self::Function,
             _ => Self::Program(Box::new(ProgramConfig {
@@ -63,7 +68,7 @@ impl ClientSettings {
         })
     }
 
-    /// It leaves out the secrets of a queue.
+    /// It leaves out the secrets of a queue or a store.
     pub fn to_json(&self) -> Value {
         let mut json = match self {
             Self::Null => return json!(SubjectConfig::Null),
@@ -71,9 +76,10 @@ impl ClientSettings {
             Self::Custom(custom, settings) => return json!({ custom.name: settings }),
             Self::Function => json!({ FUNCTION: {} }),
             Self::Cluster(config) => json!({ CLUSTER: config }),
-            Self::Store { config, is_external } => {
-                json!({ STORE: config, "given": is_external.then_some(true) })
+            Self::Store { config, access } if access.is_external => {
+                json!({ STORE: config, "given": true, "access": access })
             }
+            Self::Store { config, .. } => json!({ STORE: config }),
             Self::Pipeline { config, strategy, witnesses } => {
                 let witnesses = Some(witnesses).filter(|queues| !queues.is_empty());
                 json!({ PIPELINE: config, "strategy": strategy, "witnesses": witnesses })

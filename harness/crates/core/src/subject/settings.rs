@@ -12,7 +12,7 @@ use super::pipeline::PipelineConfig;
 use super::{Backend, ClientSettings, Deployment, SettingsError, SubjectConfig, SubjectRequest};
 use crate::cluster::{ClusterConfig, ClusterOperation};
 use crate::profile::{Keys, Profile};
-use crate::store::{StoreConfig, StoreOperation};
+use crate::store::{Api, StoreAccess, StoreConfig, StoreOperation};
 
 /// Where the servers of a subject are.
 #[derive(Clone, Copy, Debug, Default)]
@@ -252,14 +252,16 @@ fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Resu
         StoreOperation::of_phase(phase.operation.as_deref())
             .map_err(|reason| source.refuse(format!("phase `{}`: {reason}", phase.name)))?;
     }
-    let store = serde_json::json!({
-        "api": request.backend.name(),
-        "endpoints": members.iter().map(|member| member.direct_address()).collect::<Vec<_>>(),
-        "prefix": name,
-    });
-    let typed: StoreConfig = source.read_over(store)?;
-    let is_external = members.iter().any(|member| member.external_access().is_some());
-    Ok(ClientSettings::Store { config: typed, is_external }.to_json())
+    let api = if request.backend == Backend::Etcd { Api::Etcd } else { Api::Kv };
+    let store = StoreConfig::at(api, members.iter().map(|member| member.direct_address()), name);
+    let config: StoreConfig = source.read_over(serde_json::json!(store))?;
+    let Some(external) = members.iter().find_map(|member| member.external_access()) else {
+        return Ok(ClientSettings::Store { config, access: StoreAccess::default() }.to_json());
+    };
+    let access = StoreAccess::external(&external.credentials, Deployment::allows_harm(request));
+    let mut json = ClientSettings::Store { config, access }.to_json();
+    json["access"]["password"] = external.credentials.password.clone().into();
+    Ok(json)
 }
 
 /// The settings of a cluster. The nodes' addresses are

@@ -182,8 +182,11 @@ impl ClusterWorker {
                 }
                 OperationStatus::Done
             }
-            Ok((StatusCode::GATEWAY_TIMEOUT, _)) | Err(RequestError::Unknown(_)) => OperationStatus::Unknown,
-            Ok((status, body)) => self.refused(&quote(status, &body)),
+            // A node answers with these before it proposes a change, or when its state machine refuses it.
+            Ok((status, body)) if status.is_client_error() || matches!(status.as_u16(), 503 | 507) => {
+                self.refused(&quote(status, &body))
+            }
+            Ok(_) | Err(RequestError::Unknown(_)) => OperationStatus::Unknown,
             Err(RequestError::Refused(reason)) => self.refused(&reason),
         }
     }

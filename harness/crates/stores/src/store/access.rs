@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use queuebench_harness::clock::Nanos;
 
-use super::StoreConfig;
+use super::Target;
 use super::check::{self, StateCheckError};
 use super::client::{Client, Request};
 use super::response::{StoreError, StoreResponse};
@@ -53,13 +53,13 @@ pub(super) trait Session: 'static {
 
 /// The members of a store, reached through the client `C`.
 pub(super) struct Members<C> {
-    config: StoreConfig,
+    target: Target,
     client: PhantomData<fn() -> C>,
 }
 
 impl<C> Members<C> {
-    pub(super) fn new(config: &StoreConfig) -> Self {
-        Self { config: config.clone(), client: PhantomData }
+    pub(super) fn new(target: &Target) -> Self {
+        Self { target: target.clone(), client: PhantomData }
     }
 }
 
@@ -69,23 +69,23 @@ impl<C: Client> Access for Members<C> {
     const HAS_REVISIONS: bool = true;
 
     fn prefix(&self) -> &str {
-        &self.config.prefix
+        &self.target.config.prefix
     }
 
     fn connect(&self, lanes: u32) -> impl Future<Output = Result<C, String>> {
-        C::connect(&self.config, lanes)
+        C::connect(&self.target, lanes)
     }
 
     fn timeout(&self) -> Duration {
-        Duration::from_millis(self.config.timeout_ms)
+        Duration::from_millis(self.target.config.timeout_ms)
     }
 
     fn patience(&self, _: &Request) -> Duration {
-        REPEAT_LIMIT
+        if self.target.allowance.is_exhausted() { Duration::ZERO } else { REPEAT_LIMIT }
     }
 
     fn equal_states(&self) -> impl Future<Output = Result<(), StateCheckError>> {
-        check::equal_states::<C>(&self.config)
+        check::equal_states::<C>(&self.target)
     }
 }
 

@@ -13,7 +13,7 @@ use super::access::{Access, Session as _};
 use super::client::{Client, Request};
 use super::recorder::{Record, Recorder};
 use super::subject::blank;
-use super::{StoreConfig, values};
+use super::{Target, values};
 use crate::consistency::history::Kind;
 
 /// Concurrent requests.
@@ -82,8 +82,8 @@ pub(super) enum StateCheckError {
 }
 
 /// Waits until all members have the same state.
-pub(super) async fn equal_states<C: Client>(config: &StoreConfig) -> Result<(), StateCheckError> {
-    let client = C::connect(config, 1).await.map_err(StateCheckError::Unknown)?;
+pub(super) async fn equal_states<C: Client>(target: &Target) -> Result<(), StateCheckError> {
+    let client = C::connect(target, 1).await.map_err(StateCheckError::Unknown)?;
     let deadline = Instant::now() + EQUAL_LIMIT;
     loop {
         let states = client.states().await;

@@ -51,7 +51,7 @@ impl Request {
 
 /// A client with `lanes` sequential lanes on one thread. Every call ends within the configured timeout.
 pub(super) trait Client: Sized + 'static {
-    fn connect(config: &super::StoreConfig, lanes: u32) -> impl Future<Output = Result<Self, String>>;
+    fn connect(target: &super::Target, lanes: u32) -> impl Future<Output = Result<Self, String>>;
 
     fn send(
         &self,

@@ -1,70 +1,100 @@
 //! The etcd client, over gRPC. Lanes share HTTP/2 connections to the leader, and use connections to all members for
 //! serializable reads.
+//!
+//! A user's address may also be that of a follower, a proxy, or a server with only a part of the API, such as kine.
+//! Where the server lacks the form of a request, the client sends the form that Kubernetes uses.
 
-use std::time::Duration;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use http::uri::PathAndQuery;
-use prost::Message;
-use tokio::time::timeout;
-use tonic::client::Grpc;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Status};
-use tonic_prost::ProstCodec;
+use tonic::Status;
 
-use super::StoreConfig;
+use super::Target;
 use super::client::{Client, Request};
 use super::etcd_messages::{
-    Compare, DeleteRangeRequest, HashKvRequest, HashKvResponse, KeyValue, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
+    DeleteRangeRequest, HashKvRequest, HashKvResponse, KeyValue, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
-use super::leader::{GivenUp, Leader};
+use super::leader::{Claim, GivenUp, Leader};
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
+use connections::Connections;
+use errors::{describe, failure, is_unsupported, is_withheld};
 
-/// How long a connection may take to be made.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-/// The target of a compare on the revision of the last change.
-const MOD: i32 = 2;
+mod connections;
+mod errors;
+mod examine;
+mod space;
+
+pub(super) use examine::examine;
+pub(super) use space::{Allowance, within_quota};
+
+const PUT: &str = "/etcdserverpb.KV/Put";
+const RANGE: &str = "/etcdserverpb.KV/Range";
+const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
+const TXN: &str = "/etcdserverpb.KV/Txn";
+const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+const HASH: &str = "/etcdserverpb.Maintenance/HashKV";
 
 pub(super) struct EtcdClient {
-    /// Connections to each member.
-    members: Vec<Vec<Channel>>,
+    connections: Connections,
     leader: Leader,
-    timeout: Duration,
+    /// The id of the member at each address, once it has answered. Empty where the run has the addresses of all.
+    ids: Vec<Cell<u64>>,
+    /// Why the last question for the leader failed.
+    status_error: RefCell<Option<String>>,
+    /// Whether the server has refused the usual form of a request.
+    is_limited: Cell<bool>,
+    allowance: Option<Arc<Allowance>>,
+    /// A key that the user may read.
+    own_key: Bytes,
 }
 
 impl Client for EtcdClient {
-    async fn connect(config: &StoreConfig, lanes: u32) -> Result<Self, String> {
-        let connections = lanes.div_ceil(config.clients_per_connection.max(1)).max(1);
-        let mut members = Vec::new();
-        for endpoint in &config.endpoints {
-            let endpoint = Endpoint::from_shared(format!("http://{endpoint}")).map_err(|e| e.to_string())?;
-            let endpoint = endpoint.tcp_nodelay(true).connect_timeout(CONNECT_LIMIT);
-            members.push((0..connections).map(|_| endpoint.connect_lazy()).collect());
+    async fn connect(target: &Target, lanes: u32) -> Result<Self, String> {
+        let Target { config, access, allowance } = target;
+        let each = lanes.div_ceil(config.clients_per_connection.max(1)).max(1);
+        let connections =
+            Connections::open(config, access, each).await.map_err(|status| describe(&status))?;
+        let members = connections.members();
+        let client = Self {
+            connections,
+            leader: Leader::among(members),
+            ids: vec![Cell::new(0); if access.is_external { members } else { 0 }],
+            status_error: RefCell::default(),
+            is_limited: Cell::new(false),
+            allowance: access.guards_quota.then(|| Arc::clone(allowance)),
+            own_key: Bytes::from(format!("{}/", config.prefix)),
+        };
+        let ask = async |member| client.claim(member).await;
+        match (
+            client.leader.wait_for_first(client.connections.timeout, ask).await,
+            client.status_error.take(),
+        ) {
+            (Ok(()), _) => Ok(client),
+            (Err(reason), Some(error)) => Err(format!("{reason}; {error}")),
+            (Err(reason), None) => Err(reason),
         }
-        let timeout_limit = Duration::from_millis(config.timeout_ms);
-        let client = Self { leader: Leader::among(members.len()), members, timeout: timeout_limit };
-        client
-            .leader
-            .wait_for_first(timeout_limit, async |member| client.term_if_leader(member).await)
-            .await?;
-        Ok(client)
     }
 
     async fn send(&self, lane: u32, key: &str, request: Request) -> Result<StoreResponse, StoreError> {
-        let is_write = request.is_write();
-        let ask = async |member| self.term_if_leader(member).await;
-        let addressee = request.addressee();
-        let error = match self
-            .leader
-            .answer(addressee, self.timeout, self.exchange(lane, key, request), &ask)
-            .await
-        {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(status)) => failure(&status, is_write),
-            Err(why @ GivenUp::LeaderChanged) => return Err(why.error(is_write)),
-            Err(why @ GivenUp::TimedOut) => why.error(is_write),
+        let _charge = match (&self.allowance, &request) {
+            (Some(allowance), Request::Put { value } | Request::Cas { value, .. }) => {
+                let too_full = || StoreError::Refused("the database is too full".to_owned());
+                Some(allowance.charge(key.len() + value.len()).ok_or_else(too_full)?)
+            }
+            _ => None,
         };
+        let is_write = request.is_write();
+        let ask = async |member| self.claim(member).await;
+        let exchange = self.exchange(lane, key, &request);
+        let error =
+            match self.leader.answer(request.addressee(), self.connections.timeout, exchange, &ask).await {
+                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Err(status)) => failure(&status, is_write),
+                Err(why @ GivenUp::LeaderChanged) => return Err(why.error(is_write)),
+                Err(why @ GivenUp::TimedOut) => why.error(is_write),
+            };
         self.leader.find(&ask).await;
         Err(error)
     }
@@ -73,78 +103,125 @@ impl Client for EtcdClient {
         &self.leader
     }
 
+    /// The states are those at one revision, because other applications may go on writing.
     async fn states(&self) -> Result<Vec<(i64, u64)>, String> {
-        let mut states = Vec::new();
-        for member in &self.members {
-            let call = unary::<_, HashKvResponse>(
-                &member[0],
-                "/etcdserverpb.Maintenance/HashKV",
-                HashKvRequest { revision: 0 },
-            );
-            let answer = timeout(self.timeout, call).await.map_err(|_| "no answer in time".to_owned())?;
-            let answer = answer.map_err(|status| status.to_string())?;
-            let revision = answer.header.map_or(0, |header| header.revision);
-            states.push((revision, u64::from(answer.hash)));
+        let connections = &self.connections;
+        if connections.members() == 1 {
+            return Ok(Vec::new());
         }
-        Ok(states)
+        let read = RangeRequest { key: self.own_key.clone(), ..RangeRequest::default() };
+        let newest = connections.ask::<_, RangeResponse>(self.leader.index(), RANGE, read).await;
+        let revision = newest.map_err(|status| describe(&status))?.header.map_or(0, |header| header.revision);
+        let mut hashes: Vec<HashKvResponse> = Vec::new();
+        for member in 0..connections.members() {
+            match connections.ask(member, HASH, HashKvRequest { revision }).await {
+                Ok(hash) => hashes.push(hash),
+                // The examination has said so.
+                Err(status) if is_withheld(&status) => return Ok(Vec::new()),
+                Err(status) => return Err(format!("{}: {}", connections.address(member), describe(&status))),
+            }
+        }
+        if hashes.iter().any(|hash| hash.compact_revision != hashes[0].compact_revision) {
+            return Err("the members are compacting their history".to_owned());
+        }
+        Ok(hashes.iter().map(|hash| (revision, u64::from(hash.hash))).collect())
     }
 }
 
 impl EtcdClient {
-    async fn term_if_leader(&self, member: usize) -> Option<u64> {
-        let path = "/etcdserverpb.Maintenance/Status";
-        let status: StatusResponse = unary(&self.members[member][0], path, StatusRequest {}).await.ok()?;
-        let own = status.header.map_or(0, |header| header.member_id);
-        (status.leader != 0 && status.leader == own).then_some(status.term)
+    async fn claim(&self, member: usize) -> Option<Claim> {
+        let status: StatusResponse = match self.connections.call(member, 0, STATUS, StatusRequest {}).await {
+            Ok(status) => status,
+            Err(status) if is_withheld(&status) => return Some(Claim::Forwards(0)),
+            Err(status) => {
+                self.status_error.replace(Some(format!(
+                    "{}: {}",
+                    self.connections.address(member),
+                    describe(&status)
+                )));
+                return None;
+            }
+        };
+        if let Some(id) = self.ids.get(member) {
+            id.set(status.member());
+        }
+        if status.leads() {
+            return Some(Claim::Leads(status.term));
+        }
+        // A follower names a dead leader until the election. It is no way to a leader whose own address we have.
+        let is_elsewhere = !self.ids.is_empty() && self.ids.iter().all(|id| id.get() != status.leader);
+        let forwards = status.leader != 0 && is_elsewhere && !status.is_learner;
+        (forwards || !status.is_of_a_member()).then_some(Claim::Forwards(status.term))
     }
 
-    fn channel(&self, lane: u32, member: usize) -> &Channel {
-        let connections = &self.members[member];
-        &connections[lane as usize % connections.len()]
+    async fn exchange(&self, lane: u32, key: &str, request: &Request) -> Result<StoreResponse, Status> {
+        loop {
+            let is_limited = self.is_limited.get();
+            match self.attempt(lane, key, request, is_limited).await {
+                Err(status) if !is_limited && is_unsupported(&status) => self.is_limited.set(true),
+                answer => return answer,
+            }
+        }
     }
 
-    async fn exchange(&self, lane: u32, key: &str, request: Request) -> Result<StoreResponse, Status> {
-        let key_bytes = Bytes::copy_from_slice(key.as_bytes());
-        let leader = self.channel(lane, self.leader.index());
+    async fn attempt(
+        &self,
+        lane: u32,
+        name: &str,
+        request: &Request,
+        is_limited: bool,
+    ) -> Result<StoreResponse, Status> {
+        let connections = &self.connections;
+        let key = Bytes::copy_from_slice(name.as_bytes());
+        let leader = self.leader.index();
         match request {
             Request::Put { value } => {
-                let put = PutRequest { key: key_bytes, value };
-                let done: PutResponse = unary(leader, "/etcdserverpb.KV/Put", put).await?;
+                let put = PutRequest { key, value: value.clone() };
+                let done: PutResponse = connections.call(leader, lane, PUT, put).await?;
                 Ok(StoreResponse::Written(done.header.map_or(0, |header| header.revision)))
             }
             Request::Get { serializable } => {
-                let own = lane as usize % self.members.len();
-                let channel = if serializable { self.channel(lane, own) } else { leader };
-                let range = RangeRequest { key: key_bytes, serializable, ..RangeRequest::default() };
-                let found: RangeResponse = unary(channel, "/etcdserverpb.KV/Range", range).await?;
+                let member = if *serializable { lane as usize % connections.members() } else { leader };
+                let serializable = *serializable && !is_limited;
+                let range = RangeRequest { key, serializable, ..RangeRequest::default() };
+                let found: RangeResponse = connections.call(member, lane, RANGE, range).await?;
                 Ok(StoreResponse::Read(found.kvs.first().map(seen)))
             }
             Request::Cas { expected, value } => {
-                let compare = Compare { target: MOD, key: key_bytes.clone(), mod_revision: Some(expected) };
-                let put = RequestOp { put: Some(PutRequest { key: key_bytes, value }) };
-                let txn = TxnRequest { compare: vec![compare], success: vec![put] };
-                let done: TxnResponse = unary(leader, "/etcdserverpb.KV/Txn", txn).await?;
+                let mut txn = TxnRequest::put_if(key.clone(), *expected, value.clone());
+                if is_limited {
+                    txn.failure.push(RequestOp::get(key));
+                }
+                let done: TxnResponse = connections.call(leader, lane, TXN, txn).await?;
                 Ok(if done.succeeded {
                     StoreResponse::Written(done.header.map_or(0, |header| header.revision))
                 } else {
                     StoreResponse::Conflict
                 })
             }
+            Request::Delete if is_limited => {
+                let read = RangeRequest { key: key.clone(), ..RangeRequest::default() };
+                let found: RangeResponse = connections.call(leader, lane, RANGE, read).await?;
+                if let Some(found) = found.kvs.first() {
+                    let txn = TxnRequest::delete_if(key, found.mod_revision);
+                    connections.call::<_, TxnResponse>(leader, lane, TXN, txn).await?;
+                }
+                Ok(StoreResponse::Written(0))
+            }
             Request::Delete => {
-                unary::<_, ()>(leader, "/etcdserverpb.KV/DeleteRange", DeleteRangeRequest { key: key_bytes })
-                    .await?;
+                connections.call::<_, ()>(leader, lane, DELETE, DeleteRangeRequest { key }).await?;
                 Ok(StoreResponse::Written(0))
             }
             Request::Range { limit } => {
                 // Up to the end of the trial's keys: the slash plus one.
-                let folder = key.rsplit_once('/').map_or("", |(folder, _)| folder);
+                let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
                 let range = RangeRequest {
-                    key: key_bytes,
+                    key,
                     range_end: Bytes::from(format!("{folder}0")),
-                    limit: i64::from(limit),
+                    limit: i64::from(*limit),
                     serializable: false,
                 };
-                let found: RangeResponse = unary(leader, "/etcdserverpb.KV/Range", range).await?;
+                let found: RangeResponse = connections.call(leader, lane, RANGE, range).await?;
                 let pair = |kv: &KeyValue| (String::from_utf8_lossy(&kv.key).into_owned(), seen(kv));
                 Ok(StoreResponse::Ranged(found.kvs.iter().map(pair).collect()))
             }
@@ -154,31 +231,4 @@ impl EtcdClient {
 
 fn seen(kv: &KeyValue) -> ReadValue {
     ReadValue { value: decode(&kv.value), revision: kv.mod_revision }
-}
-
-async fn unary<Q, A>(channel: &Channel, path: &'static str, request: Q) -> Result<A, Status>
-where
-    Q: Message + Send + Sync + 'static,
-    A: Message + Default + Send + Sync + 'static,
-{
-    let mut client = Grpc::new(channel.clone());
-    client.ready().await.map_err(|error| Status::unavailable(format!("not connected: {error}")))?;
-    let codec = ProstCodec::<Q, A>::default();
-    let answer = client.unary(tonic::Request::new(request), PathAndQuery::from_static(path), codec).await?;
-    Ok(answer.into_inner())
-}
-
-/// Classifies a failed call by whether it may have taken effect.
-fn failure(status: &Status, is_write: bool) -> StoreError {
-    let text = status.to_string();
-    let certain =
-        matches!(
-            status.code(),
-            Code::InvalidArgument
-                | Code::ResourceExhausted
-                | Code::FailedPrecondition
-                | Code::NotFound
-                | Code::OutOfRange
-        ) || ["not connected", "etcdserver: no leader"].iter().any(|known| status.message().contains(known));
-    if certain || !is_write { StoreError::Refused(text) } else { StoreError::Unknown(text) }
 }

@@ -3,6 +3,9 @@
 use bytes::Bytes;
 use prost::Message;
 
+/// The target of a compare on the revision of the last change.
+const MOD: i32 = 2;
+
 /// `etcdserverpb.ResponseHeader`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct ResponseHeader {
@@ -62,6 +65,8 @@ pub(super) struct KeyValue {
 /// `etcdserverpb.RangeResponse`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct RangeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub(super) header: Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
     pub(super) kvs: Vec<KeyValue>,
 }
@@ -69,7 +74,6 @@ pub(super) struct RangeResponse {
 /// `etcdserverpb.Compare` on the revision of the last change: equal (0) is the default relation.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Compare {
-    /// 2 is the revision of the last change.
     #[prost(int32, tag = "2")]
     pub(super) target: i32,
     #[prost(bytes = "bytes", tag = "3")]
@@ -78,11 +82,21 @@ pub(super) struct Compare {
     pub(super) mod_revision: Option<i64>,
 }
 
-/// `etcdserverpb.RequestOp` with a put.
+/// `etcdserverpb.RequestOp`. One field is set.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct RequestOp {
+    #[prost(message, optional, tag = "1")]
+    pub(super) range: Option<RangeRequest>,
     #[prost(message, optional, tag = "2")]
     pub(super) put: Option<PutRequest>,
+    #[prost(message, optional, tag = "3")]
+    pub(super) delete: Option<DeleteRangeRequest>,
+}
+
+impl RequestOp {
+    pub(super) fn get(key: Bytes) -> Self {
+        Self { range: Some(RangeRequest { key, ..RangeRequest::default() }), ..Self::default() }
+    }
 }
 
 /// `etcdserverpb.TxnRequest`.
@@ -92,6 +106,25 @@ pub(super) struct TxnRequest {
     pub(super) compare: Vec<Compare>,
     #[prost(message, repeated, tag = "2")]
     pub(super) success: Vec<RequestOp>,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) failure: Vec<RequestOp>,
+}
+
+impl TxnRequest {
+    /// Sets the key if its last change was at `revision`.
+    pub(super) fn put_if(key: Bytes, revision: i64, value: Bytes) -> Self {
+        let compare = Compare { target: MOD, key: key.clone(), mod_revision: Some(revision) };
+        let put = RequestOp { put: Some(PutRequest { key, value }), ..RequestOp::default() };
+        Self { compare: vec![compare], success: vec![put], failure: Vec::new() }
+    }
+
+    /// Deletes the key if its last change was at `revision`, and reads it otherwise.
+    pub(super) fn delete_if(key: Bytes, revision: i64) -> Self {
+        let compare = Compare { target: MOD, key: key.clone(), mod_revision: Some(revision) };
+        let get = RequestOp::get(key.clone());
+        let delete = RequestOp { delete: Some(DeleteRangeRequest { key }), ..RequestOp::default() };
+        Self { compare: vec![compare], success: vec![delete], failure: vec![get] }
+    }
 }
 
 /// `etcdserverpb.TxnResponse`.
@@ -112,10 +145,36 @@ pub(super) struct StatusRequest {}
 pub(super) struct StatusResponse {
     #[prost(message, optional, tag = "1")]
     pub(super) header: Option<ResponseHeader>,
+    #[prost(string, tag = "2")]
+    pub(super) version: String,
+    #[prost(uint64, tag = "3")]
+    pub(super) size: u64,
     #[prost(uint64, tag = "4")]
     pub(super) leader: u64,
     #[prost(uint64, tag = "6")]
     pub(super) term: u64,
+    #[prost(uint64, tag = "9")]
+    pub(super) size_in_use: u64,
+    #[prost(bool, tag = "10")]
+    pub(super) is_learner: bool,
+    /// Negative without a quota, and 0 if the release does not say.
+    #[prost(int64, tag = "12")]
+    pub(super) quota: i64,
+}
+
+impl StatusResponse {
+    pub(super) fn member(&self) -> u64 {
+        self.header.as_ref().map_or(0, |header| header.member_id)
+    }
+
+    /// A server that only imitates the API, such as kine, has no id.
+    pub(super) fn is_of_a_member(&self) -> bool {
+        self.member() != 0
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.is_of_a_member() && self.leader == self.member()
+    }
 }
 
 /// `etcdserverpb.HashKVRequest`; revision 0 is the newest.
@@ -128,8 +187,27 @@ pub(super) struct HashKvRequest {
 /// `etcdserverpb.HashKVResponse`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct HashKvResponse {
-    #[prost(message, optional, tag = "1")]
-    pub(super) header: Option<ResponseHeader>,
     #[prost(uint32, tag = "2")]
     pub(super) hash: u32,
+    /// The hash covers the history since this revision.
+    #[prost(int64, tag = "3")]
+    pub(super) compact_revision: i64,
+}
+
+/// `etcdserverpb.AuthenticateRequest`.
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+pub(super) struct AuthenticateRequest {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(string, tag = "2")]
+    pub(super) password: String,
+}
+
+/// `etcdserverpb.AuthenticateResponse`.
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+pub(super) struct AuthenticateResponse {
+    #[prost(string, tag = "2")]
+    pub(super) token: String,
 }

@@ -1,35 +1,48 @@
-//! A trial on a store that the run did not start: its prefix must be free, and is freed again.
+//! A trial on a store that the run did not start. It is examined first. Its prefix must be free, and is freed again.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use queuebench_harness::runtime::{block_on_local, on_this_thread};
+use queuebench_queue::guest::Findings;
 use tokio::time::timeout;
 
 use super::client::{Client, Request};
-use super::etcd::EtcdClient;
+use super::etcd::{self, EtcdClient};
 use super::http::HttpClient;
 use super::response::StoreResponse;
-use super::{Api, StoreConfig};
+use super::{Api, StoreOperation, Target};
 
 /// Keys that are deleted at once.
 const LANES: u32 = 128;
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 
+/// What the store says about itself, before a load of these operations.
+pub fn examine(target: &Target, operations: &[StoreOperation]) -> Findings {
+    let mut findings = Findings::default();
+    if target.config.api == Api::Etcd {
+        match in_time(async { Ok(etcd::examine(target, operations).await) }) {
+            Ok(found) => findings = found,
+            Err(reason) => findings.obstacles.push(reason),
+        }
+    }
+    findings
+}
+
 /// Whether the store has a key under the trial's prefix.
-pub fn has_keys(config: &StoreConfig) -> Result<bool, String> {
-    let keys = match config.api {
-        Api::Kv => in_time(async { first_keys(&HttpClient::connect(config, 1).await?, config, 1).await }),
-        Api::Etcd => in_time(async { first_keys(&EtcdClient::connect(config, 1).await?, config, 1).await }),
+pub fn has_keys(target: &Target) -> Result<bool, String> {
+    let keys = match target.config.api {
+        Api::Kv => in_time(async { first_keys(&HttpClient::connect(target, 1).await?, target, 1).await }),
+        Api::Etcd => in_time(async { first_keys(&EtcdClient::connect(target, 1).await?, target, 1).await }),
     };
     Ok(!keys?.is_empty())
 }
 
 /// Deletes all keys under the trial's prefix.
-pub fn remove_keys(config: &StoreConfig) -> Result<(), String> {
-    match config.api {
-        Api::Kv => in_time(remove::<HttpClient>(config)),
-        Api::Etcd => in_time(remove::<EtcdClient>(config)),
+pub fn remove_keys(target: &Target) -> Result<(), String> {
+    match target.config.api {
+        Api::Kv => in_time(remove::<HttpClient>(target)),
+        Api::Etcd => in_time(remove::<EtcdClient>(target)),
     }
 }
 
@@ -39,10 +52,10 @@ fn in_time<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String
     done.map_err(|_| format!("not done within {TIME_LIMIT:?}"))?
 }
 
-async fn remove<C: Client>(config: &StoreConfig) -> Result<(), String> {
-    let (client, mut limit) = (C::connect(config, LANES).await?, LANES);
+async fn remove<C: Client>(target: &Target) -> Result<(), String> {
+    let (client, mut limit) = (C::connect(target, LANES).await?, LANES);
     loop {
-        match first_keys(&client, config, limit).await {
+        match first_keys(&client, target, limit).await {
             Ok(keys) if keys.is_empty() => return Ok(()),
             Ok(keys) => {
                 let deletes =
@@ -62,9 +75,9 @@ async fn remove<C: Client>(config: &StoreConfig) -> Result<(), String> {
     }
 }
 
-async fn first_keys(client: &impl Client, config: &StoreConfig, limit: u32) -> Result<Vec<String>, String> {
+async fn first_keys(client: &impl Client, target: &Target, limit: u32) -> Result<Vec<String>, String> {
     match client
-        .send(0, &format!("{}/", config.prefix), Request::Range { limit })
+        .send(0, &format!("{}/", target.config.prefix), Request::Range { limit })
         .await
         .map_err(|error| error.to_string())?
     {

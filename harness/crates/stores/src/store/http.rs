@@ -14,9 +14,9 @@ use hyper::{Method, Request as HttpRequest, StatusCode, header};
 use queuebench_harness::line::{Sender, ask, open};
 use serde::Deserialize;
 
-use super::StoreConfig;
+use super::Target;
 use super::client::{Client, Request};
-use super::leader::{GivenUp, Leader, QUERY_TIMEOUT};
+use super::leader::{Claim, GivenUp, Leader, QUERY_TIMEOUT};
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
 
 /// One lane's open connections: to the leader and to its assigned member.
@@ -63,7 +63,7 @@ impl Pair<'_> {
 }
 
 impl Client for HttpClient {
-    async fn connect(config: &StoreConfig, lanes: u32) -> Result<Self, String> {
+    async fn connect(Target { config, .. }: &Target, lanes: u32) -> Result<Self, String> {
         let members: Vec<Rc<str>> = config.endpoints.iter().map(|e| Rc::from(e.as_str())).collect();
         if members.is_empty() {
             return Err("there is no endpoint".to_owned());
@@ -74,16 +74,13 @@ impl Client for HttpClient {
             connections: (0..lanes).map(|_| RefCell::default()).collect(),
             timeout: Duration::from_millis(config.timeout_ms),
         };
-        client
-            .leader
-            .wait_for_first(client.timeout, async |member| client.term_if_leader(member).await)
-            .await?;
+        client.leader.wait_for_first(client.timeout, async |member| client.claim(member).await).await?;
         Ok(client)
     }
 
     async fn send(&self, lane: u32, key: &str, request: Request) -> Result<StoreResponse, StoreError> {
         let is_write = request.is_write();
-        let ask = async |member| self.term_if_leader(member).await;
+        let ask = async |member| self.claim(member).await;
         // A request that is given up takes its connection with it, so its response reaches no other.
         let exchange = self.exchange(lane, key, &request);
         let error = match self.leader.answer(request.addressee(), self.timeout, exchange, &ask).await {
@@ -118,15 +115,15 @@ impl Client for HttpClient {
 
 impl HttpClient {
     /// A member's hint about the leader is ignored, because the name may resolve only inside the cluster.
-    async fn term_if_leader(&self, member: usize) -> Option<u64> {
+    async fn claim(&self, member: usize) -> Option<Claim> {
         #[derive(Deserialize)]
-        struct Claim {
+        struct Status {
             term: u64,
             is_self: bool,
         }
         let (_, body) = ask(&self.members[member], "/raft/leader", QUERY_TIMEOUT).await.ok()?;
-        let claim: Claim = serde_json::from_slice(&body).ok()?;
-        claim.is_self.then_some(claim.term)
+        let status: Status = serde_json::from_slice(&body).ok()?;
+        status.is_self.then_some(Claim::Leads(status.term))
     }
 
     async fn exchange(&self, lane: u32, key: &str, request: &Request) -> Result<StoreResponse, StoreError> {
@@ -223,7 +220,50 @@ fn read(
         (StatusCode::NOT_FOUND, Request::Get { .. }) => Ok(StoreResponse::Read(None)),
         (StatusCode::PRECONDITION_FAILED, Request::Cas { .. }) => Ok(StoreResponse::Conflict),
         (StatusCode::TEMPORARY_REDIRECT, _) => Err(StoreError::Elsewhere),
-        (StatusCode::GATEWAY_TIMEOUT, request) if request.is_write() => Err(StoreError::Unknown(describe())),
+        (_, request) if request.is_write() && !is_refusal(body) => Err(StoreError::Unknown(describe())),
         _ => Err(StoreError::Refused(describe())),
+    }
+}
+
+/// Whether the store itself says that it did not apply a write, which each of its errors but `timeout` does. A status
+/// alone may be that of a proxy, which has passed the write on.
+fn is_refusal(body: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Error {
+        error: String,
+    }
+    const REFUSALS: [&str; 11] = [
+        "bad_request",
+        "corrupt",
+        "forbidden",
+        "idempotency_key_reused",
+        "no_leader",
+        "no_space",
+        "stopped",
+        "too_large",
+        "too_many_connections",
+        "too_many_requests",
+        "too_slow",
+    ];
+    serde_json::from_slice(body).is_ok_and(|Error { error }| REFUSALS.contains(&error.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_store_itself_refuses_a_write() {
+        for (status, body, is_refused) in [
+            (503, r#"{"error":"no_leader","message":""}"#, true),
+            (507, r#"{"error":"no_space","message":""}"#, true),
+            (504, r#"{"error":"timeout","message":"","outcome":"unknown"}"#, false),
+            (502, "Bad Gateway", false),
+            (503, r#"{"error":"upstream reset"}"#, false),
+        ] {
+            let put = Request::Put { value: Bytes::new() };
+            let answer = read(&put, status.try_into().unwrap(), &http::HeaderMap::new(), &body.into());
+            assert_eq!(matches!(answer, Err(StoreError::Refused(_))), is_refused, "{body}");
+        }
     }
 }

@@ -24,10 +24,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The most changes of leader whose times are kept.
 const CHANGES_MAX: usize = 1_024;
 
-/// Asks the member with this index, and returns its term if it says that it leads.
-pub(super) trait Ask: AsyncFn(usize) -> Option<u64> {}
+/// What a member says of itself, with its term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Claim {
+    Leads(u64),
+    /// It passes requests on to a leader whose address the client does not have.
+    Forwards(u64),
+}
 
-impl<F: AsyncFn(usize) -> Option<u64>> Ask for F {}
+/// Asks the member with this index whether it takes writes.
+pub(super) trait Ask: AsyncFn(usize) -> Option<Claim> {}
+
+impl<F: AsyncFn(usize) -> Option<Claim>> Ask for F {}
 
 /// What one client knows of the leader.
 #[derive(Debug)]
@@ -98,7 +106,9 @@ impl Leader {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        timeout(limit, found).await.map_err(|_| "no member knows a leader".to_owned())
+        timeout(limit, found)
+            .await
+            .map_err(|_| "no member at the given addresses says that it leads".to_owned())
     }
 
     /// Searches after an error. Lanes that lose the leader at the same moment share one search.
@@ -156,13 +166,22 @@ impl Leader {
         }
     }
 
-    /// Asks every member, and follows a leader as soon as it has answered.
+    /// Asks every member, and follows a leader as soon as it has answered. Without one, it follows a member that
+    /// forwards, and prefers the present one.
     async fn search(&self, limit: Duration, ask: &impl Ask) -> bool {
-        let claims = (0..self.members).map(|member| async move {
-            let term = timeout(limit, ask(member)).await.ok().flatten();
-            term.is_some_and(|term| self.follow(member, term))
+        let has_leader = &Cell::new(false);
+        let forwarders = (0..self.members).map(|member| async move {
+            match timeout(limit, ask(member)).await.ok()?? {
+                Claim::Leads(term) => {
+                    has_leader.set(self.follow(member, term) || has_leader.get());
+                    None
+                }
+                Claim::Forwards(term) => Some((member, term)),
+            }
         });
-        join_all(claims).await.contains(&true)
+        let forwarders = join_all(forwarders).await.into_iter().flatten();
+        let best = forwarders.max_by_key(|(member, term)| (*term, *member == self.index()));
+        has_leader.get() || best.is_some_and(|(member, term)| self.follow(member, term))
     }
 
     /// A partitioned member may wrongly believe that it leads, so the highest term wins.
@@ -197,18 +216,36 @@ mod tests {
         // The old leader is frozen, or is cut off and believes that it still leads.
         for is_frozen in [true, false] {
             let leader = Leader::among(3);
-            leader.wait_for_first(LIMIT, async |member| (member == 1).then_some(4)).await.unwrap();
+            leader
+                .wait_for_first(LIMIT, async |member| (member == 1).then_some(Claim::Leads(4)))
+                .await
+                .unwrap();
             let began = Instant::now();
             let ask = async |member| match member {
                 1 if is_frozen => pending().await,
-                1 => Some(4),
-                _ => (member == 0 && began.elapsed() >= ELECTION).then_some(5),
+                1 => Some(Claim::Leads(4)),
+                _ => (member == 0 && began.elapsed() >= ELECTION).then_some(Claim::Leads(5)),
             };
             let request = || leader.answer(Addressee::Leader, LIMIT, pending::<()>(), &ask);
             assert_eq!(join_all([request(), request()]).await, [Err(GivenUp::LeaderChanged); 2]);
             assert!(began.elapsed() <= ELECTION + OVERDUE + POLL_INTERVAL, "{:?}", began.elapsed());
             leader.find(&ask).await;
             assert_eq!((leader.index(), leader.changes().len()), (0, 1));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_forwards_is_used_only_while_none_leads() {
+        let leader = Leader::among(3);
+        let forwards = Some(Claim::Forwards(2));
+        for (claims, wanted) in [
+            ([None, forwards, None], 1),
+            ([forwards, forwards, forwards], 1),
+            ([forwards, None, None], 0),
+            ([forwards, forwards, Some(Claim::Leads(2))], 2),
+        ] {
+            assert!(leader.search(LIMIT, &async |member: usize| claims[member]).await);
+            assert_eq!(leader.index(), wanted, "{claims:?}");
         }
     }
 
@@ -226,7 +263,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_slow_leader_keeps_its_requests() {
         let leader = Leader::among(3);
-        let ask = async |member| (member == 0).then_some(1);
+        let ask = async |member| (member == 0).then_some(Claim::Leads(1));
         assert_eq!(leader.answer(Addressee::Leader, LIMIT, sleep(LIMIT / 2), &ask).await, Ok(()));
         assert_eq!(
             leader.answer(Addressee::Leader, LIMIT, sleep(LIMIT * 2), &ask).await,

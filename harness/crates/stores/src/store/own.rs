@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use queuebench_harness::clock::Nanos;
@@ -13,7 +13,6 @@ use queuebench_harness::operation::functions::blame_own_code;
 use queuebench_harness::plan::Plan;
 use queuebench_harness::trial::{Measurement, TrialConfig};
 use queuebench_harness::user_code::{AnyStore, Failure, OwnStore, Poller, Unanswered, Watch};
-use queuebench_queue::ClientErrors;
 use tokio_util::sync::CancellationToken;
 
 use super::access::{Access, REPEAT_LIMIT, Session};
@@ -42,7 +41,6 @@ pub fn measure_own(
         plan: Arc::clone(plan),
         prefix: format!("qb-{:016x}", spec.trial_id),
         watch: own.supervisor.watch(format!("the store `{}`", own.name), plan.phases.len()),
-        unknown: Arc::default(),
     };
     let (mut measurement, result) = access.watch.run(emit, {
         let access = access.clone();
@@ -53,8 +51,6 @@ pub fn measure_own(
         move |events| trial::with_access(access, &plan, &spec, &out, &stop, events)
     })?;
     blame_own_code(&mut measurement.trial, &access.watch);
-    let unknown = access.unknown.lock().unwrap_or_else(PoisonError::into_inner);
-    measurement.trial.client_errors = unknown.most_frequent().map(|text| (unknown.count(), text.to_owned()));
     Ok((measurement, result))
 }
 
@@ -64,8 +60,6 @@ struct OwnAccess {
     plan: Arc<Plan>,
     prefix: String,
     watch: Arc<Watch>,
-    /// Why outcomes were unknown. The workers count only the reasons of refusals.
-    unknown: Arc<Mutex<ClientErrors>>,
 }
 
 impl Access for OwnAccess {
@@ -145,7 +139,6 @@ impl Session for OwnSession {
             }
             Err(Unanswered::Abandoned) => "the run has ended".to_owned(),
         };
-        self.access.unknown.lock().unwrap_or_else(PoisonError::into_inner).note(&reason);
         Err(StoreError::Unknown(reason))
     }
 

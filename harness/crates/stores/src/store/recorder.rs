@@ -77,6 +77,8 @@ pub(super) struct Recorder {
     /// Operations that were not recorded because the list was full.
     pub(super) dropped: u64,
     pub(super) rejections: ClientErrors,
+    /// The errors of writes whose outcome is unknown.
+    pub(super) unknown: ClientErrors,
     /// When the worker learnt of each new leader.
     pub(super) new_leaders: Vec<Nanos>,
     /// Ranges so far.

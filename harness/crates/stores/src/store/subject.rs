@@ -116,7 +116,10 @@ impl<S: Session> Worker for StoreWorker<S> {
                 self.recorder.borrow_mut().rejections.note(&reason);
                 OperationStatus::Refused
             }
-            Err(StoreError::Unknown(_)) => OperationStatus::Unknown,
+            Err(StoreError::Unknown(reason)) => {
+                self.recorder.borrow_mut().unknown.note(&reason);
+                OperationStatus::Unknown
+            }
         }
     }
 

@@ -14,11 +14,11 @@ use queuebench_model::{Counterexample, ViolationKind};
 use tokio_util::sync::CancellationToken;
 
 use super::access::{Access, Members};
-use super::etcd::EtcdClient;
+use super::etcd::{EtcdClient, within_quota};
 use super::http::HttpClient;
 use super::recorder::{Record, Recorder};
 use super::subject::{Store, names};
-use super::{Api, HISTORY_FILE, StoreConfig, StoreOperation, StoreResult, check};
+use super::{Api, HISTORY_FILE, StoreOperation, StoreResult, Target, check};
 use crate::consistency::history::{self, Completion, Entry, Kind};
 use crate::consistency::{self, Examination, STEPS_MAX, Verdict};
 use crate::rejections;
@@ -31,16 +31,18 @@ const FILL_MAX: usize = 100_000;
 /// # Errors
 /// When the store cannot be used at all.
 pub fn measure(
-    config: &StoreConfig,
+    target: &Target,
     plan: &Arc<Plan>,
     spec: &TrialConfig,
     out: &Path,
     stop: &CancellationToken,
     events: &mut dyn FnMut(Event),
 ) -> anyhow::Result<(Measurement, StoreResult)> {
-    match config.api {
-        Api::Kv => with_access(Members::<HttpClient>::new(config), plan, spec, out, stop, events),
-        Api::Etcd => with_access(Members::<EtcdClient>::new(config), plan, spec, out, stop, events),
+    match target.config.api {
+        Api::Kv => with_access(Members::<HttpClient>::new(target), plan, spec, out, stop, events),
+        Api::Etcd => within_quota(target, spec.shard.of.into(), stop, |stop| {
+            with_access(Members::<EtcdClient>::new(target), plan, spec, out, stop, events)
+        }),
     }
 }
 
@@ -73,6 +75,7 @@ pub(super) fn with_access<A: Access>(
     let store = Arc::new(Store { access, plan: Arc::clone(plan), keys, operations });
     let (mut trial, leaves) = operation::measure(&store, plan, spec, stop, events)?;
     rejections::record(&mut trial.trial, leaves.iter().map(|left| &left.rejections));
+    rejections::record_unknown(&mut trial.trial, leaves.iter().map(|left| &left.unknown));
 
     let new_leaders = leaves.iter().flat_map(|left| &left.new_leaders);
     if let Some(times) = &mut trial.trial.message_times {

@@ -1,0 +1,234 @@
+//! Keeps a load from filling an etcd that the run did not start.
+//!
+//! At its quota etcd refuses the writes of every application, until an operator compacts, defragments and clears the
+//! alarm. A fast load fills a small quota between two readings of the size. So the clients charge each write to an
+//! [`Allowance`] before they send it, and the readings only renew that allowance.
+
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use futures_util::future::join_all;
+use queuebench_harness::runtime::{block_on_local, on_this_thread};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use super::STATUS;
+use super::connections::Connections;
+use super::errors::{describe, is_forbidden, is_withheld};
+use crate::store::Target;
+use crate::store::etcd_messages::{StatusRequest, StatusResponse};
+
+/// The share of its quota up to which a load may fill the database.
+pub(super) const FILL_PERCENT: u64 = 75;
+/// Between two readings. etcd's size shows a write within 100 ms.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// What etcd stores beside a key and its value, rounded up.
+const OVERHEAD_BYTES: u64 = 128;
+
+/// One member's database, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Space {
+    /// The file, which counts against the quota.
+    size: u64,
+    /// Without the pages that a compaction has freed. etcd writes to those before the file grows.
+    in_use: u64,
+    quota: u64,
+}
+
+impl Space {
+    /// `None` for a server without a quota. `known_quota` spares a reading of the metrics.
+    pub(super) async fn read(
+        connections: &Connections,
+        member: usize,
+        known_quota: Option<u64>,
+    ) -> Result<Option<Self>, Status> {
+        let status = match connections.ask::<_, StatusResponse>(member, STATUS, StatusRequest {}).await {
+            Ok(status) if !status.is_of_a_member() || status.quota < 0 => return Ok(None),
+            Ok(status) => Some(status),
+            Err(error) if is_forbidden(&error) => None,
+            Err(error) if is_withheld(&error) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        // The status has the quota since etcd 3.6.
+        let quota = status.as_ref().map(|status| status.quota.unsigned_abs()).filter(|quota| *quota > 0);
+        match status.zip(quota.or(known_quota)) {
+            Some((status, quota)) => Ok(Some(Self { size: status.size, in_use: status.size_in_use, quota })),
+            None => Self::of_metrics(&connections.metrics(member).await?),
+        }
+    }
+
+    #[expect(clippy::cast_possible_truncation, reason = "Prometheus numbers are floats")]
+    fn of_metrics(text: &str) -> Result<Option<Self>, Status> {
+        let gauge = |name: &str| {
+            let value =
+                text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+            // A proxy has these gauges too, and never sets them.
+            value.filter(|value: &f64| *value != 0.0).ok_or_else(|| Status::not_found(format!("no {name}")))
+        };
+        let quota = gauge("etcd_server_quota_backend_bytes")?;
+        let size = gauge("etcd_mvcc_db_total_size_in_bytes")?;
+        let in_use = gauge("etcd_mvcc_db_total_size_in_use_in_bytes")?;
+        Ok((quota > 0.0).then_some(Self { size: size as u64, in_use: in_use as u64, quota: quota as u64 }))
+    }
+
+    /// What a load may still add. `first` is the reading before the load.
+    pub(super) fn room(self, first: Self) -> u64 {
+        // A file that grows has no free pages that fit our values.
+        let used = if self.size > first.size { self.size } else { self.in_use };
+        (self.quota / 100 * FILL_PERCENT).saturating_sub(used)
+    }
+}
+
+impl fmt::Display for Space {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [in_use, quota] = [self.in_use, self.quota].map(|bytes| bytes as f64 / f64::from(1 << 20));
+        write!(f, "{in_use:.1} MiB in use of a quota of {quota:.0} MiB")
+    }
+}
+
+/// The bytes that the clients of one shard may write. It has no limit unless [`within_quota`] sets one.
+#[derive(Debug)]
+pub(in crate::store) struct Allowance {
+    /// The most that `sent` may reach.
+    ceiling: AtomicU64,
+    sent: AtomicU64,
+    /// The part of `sent` that is no longer in flight.
+    settled: AtomicU64,
+    exhausted: CancellationToken,
+}
+
+impl Default for Allowance {
+    fn default() -> Self {
+        Self {
+            ceiling: u64::MAX.into(),
+            sent: 0.into(),
+            settled: 0.into(),
+            exhausted: CancellationToken::new(),
+        }
+    }
+}
+
+/// A write in flight.
+pub(super) struct Charge<'a> {
+    allowance: &'a Allowance,
+    bytes: u64,
+}
+
+impl Allowance {
+    pub(in crate::store) fn is_exhausted(&self) -> bool {
+        self.exhausted.is_cancelled()
+    }
+
+    /// Admits a write with this many bytes of key and value, or ends the trial.
+    pub(super) fn charge(&self, bytes: usize) -> Option<Charge<'_>> {
+        // A page of the database may stay half empty.
+        let bytes = 2 * (bytes as u64 + OVERHEAD_BYTES);
+        if self.sent.fetch_add(bytes, Ordering::Relaxed) + bytes > self.ceiling.load(Ordering::Relaxed) {
+            self.exhausted.cancel();
+            return None;
+        }
+        Some(Charge { allowance: self, bytes })
+    }
+}
+
+impl Drop for Charge<'_> {
+    fn drop(&mut self) {
+        self.allowance.settled.fetch_add(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// Runs one of a trial's `shards`, and stops it before the database is too full.
+///
+/// # Errors
+/// Those of the trial, and when it was stopped for that reason.
+pub(in crate::store) fn within_quota<T>(
+    target: &Target,
+    shards: u64,
+    stop: &CancellationToken,
+    trial: impl FnOnce(&CancellationToken) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    if !target.access.guards_quota {
+        return trial(stop);
+    }
+    let first = block_on_local(&on_this_thread()?, async {
+        let connections = Connections::open(&target.config, &target.access, 1).await?;
+        let members = (0..connections.members()).map(|member| Space::read(&connections, member, None));
+        join_all(members).await.into_iter().collect::<Result<Vec<_>, _>>()
+    });
+    let first =
+        first.map_err(|status| anyhow!(describe(&status))).context("cannot read etcd's size and quota")?;
+    let Some(fullest) = first.iter().flatten().min_by_key(|space| space.room(**space)) else {
+        return trial(stop);
+    };
+    let allowance = &target.allowance;
+    allowance.ceiling.store(fullest.room(*fullest) / shards, Ordering::Relaxed);
+    let runtime = on_this_thread()?;
+    let ended = stop.child_token();
+    let result = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let renewing = allowance.exhausted.run_until_cancelled(renew(target, &first, shards));
+            block_on_local(&runtime, ended.run_until_cancelled(renewing));
+            ended.cancel();
+        });
+        let _ends_the_thread = ended.drop_guard_ref();
+        trial(&ended)
+    });
+    if allowance.is_exhausted() {
+        bail!(
+            "the load was stopped before etcd's database reached {FILL_PERCENT}% of its quota ({fullest} before \
+             this trial): send fewer bytes, compact the history, or pass --allow-harm"
+        );
+    }
+    result
+}
+
+/// Renews the allowance from each reading, and never returns. Without a reading the allowance stays as it is.
+async fn renew(target: &Target, first: &[Option<Space>], shards: u64) {
+    let connections = loop {
+        match Connections::open(&target.config, &target.access, 1).await {
+            Ok(connections) => break connections,
+            Err(_) => tokio::time::sleep(INTERVAL).await,
+        }
+    };
+    let room_of = async |(member, first): (usize, &Option<Space>)| {
+        let first = (*first)?;
+        Some(Space::read(&connections, member, Some(first.quota)).await.ok()??.room(first))
+    };
+    loop {
+        // The next reading shows these bytes. It may not show any that are sent or settled later.
+        let settled = target.allowance.settled.load(Ordering::Relaxed);
+        tokio::time::sleep(INTERVAL).await;
+        let rooms = join_all(first.iter().enumerate().map(&room_of)).await;
+        if let Some(room) = rooms.into_iter().flatten().min() {
+            target.allowance.ceiling.store(settled + room / shards, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn freed_pages_are_room_until_the_file_grows() {
+        let compacted = Space { size: 900, in_use: 100, quota: 1_000 };
+        assert_eq!(compacted.room(compacted), 650);
+        assert_eq!(Space { size: 910, in_use: 200, ..compacted }.room(compacted), 0);
+    }
+
+    #[test]
+    fn the_metrics_give_size_and_quota() {
+        let metrics = |quota: &str| {
+            Space::of_metrics(&format!(
+                "# TYPE etcd_server_quota_backend_bytes gauge\netcd_server_quota_backend_bytes {quota}\n\
+                 etcd_mvcc_db_total_size_in_bytes 20480\netcd_mvcc_db_total_size_in_use_in_bytes 16384\n"
+            ))
+        };
+        let space = Space { size: 20_480, in_use: 16_384, quota: 2 << 30 };
+        assert_eq!(metrics("2.147483648e+09").unwrap(), Some(space));
+        assert_eq!(metrics("-1").unwrap(), None);
+        metrics("0").unwrap_err();
+    }
+}
