@@ -93,6 +93,18 @@ impl Sections<'_> {
         Some(Section { findings, ..section("events", "The timeline", &text, "pair", charts)? })
     }
 
+    /// A profile's clock stands still while the load waits between two phases.
+    fn time_in_trial_s(&self, phases: &[Phase], planned_s: f64) -> f64 {
+        let mut within_s = planned_s;
+        for phase in phases {
+            if within_s < self.run.length_s(phase) {
+                return phase.start_s + within_s;
+            }
+            within_s -= self.run.length_s(phase);
+        }
+        planned_s
+    }
+
     pub(super) fn bands(&self, shown: &[(&Subject, &TrialSeries)]) -> Vec<Band> {
         let mut faults: Vec<(Band, &str, Vec<&str>)> = Vec::new();
         for (subject, trial) in shown {
@@ -121,12 +133,13 @@ impl Sections<'_> {
             }
             all.push(band);
         }
+        let phases = shown.first().map_or(&[][..], |(_, trial)| &trial.phases);
         for event in &self.run.profile.work.events {
-            all.extend(
-                event
-                    .period_s()
-                    .map(|(start_s, end_s)| Band::new(start_s, end_s, &event.label(), Ink::Fault)),
-            );
+            if let Some((start_s, end_s)) = event.period_s() {
+                let [start_s, end_s] =
+                    [start_s, end_s].map(|planned_s| self.time_in_trial_s(phases, planned_s));
+                all.push(Band::new(start_s, end_s, &event.label(), Ink::Fault));
+            }
         }
         for (_, trial) in shown.iter().take(1) {
             for phase in &trial.phases {
