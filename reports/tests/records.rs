@@ -120,6 +120,7 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
         ("c493bb45", ["sweep of consumers", "memory meets end to end p99"]),
         ("09d36436", ["valkey lost none of the load's 899 messages and 600 of", "nats meets end to end p50"]),
         ("c4f2e321", ["from 7.2.11 to 8.8.0", "1 message is only in nats"]),
+        ("8d28b7da", ["the load waited", "unavailable for"]),
     ] {
         let root = tempfile::TempDir::new().unwrap();
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/{commit}.tar.xz"));
