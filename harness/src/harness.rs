@@ -8,7 +8,7 @@ use crate::exit::Exit;
 use crate::load_test::{self, LoadTest};
 use crate::program::{self, prepare_process};
 use crate::queue::Client;
-use crate::subject::custom::Custom;
+use crate::subject::custom::CustomBackend;
 
 /// The command line of `queuebench`, with backends of your own beside the built-in ones.
 ///
@@ -23,7 +23,7 @@ use crate::subject::custom::Custom;
 #[derive(Debug, Default)]
 #[must_use]
 pub struct Harness {
-    backends: Vec<Custom>,
+    backends: Vec<CustomBackend>,
 }
 
 impl Harness {
@@ -35,7 +35,7 @@ impl Harness {
     /// Adds a backend under the name [`Client::NAME`].
     pub fn with<C: Client>(mut self) -> Self {
         crate::victim::add_client::<C>();
-        self.backends.push(Custom::of::<C>());
+        self.backends.push(CustomBackend::of::<C>());
         self
     }
 
@@ -102,7 +102,7 @@ impl Harness {
     }
 
     fn register(self) -> Result<(), Exit> {
-        self.backends.into_iter().try_for_each(Custom::register).map_err(|error| {
+        self.backends.into_iter().try_for_each(CustomBackend::register).map_err(|error| {
             crate::ui::say(&format!("error: {error}"));
             Exit::Usage
         })

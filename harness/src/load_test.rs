@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use queuebench_harness::handler::{Function, Job};
 use queuebench_harness::messages::MakeBody;
-use queuebench_harness::operation::functions;
-use queuebench_harness::user_code::{AnyStore, FaultFunction, Store};
+use queuebench_harness::user_code::{self, AnyStore, FaultFunction, Store};
 
 use crate::cli::flags;
 use crate::envelope::Stamp;
@@ -21,7 +20,7 @@ use crate::run::experiment::options::parse_trials;
 use crate::run::experiment::servers::data_dir_of_environment;
 use crate::run::experiment::{Kind, Request};
 use crate::subject::Backend;
-use crate::subject::custom::Custom;
+use crate::subject::custom::CustomBackend;
 use crate::units::Span;
 
 mod bench;
@@ -54,13 +53,13 @@ pub struct LoadTest {
     name: String,
     /// They are read when the test runs, since only then are the names of its own clients known.
     calls: Vec<Call>,
-    clients: Vec<Custom>,
+    clients: Vec<CustomBackend>,
     handler: Option<Function>,
     handler_timeout: Duration,
     allows_dead_letters: bool,
     make_body: Option<MakeBody>,
     /// By the name of their subject.
-    operations: Vec<(String, functions::Function)>,
+    operations: Vec<(String, user_code::Function)>,
     stores: Vec<(String, Arc<dyn AnyStore>)>,
     /// By their name, in the order of the calls.
     faults: Vec<(String, FaultFunction)>,
@@ -135,7 +134,7 @@ impl LoadTest {
         Done: Future<Output = Result<T, E>> + 'static,
         E: Display,
     {
-        let function: functions::Function = Box::new(move |number| {
+        let function: user_code::Function = Box::new(move |number| {
             let done = operation(number);
             Box::pin(async move { done.await.map(drop).map_err(|error| format!("{error:#}")) })
         });
@@ -368,7 +367,7 @@ impl LoadTest {
 
     /// Lets [`backends`](Self::backends) name a client of your own. See [`Driver`](crate::queue::driver::Driver).
     pub fn with<C: Client>(mut self) -> Self {
-        self.clients.push(Custom::of::<C>());
+        self.clients.push(CustomBackend::of::<C>());
         self
     }
 

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use queuebench_harness::handler::text_of_panic;
+use queuebench_harness::runtime::text_of_panic;
 use queuebench_testcontainers::{Server, StartOptions, engine_socket};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;

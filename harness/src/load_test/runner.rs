@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use queuebench_harness::handler::{Calls, Handler};
 use queuebench_harness::messages::Messages;
-use queuebench_harness::operation::functions::Functions;
+use queuebench_harness::user_code::Functions;
 use queuebench_harness::user_code::{OwnFault, OwnStore, Supervisor, UserCode};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
@@ -18,7 +18,7 @@ use super::{Error, ErrorKind, LoadTest, Report, clock, own_subjects};
 use crate::program;
 use crate::run::experiment::{Isolation, Remarks, Resolved, Usage};
 use crate::run::run_resolved;
-use crate::subject::custom::Custom;
+use crate::subject::custom::CustomBackend;
 use crate::ui::{Ui, say};
 
 /// How often a load test that waits for its turn asks again.
@@ -242,10 +242,10 @@ fn wait_for_turn(root: &Path, stop: &CancellationToken) -> anyhow::Result<File> 
 }
 
 /// A test's own client, which is a backend until this is dropped.
-pub(super) struct Registered(Custom);
+pub(super) struct Registered(CustomBackend);
 
 impl Registered {
-    pub(super) fn new(client: Custom) -> anyhow::Result<Self> {
+    pub(super) fn new(client: CustomBackend) -> anyhow::Result<Self> {
         client.register().map(|()| Self(client)).map_err(|reason| Error::of_method("with", &reason).into())
     }
 }

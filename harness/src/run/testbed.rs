@@ -126,7 +126,7 @@ impl Testbed {
             Err(reason) => return Ok((Err(Skip::Refused(reason)), Vec::new())),
         };
         // Wrong settings are found before the first trial.
-        let config = configure_at(request, profile, &self.servers.endpoints(request), admission::PROBE)?;
+        let config = configure_at(request, profile, &self.servers.endpoints(request), admission::PROBE)?.json;
         let (admission, usage_lock) = match &probed {
             Some(probed) => (probed.admission.clone(), None),
             None => external::examine(self, benchmark, &config).await,

@@ -1,4 +1,4 @@
-//! The systems under test: the kinds of subject, the settings passed to a trial's process, and the null subject.
+//! What a subject is: its kind, its servers and the settings of its client. Nothing here connects to one.
 
 use std::fmt;
 
@@ -8,12 +8,11 @@ use serde::de::{Deserializer, Error as _};
 use serde::{Deserialize, Serialize, Serializer};
 
 mod abilities;
-mod client;
+mod client_settings;
 mod compat;
 mod composite;
 mod config;
-#[doc(hidden)]
-pub mod custom;
+pub(crate) mod custom;
 mod deployment;
 #[doc(hidden)]
 pub mod function;
@@ -22,19 +21,14 @@ mod keys;
 mod limits;
 mod name;
 mod needs;
-pub mod null;
-mod open;
 mod overrides;
-mod own_code;
-pub mod pipeline;
-#[doc(hidden)]
-pub mod program;
-mod queue_trial;
+pub(crate) mod pipeline;
+pub(crate) mod program;
 mod release;
 mod settings;
 
 #[doc(hidden)]
-pub use client::ClientSettings;
+pub use client_settings::{ClientSettings, Configured};
 use composite::ChildServers;
 pub use config::SubjectConfig;
 #[doc(hidden)]
@@ -42,9 +36,6 @@ pub use deployment::{Deployment, Part};
 pub use limits::longest_message;
 #[doc(hidden)]
 pub use name::BackendName;
-pub(crate) use open::Opening;
-pub use open::{Task, with_queues};
-pub use queue_trial::QueueTrial;
 pub use settings::{Addresses, configure};
 #[doc(hidden)]
 pub use settings::{Endpoints, configure_at};

@@ -1,6 +1,5 @@
 //! A user's function that does the work of each job.
 
-use std::any::Any;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -16,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::messages::Origin;
+use crate::runtime::text_of_panic;
 
 /// How many ids of one mistake are named.
 const IDS_SHOWN: usize = 5;
@@ -145,7 +145,7 @@ impl Handler {
         self.handled.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn allows_dead_letters(&self) -> bool {
+    pub fn allows_dead_letters(&self) -> bool {
         self.calls.allows_dead_letters
     }
 
@@ -221,12 +221,6 @@ impl Handler {
 fn message_of(error: JoinError) -> String {
     let Ok(panic) = error.try_into_panic() else { return "its runtime has ended".to_owned() };
     text_of_panic(&*panic)
-}
-
-/// The message of a panic.
-pub fn text_of_panic(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("the value is not text").to_owned()
 }
 
 impl fmt::Debug for Handler {

@@ -3,6 +3,9 @@
 //!
 //! Items marked `#[doc(hidden)]` are public only for that crate and `queuebench-stores`, and may change.
 //!
+//! Imports run one way: `profile` ← `plan` ← `description` ← `client` ← `trial` ← `queue_trial`. A *description* says what a
+//! subject is, a *client* talks to one, and `queue_trial` opens the clients for a trial. `tests/structure.rs` has the whole order.
+//!
 //! # The path of one message
 //!
 //! 1. The *plan* fixes each message's due time, key and body. It is a pure function of profile, seed and shard.
@@ -22,14 +25,17 @@
 //! |---|---|
 //! | a store or a cluster | `operation` gives each request to a worker, and a check of the answers replaces the ledger |
 //! | a test's async function | `operation::functions` is that worker, and nothing checks the answers |
-//! | the pipeline | `subject::pipeline` wraps it as a queue |
-//! | a user's program | `subject::program` replaces the client, and `trial::jobs::program` fills the ledger |
+//! | the pipeline | `client::pipeline` wraps it as a queue |
+//! | a user's program | `client::program` replaces the client, and `trial::jobs::program` fills the ledger |
 //! | simulated users | goose replaces the pacer, in `trial::users` |
 //! | other machines | an agent on each starts the shards, and `trial::clocks` converts their times |
 
+mod added_backends;
+mod client;
 pub mod clock;
 pub mod cluster;
 pub mod consistency;
+mod description;
 pub mod envelope;
 pub mod event;
 #[doc(hidden)]
@@ -44,6 +50,7 @@ pub mod plan;
 #[doc(hidden)]
 pub mod plan_clock;
 pub mod profile;
+mod queue_trial;
 pub mod recorder;
 #[doc(hidden)]
 pub mod runtime;
@@ -54,6 +61,7 @@ pub mod subject;
 #[doc(hidden)]
 pub mod traffic;
 pub mod trial;
+mod trial_config;
 pub mod units;
 #[doc(hidden)]
 pub mod user_code;

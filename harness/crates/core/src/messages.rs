@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tokio_util::sync::CancellationToken;
 
 use crate::envelope::Envelope;
-use crate::handler::text_of_panic;
 use crate::ledger::Ledger;
+use crate::runtime::text_of_panic;
 
 /// The user's function from an id to a body.
 pub type MakeBody = Box<dyn Fn(u64) -> Vec<u8> + Send + Sync>;

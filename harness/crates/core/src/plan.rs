@@ -11,6 +11,7 @@ use bytes::Bytes;
 use crate::clock::{self, Nanos};
 use crate::profile::{Arrivals, Keys, Model, Profile, ProfileError, Recording};
 
+pub(crate) mod attempts;
 mod body;
 mod key_choice;
 mod schedule;

@@ -32,6 +32,8 @@ mod payload;
 mod phase;
 mod rate;
 mod segments;
+#[doc(hidden)]
+pub mod subject_table;
 mod table;
 mod text;
 mod trace;
@@ -338,8 +340,8 @@ impl Profile {
             *path = base.join(&path);
         }
         for (name, subject) in &mut self.subjects {
-            crate::subject::program::resolve_directory(name, subject, base);
-            crate::subject::Deployment::resolve_server_file(subject, base);
+            subject_table::resolve_directory(name, subject, base);
+            subject_table::resolve_server_file(subject, base);
         }
     }
 

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use futures_util::future::join_all;
 use queuebench_queue::{self as queue, Queue, QueueConfig};
 use serde_json::Value;
@@ -14,12 +15,20 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::custom::Custom;
-use super::program::{Failure, Program, ProgramConfig};
-use super::{ClientSettings, Opening, SettingsError, SubjectConfig, Task, own_code, with_queues};
+use crate::client::program::{Failure, Program};
+use crate::description::program::ProgramConfig;
+use crate::description::{ClientSettings, SettingsError, SubjectConfig};
 use crate::event::{Event, Order};
 use crate::plan::Plan;
 use crate::trial::{self, Measurement, Topic, TrialConfig, TrialError, witness};
+
+mod custom;
+mod open;
+mod own_code;
+
+pub use custom::CustomBackend;
+use open::Opening;
+pub use open::{Task, with_queues};
 
 /// How long reading the settings, closing and removing may take each.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
@@ -47,7 +56,7 @@ impl std::fmt::Debug for QueueTrial<'_> {
 type Settings = std::collections::BTreeMap<String, String>;
 
 /// The outcome, what the queue promised, and the settings quoted from its server.
-pub(super) type PassResult = Result<(Measurement, queue::Promise, Settings), TrialError>;
+type PassResult = Result<(Measurement, queue::Promise, Settings), TrialError>;
 
 impl Task for QueueTrial<'_> {
     type Output = PassResult;
@@ -90,7 +99,7 @@ impl QueueTrial<'_> {
             ClientSettings::Pipeline { config, witnesses, .. } => {
                 Ok(self.over_pipeline(&SubjectConfig::Pipeline(config), witnesses)?)
             }
-            ClientSettings::Custom(custom, settings) => self.over_custom(custom, &settings),
+            ClientSettings::Custom(custom, settings) => self.over_custom(custom.name, &settings),
             ClientSettings::Program(program) => self.over_program(&program),
             ClientSettings::Function | ClientSettings::Store { .. } | ClientSettings::Cluster(_) => {
                 anyhow::bail!("{} takes operations, and has no queue", self.spec.subject)
@@ -127,7 +136,8 @@ impl QueueTrial<'_> {
     }
 
     /// Opens the queues of a user's backend and runs the trial.
-    fn over_custom(self, custom: Custom, settings: &Value) -> anyhow::Result<PassResult> {
+    fn over_custom(self, name: &str, settings: &Value) -> anyhow::Result<PassResult> {
+        let custom = CustomBackend::find(name).with_context(|| format!("the backend `{name}` is gone"))?;
         (custom.run)(
             settings,
             Opening { topics: self.topics(self.needs_witness()), runtime: self.runtime, task: self },
@@ -139,7 +149,8 @@ impl QueueTrial<'_> {
         let failure = Failure::new(self.stop);
         // Only a power cut depends on how the program stores its jobs. Otherwise its workers need not see the witness's.
         let has_own_witness = self.needs_witness() && witness::meets_power_cut(&self.spec.profile);
-        let opening = Program::open_all(config, &self.spec, has_own_witness, &failure);
+        let witness_load = has_own_witness.then(|| witness::profile(&self.spec.profile, 1));
+        let opening = Program::open_all(config, &self.spec, witness_load, &failure);
         let opened = crate::runtime::block_on(self.runtime, self.stop.run_until_cancelled(opening));
         let queues = opened.unwrap_or_else(|| Err("interrupted before the program was ready".to_owned()));
         let mut topics = trial::erase(&queues.map_err(anyhow::Error::msg)?);

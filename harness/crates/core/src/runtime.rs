@@ -40,3 +40,9 @@ pub(crate) fn spawn_thread<T: Send + 'static>(
 ) -> io::Result<JoinHandle<T>> {
     std::thread::Builder::new().name(name).spawn(work)
 }
+
+/// The message of a panic.
+pub fn text_of_panic(panic: &(dyn std::any::Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+    text.unwrap_or("the value is not text").to_owned()
+}

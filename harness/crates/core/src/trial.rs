@@ -18,7 +18,6 @@ mod blocks;
 mod bottleneck;
 mod clocks;
 mod compat;
-mod config;
 mod consumer;
 mod coordinator;
 mod delivery_limit;
@@ -45,18 +44,17 @@ pub(crate) mod witness;
 mod workers;
 
 #[doc(hidden)]
+pub use crate::trial_config::TrialConfig;
+#[doc(hidden)]
 pub use arrival::Arrival;
 #[doc(hidden)]
 pub use clocks::ShardClocks;
 pub use compat::{ShardRecord, TrialOutcome, TrialSpec, run, run_topics};
 #[doc(hidden)]
-pub use config::TrialConfig;
-#[doc(hidden)]
 pub use consumer::subscription;
 pub(crate) use coordinator::run_erased;
 #[doc(hidden)]
 pub use driver::LEAD_NS;
-pub(crate) use jobs::first_work;
 #[doc(hidden)]
 pub use measurement::Measurement;
 pub(crate) use topic::{Topic, erase, erase_with};

@@ -6,7 +6,7 @@ use crate::plan::Shard;
 use crate::profile::{LoadEnd, MessageIds, Profile};
 use crate::user_code::UserCode;
 
-/// [`TrialSpec`](super::TrialSpec) explains the first fields.
+/// [`TrialSpec`](crate::trial::TrialSpec) explains the first fields.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct TrialConfig {

@@ -2,13 +2,14 @@
 
 use crate::handler::Handler;
 use crate::messages::Messages;
-use crate::operation::functions::Functions;
 
 mod fault;
+mod functions;
 mod store;
 mod supervisor;
 
 pub use fault::{FaultFunction, OwnFault};
+pub use functions::{Function, Functions};
 pub use store::{AnyStore, Call, Failure, OwnStore, Store, StoreError};
 pub use supervisor::{Poller, Supervisor, Unanswered, Watch};
 

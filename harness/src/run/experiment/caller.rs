@@ -40,7 +40,7 @@ impl Caller {
     pub(super) fn apply(&self, profile: &mut Profile) -> Result<(), Usage> {
         self.place_faults(profile)?;
         if let Some(handler) = &self.user_code.handler {
-            profile.use_handler(handler);
+            profile.use_handler(handler.allows_dead_letters());
         }
         if let Some(stamp) = self.stamp {
             profile.set_stamp(stamp);

@@ -97,7 +97,8 @@ pub(crate) fn check_settings(
             let message = format!("{} runs already, so `replicas` cannot choose its members", subject.name);
             return Err(Usage::new(message).into());
         }
-        let config = configure_at(subject, profile, &Endpoints { running: Vec::new(), external }, "probe")?;
+        let config =
+            configure_at(subject, profile, &Endpoints { running: Vec::new(), external }, "probe")?.json;
         let limit = longest_message(subject.backend, &config, is_external);
         let limit = limit.map(|bytes| Size(bytes as u64));
         if let Some(limit) = limit.filter(|limit| longest > *limit) {

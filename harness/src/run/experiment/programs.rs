@@ -50,7 +50,7 @@ fn own_command(profile: &Profile, subject: &SubjectRequest) -> Option<String> {
         return None;
     }
     let config = configure_at(subject, profile, &Endpoints::default(), "probe").ok()?;
-    let ClientSettings::Program(program) = ClientSettings::from_json(&config).ok()? else { return None };
+    let ClientSettings::Program(program) = config.client else { return None };
     let ProgramConfig { command, directory, .. } = *program;
     Some(format!("{} runs {command:?} in {directory:?}", subject.name.escape_debug()))
 }

@@ -18,7 +18,7 @@ use crate::run::trial::shards::{Finished, TrialContext, run_shards};
 use crate::run::trial::timeline::Timeline;
 use crate::shard::ShardSpec;
 use crate::subject::pipeline::witness;
-use crate::subject::{ClientSettings, Deployment, SubjectRequest, configure_at};
+use crate::subject::{ClientSettings, Configured, Deployment, SubjectRequest, configure_at};
 use crate::ui::TrialBar;
 use crate::victim::Victim;
 
@@ -64,10 +64,10 @@ async fn run(
 ) -> anyhow::Result<Finished> {
     let servers = &testbed.servers;
     let name = format!("qb-{}-{}-{}", output.short_id, short_name(request), pass.label);
-    let mut config = configure_at(request, pass.profile, &servers.endpoints(request), &name)?;
+    let Configured { mut client, json: mut config } =
+        configure_at(request, pass.profile, &servers.endpoints(request), &name)?;
     let folder = format!("{}-{}", request.plain_name(), pass.label);
     let logs = output.folder.join("logs");
-    let mut client = ClientSettings::from_json(&config)?;
     let mut services = None;
     let mut nodes = None;
     let mut queue = name.clone();
@@ -264,7 +264,7 @@ mod tests {
             request.name = "postgres-".repeat(6) + end;
             let name = format!("qb-123456-{}-curve-150", short_name(&request));
             let endpoints = Endpoints { running: Vec::new(), external: Vec::new() };
-            configure_at(&request, &profile, &endpoints, &name).unwrap()
+            configure_at(&request, &profile, &endpoints, &name).unwrap().json
         });
         assert_ne!(a, b);
     }

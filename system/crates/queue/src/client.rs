@@ -13,7 +13,7 @@
 //! | `Cargo.toml` of `system`, `testcontainers` and `harness/crates/core` | the feature |
 //!
 //! For the pipeline, also extend `KINDS` in its `processor/backend.rs`, the recipe's `processor_environment`, and `OTHERS`
-//! and `UNDER_PIPELINE` in `harness/crates/core/src/subject.rs`.
+//! and `UNDER_PIPELINE` in `harness/crates/core/src/description.rs`.
 
 use std::fmt::Debug;
 use std::path::PathBuf;

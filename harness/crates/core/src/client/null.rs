@@ -14,9 +14,8 @@ use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, RwLock};
 use queuebench_queue::message::Message;
 use queuebench_queue::{
-    Abilities, AckError, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome, Promise,
-    PublishError, Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError, SubscribeOptions,
-    Subscriber, Token,
+    AckError, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome, Promise, PublishError,
+    Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError, SubscribeOptions, Subscriber, Token,
 };
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -38,13 +37,6 @@ const PAUSES: u32 = 16;
 
 /// The group name that holds messages until the first group subscribes.
 const UNCLAIMED_GROUP: &str = "";
-
-/// Without redelivery, a consumer that leaves takes its messages with it.
-pub(super) fn abilities() -> Abilities {
-    let mut abilities = Abilities::default();
-    abilities.regroups = false;
-    abilities
-}
 
 /// The null subject.
 #[derive(Debug, Default)]

@@ -18,18 +18,15 @@ use queuebench_queue::{
     Completions, DeliveryPromise, Depth, DepthError, Durability, Promise, Queue, QueueError, Statistics,
     SubscribeOptions,
 };
-use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use super::{Backend, UNDER_PIPELINE};
+use crate::description::pipeline::PipelineConfig;
 
 mod client;
 mod feed;
 mod gateway_api;
 mod ids;
 mod response;
-#[doc(hidden)]
-pub mod witness;
 
 pub use client::PipelinePublisher;
 #[doc(hidden)]
@@ -38,72 +35,6 @@ pub use feed::{PipelineDelivery, PipelineSubscriber};
 #[cfg(feature = "journeys")]
 pub(crate) use gateway_api::{GatewayAccess, GatewayResponse, PATH};
 use ids::Ids;
-
-/// A pipeline's settings.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PipelineConfig {
-    /// The queue that it runs over.
-    pub queue: Backend,
-    /// Processors that share the work.
-    pub processors: u16,
-    /// Workers of each processor.
-    pub workers: u16,
-    /// Capacity of a processor's in-process queue, in messages.
-    pub queue_size: u32,
-    /// Connections to the gateway, per producer; each carries one request at a time.
-    pub connections: u32,
-    /// The response timeout, after which a request's outcome counts as unknown.
-    pub timeout_ms: u64,
-    /// The gateway's address, without a scheme. Filled in once the gateway listens.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub gateway: String,
-    /// The processors' addresses. Filled in once they listen.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub feeds: Vec<String>,
-}
-
-impl PipelineConfig {
-    /// The defaults over `queue`.
-    pub fn over(queue: Backend) -> Self {
-        Self {
-            queue,
-            processors: 1,
-            workers: 4,
-            queue_size: 10_000,
-            connections: 64,
-            // Longer than the gateway's own deadline, so that its response still arrives.
-            timeout_ms: 5_000,
-            gateway: String::new(),
-            feeds: Vec::new(),
-        }
-    }
-
-    /// Checks the settings.
-    ///
-    /// # Errors
-    /// Names the invalid setting and its valid values.
-    pub fn validate(&self) -> Result<(), String> {
-        let within = |name, value: u64, most| match value {
-            1.. if value <= most => Ok(()),
-            _ => Err(format!("`{name}` is {value}: a number from 1 to {most}")),
-        };
-        within("processors", self.processors.into(), 64)?;
-        within("workers", self.workers.into(), 1_024)?;
-        within("queue_size", self.queue_size.into(), 100_000_000)?;
-        within("connections", self.connections.into(), 4_096)?;
-        within("timeout_ms", self.timeout_ms, 600_000)?;
-        if self.queue.under_pipeline().is_none() {
-            let [others @ .., last] = UNDER_PIPELINE.map(|(queue, _)| queue.name());
-            return Err(format!("`queue` is {}: {} or {last}", self.queue, others.join(", ")));
-        }
-        Ok(())
-    }
-
-    fn name(&self) -> &'static str {
-        self.queue.under_pipeline().unwrap_or(self.queue).name()
-    }
-}
 
 /// A handle to a running pipeline.
 #[derive(Debug)]

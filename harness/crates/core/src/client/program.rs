@@ -20,11 +20,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::null::Null;
 use crate::clock::{self, Nanos};
-use crate::profile::FaultKind;
-use crate::trial::{TrialConfig, witness};
+use crate::description::program::{NAME, ProgramConfig};
+use crate::profile::{FaultKind, Profile};
+use crate::trial_config::TrialConfig;
 
-mod backend;
-mod config;
 mod group;
 mod history;
 mod output;
@@ -34,18 +33,11 @@ mod producer;
 mod protocol;
 mod usage;
 
-pub(super) use backend::{WITHOUT_SERVER, cannot_run, on_server};
-pub use config::ProgramConfig;
-pub(super) use config::configure;
-pub(crate) use config::resolve_directory;
 pub(crate) use history::{AttemptEnd, History};
 use outstanding::Outstanding;
 pub(crate) use process::{Heard, Launcher, Process, Role};
 use producer::{Producer, ProgramPublisher};
 pub(crate) use protocol::{JobId, Line, quoted};
-
-/// The backend's name.
-pub(crate) const NAME: &str = "program";
 
 /// A job between queue and worker may be in no count. So a depth is exact only after workers were silent this long.
 const IDLE: Duration = Duration::from_secs(2);
@@ -62,7 +54,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(super) fn new(stop: &CancellationToken) -> Self {
+    pub(crate) fn new(stop: &CancellationToken) -> Self {
         Self { reasons: Arc::default(), stop: stop.child_token() }
     }
 
@@ -71,7 +63,7 @@ impl Failure {
         self.stop.cancel();
     }
 
-    pub(super) fn reason(&self) -> Option<String> {
+    pub(crate) fn reason(&self) -> Option<String> {
         let reasons: Vec<_> = self.reasons.iter().filter_map(OnceLock::get).map(String::as_str).collect();
         (!reasons.is_empty()).then(|| reasons.join("\n"))
     }
@@ -108,18 +100,17 @@ pub(crate) struct Program {
 
 impl Program {
     /// Opens the queues of a trial: that of its load, and then any witness's.
-    pub(super) async fn open_all(
+    pub(crate) async fn open_all(
         config: &ProgramConfig,
         trial: &TrialConfig,
-        has_witness: bool,
+        witness_load: Option<Profile>,
         failure: &Failure,
     ) -> Result<Vec<Arc<Self>>, String> {
         let mut all = vec![Arc::new(Self::open(config.clone(), trial, failure).await?)];
-        if has_witness {
+        if let Some(profile) = witness_load {
             let logs = config.logs.as_ref().map(|folder| folder.join("witness"));
             let config = ProgramConfig { queue: format!("{}_w", config.queue), logs, ..config.clone() };
-            let trial =
-                TrialConfig { profile: Arc::new(witness::profile(&trial.profile, 1)), ..trial.clone() };
+            let trial = TrialConfig { profile: Arc::new(profile), ..trial.clone() };
             all.push(Arc::new(Self::open(config, &trial, failure).await?));
         }
         Ok(all)

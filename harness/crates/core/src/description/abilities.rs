@@ -2,7 +2,7 @@
 
 use queuebench_queue::Abilities;
 
-use super::{ClientSettings, Endpoints, SubjectRequest, configure_at};
+use super::{Endpoints, SubjectRequest, configure_at};
 use crate::profile::{EventKind, Profile};
 
 impl SubjectRequest {
@@ -13,8 +13,7 @@ impl SubjectRequest {
     }
 
     fn stated(&self, profile: &Profile) -> Option<Abilities> {
-        let config = configure_at(self, profile, &Endpoints::default(), "probe").ok()?;
-        ClientSettings::from_json(&config).ok()?.abilities()
+        configure_at(self, profile, &Endpoints::default(), "probe").ok()?.client.abilities()
     }
 
     /// Why this subject cannot do what the profile asks of its consumers; `None` if it can.

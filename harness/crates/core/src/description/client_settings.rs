@@ -11,7 +11,22 @@ use super::program::ProgramConfig;
 use crate::cluster::ClusterConfig;
 use crate::store::{StoreAccess, StoreConfig};
 
-/// They reach a shard as the JSON that [`configure`](super::configure) makes, because only that keeps the secrets.
+/// A subject's settings for one trial, in both forms.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct Configured {
+    pub client: ClientSettings,
+    /// The released form, in which they reach a shard. Only this one can be written with its secrets.
+    pub json: Value,
+}
+
+impl From<ClientSettings> for Configured {
+    fn from(client: ClientSettings) -> Self {
+        Self { json: client.to_json(), client }
+    }
+}
+
+/// The settings of each kind of subject.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub enum ClientSettings {

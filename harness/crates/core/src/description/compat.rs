@@ -35,6 +35,8 @@ struct Beside {
 }
 
 impl ClientSettings {
+    /// Reads the `config` of a shard's specification.
+    ///
     /// # Errors
     /// Says what is wrong in the table of its kind.
     pub fn from_json(json: &Value) -> serde_json::Result<Self> {

@@ -220,7 +220,7 @@ pub(super) fn configure(
     source: Source<'_>,
     endpoints: &Endpoints<'_>,
     name: &str,
-) -> Result<serde_json::Value, SettingsError> {
+) -> Result<super::Configured, SettingsError> {
     let Source { request, profile, .. } = source;
     let children =
         request.read_children().map_err(|error| source.refuse_key(&error.keys(), &error.reason))?;
@@ -236,13 +236,12 @@ pub(super) fn configure(
     for (child, endpoints) in children.iter().zip(&of_children) {
         let source = Source { request: child, profile, parent: Some(request) };
         super::ids::refuse_any(source)?;
-        configs.push(super::settings::configure_from(source, endpoints, name)?);
+        configs.push(super::settings::configure_from(source, endpoints, name)?.json);
     }
     let own = CompositeConfig { max_in_flight: profile.max_in_flight(), ..CompositeConfig::new(configs) };
     let mut value = json!({ "composite": own });
     source.overlay(&mut value)?;
-    source.validate(&value)?;
-    Ok(value)
+    source.validate(value)
 }
 
 /// The servers of each child. Those of one kind are listed child after child.
@@ -290,14 +289,15 @@ fn check_apart(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::description::configure_at;
     use crate::profile::Profile;
-    use crate::subject::configure_at;
 
     fn subject(name: &str, subjects: &str) -> Result<(SubjectRequest, serde_json::Value), String> {
         let mut profile = Profile::load("steady", |_| ()).unwrap();
         profile.subjects = toml::from_str(subjects).unwrap();
         let request = SubjectRequest::new(name, &profile, None)?;
-        let config = configure_at(&request, &profile, &Endpoints::default(), "q");
+        let config =
+            configure_at(&request, &profile, &Endpoints::default(), "q").map(|configured| configured.json);
         Ok((request, config.map_err(|error| error.to_string())?))
     }
 

@@ -49,7 +49,7 @@ impl SubjectConfig {
     /// What the subject states of itself.
     pub(super) fn abilities(&self) -> Abilities {
         match self {
-            Self::Null => super::null::abilities(),
+            Self::Null => null_abilities(),
             other => other.queue().map(|queue| queue.abilities()).unwrap_or_default(),
         }
     }
@@ -58,6 +58,13 @@ impl SubjectConfig {
     pub fn knows_ids(&self) -> bool {
         self.queue().is_some_and(|queue| queue.knows_ids())
     }
+}
+
+/// Without redelivery, a consumer that leaves takes its messages with it.
+fn null_abilities() -> Abilities {
+    let mut abilities = Abilities::default();
+    abilities.regroups = false;
+    abilities
 }
 
 impl From<QueueConfig> for SubjectConfig {

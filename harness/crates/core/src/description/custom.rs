@@ -1,9 +1,5 @@
-//! Backends that a user's program adds through `Harness::with` or `LoadTest::with`.
-//!
-//! The list is global, because the parsers of flags and profiles that read backend names take no context. A trial's
-//! process runs the same program and so has the same list.
+//! What the run knows of a backend that a user's program adds through `Harness::with` or `LoadTest::with`.
 
-use parking_lot::Mutex;
 use queuebench_queue::client::{Client, QueueSpec};
 use queuebench_queue::{Abilities, Options, fields};
 use queuebench_testcontainers::Server;
@@ -11,10 +7,8 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::overrides::Source;
-use super::queue_trial::{PassResult, QueueTrial};
-use super::{Backend, Opening, SettingsError};
-
-static ADDED: Mutex<Vec<Custom>> = Mutex::new(Vec::new());
+use super::{Backend, SettingsError};
+use crate::added_backends;
 
 /// A custom backend's entry points, monomorphized for its types.
 #[derive(Clone, Copy, Debug)]
@@ -26,12 +20,11 @@ pub struct Custom {
     pub(super) configure: fn(Source<'_>, &QueueSpec<'_>) -> Result<Value, SettingsError>,
     pub(super) keys: fn() -> Option<&'static [&'static str]>,
     pub(super) abilities: fn(&Value) -> Option<Abilities>,
-    pub(super) run: fn(&Value, Opening<'_, QueueTrial<'_>>) -> anyhow::Result<PassResult>,
 }
 
 impl Custom {
     /// The entry points of `C`.
-    pub fn of<C: Client>() -> Self {
+    pub(crate) fn of<C: Client>() -> Self {
         Self {
             name: C::NAME,
             knows_ids: C::KNOWS_IDS,
@@ -44,12 +37,11 @@ impl Custom {
             },
             keys: fields::of::<C::Config>,
             abilities: |settings| Some(C::abilities(&C::Config::deserialize(settings).ok()?, Options::NONE)),
-            run: |settings, opening| Ok(C::choose(&C::Config::deserialize(settings)?, opening)?),
         }
     }
 
     /// Adds the backend to the list. Fails if its name is taken or its server is unknown.
-    pub fn register(self) -> Result<(), String> {
+    pub(crate) fn register(self) -> Result<(), String> {
         if Backend::known().any(|backend| backend.name() == self.name)
             || ["store", "pipeline"].contains(&self.name)
         {
@@ -67,18 +59,14 @@ impl Custom {
         if self.is_in_process && self.server.is_some() {
             return Err(format!("{} has both `IN_PROCESS` and a `SERVER`; want one of them", self.name));
         }
-        ADDED.lock().push(self);
+        added_backends::add(self.name, self);
         Ok(())
-    }
-
-    pub fn unregister(self) {
-        ADDED.lock().retain(|added| added.name != self.name);
     }
 }
 
 #[doc(hidden)]
 pub fn all() -> Vec<Custom> {
-    ADDED.lock().clone()
+    added_backends::entries()
 }
 
 pub(crate) fn find(name: &str) -> Option<Custom> {

@@ -1,9 +1,7 @@
 //! The backends `operation` and `store`: async functions of a load test. No flag or profile can name them.
 
-use serde_json::Value;
-
 use super::overrides::Source;
-use super::{Backend, BackendName, ClientSettings, Kind, SettingsError, SubjectRequest};
+use super::{Backend, BackendName, ClientSettings, Configured, Kind, SettingsError, SubjectRequest};
 use crate::profile::Keys;
 use crate::store::StoreOperation;
 
@@ -52,7 +50,7 @@ impl SubjectRequest {
     }
 }
 
-pub(super) fn configure(source: Source<'_>) -> Result<Value, SettingsError> {
+pub(super) fn configure(source: Source<'_>) -> Result<Configured, SettingsError> {
     let is_store = source.request.backend.is_own_store();
     if let Some(key) = source.request.overrides.keys().next() {
         let what = if is_store { "a test's store" } else { "an operation" };
@@ -66,10 +64,10 @@ pub(super) fn configure(source: Source<'_>) -> Result<Value, SettingsError> {
             source.refuse(format!("phase `{}` has the `operation` of a store; leave it out", phase.name))
         );
     }
-    Ok(ClientSettings::Function.to_json())
+    Ok(ClientSettings::Function.into())
 }
 
-fn configure_store(source: Source<'_>) -> Result<Value, SettingsError> {
+fn configure_store(source: Source<'_>) -> Result<Configured, SettingsError> {
     if source.profile.workload.keys == Keys::None {
         return Err(source.refuse("a store needs keys in the profile's workload"));
     }
@@ -81,5 +79,5 @@ fn configure_store(source: Source<'_>) -> Result<Value, SettingsError> {
             return Err(refuse(format!("a test's store has no `{name}`; want put, get, mixed or cas")));
         }
     }
-    Ok(ClientSettings::Function.to_json())
+    Ok(ClientSettings::Function.into())
 }

@@ -4,7 +4,6 @@ use queuebench_testcontainers::Server;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::pipeline::PipelinePublisher;
 use super::{Backend, SubjectConfig};
 
 /// The longest request that both stores accept by default.
@@ -20,7 +19,7 @@ pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Serve
         return of_ours(*backend.server_kinds().first()?, REQUEST_BYTES_MAX - REQUEST_OVERHEAD_BYTES);
     }
     match SubjectConfig::deserialize(config).ok()? {
-        SubjectConfig::Pipeline(_) => Some(PipelinePublisher::MAX_PAYLOAD_BYTES),
+        SubjectConfig::Pipeline(_) => Some(super::pipeline::MAX_PAYLOAD_BYTES),
         // A queue server of ours is sized for the load.
         other => other.queue()?.longest_payload(),
     }

@@ -85,7 +85,7 @@ pub(super) fn fit_inbound_queue(profile: &Profile, version: &str, config: &mut V
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subject::{Endpoints, configure_at};
+    use crate::description::{Endpoints, configure_at};
 
     #[test]
     fn the_probe_of_a_given_kafka_logs_in_as_the_subject_does() {
@@ -116,7 +116,8 @@ mod tests {
         let mut profile = Profile::load("smoke", |_| ()).unwrap();
         profile.workload.producers = 100;
         let mut nats = SubjectRequest::new("nats", &profile, None).unwrap();
-        let config = |it: &SubjectRequest| configure_at(it, &profile, &Endpoints::default(), "q").unwrap();
+        let config =
+            |it: &SubjectRequest| configure_at(it, &profile, &Endpoints::default(), "q").unwrap().json;
         assert_eq!(config(&nats)["nats"]["connections"], 100);
         nats.overrides.insert("connections".to_owned(), 2.into());
         assert_eq!(config(&nats)["nats"]["connections"], 2);

@@ -6,7 +6,7 @@ use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{SettingsError, SubjectConfig, SubjectRequest};
+use super::{ClientSettings, Configured, SettingsError, SubjectConfig, SubjectRequest};
 use crate::profile::{Profile, with_suggestion};
 
 /// The subject and profile that the overrides come from, to locate errors.
@@ -78,10 +78,13 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Runs the queue's own validation.
-    pub(super) fn validate(self, value: &Value) -> Result<(), SettingsError> {
-        let queue = SubjectConfig::deserialize(value).map_err(|e| self.refuse(e))?.queue();
-        queue.map_or(Ok(()), |queue| queue.validate()).map_err(|error| self.refuse_setting(error))
+    /// Reads the settings of a queue or of the null subject, and runs the queue's own validation.
+    pub(super) fn validate(self, json: Value) -> Result<Configured, SettingsError> {
+        let queue = SubjectConfig::deserialize(&json).map_err(|e| self.refuse(e))?.queue();
+        if let Some(queue) = &queue {
+            queue.validate().map_err(|error| self.refuse_setting(error))?;
+        }
+        Ok(Configured { client: queue.map_or(ClientSettings::Null, ClientSettings::Queue), json })
     }
 
     /// The profile's client settings, without the keys that the harness reads itself.

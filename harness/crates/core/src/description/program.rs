@@ -5,12 +5,20 @@ use std::time::Duration;
 use queuebench_queue::Durability;
 use queuebench_testcontainers::Server;
 
-use super::config::durability;
+use crate::description::{Backend, Deployment, Kind, SubjectRequest};
 use crate::profile::{Consumers, EventKind, FaultKind, Model, Profile, did_you_mean};
-use crate::subject::{Backend, Deployment, Kind, SubjectRequest};
+
+mod config;
+
+pub use config::ProgramConfig;
+pub(super) use config::configure;
+use config::durability;
+
+/// The backend's name.
+pub(crate) const NAME: &str = crate::profile::subject_table::PROGRAM;
 
 /// A program that finds its own server.
-pub(in crate::subject) const WITHOUT_SERVER: Backend = Backend(Kind::Program(None));
+pub(super) const WITHOUT_SERVER: Backend = Backend(Kind::Program(None));
 
 /// A shorter job is over before the harness has read of its start and sent a signal.
 const SHORTEST_KILLED_WORK: Duration = Duration::from_millis(5);
@@ -31,7 +39,7 @@ impl Backend {
 }
 
 /// The backend of a program with these settings.
-pub(in crate::subject) fn on_server(settings: &toml::Table) -> Result<Backend, String> {
+pub(super) fn on_server(settings: &toml::Table) -> Result<Backend, String> {
     let Some(server) = settings.get("server") else { return Ok(WITHOUT_SERVER) };
     let word = server.as_str().unwrap_or_default().to_lowercase();
     if word == "none" {
@@ -49,7 +57,7 @@ pub(in crate::subject) fn on_server(settings: &toml::Table) -> Result<Backend, S
 }
 
 /// Why a program cannot run `profile`; `None` if it can.
-pub(in crate::subject) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<&'static str> {
+pub(super) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<&'static str> {
     let consumer = profile.consumer().cloned().unwrap_or_default();
     let (workload, work) = (&profile.workload, consumer.work.mean());
     let has_fault = |kind| profile.timeline().into_iter().any(|fault| fault.is(kind));

@@ -98,7 +98,7 @@ pub(super) fn inherited_table(word: &str, profile: &Profile) -> Option<Table> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subject::{Endpoints, configure_at};
+    use crate::description::{Endpoints, configure_at};
 
     fn subject(name: &str, subjects: &str) -> Result<SubjectRequest, String> {
         let mut profile = Profile::load("steady", |_| ()).unwrap();

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::keys::STRATEGY;
 use super::overrides::Source;
 use super::pipeline::PipelineConfig;
-use super::{Backend, ClientSettings, Deployment, SettingsError, SubjectConfig, SubjectRequest};
+use super::{Backend, ClientSettings, Configured, Deployment, SettingsError, SubjectConfig, SubjectRequest};
 use crate::cluster::{ClusterConfig, ClusterOperation};
 use crate::profile::{Keys, Profile};
 use crate::store::{Api, StoreAccess, StoreConfig, StoreOperation};
@@ -73,7 +73,7 @@ pub fn configure(
     let Addresses { nats, kafka, members, foreign_nats } = addresses;
     let running = nats.into_iter().chain(kafka).chain(members).collect();
     let external = Vec::from_iter(foreign_nats.then_some(Server::Nats));
-    configure_at(request, profile, &Endpoints { running, external }, name)
+    Ok(configure_at(request, profile, &Endpoints { running, external }, name)?.json)
 }
 
 /// [`configure`] for any servers.
@@ -83,18 +83,17 @@ pub fn configure_at(
     profile: &Profile,
     endpoints: &Endpoints<'_>,
     name: &str,
-) -> Result<Value, SettingsError> {
+) -> Result<Configured, SettingsError> {
     let source = Source { request, profile, parent: None };
     let config = configure_from(source, endpoints, name)?;
-    check_stamp(source, &config)?;
+    check_stamp(source, &config.client)?;
     Ok(config)
 }
 
 /// A user's own client gets the header and must pass it on.
-fn check_stamp(source: Source<'_>, config: &Value) -> Result<(), SettingsError> {
+fn check_stamp(source: Source<'_>, client: &ClientSettings) -> Result<(), SettingsError> {
     let backend = source.request.backend;
-    let abilities = || ClientSettings::from_json(config).ok()?.abilities();
-    let has_headers = || abilities().is_some_and(|abilities| abilities.has_headers);
+    let has_headers = || client.abilities().is_some_and(|abilities| abilities.has_headers);
     if source.profile.stamp().is_in_body() || backend.is_custom() || has_headers() {
         return Ok(());
     }
@@ -108,7 +107,7 @@ pub(super) fn configure_from(
     source: Source<'_>,
     endpoints: &Endpoints<'_>,
     name: &str,
-) -> Result<Value, SettingsError> {
+) -> Result<Configured, SettingsError> {
     let Source { request, profile, .. } = source;
     let deployment = Deployment::check(source)?;
     super::deployment::setup::check(source, deployment.at.is_some() || endpoints.has_given())?;
@@ -150,7 +149,7 @@ pub(super) fn configure_from(
         let started = request.backend.server_kinds().first().map(|server| endpoints.addresses(*server));
         let spec =
             QueueSpec { address: started.as_deref().filter(|it| !it.is_empty()).or(spec.address), ..spec };
-        return Ok(ClientSettings::Custom(custom, (custom.configure)(source, &spec)?).to_json());
+        return Ok(ClientSettings::Custom(custom, (custom.configure)(source, &spec)?).into());
     }
     let base = match request.backend {
         Backend::Null => SubjectConfig::Null,
@@ -178,8 +177,7 @@ pub(super) fn configure_from(
         }
     }
     // Find invalid settings before any server starts.
-    source.validate(&value)?;
-    Ok(value)
+    source.validate(value)
 }
 
 /// Fits each backend's defaults to the load, and to the settings that the user named.
@@ -216,7 +214,7 @@ fn queue(backend: Backend, endpoints: &Endpoints<'_>, spec: QueueSpec<'_>) -> Op
 }
 
 /// The pipeline's settings. The addresses of its services are filled in when they run.
-fn pipeline(source: Source<'_>, queue: Backend) -> Result<Value, SettingsError> {
+fn pipeline(source: Source<'_>, queue: Backend) -> Result<Configured, SettingsError> {
     let Source { request, profile, .. } = source;
     let promised =
         if queue.is_embedded() { Durability::Volatile } else { Deployment::of(request).usual_durability() };
@@ -234,11 +232,15 @@ fn pipeline(source: Source<'_>, queue: Backend) -> Result<Value, SettingsError> 
     config.validate().map_err(|e| source.refuse(e))?;
     let strategy = request.overrides.get(STRATEGY).cloned().map(toml::Value::try_into).transpose();
     let strategy = strategy.map_err(|error| source.refuse_key(&[STRATEGY], error.message()))?;
-    Ok(ClientSettings::Pipeline { config, strategy, witnesses: Vec::new() }.to_json())
+    Ok(ClientSettings::Pipeline { config, strategy, witnesses: Vec::new() }.into())
 }
 
 /// The settings of a store.
-fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Result<Value, SettingsError> {
+fn configure_store(
+    source: Source<'_>,
+    members: &[&Running],
+    name: &str,
+) -> Result<Configured, SettingsError> {
     let Source { request, profile, .. } = source;
     if request.durability.is_some_and(|wanted| wanted != Durability::PowerLoss) {
         return Err(
@@ -256,17 +258,17 @@ fn configure_store(source: Source<'_>, members: &[&Running], name: &str) -> Resu
     let store = StoreConfig::at(api, members.iter().map(|member| member.direct_address()), name);
     let config: StoreConfig = source.read_over(serde_json::json!(store))?;
     let Some(external) = members.iter().find_map(|member| member.external_access()) else {
-        return Ok(ClientSettings::Store { config, access: StoreAccess::default() }.to_json());
+        return Ok(ClientSettings::Store { config, access: StoreAccess::default() }.into());
     };
     let access = StoreAccess::external(&external.credentials, Deployment::allows_harm(request));
-    let mut json = ClientSettings::Store { config, access }.to_json();
-    json["access"]["password"] = external.credentials.password.clone().into();
-    Ok(json)
+    let mut configured = Configured::from(ClientSettings::Store { config, access });
+    configured.json["access"]["password"] = external.credentials.password.clone().into();
+    Ok(configured)
 }
 
 /// The settings of a cluster. The nodes' addresses are
 /// filled in when they run.
-fn configure_cluster(source: Source<'_>, name: &str) -> Result<Value, SettingsError> {
+fn configure_cluster(source: Source<'_>, name: &str) -> Result<Configured, SettingsError> {
     let Source { request, profile, .. } = source;
     if request.durability.is_some_and(|wanted| wanted != Durability::PowerLoss) {
         return Err(
@@ -288,5 +290,5 @@ fn configure_cluster(source: Source<'_>, name: &str) -> Result<Value, SettingsEr
     }
     let typed: ClusterConfig = source.read_over(serde_json::json!({ "prefix": name }))?;
     typed.validate().map_err(|e| source.refuse(e))?;
-    Ok(ClientSettings::Cluster(typed).to_json())
+    Ok(ClientSettings::Cluster(typed).into())
 }

@@ -2,13 +2,11 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use futures_util::future::LocalBoxFuture;
 use queuebench_model::{LoadVerdict, Promise, Trial};
 use tokio_util::sync::CancellationToken;
 
@@ -16,7 +14,7 @@ use super::{Operate, Operation, OperationStatus, Worker};
 use crate::event::Event;
 use crate::plan::Plan;
 use crate::trial::{Measurement, TrialConfig};
-use crate::user_code::{Poller, Supervisor, Unanswered, Watch};
+use crate::user_code::{Functions, Poller, Unanswered, Watch};
 
 /// The promise of delivery in the record of a function's trial.
 pub const NO_PROMISE: &str = "none";
@@ -26,24 +24,7 @@ const OTHER_ERRORS: &str = "errors with other texts";
 /// Longer texts of errors are cut.
 const ERROR_CHARS_MAX: usize = 300;
 
-/// The user's function from the number of a call to its result, with the error as text.
-pub type Function = Box<dyn Fn(u64) -> LocalBoxFuture<'static, Result<(), String>> + Send + Sync>;
-
-/// The functions of a run. The first panic of one ends the run.
-#[derive(Clone)]
-pub struct Functions(Arc<OfRun>);
-
-struct OfRun {
-    by_subject: Vec<(String, Function)>,
-    supervisor: Supervisor,
-    next_number: AtomicU64,
-}
-
 impl Functions {
-    pub fn new(by_subject: Vec<(String, Function)>, supervisor: Supervisor) -> Self {
-        Self(Arc::new(OfRun { by_subject, supervisor, next_number: AtomicU64::new(0) }))
-    }
-
     /// Runs one trial of the function that `spec` names.
     pub fn run(
         &self,
@@ -162,11 +143,5 @@ pub fn blame_own_code(trial: &mut Trial, watch: &Watch) {
             phase.load_verdict =
                 if phase.fell_short() { LoadVerdict::OfferedRateNotReached } else { LoadVerdict::Ok };
         }
-    }
-}
-
-impl fmt::Debug for Functions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.by_subject.iter().map(|(name, _)| name)).finish()
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Profile;
-use crate::handler::Handler;
 use crate::units::Span;
 
 mod event;
@@ -97,12 +96,12 @@ impl Profile {
         self.consumer = consumer;
     }
 
-    /// Leaves `consumer.work` to a user's function.
+    /// Leaves `consumer.work` to a user's function, which `may_fail` a job for good.
     #[doc(hidden)]
-    pub fn use_handler(&mut self, handler: &Handler) {
+    pub fn use_handler(&mut self, may_fail: bool) {
         let consumer = self.consumer.get_or_insert_default();
         consumer.work = Consumer::default().work;
-        consumer.has_failing_handler = handler.allows_dead_letters();
+        consumer.has_failing_handler = may_fail;
     }
 
     /// The most messages a second that the workers at the start can finish; `None` if work takes no time.

@@ -10,9 +10,9 @@ use std::time::Duration;
 use queuebench_queue::client::{Client, Visit};
 use queuebench_queue::{Abilities, Options, Queue, QueueConfig, QueueError};
 
-use super::null::Null;
-use super::pipeline::Pipeline;
-use super::{SettingsError, SubjectConfig};
+use crate::client::null::Null;
+use crate::client::pipeline::Pipeline;
+use crate::description::{SettingsError, SubjectConfig};
 use crate::runtime::block_on;
 use crate::trial::{Topic, erase};
 

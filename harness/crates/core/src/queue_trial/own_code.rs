@@ -7,7 +7,7 @@ use std::sync::Arc;
 use queuebench_model::{Doubt, Outcome, Trial};
 use queuebench_queue::{ClientErrors, QueueError};
 
-use super::custom;
+use crate::description::custom;
 use crate::envelope::HEADER_NAME;
 use crate::ledger::Ledger;
 use crate::profile::Profile;

@@ -131,7 +131,7 @@ mod tests {
     use queuebench_queue::Queue as _;
 
     use super::*;
-    use crate::subject::null::Null;
+    use crate::client::null::Null;
 
     fn closed(per_s: f64) -> Phase {
         let none = Latency::default();

@@ -3,9 +3,9 @@
 use queuebench_model::{DeliveryEvidence, MessageEvidence};
 
 use super::{Measurement, TrialConfig};
+use crate::client::program::{History, Program};
 use crate::clock::{self, Nanos};
 use crate::plan::Plan;
-use crate::subject::program::{History, Program};
 
 /// One shard of several keeps what it noted, since only the merged ledger shows which messages are missing.
 pub(super) fn add(outcome: &mut Measurement, plan: &Plan, spec: &TrialConfig, program: Option<&Program>) {

@@ -35,7 +35,6 @@ pub(super) mod worker;
 use crate::handler::Handler;
 use client::Sink;
 use tally::Tally;
-pub(crate) use tally::first_work;
 
 /// What the working consumers of a trial share.
 pub(super) struct Jobs {

@@ -9,12 +9,12 @@ use queuebench_queue::message::Message;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::client::null::Null;
 use crate::event::Event;
 use crate::ledger::{Ledger, ProducerLedger};
 use crate::plan::{Plan, Shard};
 use crate::profile::{MessageIds, Profile};
 use crate::recorder::{AckRecorder, SendRecorder, WindowClock, Windows};
-use crate::subject::null::Null;
 
 pub(crate) fn spec(profile: &str) -> TrialSpec {
     TrialSpec {

@@ -18,7 +18,7 @@ use super::TrialError;
 use super::consumer::{self, ConsumerResult, ConsumerTask};
 use super::jobs::client::{Sink, Source};
 use super::producer::{self, ProducerResult, ProducerTask};
-use crate::subject::program::Program;
+use crate::client::program::Program;
 
 /// Workers wait while so many dead letters have no acknowledgement.
 const DEAD_LETTERS_IN_FLIGHT: usize = 256;

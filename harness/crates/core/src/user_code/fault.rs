@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::Supervisor;
-use crate::handler::text_of_panic;
+use crate::runtime::text_of_panic;
 use crate::runtime::{on_this_thread, spawn_thread};
 
 /// How long a fault may go on after its trial.

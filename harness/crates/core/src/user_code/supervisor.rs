@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::event::Event;
-use crate::handler::text_of_panic;
 use crate::runtime::spawn_thread;
+use crate::runtime::text_of_panic;
 
 /// How often a trial looks for a call that blocks its thread.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);

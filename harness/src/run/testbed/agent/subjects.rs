@@ -45,7 +45,7 @@ impl Subjects {
             self.0.insert(name.clone(), reach(target).await?);
         }
         let endpoints = Endpoints { running: self.0[name].iter().collect(), external: Vec::new() };
-        Ok(configure_at(&target.request, profile, &endpoints, &target.queue)?)
+        Ok(configure_at(&target.request, profile, &endpoints, &target.queue)?.json)
     }
 }
 

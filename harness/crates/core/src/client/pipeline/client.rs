@@ -30,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 use super::gateway_api::{self, GatewayResponse};
 use super::ids::Ids;
 use super::{Counters, PipelineConfig, response};
+use crate::description::pipeline::MAX_PAYLOAD_BYTES;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// The delay between reconnection attempts.
@@ -95,9 +96,6 @@ struct PendingRequest {
 }
 
 impl PipelinePublisher {
-    /// The largest payload that fits the gateway's limit after base64 adds a third and JSON wraps it.
-    pub(in crate::subject) const MAX_PAYLOAD_BYTES: usize = 700 << 10;
-
     /// Opens all connections. Their tasks run on the current runtime.
     pub(super) async fn connect(config: &PipelineConfig, parts: Parts) -> io::Result<Self> {
         let count = config.connections;
@@ -130,11 +128,8 @@ impl PipelinePublisher {
 impl Publisher for PipelinePublisher {
     async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
         let shared = &*self.0;
-        if message.payload.len() > Self::MAX_PAYLOAD_BYTES {
-            return Err(PublishError::TooLarge {
-                size: message.payload.len(),
-                limit: Self::MAX_PAYLOAD_BYTES,
-            });
+        if message.payload.len() > MAX_PAYLOAD_BYTES {
+            return Err(PublishError::TooLarge { size: message.payload.len(), limit: MAX_PAYLOAD_BYTES });
         }
         let permit = match shared.permits.try_acquire() {
             Ok(permit) => permit,

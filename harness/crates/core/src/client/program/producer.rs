@@ -22,7 +22,8 @@ use super::protocol::{self, SendWriter, quoted};
 use super::{Activity, Failure, Heard, History, JobId, Launcher, Line, NAME, Process, Role, failed};
 use crate::clock::{self, Nanos};
 use crate::envelope::{self, Envelope, Received};
-use crate::trial::{TrialConfig, first_work};
+use crate::plan::attempts::first_work;
+use crate::trial_config::TrialConfig;
 use crate::units::Span;
 
 /// Further orders stay in their channel while so many bytes are not written.
@@ -244,7 +245,10 @@ impl Task {
                 let Received::Whole(job) = Envelope::open(&message.payload, self.trial.trial_id) else {
                     unreachable!("the trial has sealed this message");
                 };
-                let (work, body) = (first_work(&self.trial, &job), &message.payload[envelope::LEN..]);
+                let (work, body) = (
+                    first_work(&self.trial.profile, self.trial.seed, &job),
+                    &message.payload[envelope::LEN..],
+                );
                 let id = self.sends.write(&job, work, &message.key, body, &mut self.unwritten);
                 self.history.lock().send(id, job, clock::now());
                 self.unanswered.insert((job.producer, job.sequence), token);

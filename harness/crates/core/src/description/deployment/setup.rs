@@ -1,50 +1,25 @@
 //! Reads the keys of `[subjects.NAME]` that choose the version, configuration and limits of a started server.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{ServerSettings, ServerSetup, SetupError};
-use toml::{Table, Value};
+use toml::Value;
 
-use crate::subject::overrides::Source;
-use crate::subject::release::{self, VERSION};
-use crate::subject::{Backend, Deployment, SettingsError, SubjectRequest};
+use crate::description::overrides::Source;
+use crate::description::release::{self, VERSION};
+use crate::description::{Backend, Deployment, SettingsError, SubjectRequest};
+use crate::profile::subject_table::{SERVER_FILE, SERVER_SETTINGS, flatten};
 use crate::units::Size;
 
-const SETTINGS: &str = "server_settings";
-const FILE: &str = "server_file";
 const CORES: &str = "cores";
 const MEMORY: &str = "memory";
 const FOR_SERVICE: &str = "(for a service)";
 
 impl Deployment {
     /// The keys behind [`setup`](Self::setup).
-    pub const SETUP_KEYS: [&str; 5] = [VERSION, SETTINGS, FILE, CORES, MEMORY];
-    pub const SERVER_SETTINGS: &str = SETTINGS;
+    pub const SETUP_KEYS: [&str; 5] = [VERSION, SERVER_SETTINGS, SERVER_FILE, CORES, MEMORY];
+    pub const SERVER_SETTINGS: &str = SERVER_SETTINGS;
     /// The key with which a `Broker` marks its server. Its value says whether that is a stock one.
     pub const FOR_SERVICE: &str = FOR_SERVICE;
-
-    /// A table of `server_settings`, with dots between the parts of a key.
-    pub(crate) fn flat_settings(table: &Table) -> Result<BTreeMap<String, String>, String> {
-        let mut settings = BTreeMap::new();
-        flatten("", table, &mut settings).map(|()| settings)
-    }
-
-    /// Makes a subject's `server_file` relative to the folder of its profile.
-    pub fn resolve_server_file(subject: &mut Table, base: &Path) {
-        if let Some(Value::String(path)) = subject.get_mut(FILE)
-            && !path.is_empty()
-        {
-            *path = base.join(&path).display().to_string();
-        }
-        // The children of a composite have their tables within that of the subject.
-        for (key, value) in subject.iter_mut() {
-            if let (false, Value::Table(inner)) = (key == SETTINGS, value) {
-                Self::resolve_server_file(inner, base);
-            }
-        }
-    }
 
     /// Whether a subject of this backend may have that one of the [`SETUP_KEYS`](Self::SETUP_KEYS).
     pub fn takes(backend: Backend, key: &str) -> bool {
@@ -62,13 +37,13 @@ impl SubjectRequest {
     }
 
     /// What an acknowledgement of one of its servers survives, if those two keys decide that.
-    pub(in crate::subject) fn configured_durability(&self) -> Option<Durability> {
+    pub(in crate::description) fn configured_durability(&self) -> Option<Durability> {
         self.server_settings().ok()??.durability(Deployment::of(self).durability)
     }
 }
 
 /// Whether the harness reads this key. A user's own backend without a server may have a setting called `version`.
-pub(in crate::subject) fn is_key(backend: Backend, key: &str) -> bool {
+pub(in crate::description) fn is_key(backend: Backend, key: &str) -> bool {
     key == FOR_SERVICE
         || Deployment::SETUP_KEYS.contains(&key)
             && !(backend.is_custom() && backend.server_kinds().is_empty())
@@ -88,7 +63,7 @@ pub(super) fn of(request: &SubjectRequest) -> ServerSetup {
 }
 
 /// `is_given` says that the subject's server runs already.
-pub(in crate::subject) fn check(source: Source<'_>, is_given: bool) -> Result<(), SettingsError> {
+pub(in crate::description) fn check(source: Source<'_>, is_given: bool) -> Result<(), SettingsError> {
     let (backend, mut setup) = (source.request.backend, ServerSetup::default());
     for (key, value) in given(source.request) {
         let checked = match read(key, value, &mut setup) {
@@ -110,13 +85,13 @@ pub(in crate::subject) fn check(source: Source<'_>, is_given: bool) -> Result<()
             let ours = Deployment::of(source.request).durability;
             if let Some(key) = settings.undone_by_volatile_client().filter(|_| ours == Durability::Volatile) {
                 let reason = "has no effect with the class volatile; leave `durability` out".to_owned();
-                return Err(source.refuse_key(&[SETTINGS, key], reason));
+                return Err(source.refuse_key(&[SERVER_SETTINGS, key], reason));
             }
             check_durability(source, settings.durability(ours))
         }
-        Err(SetupError::File(reason)) => Err(source.refuse_key(&[FILE], reason)),
+        Err(SetupError::File(reason)) => Err(source.refuse_key(&[SERVER_FILE], reason)),
         Err(SetupError::Setting { key, reason }) => {
-            Err(source.refuse_key(&[SETTINGS, &key.escape_debug().to_string()], reason))
+            Err(source.refuse_key(&[SERVER_SETTINGS, &key.escape_debug().to_string()], reason))
         }
     }
 }
@@ -146,8 +121,8 @@ fn read(key: &str, value: &Value, setup: &mut ServerSetup) -> Result<(), String>
             setup.is_for_service = true;
             setup.is_stock = value.as_bool() == Some(true);
         }
-        FILE => setup.file = Some(text.ok_or("want the path of a file")?.into()),
-        SETTINGS => flatten(
+        SERVER_FILE => setup.file = Some(text.ok_or("want the path of a file")?.into()),
+        SERVER_SETTINGS => flatten(
             "",
             value.as_table().ok_or("want a table, like { io-threads = 4 }")?,
             &mut setup.settings,
@@ -171,38 +146,18 @@ fn memory_size(text: &str) -> Option<Size> {
     if is_dockers { format!("{text}iB").parse().ok() } else { text.parse().ok() }
 }
 
-/// To TOML, `num.io.threads = 8` is a table in a table. A key in one piece, as a sweep sets it, overrides that form.
-fn flatten(prefix: &str, table: &Table, settings: &mut BTreeMap<String, String>) -> Result<(), String> {
-    for (key, inner) in table.iter().filter_map(|(key, value)| Some((key, value.as_table()?))) {
-        flatten(&format!("{prefix}{key}."), inner, settings)?;
-    }
-    for (key, value) in table {
-        let key = format!("{prefix}{key}");
-        let text = match value {
-            Value::Table(_) => continue,
-            Value::String(text) => text.clone(),
-            Value::Integer(_) | Value::Float(_) | Value::Boolean(_) => value.to_string(),
-            Value::Array(_) | Value::Datetime(_) => {
-                return Err(format!("{key:?} must be a number, a switch or a string"));
-            }
-        };
-        settings.insert(key, text);
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::description::{Endpoints, configure_at};
     use crate::profile::Profile;
-    use crate::subject::{Endpoints, configure_at};
 
     fn configured(backend: &str, keys: &str) -> Result<(ServerSetup, serde_json::Value), String> {
         let profile = Profile::load("smoke", |_| ()).unwrap();
         let mut request = SubjectRequest::new(backend, &profile, None).unwrap();
         request.overrides = toml::from_str(keys).unwrap();
         let config =
-            configure_at(&request, &profile, &Endpoints::default(), "q").map_err(|it| it.to_string())?;
+            configure_at(&request, &profile, &Endpoints::default(), "q").map_err(|it| it.to_string())?.json;
         Ok((Deployment::of(&request).setup, config))
     }
 

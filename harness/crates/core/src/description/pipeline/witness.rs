@@ -6,7 +6,7 @@
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::{Durability, QueueConfig};
 
-use crate::subject::{Backend, Endpoints};
+use crate::description::{Backend, Endpoints};
 
 /// A queue for each broker of `queue`, in the trial called `name`. No fault hits a broker that the
 /// run did not start, so that gets none.

@@ -1,6 +1,6 @@
 //! The table of a subject with `backend = "program"`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use queuebench_queue::client::QueueSpec;
@@ -9,17 +9,18 @@ use queuebench_testcontainers::Server;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{NAME, on_server};
-use crate::subject::overrides::Source;
-use crate::subject::{ClientSettings, Deployment, Endpoints, SettingsError, SubjectRequest, custom};
+use super::on_server;
+use crate::description::overrides::Source;
+use crate::description::{ClientSettings, Configured, Deployment, Endpoints, SettingsError, SubjectRequest};
+use crate::profile::subject_table::DIRECTORY;
 use crate::units::Span;
 
-const DIRECTORY: &str = "directory";
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How a program is started and judged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[doc(hidden)]
 pub struct ProgramConfig {
     pub command: Vec<String>,
     pub directory: PathBuf,
@@ -58,7 +59,7 @@ impl ProgramConfig {
 
     /// Whether no client can count the jobs that workers hold, whatever `held` says. AMQP counts only those that are
     /// ready. It makes the others ready again when their worker's connection closes.
-    pub(super) fn hides_held_jobs(&self) -> bool {
+    pub(crate) fn hides_held_jobs(&self) -> bool {
         self.url().starts_with("amqp")
     }
 
@@ -75,7 +76,7 @@ impl ProgramConfig {
     }
 
     /// The first server as its usual clients want it, with the login of the servers that we start.
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         let first = self.address.split(',').next().unwrap_or_default();
         self.server().map(|server| server.url(first)).unwrap_or_default()
     }
@@ -88,23 +89,12 @@ pub(super) fn durability(request: &SubjectRequest) -> Durability {
     stated.or_else(|| request.configured_durability()).or(of_server).unwrap_or(Durability::Volatile)
 }
 
-/// Makes the directory of a subject that is a program relative to `base`.
-pub(crate) fn resolve_directory(name: &str, subject: &mut toml::Table, base: &Path) {
-    let backend = subject.get("backend").and_then(toml::Value::as_str).unwrap_or(name);
-    if backend.eq_ignore_ascii_case(NAME)
-        && custom::find(NAME).is_none()
-        && let toml::Value::String(directory) = subject.entry(DIRECTORY).or_insert(".".into())
-    {
-        *directory = base.join(&directory).components().collect::<PathBuf>().display().to_string();
-    }
-}
-
 /// The settings for a trial whose queue is called `queue`.
-pub(in crate::subject) fn configure(
+pub(in crate::description) fn configure(
     source: Source<'_>,
     endpoints: &Endpoints<'_>,
     queue: &str,
-) -> Result<Value, SettingsError> {
+) -> Result<Configured, SettingsError> {
     let request = source.request;
     let mut config: ProgramConfig = source.read_over(json!({
         "command": [],
@@ -151,5 +141,5 @@ pub(in crate::subject) fn configure(
     // Frameworks are strict about names: River takes lower case only, and no two separators in a row.
     config.queue =
         queue.split('-').filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_").to_lowercase();
-    Ok(ClientSettings::Program(Box::new(config)).to_json())
+    Ok(ClientSettings::Program(Box::new(config)).into())
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 use crate::profile::any_case;
-use crate::subject::Deployment;
+use crate::profile::subject_table::flat_settings;
 use crate::units::{Size, Span};
 
 /// Anything slower is a cut or a stall.
@@ -144,7 +144,7 @@ impl TryFrom<FaultTable> for ScheduledFault {
         if server_settings.is_some() && matches!(action, FaultAction::Basic(_)) {
             return Err("`server_settings` goes with upgrade".to_owned());
         }
-        let server_settings = server_settings.as_ref().map(Deployment::flat_settings).transpose()?;
+        let server_settings = server_settings.as_ref().map(flat_settings).transpose()?;
         Ok(Self { at, action, target, duration, child, server_settings })
     }
 }

@@ -13,7 +13,8 @@ use super::ongoing::Ongoing;
 use crate::clock::{self, Nanos};
 use crate::envelope::Envelope;
 use crate::ledger::SeqSet;
-use crate::plan::{Plan, mix};
+use crate::plan::Plan;
+use crate::plan::attempts::{Draw, draw, work};
 use crate::plan_clock::PlanClock;
 use crate::profile::Consumer;
 use crate::trial::TrialConfig;
@@ -45,14 +46,6 @@ pub(super) enum Ending {
     Duplicate,
     /// The same for a dead letter. The server may never have got its rejection.
     DeadLetterAgain,
-}
-
-/// What a random draw decides.
-#[derive(Clone, Copy)]
-enum Draw {
-    Radius,
-    Angle,
-    Failure,
 }
 
 /// A message's counts at its last failure. The server also counts deliveries that no worker finished.
@@ -319,20 +312,4 @@ impl Tally {
         };
         self.periods.iter().map(recorded).collect()
     }
-}
-
-/// How long the first attempt at a message takes.
-pub(crate) fn first_work(trial: &TrialConfig, message: &Envelope) -> Duration {
-    trial.profile.consumer().map_or(Duration::ZERO, |settings| work(settings, trial.seed, message, 1))
-}
-
-fn work(settings: &Consumer, seed: u64, message: &Envelope, attempt: u32) -> Duration {
-    settings.work.draw([Draw::Radius, Draw::Angle].map(|what| draw(seed, message, attempt, what)))
-}
-
-/// A number between 0 and 1 that is the same for every subject. Attempt 0 stands for the message as a whole.
-fn draw(seed: u64, message: &Envelope, attempt: u32, what: Draw) -> f64 {
-    let bits =
-        [message.producer.into(), message.sequence, attempt.into(), what as u64].into_iter().fold(seed, mix);
-    (f64::from((bits >> 32) as u32) + 0.5) / 2_f64.powi(32)
 }

@@ -5,9 +5,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::tally::{Attempt, Ending};
 use super::*;
+use crate::client::null::Null;
 use crate::clock::Nanos;
 use crate::envelope::Envelope;
-use crate::subject::null::Null;
 use crate::trial::tests::{plan, spec};
 use crate::trial::{TrialSpec, run_topics};
 

@@ -24,10 +24,10 @@ use queuebench_queue::{Outcome, Publisher, Queue, UnknownReason};
 use super::super::TrialError;
 use super::super::phase::PhaseOrder;
 use super::super::sender::{ScheduledSend, Sender, Settlement};
+use crate::client::pipeline::{GatewayAccess, GatewayResponse, PATH, Pipeline};
 use crate::clock;
 use crate::plan::{Bodies, mix};
 use crate::profile::Profile;
-use crate::subject::pipeline::{GatewayAccess, GatewayResponse, PATH, Pipeline};
 
 /// The name of every request in goose's metrics.
 const NAME: &str = "record";

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::super::Pipeline;
 use super::*;
-use crate::subject::Backend;
+use crate::description::Backend;
 
 const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
 const LAST_ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}";
@@ -84,7 +84,7 @@ async fn client_of(
 async fn long_requests_go_out_whole_one_after_another() {
     let (_pipeline, publisher, _sink, mut heard) = client(5_000, &[ANSWER]).await;
     for token in 0..3 {
-        let message = Message::new(vec![7; PipelinePublisher::MAX_PAYLOAD_BYTES]);
+        let message = Message::new(vec![7; MAX_PAYLOAD_BYTES]);
         let _ = publisher.publish(message, Token(token)).await.unwrap();
         assert_eq!(heard.recv().await, Some((token, Outcome::Acknowledged)));
     }

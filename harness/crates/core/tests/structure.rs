@@ -1,0 +1,54 @@
+//! The crate keeps its shape: imports run one way.
+
+use std::path::{Path, PathBuf};
+
+/// Each module may import only from those before it.
+const MODULES: &str = "added_backends line runtime clock units envelope event traffic consistency store cluster profile \
+                       plan_clock plan ledger recorder messages handler user_code trial_config description client trial \
+                       operation shard_output queue_trial subject";
+
+/// The files of a module, without those that have only tests.
+fn files(path: &Path) -> Vec<PathBuf> {
+    let mut found = vec![path.with_extension("rs")];
+    for entry in std::fs::read_dir(path).into_iter().flatten().flatten() {
+        let inner = entry.path();
+        if inner.is_file() && !inner.ends_with("tests.rs") {
+            found.extend(files(&inner.with_extension("")));
+        }
+    }
+    found
+}
+
+/// The first name of each path that begins with `crate::`, outside comments and tests.
+fn imports(source: &str) -> Vec<&str> {
+    let before_tests = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let mut names = Vec::new();
+    for line in before_tests.lines().filter(|line| !line.trim_start().starts_with("//")) {
+        for path in line.split("crate::").skip(1) {
+            let is_separator = |character: char| !character.is_alphanumeric() && character != '_';
+            let words = path.split(is_separator).filter(|word| !word.is_empty());
+            names.extend(words.take(if path.starts_with('{') { usize::MAX } else { 1 }));
+        }
+    }
+    names
+}
+
+#[test]
+fn imports_run_one_way() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let modules: Vec<&str> = MODULES.split_whitespace().collect();
+    let declared = std::fs::read_to_string(source.join("lib.rs")).unwrap();
+    for name in declared.lines().filter_map(|line| line.trim_start_matches("pub ").strip_prefix("mod ")) {
+        assert!(modules.contains(&name.trim_end_matches(';')), "`mod {name}` needs a place in MODULES");
+    }
+    let mut backwards = Vec::new();
+    for (place, module) in modules.iter().enumerate() {
+        for file in files(&source.join(module)) {
+            let text = std::fs::read_to_string(&file).unwrap();
+            for import in imports(&text).into_iter().filter(|import| modules[place + 1..].contains(import)) {
+                backwards.push(format!("{} imports {import}", file.display()));
+            }
+        }
+    }
+    assert!(backwards.is_empty(), "{backwards:#?}");
+}
