@@ -18,6 +18,9 @@ enum Bug {
     Flaky,
     TakesNoMoreWrites,
     SwapIgnoresValue,
+    CutsValues,
+    /// It takes each key's first write, and those of the default load's warm-up.
+    TakesNoMeasuredWrites,
     Panics,
     #[default]
     None,
@@ -75,13 +78,18 @@ impl Store for Memory {
                 (key.writes.is_multiple_of(2), Err(StoreError::unknown("connection reset")))
             }
             Bug::TakesNoMoreWrites if key.writes > 1 => (false, Err(StoreError::refused("the disk is full"))),
+            // A value begins with its id, whose sixth digit counts the phases.
+            Bug::TakesNoMeasuredWrites if value[5] >= b'2' => {
+                (false, Err(StoreError::refused("the disk is full")))
+            }
             _ => (true, Ok(())),
         };
         if self.bug == Bug::StaleRead && strikes {
             key.stale = key.value.clone();
         }
         if is_applied {
-            key.value = Some(value.to_vec());
+            let kept = if self.bug == Bug::CutsValues { value.len() - 1 } else { value.len() };
+            key.value = Some(value[..kept].to_vec());
         }
         answer
     }
@@ -238,6 +246,25 @@ async fn a_store_that_takes_no_write_or_panics_does_not_pass() {
         let report = load("useless-store").store("mine", Memory::with(bug)).run().await.unwrap();
         assert!(!report.passed() && report.to_string().contains(wanted), "{report}");
     }
+}
+
+#[tokio::test]
+async fn a_damaged_value_and_writes_that_end_with_the_warm_up_do_not_pass() {
+    for (bug, wanted) in [
+        (Bug::CutsValues, "which nobody wrote"),
+        (Bug::TakesNoMeasuredWrites, "no write of the load succeeded"),
+    ] {
+        let report = load("damaged").store("mine", Memory::with(bug)).run().await.unwrap();
+        let words = report.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(!report.passed() && words.contains(wanted), "{bug:?}: {report}");
+    }
+}
+
+#[tokio::test]
+async fn a_swap_that_never_compares_is_caught_although_no_two_overlap() {
+    let test = LoadTest::new("blind").rate("10/s").duration("500ms").trials(1).sweep("operation=cas");
+    let report = test.store("mine", Memory::with(Bug::SwapIgnoresValue)).run().await.unwrap();
+    assert!(!report.passed(), "{report}");
 }
 
 #[tokio::test]

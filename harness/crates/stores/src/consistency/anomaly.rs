@@ -104,7 +104,9 @@ impl<'h> Anomaly<'h> {
         let after =
             |[early, late]: [&Entry; 2]| format!("{} began after {} had ended", the(late), the(early));
         match self {
-            Self::Unwritten { read } => format!("a get returned {}, which nobody wrote", value(read)),
+            Self::Unwritten { read } => {
+                format!("a get returned {}, which nobody wrote to this key", value(read))
+            }
             Self::Resurrected { write, read } => {
                 format!("a get returned {}, although the store had refused {}", value(read), the(write))
             }

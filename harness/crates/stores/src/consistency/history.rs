@@ -169,6 +169,10 @@ impl Entry {
         let answered = matches!(self.outcome, Completion::Ok | Completion::Conflict);
         let rules = [
             (!writes || self.argument.is_some(), "`argument` is missing: it is the value that was written"),
+            (
+                self.operation != Kind::Get || self.argument.is_none() || self.value.is_some(),
+                "a get has no `argument`: what it read is its `value`",
+            ),
             (!answered || self.end.is_some(), "`end` is missing: only an unknown result has none"),
             (self.end.is_none_or(|end| end >= self.start), "`end` is before `start`"),
             (

@@ -34,6 +34,23 @@ pub(super) async fn fill(access: &impl Access, plan: &Plan, names: &[String]) ->
     .await
 }
 
+/// Asks to set each key only if it does not exist. A load that never overlaps has no swap that must fail, so it cannot show
+/// whether the store compares at all.
+pub(super) async fn swap_in_vain(
+    access: &impl Access,
+    plan: &Plan,
+    names: &[String],
+) -> Result<Recorder, String> {
+    each(access, names, |key, attempt| {
+        let id = values::of_futile_swap(key, attempt);
+        (
+            Record { argument: Some(id), ..blank(Kind::Cas, 0, key) },
+            Request::Cas { expected: 0, value: values::bytes(plan, id) },
+        )
+    })
+    .await
+}
+
 /// Reads every key once, linearizably.
 pub(super) async fn read_all(access: &impl Access, names: &[String]) -> Result<Recorder, String> {
     each(access, names, |key, _| (blank(Kind::Get, 0, key), Request::Get { serializable: false })).await

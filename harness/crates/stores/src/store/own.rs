@@ -108,7 +108,7 @@ impl OwnSession {
         match request {
             Request::Put { value } => store.put(key, &value).await.map(|()| written(&value)),
             Request::Get { .. } => {
-                let id = store.get(key).await?.map(|value| decode(&value));
+                let id = store.get(key).await?.map(|value| values::id_if_whole(plan, &value));
                 Ok(StoreResponse::Read(id.map(|id| ReadValue { value: id, revision: id.cast_signed() })))
             }
             Request::Cas { expected, value } => {

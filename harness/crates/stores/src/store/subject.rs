@@ -20,7 +20,7 @@ use super::{StoreOperation, values};
 use crate::consistency::history::{Completion, Kind};
 
 /// The number of keys on which compare-and-set operations contend.
-const HOT_KEYS: u32 = 8;
+pub(super) const HOT_KEYS: u32 = 8;
 /// Keys that a range reads at most.
 const RANGE_LIMIT: u32 = 10;
 /// A mixed phase has one write in this many operations.

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
+use queuebench_harness::clock;
 use queuebench_harness::event::Event;
 use queuebench_harness::operation;
 use queuebench_harness::plan::Plan;
@@ -17,7 +18,7 @@ use super::access::{Access, Members};
 use super::etcd::{EtcdClient, within_quota};
 use super::http::HttpClient;
 use super::recorder::{Record, Recorder};
-use super::subject::{Store, names};
+use super::subject::{HOT_KEYS, Store, names};
 use super::{Api, HISTORY_FILE, StoreOperation, StoreResult, Target, check};
 use crate::consistency::history::{self, Completion, Entry, Kind};
 use crate::consistency::{self, Examination, STEPS_MAX, Verdict};
@@ -82,7 +83,15 @@ pub(super) fn with_access<A: Access>(
         times.new_leaders.extend(new_leaders.map(|at| at.saturating_sub(trial.started_ns)));
     }
 
-    let mut findings = Vec::from_iter(one_sided(&leaves));
+    let mut findings = Vec::from_iter(one_sided(&leaves, &trial));
+    let mut swapped = Recorder::default();
+    if !A::HAS_REVISIONS && store.operations.contains(&StoreOperation::Cas) {
+        let hot = &names[..names.len().min(HOT_KEYS as usize)];
+        match block_on_local(&runtime, check::swap_in_vain(&store.access, plan, hot)) {
+            Ok(recorder) => swapped = recorder,
+            Err(reason) => findings.push(format!("not every key took a swap at the end: {reason}")),
+        }
+    }
     let written: BTreeSet<u32> =
         leaves.iter().chain([&filled]).flat_map(|l| &l.records).map(|record| record.key).collect();
     let read: Vec<String> = written.iter().map(|&key| names[key as usize].clone()).collect();
@@ -99,6 +108,7 @@ pub(super) fn with_access<A: Access>(
     let mut entries = history_entries(&[filled], &names, 1 << 32);
     entries.extend(history_entries(&leaves, &names, 0));
     entries.extend(history_entries(&[last], &read, 2 << 32));
+    entries.extend(history_entries(&[swapped], &names, 3 << 32));
     if !A::HAS_REVISIONS {
         entries.iter_mut().for_each(|entry| entry.revision = None);
     }
@@ -163,10 +173,18 @@ fn sentence(first: &Counterexample, other_keys: usize) -> String {
     format!("on the key {}, {}{others}", first.key, first.reason)
 }
 
-/// Says so if all writes of the load failed, or all its reads. Any store would pass with such a history.
-fn one_sided(workers: &[Recorder]) -> Option<String> {
+/// Says so if all writes of the measured load failed, or all its reads. Any store would pass with such a history.
+fn one_sided(workers: &[Recorder], measurement: &Measurement) -> Option<String> {
+    let is_measured = |record: &&Record| {
+        let at_s = clock::seconds(record.start.saturating_sub(measurement.started_ns));
+        measurement
+            .trial
+            .phases
+            .iter()
+            .any(|phase| phase.measured && (phase.start_s..phase.end_s).contains(&at_s))
+    };
     let have_all_failed = |kinds: [Kind; 2]| {
-        let records = workers.iter().flat_map(|worker| &worker.records);
+        let records = workers.iter().flat_map(|worker| &worker.records).filter(is_measured);
         let mut of_kinds = records.filter(|record| kinds.contains(&record.kind)).peekable();
         let has_failed =
             |record: &Record| matches!(record.outcome, Completion::Refused | Completion::Unknown);
