@@ -194,7 +194,7 @@ fn holds_while_members_fail(stores: &str, via: &str) {
     );
     // A slash is escaped.
     assert!(
-        page.contains("operations&#x2f;s") && !page.contains("messages&#x2f;s"),
+        page.contains("Operations offered and completed") && !page.contains("messages&#x2f;s"),
         "it uses a store's units"
     );
 }
