@@ -4,12 +4,14 @@ use queuebench_model::{KeepingUp, KeptUp};
 
 use super::{
     Concluded, FindingKind, Subject,
-    statistics::{latency_metric, open_load, peak_per_s, peak_phase},
+    statistics::{open_load, peak_per_s, peak_phase, slowest_us},
 };
 use crate::{run::Run, sort::sort_by};
 
 /// A table has a column for each phase, unless they are more than this.
 const COLUMNS_MAX: usize = 4;
+/// A phase that inherits a backlog has about the same largest one as the phase before.
+const FAR_LARGER: f64 = 1.1;
 
 /// The phases of an open load that changes or meets a fault.
 #[derive(Debug)]
@@ -28,11 +30,7 @@ impl Replay {
             let mut by_rate = shown.clone();
             sort_by(&mut by_rate, |a, b| peak_per_s(run, a).total_cmp(&peak_per_s(run, b)));
             let usual = &by_rate[(by_rate.len() - 1) / 2];
-            let slowest_us = |phase: &str| {
-                let metric = latency_metric(run, phase);
-                run.subjects.iter().filter_map(|subject| subject.median(phase, metric)).fold(0.0, f64::max)
-            };
-            let worst = by_rate.iter().max_by(|a, b| slowest_us(a).total_cmp(&slowest_us(b)));
+            let worst = by_rate.iter().max_by(|a, b| slowest_us(run, a).total_cmp(&slowest_us(run, b)));
             shown.retain(|phase| phase == usual || *phase == peak || Some(phase) == worst);
         }
         Some(Self { peak, shown })
@@ -46,6 +44,8 @@ pub(crate) struct Carried<'r> {
     pub(crate) outcome: LoadOutcome,
     /// Its largest one. `None` if no more waited than were in work.
     pub(crate) backlog: Option<Backlog>,
+    /// The phase of that backlog, if it is far larger than any of the phase in which the subject fell behind.
+    pub(crate) largest_in: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,15 +73,29 @@ pub(crate) struct Backlog {
 impl Concluded {
     /// Each subject that had a trial, in the order of the table. Empty unless the run has one open load.
     pub(crate) fn carried(&self) -> Vec<Carried<'_>> {
-        let Some(phases) = open_load(&self.run) else { return Vec::new() };
+        let Some(mut phases) = open_load(&self.run) else { return Vec::new() };
+        // An interrupted run has not judged all of its load.
+        let unrun =
+            self.run.profile.phases.iter().filter(|phase| phase.is_measured && !phases.contains(&phase.name));
+        let unrun: Vec<String> = unrun.map(|phase| phase.name.clone()).collect();
+        phases.extend(unrun);
         let subjects = self.groups().into_iter().flat_map(|group| group.subjects);
         subjects.filter_map(|subject| self.carried_by(subject, &phases)).collect()
     }
 
     fn carried_by<'r>(&self, subject: &'r Subject, phases: &[String]) -> Option<Carried<'r>> {
-        let judged: Vec<(&String, KeepingUp)> =
+        let mut judged: Vec<(&String, KeepingUp)> =
             phases.iter().filter_map(|phase| Some((phase, subject.keeping_up(phase)?))).collect();
         judged.first()?;
+        let has_kept_all =
+            judged.len() == phases.len() && judged.iter().all(|(_, found)| found.kept_up == KeptUp::Yes);
+        // An unmeasured phase after the warm-up is part of the load too, and its backlog carries over.
+        let after_warm_up = self.run.profile.phases.iter().skip_while(|phase| !phase.is_measured);
+        for phase in after_warm_up.filter(|phase| !phase.is_measured) {
+            if let Some(found) = subject.keeping_up(&phase.name).filter(KeepingUp::fell_behind) {
+                judged.insert(0, (&phase.name, found));
+            }
+        }
         let largest = |is_meant: fn(&KeepingUp) -> bool| {
             // On a tie, this takes the first.
             judged
@@ -91,10 +105,9 @@ impl Concluded {
                 .max_by_key(|(_, found)| found.largest_backlog)
         };
         let behind = largest(KeepingUp::fell_behind);
-        let has_kept_all =
-            judged.len() == phases.len() && judged.iter().all(|(_, found)| found.kept_up == KeptUp::Yes);
-        let is_in_doubt =
-            !self.about(subject).is_sound() || self.finding(subject, FindingKind::NotRecovered).is_some();
+        let is_in_doubt = subject.measured().cut_short().is_some()
+            || !self.about(subject).is_sound()
+            || self.finding(subject, FindingKind::NotRecovered).is_some();
         let outcome = if let Some((phase, _)) = behind {
             LoadOutcome::FellBehind { phase: (*phase).clone() }
         } else if let Some((phase, _)) = judged.iter().find(|(_, found)| found.kept_up == KeptUp::No) {
@@ -104,8 +117,15 @@ impl Concluded {
         } else {
             LoadOutcome::NotDecided
         };
-        let backlog = largest(|found| found.fell_behind() || found.catch_up_s != Some(0.0))
-            .map(|(_, found)| Backlog { messages: found.largest_backlog, catch_up_s: found.catch_up_s });
-        Some(Carried { subject, outcome, backlog })
+        let peak = largest(|found| found.fell_behind() || found.catch_up_s != Some(0.0));
+        let backlog =
+            peak.map(|(_, found)| Backlog { messages: found.largest_backlog, catch_up_s: found.catch_up_s });
+        let largest_in = peak
+            .zip(behind)
+            .filter(|((_, peak), (_, behind))| {
+                peak.largest_backlog as f64 > FAR_LARGER * behind.largest_backlog as f64
+            })
+            .map(|((phase, _), _)| (*phase).clone());
+        Some(Carried { subject, outcome, backlog, largest_in })
     }
 }

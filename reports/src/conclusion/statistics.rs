@@ -43,7 +43,7 @@ pub(crate) use fault_set::{FaultSet, fault_set};
 pub(crate) use keeping_up::{consumers_fell_behind, fell_behind, keeping_up, keeping_up_in, reading_groups};
 pub(crate) use leading::{PhaseMetric, latency_metric, ranking_metrics, rate_metric};
 pub(crate) use load::{headline_phase, latency_phase, load_of, throughput_phase};
-pub(crate) use peak::{open_load, peak_per_s, peak_phase};
+pub(crate) use peak::{open_load, peak_per_s, peak_phase, slowest_us};
 pub(crate) use run_comparison::{compare_across, comparisons_across, ratio_across, ratio_of};
 pub(crate) use scaling::{Point, Scaling, scalings};
 pub(crate) use stalls::pooled;

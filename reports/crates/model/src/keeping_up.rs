@@ -122,7 +122,10 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
             None => phase.achieved_per_s,
         },
         largest_backlog: last.largest_backlog().0.round() as u64,
-        catch_up_s: last.catch_up_s(later_flows(trial, phase)),
+        // Where every message met a pause of the consumers, their backlog passes for messages in work.
+        catch_up_s: last
+            .catch_up_s(later_flows(trial, phase))
+            .filter(|catch_up_s| is_read || *catch_up_s > 0.0),
     })
 }
 
@@ -239,7 +242,10 @@ impl Phase {
         };
         let achieved_per_s = per_s(&timeline.responses);
         let received_per_s = match &timeline.deliveries {
-            Some(track) if timeline.is_unread => track.done as f64 / timeline.length_s(),
+            // `track.done` is shifted by the shortest wait, which here may be the pause itself.
+            Some(track) if timeline.is_unread => {
+                track.slices.iter().map(|waits| waits.done).sum::<u64>() as f64 / timeline.length_s()
+            }
             Some(track) => per_s(track),
             None => 0.0,
         };

@@ -5,7 +5,7 @@
 
 use queuebench_model::Model;
 
-use super::headline_phase;
+use super::{headline_phase, keeping_up, latency_metric};
 use crate::run::Run;
 
 /// The measured phases, if they are one open load that consumers read all the time. A search, a curve and an objective ask
@@ -36,8 +36,24 @@ pub(crate) fn peak_phase(run: &Run) -> Option<String> {
     if !changes && !has_faults {
         return None;
     }
-    // Among equals, that is one without a fault.
+    // Equal peaks that overload a subject differ by the backlog that each inherits. The first would flatter it.
+    let overloads = |phase: &&String| {
+        let mut found = run.subjects.iter().filter_map(|subject| keeping_up(run, subject, phase));
+        !has_faults && is_peak(phase) && found.any(|found| found.fell_behind())
+    };
+    if let Some(worst) =
+        phases.iter().filter(overloads).max_by(|a, b| slowest_us(run, a).total_cmp(&slowest_us(run, b)))
+    {
+        return Some(worst.clone());
+    }
+    // Among other equals, that is one without a fault.
     headline_phase(run).filter(is_peak).or_else(|| phases.into_iter().find(is_peak))
+}
+
+/// The p95 of the slowest subject in a phase.
+pub(crate) fn slowest_us(run: &Run, phase: &str) -> f64 {
+    let metric = latency_metric(run, phase);
+    run.subjects.iter().filter_map(|subject| subject.median(phase, metric)).fold(0.0, f64::max)
 }
 
 /// The highest rate that the profile names for a phase. For a trace, that is its mean.

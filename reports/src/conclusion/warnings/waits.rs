@@ -1,7 +1,7 @@
 //! Names each place where the load waited for a subject. Users would not have, so the later phase shows less than they
 //! would see.
 
-use queuebench_model::{Subject, Trial};
+use queuebench_model::{Phase, Subject, Trial};
 
 use crate::{
     conclusion::statistics::median,
@@ -15,6 +15,7 @@ const NAMED_FROM_S: f64 = 1.0;
 /// `None` if the subject's load never waited for long.
 pub(super) fn describe(run: &Run, subject: &Subject) -> Option<String> {
     let mut waits = Vec::new();
+    let mut too_short = Vec::new();
     for planned in &run.profile.phases {
         let long_waits_s: Vec<f64> = subject
             .trials
@@ -27,16 +28,29 @@ pub(super) fn describe(run: &Run, subject: &Subject) -> Option<String> {
         if long_waits_s.len() < subject.trials.len() {
             wait += &format!(" in {} of {} trials", long_waits_s.len(), subject.trials.len());
         }
+        let mut phases = subject.trials.iter().filter_map(|trial| trial.phase(&planned.name));
+        if phases.any(inherits_backlog) {
+            too_short.push(planned.name.as_str());
+        }
         waits.push(wait);
     }
     if waits.is_empty() {
         return None;
     }
-    Some(format!(
+    let mut text = format!(
         "{}: the load waited {}, so that the subject could catch up. No latency includes that time.",
         subject.name,
         and(&waits)
-    ))
+    );
+    if !too_short.is_empty() {
+        text += &format!(" A backlog was still left for {}.", and(&too_short));
+    }
+    Some(text)
+}
+
+fn inherits_backlog(phase: &Phase) -> bool {
+    let deliveries = phase.timeline.as_ref().and_then(|timeline| timeline.deliveries.as_ref());
+    deliveries.is_some_and(|track| track.inherited > 0)
 }
 
 fn wait_before_s(run: &Run, trial: &Trial, phase: &str) -> Option<f64> {

@@ -54,7 +54,8 @@ fn limits_in(run: &Concluded, phase: &str) -> Vec<String> {
     let mut by_limit: IndexMap<String, Vec<String>> = IndexMap::new();
     for subject in run.subjects.iter().filter(|subject| subject.consumers_fell_behind(phase)) {
         let Some(limit) = subject.consumer_limit_in(phase) else { continue };
-        let Some(done) = subject.median(phase, Metric::Received) else { continue };
+        let Some(of_all_groups) = subject.median(phase, Metric::Received) else { continue };
+        let done = of_all_groups / run.profile.consumer_groups.max(1) as f64;
         let subjects = by_limit.entry(limit).or_default();
         let verb = if subjects.is_empty() { " finished" } else { "" };
         let figure = if is_ranked { String::new() } else { format!("{verb} {}/s", rate(done)) };

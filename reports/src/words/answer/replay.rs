@@ -53,7 +53,8 @@ fn keeps_up(names: &[&str]) -> &'static str {
 }
 
 /// Like `redis falls 3,600 messages behind in sale, and needs 4.5 s to catch up.`
-fn shortfall(run: &Concluded, Carried { subject, outcome, backlog }: &Carried<'_>) -> Option<String> {
+fn shortfall(run: &Concluded, carried: &Carried<'_>) -> Option<String> {
+    let Carried { subject, outcome, backlog, largest_in } = carried;
     let name = if run.subjects.len() == 1 { "It" } else { &subject.name };
     let place =
         |phase: &str| if run.measured_phases().len() > 1 { format!(" in {phase}") } else { String::new() };
@@ -64,7 +65,13 @@ fn shortfall(run: &Concluded, Carried { subject, outcome, backlog }: &Carried<'_
                 None => "has not caught up when the load ends".to_owned(),
             };
             let things = run.counted.many();
-            Some(format!("{name} falls {} {things} behind{}, and {end}.", count(*messages), place(phase)))
+            let messages = count(*messages);
+            Some(match largest_in {
+                None => format!("{name} falls {messages} {things} behind{}, and {end}.", place(phase)),
+                Some(other) => format!(
+                    "{name} falls behind in {phase}. Its backlog reaches {messages} {things} in {other}, and it {end}."
+                ),
+            })
         }
         (LoadOutcome::Failed { phase }, _) => {
             Some(format!("{name} does not accept all requests{}.", place(phase)))

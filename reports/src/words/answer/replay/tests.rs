@@ -123,6 +123,33 @@ fn each_outcome_has_its_sentence() {
 }
 
 #[test]
+fn a_rush_that_is_not_measured_or_never_ran_is_not_kept_up_with() {
+    let mut unmeasured = replayed(&[SHOP[0], SHOP[1], ("after", 400.0, 7.0)], &[(1_300.0, 5.0)]);
+    unmeasured.profile["phase"][1]["measured"] = false.into();
+    let mut interrupted = replayed(&[("night", 100.0, 3.0), SHOP[0], SHOP[1]], &[(1_300.0, 5.0)]);
+    for trial in &mut unmeasured.subjects[0].trials {
+        trial.phases[1].measured = false;
+    }
+    for trial in &mut interrupted.subjects[0].trials {
+        trial.phases.pop();
+    }
+    let [unmeasured, interrupted] = [unmeasured, interrupted].map(|mut run| {
+        summarize(&mut run);
+        answer(&run).headline
+    });
+    assert!(unmeasured.contains("falls 3,600 messages behind in sale"), "{unmeasured}");
+    assert!(!interrupted.contains("keeps up"), "{interrupted}");
+}
+
+#[test]
+fn of_equal_peaks_that_overload_the_worst_is_ranked() {
+    let load = [("first", 2_500.0, 3.0), ("lull", 500.0, 1.0), ("second", 2_500.0, 3.0)];
+    let headline = answer(&replayed(&load, &[(1_300.0, 5.0)])).headline;
+    // 3,600 - 800 + 3,600 messages wait for 1,300/s.
+    assert!(headline.contains("4,930 ms"), "{headline}");
+}
+
+#[test]
 fn the_first_screen_has_the_timeline_and_the_p95_of_each_phase() {
     let run = shop();
     let none = Histograms::default();
