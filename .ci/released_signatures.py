@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from released_api import Item, Workspace
+from released_api import INTERNAL_CRATE, Item, Workspace
 
 # What rustdoc says of an item beside its signature.
 NOT_SIGNATURE = {"id", "has_body", "impls", "items", "implementations", "variants", "is_const", "const"}
@@ -77,6 +77,8 @@ def items(workspace: Workspace, with_hidden: bool) -> Iterator[tuple[str, Item]]
                 yield from walk(f"{path}::{name}", item, ancestors | {item})
 
     for name, crate in workspace.crates.items():
+        if name == INTERNAL_CRATE:
+            continue
         root = Item(name, crate["root"])
         yield from walk(name, root, {root})
 
