@@ -49,6 +49,11 @@ pub(super) trait Session: 'static {
 
     /// When it learnt of each new leader.
     fn new_leaders(&self) -> Vec<Nanos>;
+
+    /// Whether it has found that the revisions of this server cannot be trusted.
+    fn doubts_revisions(&self) -> bool {
+        false
+    }
 }
 
 /// The members of a store, reached through the client `C`.
@@ -101,5 +106,9 @@ impl<C: Client> Session for C {
 
     fn new_leaders(&self) -> Vec<Nanos> {
         self.leader().changes()
+    }
+
+    fn doubts_revisions(&self) -> bool {
+        self.is_imitation()
     }
 }

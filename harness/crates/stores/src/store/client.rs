@@ -62,6 +62,11 @@ pub(super) trait Client: Sized + 'static {
 
     fn leader(&self) -> &Leader;
 
+    /// Whether the server only imitates the API. Such a one may answer a write with the revision of another.
+    fn is_imitation(&self) -> bool {
+        false
+    }
+
     /// Each member's state: its revision and a hash of its data. Members with equal states return equal pairs.
     fn states(&self) -> impl Future<Output = Result<Vec<(i64, u64)>, String>>;
 }

@@ -45,6 +45,7 @@ pub(super) struct EtcdClient {
     status_error: RefCell<Option<String>>,
     /// Whether the server has refused the usual form of a request.
     is_limited: Cell<bool>,
+    is_imitation: Cell<bool>,
     allowance: Option<Arc<Allowance>>,
     /// A key that the user may read.
     own_key: Bytes,
@@ -63,6 +64,7 @@ impl Client for EtcdClient {
             ids: vec![Cell::new(0); if access.is_external { members } else { 0 }],
             status_error: RefCell::default(),
             is_limited: Cell::new(false),
+            is_imitation: Cell::new(false),
             allowance: access.guards_quota.then(|| Arc::clone(allowance)),
             own_key: Bytes::from(format!("{}/", config.prefix)),
         };
@@ -101,6 +103,10 @@ impl Client for EtcdClient {
 
     fn leader(&self) -> &Leader {
         &self.leader
+    }
+
+    fn is_imitation(&self) -> bool {
+        self.is_imitation.get()
     }
 
     /// The states are those at one revision, because other applications may go on writing.
@@ -142,6 +148,7 @@ impl EtcdClient {
                 return None;
             }
         };
+        self.is_imitation.set(!status.is_of_a_member());
         if let Some(id) = self.ids.get(member) {
             id.set(status.member());
         }

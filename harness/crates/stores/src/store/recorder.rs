@@ -81,6 +81,8 @@ pub(super) struct Recorder {
     pub(super) unknown: ClientErrors,
     /// When the worker learnt of each new leader.
     pub(super) new_leaders: Vec<Nanos>,
+    /// Whether the history must be judged by its values alone.
+    pub(super) doubts_revisions: bool,
     /// Ranges so far.
     ranges: u64,
 }

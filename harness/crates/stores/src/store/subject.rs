@@ -130,6 +130,7 @@ impl<S: Session> Worker for StoreWorker<S> {
     fn leave(self) -> Recorder {
         let mut recorder = self.recorder.into_inner();
         recorder.new_leaders = self.session.new_leaders();
+        recorder.doubts_revisions = self.session.doubts_revisions();
         recorder
     }
 }

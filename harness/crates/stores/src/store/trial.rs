@@ -109,7 +109,7 @@ pub(super) fn with_access<A: Access>(
     entries.extend(history_entries(&leaves, &names, 0));
     entries.extend(history_entries(&[last], &read, 2 << 32));
     entries.extend(history_entries(&[swapped], &names, 3 << 32));
-    if !A::HAS_REVISIONS {
+    if !A::HAS_REVISIONS || leaves.iter().any(|left| left.doubts_revisions) {
         entries.iter_mut().for_each(|entry| entry.revision = None);
     }
     entries.sort_by_key(|entry| entry.start);
