@@ -56,6 +56,10 @@ pub(crate) async fn admit(
     if is_given && let Some(findings) = store::examine_subject(config, profile).await {
         admission.judge(&findings, request);
         admission.version = store::version(&findings);
+        // No store shows whether it flushes: etcd has `--unsafe-no-fsync`, and kine leaves it to its database.
+        let asked = request.durability.map(|_| queuebench_queue::Durability::PowerLoss);
+        admission
+            .note_durability(&[Proof { flushing: Flushing::Unread, asked, ..Proof::default() }], request);
     }
     let Some(queue) = queue_of(config) else { return admission };
     // Each topic of a queue that the user named may exist.

@@ -318,15 +318,6 @@ fn impossible_settings_of_a_subject_are_refused_with_their_line_before_anything_
     }
 }
 
-#[test]
-fn an_external_server_must_report_whether_it_flushes() {
-    let dir = with_profile(QUICK);
-    let compare =
-        ["compare", "queues", "--backends", "nats", "--profile", "quick.toml", "--durability", "power-loss"];
-    let run = queuebench(dir.path(), &[&compare[..], &["--at", "nats=127.0.0.1:1"]].concat());
-    assert_fails(&run, 2, "`monitor_url`: is needed");
-}
-
 /// Every file below `folder` that holds `word`.
 fn files_with(folder: &Path, word: &str) -> Vec<std::path::PathBuf> {
     let mut found = Vec::new();

@@ -45,6 +45,11 @@ impl AckPromise {
         flushes_too && self.class >= other.class && self.is_replicated >= other.is_replicated
     }
 
+    /// Whether the class is `volatile` only because nothing could be read, and nothing was stated.
+    fn is_unread(self) -> bool {
+        self.class == Durability::Volatile && self.is_flushed.is_none()
+    }
+
     /// `flushed`, `not flushed, replicated`.
     pub(crate) fn facts(self) -> String {
         let flushing = match self.is_flushed {
@@ -65,14 +70,20 @@ impl AckPromise {
     pub(crate) fn label(self) -> String {
         match self.class {
             _ if self.is_unknown => "unknown durability".to_owned(),
-            Durability::Volatile => "volatile".to_owned(),
+            Durability::Volatile if !self.is_unread() => "volatile".to_owned(),
             _ => self.facts(),
         }
     }
 
     /// What acknowledgements survive.
     pub(crate) fn class_survives(self) -> &'static str {
-        if self.is_unknown { "whatever the store's own design allows" } else { survives(self.class) }
+        if self.is_unknown {
+            "whatever the store's own design allows"
+        } else if self.is_unread() {
+            "whatever the server's settings allow"
+        } else {
+            survives(self.class)
+        }
     }
 
     /// What acknowledgements survive, with the facts that the class leaves open.
@@ -87,7 +98,7 @@ impl AckPromise {
 
     /// The same for a narrow column.
     pub(crate) fn brief(self) -> String {
-        if self.is_unknown {
+        if self.is_unknown || self.is_unread() {
             return "not known".to_owned();
         }
         let is_both = self.class == Durability::NodeLoss && self.is_flushed == Some(true);
@@ -98,7 +109,7 @@ impl AckPromise {
     pub(crate) fn qualifier(self) -> &'static str {
         match (self.is_flushed, self.is_replicated) {
             _ if self.is_unknown => "with unknown durability",
-            _ if self.class == Durability::Volatile => "without durability",
+            _ if self.class == Durability::Volatile && !self.is_unread() => "without durability",
             (Some(true), true) => "with replicas and flushing",
             (Some(false), true) => "with replicas but no flushing",
             (None, true) => "with replicas",

@@ -173,14 +173,13 @@ async fn power_loss_is_promised_only_if_the_server_syncs_first() {
 #[tokio::test]
 async fn impossible_settings_are_refused_by_name() {
     type Change = fn(&mut NatsConfig);
-    let changes: [(&str, Change); 8] = [
+    let changes: [(&str, Change); 7] = [
         ("servers", |c| c.servers.clear()),
         ("stream", |c| c.stream = "a.b".to_owned()),
         ("subject", |c| c.subject = "a.*".to_owned()),
         ("max_in_flight", |c| c.max_in_flight = 0),
         ("retry_for_ms", |c| c.retry_for_ms = c.duplicate_window_ms),
         ("durability", |c| c.storage = NatsStorage::Memory),
-        ("monitor_url", |c| c.durability = Durability::PowerLoss),
         ("max_messages", |c| c.max_messages = Some(0)),
     ];
     for (name, change) in changes {

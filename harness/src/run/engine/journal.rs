@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use anyhow::Context as _;
 use queuebench_model::histograms::Histograms;
-use queuebench_model::{DeliveryVerdict, Stage, Subject};
+use queuebench_model::{DeliveryVerdict, Stage, Subject, When};
 use queuebench_reports::answer::answer;
 use queuebench_reports::conclusion::{add_consistency, add_stall_warnings, summarize};
 use queuebench_reports::folder::{REPORT_FILE, RunFolder};
@@ -187,7 +187,10 @@ impl Journal {
 
     fn take_figures(&mut self, name: &str, Finished { result, histograms, warnings, .. }: Finished) {
         let subject = self.subject(name);
-        subject.durability = result.durability;
+        // A shard reads nothing of a given store's flushing, so the class stays what the user stated.
+        if !(subject.takes_operations() && subject.flushing == Some(When::Unknown)) {
+            subject.durability = result.durability;
+        }
         if subject.version.is_empty() {
             subject.version = result.server_settings.get("version").cloned().unwrap_or_default();
         }

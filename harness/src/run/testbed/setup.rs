@@ -66,15 +66,20 @@ pub(super) fn describe_members(
     Benchmark { request, .. }: &Benchmark,
     subject: &mut Subject,
 ) {
+    if !request.backend.is_store() {
+        return;
+    }
     let members = servers.endpoints(request).running;
+    let is_given = members.iter().any(|member| member.external_access().is_some());
+    subject.set_durability_facts(DurabilityFacts {
+        waits_for_flush: (!is_given).then_some(true),
+        waits_for_replica: true,
+        replicas: members.len(),
+        is_stated: false,
+    });
     // One address that the user gave may lead to any number of members.
-    let is_unknown = matches!(members[..], [only] if only.external_access().is_some());
-    if request.backend.is_store() && !is_unknown {
-        subject.set_durability_facts(DurabilityFacts {
-            waits_for_flush: Some(true),
-            waits_for_replica: true,
-            replicas: members.len(),
-            is_stated: false,
-        });
+    if is_given && members.len() == 1 {
+        subject.replication = None;
+        subject.replicas = None;
     }
 }

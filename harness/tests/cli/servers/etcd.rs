@@ -152,6 +152,22 @@ fn a_follower_or_a_proxy_is_measured_and_a_follower_is_named_as_one() {
 
 #[test]
 #[ignore = "needs etcd"]
+fn the_class_of_a_given_etcd_is_unknown_or_as_stated() {
+    let dir = crate::with_profile("");
+    let etcd = Etcd::alone(&dir, "", "--unsafe-no-fsync");
+    let class = || record(dir.path())["subjects"][0]["durability"].take();
+    let unstated = run(&dir, &etcd.address, LIGHT, &[]);
+    assert_exit(&unstated, 0);
+    let answer = text(&unstated.stdout);
+    assert!(answer.contains("etcd: flushing unknown") && !answer.contains("volatile"), "{answer}");
+    assert_eq!(class(), "volatile");
+    let stated = run(&dir, &etcd.address, &format!("{LIGHT} --durability power-loss"), &[]);
+    assert_fails(&stated, 0, "as stated by you");
+    assert_eq!(class(), "power-loss");
+}
+
+#[test]
+#[ignore = "needs etcd"]
 fn a_load_fills_an_etcd_only_if_allowed_and_a_full_one_breaks_no_promise() {
     let dir = crate::with_profile("");
     let etcd = Etcd::alone(&dir, "", "--quota-backend-bytes 8388608");

@@ -106,6 +106,14 @@ fn a_rabbitmq_with_an_alarm_gets_no_load() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
+fn a_nats_without_its_monitoring_port_runs_with_the_stated_class() {
+    let host = Host::start("nats", PowerLoss, "");
+    assert_fails(&host.run("", "--durability power-loss"), 0, "as stated by you");
+    assert_eq!(host.subject()["durability"], "power-loss");
+}
+
+#[test]
 #[ignore = "needs Redis"]
 fn a_guest_of_redis_does_no_harm() {
     let script = r#"set -- "$@" --unixsocket "${0%/*}/socket""#;

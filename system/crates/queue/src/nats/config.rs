@@ -42,8 +42,8 @@ pub struct NatsConfig {
     pub duplicate_window_ms: u64,
     /// Copies that the servers of a cluster keep.
     pub replicas: usize,
-    /// What an acknowledgement must survive. `power-loss` is checked against the server, which needs
-    /// `monitor_url`.
+    /// What an acknowledgement must survive. `power-loss` is checked against the server with `monitor_url`, and is
+    /// taken as stated without it.
     pub durability: Durability,
     /// Which client code carries the messages.
     pub client: crate::ClientKind,
@@ -242,11 +242,6 @@ impl NatsConfig {
             (_, Durability::NodeLoss) if self.replicas < 3 => {
                 Err(setting("durability", "node-loss needs 3 replicas or more"))
             }
-            (_, Durability::PowerLoss) if self.monitor_url.is_none() => Err(setting(
-                "monitor_url",
-                "is needed for durability power-loss: only the monitoring port tells whether the server \
-                 syncs before it acknowledges",
-            )),
             _ => self.tls.as_ref().map_or(Ok(()), NatsTls::validate),
         }
     }
