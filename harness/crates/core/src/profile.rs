@@ -151,17 +151,21 @@ fn default_drain_deadline() -> Span {
 
 /// The cap on the default warm-up.
 const WARM_UP_MAX: std::time::Duration = std::time::Duration::from_secs(60);
+/// A shorter trial with a fault is a quick check, which a warm-up would more than double.
+const WARM_FAULTS_FROM: std::time::Duration = std::time::Duration::from_secs(10);
 
 impl Profile {
     /// The `trials` value for `"auto"`: run until the main comparisons are decided.
     pub const AUTO_TRIALS: u32 = u32::MAX;
 
     /// How long a subject may warm up. Defaults to the total length of its trials, at most a minute. A run of fewer
-    /// than three trials compares nothing, so by default it has no warm-up.
+    /// than three trials compares nothing, so by default it has no warm-up, unless it measures what a fault costs.
     pub fn warm_up_limit(&self) -> std::time::Duration {
+        let compares = self.trials as usize >= queuebench_model::TRIALS_MIN;
+        let measures_faults = self.has_faults() && self.planned_duration() >= WARM_FAULTS_FROM;
         match self.warm_up {
             Some(span) => span.0,
-            None if (self.trials as usize) < queuebench_model::TRIALS_MIN => std::time::Duration::ZERO,
+            None if !compares && !measures_faults => std::time::Duration::ZERO,
             None => self.planned_duration().saturating_mul(self.trials).min(WARM_UP_MAX),
         }
     }

@@ -10,7 +10,7 @@
 
 use std::time::{Duration, Instant};
 
-use queuebench_model::{DeliveryVerdict, Trial};
+use queuebench_model::{DeliveryVerdict, TRIALS_MIN, Trial};
 use queuebench_queue::with_causes;
 use queuebench_testcontainers::Server;
 use tokio_util::sync::CancellationToken;
@@ -75,7 +75,8 @@ impl SteadyStateDetector {
 #[derive(Clone)]
 pub(crate) struct WarmUpPlan {
     pub(crate) limit: Duration,
-    is_on_budget: bool,
+    /// Whether it ends at the first sign that the subject is warm.
+    is_brief: bool,
 }
 
 impl WarmUpPlan {
@@ -83,7 +84,8 @@ impl WarmUpPlan {
     pub(crate) fn of(profile: &Profile, has_budget: bool) -> Self {
         let is_on_budget = has_budget && profile.warm_up.is_none();
         let most = if is_on_budget { profile.budget.0 / BUDGET_PARTS } else { Duration::MAX };
-        Self { limit: profile.warm_up_limit().min(most), is_on_budget }
+        let is_only_for_faults = profile.warm_up.is_none() && (profile.trials as usize) < TRIALS_MIN;
+        Self { limit: profile.warm_up_limit().min(most), is_brief: is_on_budget || is_only_for_faults }
     }
 }
 
@@ -106,13 +108,13 @@ pub(crate) async fn passes(
     label: &str,
     enough: &CancellationToken,
 ) -> Option<WarmUp> {
-    let (request, WarmUpPlan { limit, is_on_budget }) = (&benchmark.request, &benchmark.warm_up);
+    let (request, WarmUpPlan { limit, is_brief }) = (&benchmark.request, &benchmark.warm_up);
     if limit.is_zero() || request.backend.server_kinds().is_empty() || testbed.stop.is_cancelled() {
         return None;
     }
     let profile = &warm_up_profile(&benchmark.profile)?;
     let bar = testbed.ui.work(format!("{}, warming up", request.name), *limit);
-    let stable_passes = if *is_on_budget { stable_passes_on_budget(request, others) } else { STABLE_PASSES };
+    let stable_passes = if *is_brief { fewest_stable_passes(request, others) } else { STABLE_PASSES };
     let (begun, mut settling) = (Instant::now(), SteadyStateDetector::new(stable_passes));
     let (mut passes, mut broken) = (0, None);
     while (passes == 0 || !settling.is_settled() && begun.elapsed() < *limit) && !enough.is_cancelled() {
@@ -154,7 +156,7 @@ pub(crate) async fn passes(
 }
 
 /// The fewest passes without an improvement that show a subject to be warm. `all` are the subjects of the run.
-fn stable_passes_on_budget(request: &SubjectRequest, all: &[SubjectRequest]) -> u32 {
+fn fewest_stable_passes(request: &SubjectRequest, all: &[SubjectRequest]) -> u32 {
     let servers = request.backend.server_kinds();
     let is_plain = |it: &SubjectRequest| it.overrides.keys().all(|key| key == "message_ids");
     let is_warmed_by_another =
@@ -243,8 +245,8 @@ mod tests {
         let standard = Profile::load("standard", |_| {}).unwrap();
         let all =
             ["nats", "composite", "kafka"].map(|name| SubjectRequest::new(name, &standard, None).unwrap());
-        assert_eq!(all.each_ref().map(|it| stable_passes_on_budget(it, &all)), [1, 0, 3]);
-        assert_eq!(stable_passes_on_budget(&all[1], &all[..2]), 3);
+        assert_eq!(all.each_ref().map(|it| fewest_stable_passes(it, &all)), [1, 0, 3]);
+        assert_eq!(fewest_stable_passes(&all[1], &all[..2]), 3);
     }
 
     #[test]

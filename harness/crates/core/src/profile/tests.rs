@@ -25,6 +25,19 @@ duration = "5s"
 "#;
 
 #[test]
+fn a_single_trial_warms_up_only_if_it_measures_a_fault() {
+    let limit_s = |duration: &str, faults: &str| {
+        let text = format!(
+            "name = 'p'\ntrials = 1\nworkload.payload = '128B'\nfault = [{faults}]\n\
+             phase = [{{ name = 'a', model = 'open', rate = '1/s', duration = '{duration}' }}]"
+        );
+        Profile::parse(&text, "p.toml").unwrap().warm_up_limit().as_secs()
+    };
+    let pause = "{ at = '1s', kind = 'pause', duration = '1s' }";
+    assert_eq!([limit_s("20s", pause), limit_s("20s", ""), limit_s("4s", pause)], [20, 0, 0]);
+}
+
+#[test]
 fn the_documented_example_parses() {
     let profile = Profile::parse(GOOD, "test").unwrap();
     assert_eq!(profile.phases.len(), 2);
