@@ -228,6 +228,10 @@ macro_rules! family {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.position()),+ }
             }
 
+            fn partition(&self) -> Option<u32> {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.partition()),+ }
+            }
+
             #[inline]
             #[allow(clippy::manual_async_fn, reason = "an `async fn` copies its arguments once more")]
             fn ack(self) -> impl Future<Output = Result<(), AckError>> + Send {

@@ -146,6 +146,12 @@ pub trait Driver: Sized + Send + Sync + 'static {
     /// Tells the server that a message is processed.
     fn ack(receipt: Self::Receipt) -> impl Future<Output = DriverResult<()>> + Send;
 
+    /// See [`Delivery::partition`](crate::Delivery::partition).
+    #[doc(hidden)]
+    fn partition(_receipt: &Self::Receipt) -> Option<u32> {
+        None
+    }
+
     /// Asks the server to deliver a message again after `delay`. By default the server waits for its own timeout.
     fn nack(_receipt: Self::Receipt, _delay: Duration) -> impl Future<Output = DriverResult<()>> + Send {
         async { Ok(()) }

@@ -340,6 +340,12 @@ pub trait Delivery: Send + 'static {
         None
     }
 
+    /// The message's partition, if the backend has several that can fail separately.
+    #[doc(hidden)]
+    fn partition(&self) -> Option<u32> {
+        None
+    }
+
     /// Marks the message as processed, so that the backend does not redeliver it.
     fn ack(self) -> impl Future<Output = Result<(), AckError>> + Send;
 
@@ -394,6 +400,12 @@ pub struct Position {
 pub trait Completions: Send + Sync + 'static {
     /// Called exactly once for every token that was [`Submitted::Pending`].
     fn complete(&self, token: Token, outcome: Outcome);
+
+    /// As [`complete`](Self::complete), from a backend that knows the message's partition.
+    #[doc(hidden)]
+    fn complete_in(&self, token: Token, outcome: Outcome, _partition: Option<u32>) {
+        self.complete(token, outcome);
+    }
 
     /// Takes the outcomes that one response of the server brought. An implementation must exhaust `outcomes`.
     fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {

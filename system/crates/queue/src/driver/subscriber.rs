@@ -178,6 +178,10 @@ impl<D: Driver> Delivery for DrivenDelivery<D> {
         self.received.redelivered
     }
 
+    fn partition(&self) -> Option<u32> {
+        self.received.receipt.as_ref().and_then(D::partition)
+    }
+
     async fn ack(mut self) -> Result<(), AckError> {
         self.is_processed = true;
         let Some(receipt) = self.received.receipt.take() else { return Ok(()) };

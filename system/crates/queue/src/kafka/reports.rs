@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rdkafka::ClientContext;
 use rdkafka::error::KafkaError;
-use rdkafka::message::DeliveryResult;
+use rdkafka::message::{DeliveryResult, Message as _};
 use rdkafka::producer::ProducerContext;
 use rdkafka::types::RDKafkaErrorCode;
 
@@ -25,10 +25,14 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    /// Reports a message's outcome. Every outcome passes through here.
     pub(super) fn complete(&self, token: Token, outcome: Outcome) {
+        self.complete_in(token, outcome, None);
+    }
+
+    /// Reports a message's outcome. Every outcome passes through here.
+    fn complete_in(&self, token: Token, outcome: Outcome, partition: Option<u32>) {
         self.counters.outcome(outcome);
-        self.sink.complete(token, outcome);
+        self.sink.complete_in(token, outcome, partition);
         self.window.leave();
     }
 }
@@ -59,9 +63,11 @@ impl ProducerContext for Reports {
                 self.counters.errors.explain(outcome, error)
             }
         };
+        let (Ok(message) | Err((_, message))) = result;
         match &self.transaction {
             Some(transaction) => transaction.delivered(token, outcome),
-            None => self.complete(token, outcome),
+            // The partition is negative if none was chosen.
+            None => self.complete_in(token, outcome, u32::try_from(message.partition()).ok()),
         }
     }
 }

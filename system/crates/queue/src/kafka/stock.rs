@@ -157,6 +157,10 @@ impl Driver for StockKafka {
         Ok(Received { message, redelivered: false, receipt })
     }
 
+    fn partition((_, partition, _): &Self::Receipt) -> Option<u32> {
+        u32::try_from(*partition).ok()
+    }
+
     /// Covers all earlier messages of the partition, so consumers must acknowledge in order.
     async fn ack((consumer, partition, offset): Self::Receipt) -> DriverResult<()> {
         Ok(consumer.0.store_offset(&consumer.1, partition, offset)?)

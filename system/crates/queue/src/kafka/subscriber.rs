@@ -194,6 +194,10 @@ impl crate::Delivery for KafkaDelivery {
         self.shared.share.is_none().then_some(self.position)
     }
 
+    fn partition(&self) -> Option<u32> {
+        Some(self.position.partition)
+    }
+
     async fn ack(mut self) -> Result<(), AckError> {
         let Some(handle) = self.open.take() else { return Ok(()) };
         let is_in_time = match self.shared.share {
