@@ -246,7 +246,7 @@ fn worst(words: &[&str], found: &[Option<&str>]) -> Option<String> {
 pub(crate) mod samples {
     pub(crate) use super::statistics::{
         drift::tests::{long_run, sawtooth},
-        fault_cost::tests::{frozen, play},
+        fault_cost::tests::{Fate, frozen, play, topic_of},
     };
 }
 

@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::script::PARTITIONS;
 use crate::server::{CONSUMER, PRODUCER, REFUSED};
 
 /// The server has one queue, so its address is the whole configuration.
@@ -45,7 +46,8 @@ impl Driver for Reference {
     type Config = Self;
     type Producer = Producer;
     type Consumer = BufReader<TcpStream>;
-    type Receipt = ();
+    /// The partition.
+    type Receipt = u8;
 
     fn fresh(spec: &QueueSpec<'_>) -> Self {
         Self { address: spec.address.unwrap_or_default().to_owned() }
@@ -95,13 +97,18 @@ impl Driver for Reference {
         Ok(BufReader::new(self.connect(CONSUMER).await?))
     }
 
-    async fn receive(consumer: &mut Self::Consumer) -> DriverResult<Received<()>> {
+    async fn receive(consumer: &mut Self::Consumer) -> DriverResult<Received<u8>> {
         let mut payload = vec![0; consumer.read_u32().await? as usize];
+        let partition = consumer.read_u8().await?;
         consumer.read_exact(&mut payload).await?;
-        Ok(Received { message: Message::new(payload), redelivered: false, receipt: () })
+        Ok(Received { message: Message::new(payload), redelivered: false, receipt: partition })
     }
 
-    async fn ack((): ()) -> DriverResult<()> {
+    fn partition(receipt: &u8) -> Option<u32> {
+        Some(u32::from(*receipt))
+    }
+
+    async fn ack(_: u8) -> DriverResult<()> {
         Ok(())
     }
 }
@@ -112,8 +119,11 @@ async fn write_messages(
     mut messages: mpsc::UnboundedReceiver<Message>,
 ) -> DriverResult<()> {
     let mut writer = BufWriter::new(writer);
+    let mut partition = 0;
     while let Some(message) = messages.recv().await {
         writer.write_u32(message.payload.len().try_into()?).await?;
+        writer.write_u8(partition).await?;
+        partition = (partition + 1) % PARTITIONS;
         writer.write_all(&message.payload).await?;
         if messages.is_empty() {
             writer.flush().await?;

@@ -15,9 +15,14 @@ use queuebench_reports::conclusion::measure_faults;
 use queuebench_reports::record::Fault;
 
 use crate::client::Reference;
-use crate::script::{LENGTH, Mishap, SCRIPT, Step};
+use crate::script::{LENGTH, Mishap, PARTITIONS, SCRIPT, Step};
 
 const RATE_PER_S: f64 = 500.0;
+
+/// The steps that the harness is told of.
+fn faults() -> impl Iterator<Item = &'static Step> {
+    SCRIPT.iter().filter(|step| step.mishap != Mishap::SlowStart)
+}
 
 /// Runs one trial, and measures its faults as a run does. The server injects them itself.
 pub(crate) fn measure(server: SocketAddr) -> Result<Vec<FaultCost>> {
@@ -52,35 +57,49 @@ pub(crate) fn measure(server: SocketAddr) -> Result<Vec<FaultCost>> {
         start_s: step.period().start.as_secs_f64(),
         end_s: Some(step.period().end.as_secs_f64()),
     };
-    trial.faults = SCRIPT.iter().map(fault).collect();
+    trial.faults = faults().map(fault).collect();
     trial.edit(measure_faults);
     let costs = trial.decode().fault_costs;
-    ensure!(costs.len() == SCRIPT.len(), "the load ended before the script");
+    ensure!(costs.len() == faults().count(), "the load ended before the script");
     Ok(costs)
 }
 
 /// Each cell has our figure, and the truth in brackets.
 pub(crate) fn print_table(costs: &[FaultCost]) {
-    println!("| the server | outage, ms | messages hit | longest delay, ms | recovery, ms |");
-    println!("|---|--:|--:|--:|--:|");
-    for (step, cost) in SCRIPT.iter().zip(costs) {
+    println!(
+        "| the server | outage, ms | share of the load, % | messages hit | longest delay, ms | recovery, ms |"
+    );
+    println!("|---|--:|--:|--:|--:|--:|");
+    for (step, cost) in faults().zip(costs) {
         let period = step.period();
         let length_s = (period.end - period.start).as_secs_f64();
-        let (what, [outage_s, hit, delay_s, recovery_s]) = match step.mishap {
-            // The messages that become due at the very end of a stall are not late.
-            Mishap::Stall => {
-                ("stalls", [length_s, (length_s - cost.delayed_after_s) * RATE_PER_S, length_s, length_s])
+        // The messages that become due at the very end of a stall are not late.
+        let late = (length_s - cost.delayed_after_s) * RATE_PER_S;
+        let part = 1.0 / f64::from(PARTITIONS);
+        let (what, [outage_s, share, hit, delay_s, recovery_s]) = match step.mishap {
+            Mishap::Stall | Mishap::SlowStart => ("stalls", [length_s, 1.0, late, length_s, length_s]),
+            Mishap::Refusal => ("refuses", [length_s, 1.0, length_s * RATE_PER_S, 0.0, length_s]),
+            Mishap::HeldBack => ("holds one message back", [0.0, 0.0, 1.0, length_s, 0.0]),
+            Mishap::PartitionAway => {
+                ("holds one of four partitions back", [length_s, part, late * part, length_s, length_s])
             }
-            Mishap::Refusal => ("refuses", [length_s, length_s * RATE_PER_S, 0.0, length_s]),
-            Mishap::HeldBack => ("holds one message back", [0.0, 1.0, length_s, 0.0]),
         };
+        let earlier = SCRIPT.iter().rfind(|other| other.period().start < period.start);
+        let after = match earlier.map(|earlier| earlier.mishap) {
+            Some(Mishap::SlowStart) => ", just after a slow time",
+            _ => "",
+        };
+        let sides = cost.publishing.into_iter().chain(cost.delivering);
+        let worst = sides.max_by(|a, b| a.length_s.total_cmp(&b.length_s)).unwrap_or_default();
         let cell = |ours_s: Option<f64>, truth_s: f64| {
             format!("{:.0} ({:.0})", ours_s.unwrap_or(f64::NAN) * 1e3, truth_s * 1e3)
         };
         println!(
-            "| {what} for {:.0} ms | {} | {} ({hit:.0}) | {} | {} |",
+            "| {what} for {:.0} ms{after} | {} | {:.0} ({:.0}) | {} ({hit:.0}) | {} | {} |",
             length_s * 1e3,
             cell(Some(cost.outage_s()), outage_s),
+            worst.load_share * 100.0,
+            share * 100.0,
             cost.hit.total(),
             cell(cost.longest_delay_s, delay_s),
             cell(cost.recovered_at_s.map(|at_s| at_s - period.start.as_secs_f64()), recovery_s),

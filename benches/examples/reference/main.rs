@@ -8,7 +8,7 @@
 //! spaced messages never wait for each other, so every one of them takes `cost + delay`. That truth is arithmetic, and
 //! owes nothing to our recorder. Whatever we report beyond it counts as our error, also the time on loopback.
 //!
-//! With `--faults`, the server stalls, refuses and holds a message back on a script, and the table has what that cost.
+//! With `--faults`, the server stalls, refuses and holds messages back on a script, and the table has what that cost.
 
 #![expect(clippy::print_stdout, reason = "a program for a terminal")]
 

@@ -1,7 +1,7 @@
 //! The reference server: one thread with a known cost and delay for each message.
 //!
-//! A client's first byte says what it is, and the server echoes that byte. A message is its length in four bytes and
-//! then its payload. The producer gets one byte for each message, and the consumers take turns to get the messages.
+//! A client's first byte says what it is, and the server echoes that byte. A message is its length in four bytes, its
+//! partition in one, and then its payload. The producer gets one byte for each message, and the consumers take turns to get the messages.
 
 use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
@@ -16,6 +16,8 @@ use crate::script::{Mishap, Step};
 
 pub(crate) const PRODUCER: u8 = b'p';
 pub(crate) const CONSUMER: u8 = b'c';
+/// The length and the partition.
+const HEAD_LEN: usize = 5;
 const ACKNOWLEDGED: u8 = 0;
 pub(crate) const REFUSED: u8 = 1;
 
@@ -32,8 +34,8 @@ struct Server {
     script: &'static [Step],
     /// When the first message came.
     began: Option<Instant>,
-    /// The message that the current step holds back.
-    held: Option<Bytes>,
+    /// The messages that the current step holds back.
+    held: Vec<Bytes>,
     producer: Option<TcpStream>,
     consumers: VecDeque<TcpStream>,
     received: BytesMut,
@@ -61,7 +63,7 @@ pub(crate) fn serve(
         delay,
         script,
         began: None,
-        held: None,
+        held: Vec::new(),
         producer: None,
         consumers: VecDeque::new(),
         received: BytesMut::new(),
@@ -91,7 +93,7 @@ impl Server {
         let timeout = if self.waiting.is_empty() {
             let now = Instant::now();
             match self.mishap(now) {
-                Some((Mishap::Stall, end)) => Some(end - now),
+                Some((Mishap::Stall | Mishap::SlowStart, end)) => Some(end - now),
                 _ => self.delayed.front().map(|(at, _)| at.saturating_duration_since(now)),
             }
         } else {
@@ -138,9 +140,9 @@ impl Server {
         self.began.get_or_insert(arrived);
         self.received.extend_from_slice(&buffer[..length]);
         while let Ok(length) = (&self.received[..]).try_get_u32()
-            && self.received.len() >= 4 + length as usize
+            && self.received.len() >= HEAD_LEN + length as usize
         {
-            let message = self.received.split_to(4 + length as usize).freeze();
+            let message = self.received.split_to(HEAD_LEN + length as usize).freeze();
             self.busy_until = self.busy_until.max(arrived) + self.cost;
             self.waiting.push_back((self.busy_until + self.delay, message));
         }
@@ -181,14 +183,18 @@ impl Server {
         let now = Instant::now();
         let count = self.delayed.partition_point(|(at, _)| *at <= now);
         let mishap = self.mishap(now).map(|(mishap, _)| mishap);
-        if count == 0 || mishap == Some(Mishap::Stall) {
+        if count == 0 || matches!(mishap, Some(Mishap::Stall | Mishap::SlowStart)) {
             return;
         }
         let mut messages: Vec<Bytes> = self.delayed.drain(..count).map(|(_, message)| message).collect();
         match mishap {
             Some(Mishap::Refusal) => messages.clear(),
-            Some(_) => self.held = self.held.take().or_else(|| messages.pop()),
-            None => messages.extend(self.held.take()),
+            Some(Mishap::HeldBack) if self.held.is_empty() => self.held.extend(messages.pop()),
+            Some(Mishap::PartitionAway) => {
+                self.held.extend(messages.extract_if(.., |message| message[HEAD_LEN - 1] == 0));
+            }
+            Some(_) => {}
+            None => drop(messages.splice(..0, self.held.drain(..))),
         }
         if let Some(mut consumer) = self.consumers.pop_front()
             && consumer.write_all(&messages.concat()).is_ok()

@@ -32,6 +32,7 @@ struct Memory {
     keys: Mutex<HashMap<String, Key>>,
     calls: AtomicU64,
     is_down: AtomicBool,
+    is_read_only: AtomicBool,
 }
 
 #[derive(Default)]
@@ -67,6 +68,9 @@ impl Store for Memory {
 
     async fn put(&self, name: &str, value: &[u8]) -> Result<(), StoreError> {
         let call = self.admit()?;
+        if self.is_read_only.load(Relaxed) {
+            return Err(StoreError::refused("read only"));
+        }
         let mut keys = self.keys.lock().unwrap();
         let key = keys.entry(name.to_owned()).or_default();
         key.writes += 1;
@@ -205,6 +209,24 @@ async fn errors_during_a_fault_are_an_outage_and_fail_nothing() {
     report.assert_passed();
     assert!(report.subjects()[0].errors["no leader"] > 50, "{report}");
     assert!(report.to_string().contains("mine: kill the leader"), "{report}");
+}
+
+#[tokio::test]
+async fn a_store_that_reads_on_while_it_refuses_writes_has_an_outage() {
+    let store = Arc::new(Memory::default());
+    let test = load("store-read-only").store("mine", Arc::clone(&store)).duration("3s");
+    let test = test.fault_with("fill the disk", "500ms", move || {
+        let store = Arc::clone(&store);
+        async move {
+            store.is_read_only.store(true, Relaxed);
+            tokio::time::sleep(Duration::from_millis(1_500)).await;
+            store.is_read_only.store(false, Relaxed);
+            Ok::<_, String>(())
+        }
+    });
+    let report = test.gate("mine.steady.unavailable_us > 1s").run().await.unwrap();
+    report.assert_passed();
+    assert!(report.to_string().contains("writes;"), "{report}");
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use queuebench_model::{
-    Fault, FaultCost, FaultKind, MessagesHit, Phase, Subject, Trial,
+    Fault, FaultCost, FaultKind, MessagesHit, Outage, Phase, RecoveryDoubt, Subject, Trial,
     recovery::{FaultRecovery, phase_of, recovery_after, recovery_after_client_fault},
 };
 use serde::Serialize;
@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::{
     conclusion::statistics::{drained_s, median, p95s, recovered_s, windows},
     run::Run,
+    sort::sort_by,
 };
 
 /// What one fault cost, or several that overlap. The figures are medians over the trials.
@@ -22,8 +23,14 @@ pub(crate) struct FaultResult {
     #[serde(skip)]
     pub(crate) faults: Vec<Fault>,
     pub(crate) start_s: f64,
+    /// The longer of the next two.
     pub(crate) outage_s: f64,
-    /// In at least half of the trials, no acknowledgement came until the load ended.
+    /// `None` in a record of 0.1.5, which knows only outages of the whole load.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) publishing: Option<Outage>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) delivering: Option<Outage>,
+    /// In at least half of the trials, a part of the load was never served again.
     pub(crate) outage_is_lower_bound: bool,
     /// A shorter outage may not show.
     pub(crate) resolution_s: f64,
@@ -34,6 +41,9 @@ pub(crate) struct FaultResult {
     pub(crate) longest_delay_is_lower_bound: bool,
     /// `None` unless the subject recovered in most trials.
     pub(crate) recovery_s: Option<f64>,
+    /// Why there is no `recovery_s`, unless the subject certainly had not recovered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) recovery_doubt: Option<RecoveryDoubt>,
     /// From the fault until a member of a store said that it was the new leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) new_leader_s: Option<f64>,
@@ -64,6 +74,16 @@ fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
     let hit = |count: fn(MessagesHit) -> u64| {
         in_most(&|_, cost| Some(count(cost.hit) as f64)).map_or(0, |median| median.ceil() as u64)
     };
+    // The part and its share belong to one length, so all three come from the median trial.
+    let outage = |of_side: fn(&FaultCost) -> Option<Outage>| {
+        let mut all: Vec<Outage> = trials.iter().filter_map(|(_, cost)| of_side(cost)).collect();
+        sort_by(&mut all, |a, b| a.length_s.total_cmp(&b.length_s));
+        let length_s = median(&Vec::from_iter(all.iter().map(|outage| outage.length_s)))?;
+        Some(Outage { length_s, ..all[all.len() / 2] })
+    };
+    let of_trial = |(trial, cost): &(&Trial, &FaultCost)| Some(vec![first_recovery(trial, cost)?]);
+    let recoveries: Vec<_> = trials.iter().filter_map(of_trial).collect();
+    let recovery_s = in_most(&recovery_s);
     let (trial, cost) = trials.first()?;
     let faults: Vec<Fault> =
         cost.faults.iter().filter_map(|index| trial.faults.get(*index)).cloned().collect();
@@ -72,6 +92,8 @@ fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
         faults,
         start_s: in_most(&start_s)?,
         outage_s: in_most(&|_, cost| Some(cost.outage_s()))?,
+        publishing: outage(|cost| cost.publishing),
+        delivering: outage(|cost| cost.delivering),
         outage_is_lower_bound: in_half(|_, cost| cost.outlasts_load),
         resolution_s: in_most(&|_, cost| Some(cost.resolution_s))?,
         hit: MessagesHit {
@@ -83,7 +105,8 @@ fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
         delayed_after_s: in_most(&|_, cost| Some(cost.delayed_after_s))?,
         longest_delay_s: in_most(&|_, cost| cost.longest_delay_s),
         longest_delay_is_lower_bound: in_half(|trial, _| trial.lacks_messages()),
-        recovery_s: in_most(&recovery_s),
+        recovery_s,
+        recovery_doubt: doubt(&recoveries).filter(|_| recovery_s.is_none()),
         election_timeout_s: cost.election_timeout_s,
         new_leader_s: in_most(&|trial, cost| Some(cost.new_leader_at_s? - start_s(trial, cost)?)),
     })
@@ -101,7 +124,19 @@ fn recovery_s(trial: &Trial, cost: &FaultCost) -> Option<f64> {
     if trial.faults.iter().all(|fault| fault.hit_client()) {
         return recovery_after_client_fault(trial, trial.faults.get(*cost.faults.first()?)?);
     }
-    Some(cost.recovered_at_s? - start_s(trial, cost)?)
+    first_recovery(trial, cost)?.recovery_s()
+}
+
+fn first_recovery(trial: &Trial, cost: &FaultCost) -> Option<FaultRecovery> {
+    recovery_after(trial, trial.faults.get(*cost.faults.first()?)?)
+}
+
+/// Why the trials show neither that the subject recovered, nor that it did not.
+fn doubt(trials: &[Vec<FaultRecovery>]) -> Option<RecoveryDoubt> {
+    let is_open = in_half(trials, |after| after.recovery_s().is_none())
+        && !in_half(trials, |after| after.is_unrecovered());
+    let mut unseen = trials.iter().flatten().filter(|after| after.recovery_s().is_none());
+    unseen.find_map(|after| after.doubt).filter(|_| is_open)
 }
 
 /// How a subject had not recovered when its load ended.
@@ -128,9 +163,7 @@ pub(crate) enum Lack {
 
 pub(super) fn unrecovered(run: &Run, subject: &Subject) -> Option<Unrecovered> {
     let trials = recoveries(subject);
-    if subject.faults().all(|fault| fault.hit_client())
-        || !in_half(&trials, |after| after.recovery_s().is_none())
-    {
+    if subject.faults().all(|fault| fault.hit_client()) || !in_half(&trials, |after| after.is_unrecovered()) {
         return None;
     }
     let outages: Vec<f64> =
@@ -191,6 +224,11 @@ impl super::Subject {
     /// Nobody expects a single server to answer while it is dead.
     pub(crate) fn awaited_restart(&self) -> bool {
         self.tuning.replicas > Some(1) && in_half(&recoveries(self.measured()), |after| after.awaited_restart)
+    }
+
+    /// Why its recovery is not decided. That from a killed client needs no load after it, and no time to compare with.
+    pub(crate) fn recovery_doubt(&self) -> Option<RecoveryDoubt> {
+        doubt(&recoveries(self.measured())).filter(|_| !self.faults().all(|fault| fault.hit_client()))
     }
 
     pub(crate) fn has_fault_costs(&self) -> bool {

@@ -10,7 +10,7 @@ use queuebench_model::{Direction, Interval, Metric, Subject};
 use crate::{
     conclusion::{
         Conditions,
-        statistics::{failed_shares, is_decided, is_limited, unsent_share},
+        statistics::{failed_shares, is_decided, is_limited, is_lower_bound, unsent_share},
     },
     record::{Comparison, ComparisonVerdict},
     run::Run,
@@ -28,6 +28,8 @@ pub(crate) struct Entry<'r> {
     subject: &'r Subject,
     pub(crate) interval: Interval,
     pub(crate) is_limited: bool,
+    /// The load ended first, so the true figure may be any amount higher.
+    pub(crate) is_lower_bound: bool,
     /// The share of the messages that a latency leaves out, because they were never sent.
     pub(crate) unsent: Option<f64>,
 }
@@ -67,7 +69,14 @@ impl<'r> Ranker<'r> {
             };
             let unsent = unsent_share(subject, phase)
                 .filter(|_| matches!(metric, Metric::EndToEndP95 | Metric::ResponseP95));
-            let entry = Entry { index, subject, interval, unsent, is_limited: is_limited(subject, phase) };
+            let entry = Entry {
+                index,
+                subject,
+                interval,
+                unsent,
+                is_limited: is_limited(subject, phase),
+                is_lower_bound: is_lower_bound(subject, phase, metric),
+            };
             if self.refuses(subject) {
                 unranked.push(Unranked::Refuses(entry));
                 continue;
@@ -116,7 +125,10 @@ impl<'r> Ranker<'r> {
         let is_better = |it: &Comparison| {
             it.verdict == if it.a == a.name() { ComparisonVerdict::Better } else { ComparisonVerdict::Worse }
         };
-        a.unsent.is_none() && !b.is_limited && self.comparison(a.name(), b.name()).is_some_and(is_better)
+        a.unsent.is_none()
+            && !a.is_lower_bound
+            && !b.is_limited
+            && self.comparison(a.name(), b.name()).is_some_and(is_better)
     }
 
     pub(super) fn comparison(&self, a: &str, b: &str) -> Option<&'r Comparison> {

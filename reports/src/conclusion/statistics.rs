@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_model::{
-    Interval, LoadVerdict, Metric, Phase, PhaseSummary, Subject, TRIALS_MIN, Trial,
-    recovery::{phase_of, recovery_after},
-};
+use queuebench_model::{Interval, LoadVerdict, Metric, Phase, PhaseSummary, Subject, TRIALS_MIN, Trial};
 
 use crate::{run::Run, text::distinct};
 
@@ -120,12 +117,8 @@ pub(crate) fn unsent_share(subject: &Subject, phase: &str) -> Option<f64> {
 /// Whether a figure is only a lower bound, because the outage outlasted the phase in half of the trials. It then proves no
 /// limit.
 pub(crate) fn is_lower_bound(subject: &Subject, phase: &str, metric: Metric) -> bool {
-    let outlasts = |&(trial, phase): &(&Trial, &Phase)| {
-        let faults = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));
-        faults.filter_map(|fault| recovery_after(trial, fault)).any(|it| it.outlasts_phase)
-    };
-    metric == Metric::Unavailable
-        && subject.counted(phase).filter(outlasts).count() * 2 >= subject.counted(phase).count().max(1)
+    let outlasts = |&(trial, phase): &(&Trial, &Phase)| metric.outlasts_load(trial, phase);
+    subject.counted(phase).filter(outlasts).count() * 2 >= subject.counted(phase).count().max(1)
 }
 
 /// The measured phases of that name, with their trials.

@@ -1,6 +1,6 @@
 //! Summarizes a run's comparisons in plain sentences.
 //!
-//! The headline depends on the load: recovery after a fault, drain time after a backlog, the limit after a capacity
+//! The headline depends on the load: the outage and the recovery after a fault, drain time after a backlog, the limit after a capacity
 //! search, the ranges of a curve, who keeps up with a replay, otherwise what consumers get. It states a difference only if the interval's verdict
 //! supports it. Every subject appears, with its figure or the reason why it has none. The gravest findings come first: a
 //! fast queue that loses messages has not won.
@@ -126,6 +126,7 @@ pub(crate) fn sentences(run: &Concluded) -> Sentences {
     all.findings.splice(0..0, worded.details.into_iter().chain(program::jobs(run)).chain(overflow));
     // No limit on the headline's length may drop these.
     all.headline.extend(faults::unrecovered(run));
+    all.headline.extend(faults::undecided(run));
     all.reservations.extend(drift::headline(run));
     all.reservations.extend(run.curves().into_iter().flat_map(curve::reservations));
     all.reservations.extend(missing(run));
@@ -148,7 +149,10 @@ fn of_trials(run: &Concluded) -> Sentences {
         };
     }
     let (events, usual) = run.ranking_metrics();
-    let mut all = Sentences { headline: Vec::from_iter(faults::effect(run)), ..Sentences::default() };
+    let mut all = Sentences {
+        headline: Vec::from_iter(faults::nothing_lost_in_power_cut(run)),
+        ..Sentences::default()
+    };
     // With one subject, what an upgrade did is the whole answer.
     let is_rehearsal =
         [FindingKind::Upgrade, FindingKind::UpgradeRefused].map(|kind| run.conclusion().has(kind));
@@ -178,6 +182,10 @@ fn of_trials(run: &Concluded) -> Sentences {
         }
         if !is_answered {
             all.comparisons.append(&mut ranks);
+        }
+        // The outage leads, and leaves the ranking by recovery its place.
+        if is_of_events {
+            all.headline.extend(faults::outage(run));
         }
         if all.comparisons.len() + changes.len() <= COMPARISONS_MAX {
             all.comparisons.append(&mut changes);

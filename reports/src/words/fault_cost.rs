@@ -1,6 +1,6 @@
 //! Words what each fault cost, as measured from the messages: a small table, and a clause for its finding.
 
-use queuebench_model::MessagesHit;
+use queuebench_model::{MessagesHit, Outage, PartKind};
 use queuebench_outputs::summary::SummaryTable;
 
 use super::{answer::describe_fault, findings::fault_noun};
@@ -16,6 +16,8 @@ use crate::{
 pub(crate) const TITLE: &str = "What each fault cost";
 /// The shortest outage to mention beside a missing recovery. A shorter one would print as 0.0 s.
 pub(super) const MIN_OUTAGE_S: f64 = 0.05;
+/// An outage that hit this share of the load is not put down to one part of it.
+const WHOLE_LOAD_SHARE: f64 = 0.9;
 
 /// Like `0.38 s` or `42.1 s`. The times are precise to 10 ms at best.
 pub(super) fn time(seconds: f64) -> String {
@@ -34,7 +36,61 @@ pub(super) fn outage(outage_s: f64, resolution_s: f64, is_lower_bound: bool) -> 
     }
 }
 
+/// The outage of all these faults together.
+pub(super) fn total_outage(results: &[&FaultResult]) -> String {
+    let total = outage(
+        results.iter().map(|result| result.outage_s).sum(),
+        results.iter().map(|result| result.resolution_s).fold(0.0, f64::max),
+        results.iter().any(|result| result.outage_is_lower_bound),
+    );
+    if results.len() > 1 { format!("{total} in all") } else { total }
+}
+
+/// Like ` (publishing 1.2 s, delivering 9.5 s)`; empty without consumers, and without an outage.
+pub(super) fn sides(results: &[&FaultResult]) -> String {
+    let total = |of_side: fn(&FaultResult) -> Option<Outage>| {
+        let total_s: Option<f64> = results.iter().map(|result| Some(of_side(result)?.length_s)).sum();
+        total_s.map(|total_s| if total_s > 0.0 { time(total_s) } else { "none".to_owned() })
+    };
+    match (total(|result| result.publishing), total(|result| result.delivering)) {
+        (Some(publishing), Some(delivering)) if results.iter().any(|result| result.outage_s > 0.0) => {
+            format!(" (publishing {publishing}, delivering {delivering})")
+        }
+        _ => String::new(),
+    }
+}
+
+/// Like ` (its worst topic; 27 % of the load was hit)`, of the longest outage. Empty if that hit the whole load.
+pub(super) fn worst_part(results: &[&FaultResult]) -> String {
+    let longest = results.iter().max_by(|a, b| a.outage_s.total_cmp(&b.outage_s));
+    let Some((kind, share)) = longest.and_then(|result| result.part()) else { return String::new() };
+    let part = match kind {
+        PartKind::Topic => "its worst topic",
+        PartKind::Partition => "its worst partition",
+        PartKind::Group => "its worst consumer group",
+        PartKind::Reads => "its reads",
+        PartKind::Writes => "its writes",
+    };
+    format!(" ({part}; {share} of the load was hit)")
+}
+
 impl FaultResult {
+    /// The worst part and the share of the load, like `27 %`; `None` if the whole load was hit.
+    fn part(&self) -> Option<(PartKind, String)> {
+        let sides = self.delivering.into_iter().chain(self.publishing);
+        let worst = sides.max_by(|a, b| a.length_s.total_cmp(&b.length_s))?;
+        let share = match worst.load_share * 100.0 {
+            ..1.0 => "under 1 %".to_owned(),
+            percent => format!("{percent:.0} %"),
+        };
+        Some((worst.part.filter(|_| worst.load_share < WHOLE_LOAD_SHARE)?, share))
+    }
+
+    fn recovery(&self) -> String {
+        let missing = if self.recovery_doubt.is_some() { "not decided" } else { "not seen" };
+        self.recovery_s.map_or(missing.to_owned(), time)
+    }
+
     fn outage(&self) -> String {
         outage(self.outage_s, self.resolution_s, self.outage_is_lower_bound)
     }
@@ -76,10 +132,13 @@ pub(crate) fn table(run: &Concluded) -> Option<SummaryTable> {
                 result.faults.iter().map(|fault| describe_fault(subject, fault)).collect();
             let cells = [
                 format!("{}: {}{when}", subject.name, and(&distinct(&faults))),
-                result.outage(),
+                match result.part() {
+                    Some((_, share)) => format!("{}, {share} of load", result.outage()),
+                    None => result.outage(),
+                },
                 hit(result.hit),
                 or_dash(result.longest_delay()),
-                result.recovery_s.map_or("not seen".to_owned(), time),
+                result.recovery(),
             ];
             rows.push(cells.map(|text| (text, String::new())).into());
         }
@@ -113,11 +172,13 @@ pub(super) fn clause(name: &str, result: &FaultResult, counted: Counted, at: &st
     let nouns: Vec<String> = result.kinds.iter().map(|kind| fault_noun(kind)).collect();
     let recovery = match result.recovery_s {
         Some(seconds) => format!("recovered after {}", time(seconds)),
+        None if result.recovery_doubt.is_some() => "its recovery is not decided".to_owned(),
         None => "was not seen to recover".to_owned(),
     };
     format!(
-        "{name} had an outage of {} in the {}{at}, and {recovery}; {} hit: {}",
+        "{name} had an outage of {}{} in the {}{at}, and {recovery}; {} hit: {}",
         result.outage(),
+        worst_part(&[result]),
         and(&distinct(&nouns)),
         counted.many(),
         hit(result.hit)
@@ -157,7 +218,7 @@ mod tests {
         conclusion::{
             Conclusion, FindingKind,
             gate::Gate,
-            samples::{frozen, play},
+            samples::{Fate, frozen, play, topic_of},
         },
         record::Run,
         sample,
@@ -167,10 +228,14 @@ mod tests {
 
     /// nats is frozen for `stall`, under two faults at once.
     fn paused(spacing_ms: usize, stall: [u64; 2]) -> Run {
+        played(spacing_ms, stall, &frozen(&[stall]))
+    }
+
+    fn played(spacing_ms: usize, fault: [u64; 2], server: &dyn Fn(u64) -> Fate) -> Run {
         let (mut run, _) = sample::raw(1);
         run.subjects.retain(|subject| subject.name == "nats");
         run.skipped.clear();
-        play(&mut run.subjects[0].trials[0], spacing_ms, &[("pause", stall); 2], &frozen(&[stall]));
+        play(&mut run.subjects[0].trials[0], spacing_ms, &[("pause", fault); 2], server);
         summarize(&mut run);
         run
     }
@@ -187,19 +252,65 @@ mod tests {
             finding.to_string(),
             "nats had an outage of 1.27 s in the pause, and recovered after 1.27 s; messages hit: 631 delayed."
         );
+        let headline = answer(&run).headline;
+        assert!(headline.starts_with("After the fault, nats was unavailable for 1.27 s."), "{headline}");
         let text = summary_within(&run, None, 80).split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains("nats: paused 1.27 s 631 delayed 1.27 s 1.27 s"), "{text}");
-        assert!(text.contains("nats (paused): unavailable for 1.27 s; none lost"), "{text}");
+        assert!(
+            text.contains(
+                "nats (paused): unavailable for 1.27 s (publishing 1.27 s, delivering 1.27 s); none lost"
+            ),
+            "{text}"
+        );
     }
 
     #[test]
     fn a_missing_recovery_is_a_finding() {
-        let run = paused(2, [15_000, 18_900]);
+        let run = played(2, [15_000, 16_000], &frozen(&[[15_000, 18_950]]));
         assert_eq!(Conclusion::of(&run, &[]).findings[0].kind(), FindingKind::NotRecovered);
         assert_eq!(
             answer(&run).headline,
-            "After the fault, nats (unavailable for 3.9 s) had not recovered when the phase ended."
+            "After the fault, nats (unavailable for 4.0 s) had not recovered when the phase ended."
         );
+    }
+
+    #[test]
+    fn a_recovery_is_not_decided_if_too_little_load_followed_and_its_gate_does_not_pass() {
+        for run in [paused(2, [15_000, 18_950]), played(2, [15_000, 16_000], &frozen(&[[15_000, 18_700]]))] {
+            assert!(!Conclusion::of(&run, &[]).has(FindingKind::NotRecovered));
+            let headline = answer(&run).headline;
+            assert!(headline.starts_with("After the fault, nats was unavailable for 3."), "{headline}");
+            assert!(headline.contains("The recovery of nats is not decided: too little load"), "{headline}");
+            let gate: Gate = "*.steady-10k.recovery_us < 60s".parse().unwrap();
+            let result = gate.evaluate(&run, None).unwrap().remove(0);
+            assert_eq!((result.holds, result.value), (false, None));
+        }
+    }
+
+    #[test]
+    fn the_headline_names_the_part_that_was_away_and_its_share() {
+        let stall = [14_000, 17_000];
+        let run = played(2, stall, &|due| frozen(&[stall][..usize::from(topic_of(due) == 0)])(due));
+        let wanted =
+            "After the fault, nats was unavailable for 3 s (its worst topic; 50 % of the load was hit).";
+        assert!(answer(&run).headline.starts_with(wanted), "{}", answer(&run).headline);
+        let gate: Gate = "*.steady-10k.unavailable_us < 2s".parse().unwrap();
+        assert!(!gate.evaluate(&run, None).unwrap()[0].holds);
+    }
+
+    #[test]
+    fn a_record_of_0_1_5_has_no_recovery_below_its_outage_and_says_what_it_lacks() {
+        let mut run = paused(2, [14_000, 17_000]);
+        run.subjects[0].trials[0].edit(|trial| {
+            let cost = &mut trial.fault_costs[0];
+            cost.publishing = None;
+            cost.delivering = None;
+            cost.recovered_at_s = Some(14.9);
+        });
+        summarize(&mut run);
+        let figures = &run.subjects[0].summary["steady-10k"];
+        assert_eq!(figures["recovery_us"].median, figures["unavailable_us"].median);
+        assert!(answer(&run).details.iter().any(|text| text.contains("only outages of the whole load")));
     }
 
     #[test]

@@ -99,7 +99,12 @@ mod tests {
             window.acknowledged = if (7.0..8.5).contains(&window.start_s) { 0 } else { 1_000 };
             window.response_p95_us = Some(900.0);
         }
-        let step = |member: &str, start_s, end_s| UpgradeStep { member: member.to_owned(), start_s, end_s };
+        let step = |member: &str, start_s, end_s| UpgradeStep {
+            member: member.to_owned(),
+            start_s,
+            end_s,
+            outage_s: None,
+        };
         let upgrade = Upgrade {
             from: "2.11.3".to_owned(),
             to: "2.12.1".to_owned(),

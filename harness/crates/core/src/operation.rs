@@ -92,6 +92,12 @@ pub trait Worker: 'static {
         None
     }
 
+    /// Whether the operation writes. Reads and writes each have their own outage.
+    #[doc(hidden)]
+    fn is_write(&self, _operation: Operation) -> bool {
+        false
+    }
+
     /// Disconnects and returns the worker's result.
     fn leave(self) -> Self::Leaves;
 }

@@ -1,7 +1,8 @@
 //! Records latencies and counts while the load runs.
 //!
 //! Each producer and each consumer has recorders of its own; nothing is shared but the counters in
-//! [`Progress`], and all is merged after the trial. Histograms hold nanoseconds at three digits for the
+//! [`Progress`] and, in a trial with faults, the gaps of each topic and partition. All is merged after the trial.
+//! Histograms hold nanoseconds at three digits for the
 //! phases, two digits for the windows of the time series.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,9 +13,11 @@ use queuebench_model::histograms::{HIGHEST_NS, new_histogram};
 use crate::clock::Nanos;
 
 mod by_due_time;
+mod routes;
 mod waits;
 mod windows;
 
+pub(crate) use routes::RouteRecorder;
 pub(crate) use waits::{Bin, Grid, Slicing, WaitRecorder};
 pub use windows::{WindowClock, WindowCounts, WindowSeries, Windows};
 

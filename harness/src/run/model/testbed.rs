@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use queuebench_model::{
-    Delivery, Durability, Fault, FaultKind, Latency, LoadVerdict, MessageTimes, Metered, Provisioner,
-    ServerLimit, Slice, Stage, Subject, Timeline, Track, Trial, Victim, ViolationKind, Waits, Window,
+    Delivery, Durability, Fault, FaultKind, Latency, LoadVerdict, MessageTimes, Metered, PartRecorder,
+    Provisioner, Route, ServerLimit, Slice, Stage, Subject, Timeline, Track, Trial, Victim, ViolationKind,
+    Waits, Window,
 };
 use queuebench_reports::conclusion::measure_faults;
 use queuebench_reports::record::{self, Calibration};
@@ -327,6 +328,7 @@ fn pause_each_message(truth: &Truth, faults: &[ScheduledFault], trial: &mut Tria
     let periods: Vec<_> =
         faults.iter().map(|fault| fault.at.0..fault.at.0 + fault.duration.unwrap().0).collect();
     let mut times = MessageTimes { groups: 1, ..MessageTimes::default() };
+    let parts = PartRecorder::new(vec![Route::Publishing { topic: 0 }], 1);
     let length = Duration::from_secs_f64(trial.phases[0].end_s);
     let messages = u32::try_from(trial.delivery.attempted).unwrap();
     for number in 0..messages {
@@ -336,7 +338,9 @@ fn pause_each_message(truth: &Truth, faults: &[ScheduledFault], trial: &mut Tria
         times.send(nanos(due));
         times.acknowledge(nanos(due), nanos(answered));
         times.deliver(nanos(due), nanos(answered));
+        parts.serve(0, None, nanos(due), nanos(answered));
     }
+    times.parts = parts.finish();
     trial.faults.extend(
         periods.iter().map(|period| paused(truth, period.start.as_secs_f64(), period.end.as_secs_f64())),
     );

@@ -204,6 +204,10 @@ impl<'a> Timeline<'a> {
         // The shard has recorded the kills of a program's workers.
         trial.faults.append(&mut self.done.lock());
         trial.faults.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
+        // The shard has recorded them with their latencies, unless its load ended first.
+        if trial.upgrades.is_empty() {
+            trial.upgrades = self.upgrades();
+        }
         measure_faults(trial);
         let mut members = self.targets.iter().flat_map(|target| target.set.members());
         if let Some(timeout) = members.find_map(Running::election_timeout) {
@@ -213,10 +217,6 @@ impl<'a> Timeline<'a> {
         }
         trial.deaths = std::mem::take(&mut *self.deaths.lock());
         trial.deaths.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
-        // The shard has recorded them with their latencies, unless its load ended first.
-        if trial.upgrades.is_empty() {
-            trial.upgrades = self.upgrades();
-        }
         if let Some(cause) = trial.upgrades.iter().find_map(Upgrade::failure) {
             trial.set_not_verified(cause);
         }

@@ -76,6 +76,7 @@ impl Upgrading<'_> {
             to: goal.release.version(),
             is_rollback: self.is_rollback(&goal, progress),
             members: members.len(),
+            prepared_from_s: Some(since_s(self.origin)),
             ..Upgrade::default()
         };
         let Goal { release, is_final } = goal;
@@ -106,7 +107,12 @@ impl Upgrading<'_> {
                     waiting.clear();
                 }
             }
-            upgrade.steps.push(UpgradeStep { member: name, start_s, end_s: since_s(self.origin) });
+            upgrade.steps.push(UpgradeStep {
+                member: name,
+                start_s,
+                end_s: since_s(self.origin),
+                outage_s: None,
+            });
         }
         if progress.has_failed {
             return Ok(upgrade);

@@ -73,7 +73,8 @@ metrics! {
     RssPeak: "rss_peak_bytes", "peak memory";
     /// From the consumers' return until only the live load was outstanding, in the phase in which they returned.
     DrainTime: "drain_us", "time to drain";
-    /// Time in which requests were due and none was acknowledged, after the faults of a phase.
+    /// Time in which the worst part of the load had requests due and none served, after the faults of a phase. A part is a
+    /// topic or a partition, in publishing or in delivering, or the reads or the writes of a store.
     Unavailable: "unavailable_us", "time without answers";
     /// Time from a fault until the messages that became due were served as before; the longest if a phase has several
     /// faults. If only clients were killed, the longest end-to-end latency.
@@ -237,6 +238,19 @@ fn drained_in(trial: &Trial) -> Option<&Phase> {
     trial.phases.get(built + 1).or(trial.phases.last())
 }
 
+/// When the load first paused or ended, from `phase` on.
+fn load_end_s(trial: &Trial, phase: &Phase) -> f64 {
+    /// Phases on one clock follow each other more closely than this.
+    const PAUSE_MIN_S: f64 = 0.05;
+    let mut end_s = phase.end_s;
+    for later in trial.phases.iter().filter(|later| later.start_s > phase.start_s) {
+        if later.start_s < end_s + PAUSE_MIN_S {
+            end_s = later.end_s;
+        }
+    }
+    end_s
+}
+
 /// The recovery from each fault that began in a phase; `None` if there is no fault or one cannot be evaluated.
 fn after_faults(trial: &Trial, phase: &Phase) -> Option<Vec<FaultRecovery>> {
     let began = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));
@@ -298,6 +312,23 @@ const PERCENTILES: [(Metric, Metric); 6] = [
 ];
 
 impl Metric {
+    /// Whether the true value may be any amount higher than what [`read`](Self::read) returns, because the load ended first.
+    #[doc(hidden)]
+    pub fn outlasts_load(self, trial: &Trial, phase: &Phase) -> bool {
+        match self {
+            Self::Unavailable => {
+                let faults = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));
+                faults.filter_map(|fault| recovery_after(trial, fault)).any(|after| after.outlasts_phase)
+            }
+            // Without the live load, consumers catch up sooner than they would have with it.
+            Self::DrainTime => {
+                let parity_s = trial.backlog.map_or(0.0, |backlog| backlog.time_to_parity_s);
+                drained_in(trial) == Some(phase) && phase.start_s + parity_s > load_end_s(trial, phase)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether it is a latency that ends at the consumer.
     #[doc(hidden)]
     pub fn is_end_to_end(self) -> bool {

@@ -9,7 +9,7 @@
 
 use queuebench_numerics::bootstrap::median;
 
-use crate::{Fault, FaultCost, FaultKind, Phase, Subject, Trial, Upgrade, Victim, Window};
+use crate::{Fault, FaultCost, FaultKind, Phase, RecoveryDoubt, Subject, Trial, Upgrade, Victim, Window};
 
 /// The rate has recovered at this share of the rate before the fault.
 const RATE_BACK: f64 = 0.95;
@@ -25,11 +25,13 @@ const EFFECT_WITHIN_S: f64 = 1.0;
 const BEFORE_MIN: usize = 2;
 /// A restarted server may answer this long before the run has seen it ready.
 const RESTART_MARGIN_S: f64 = 0.25;
+/// A subject counts as not recovered only if the load went on for this long after the fault's end.
+const LOAD_AFTER_MIN_S: f64 = 2.0;
 
 /// The outage and recovery times of one fault.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct FaultRecovery {
-    /// Total time without acknowledgements.
+    /// The outage.
     pub unavailable_s: f64,
     /// The outage went on when the phase ended, so `unavailable_s` is a lower bound.
     pub outlasts_phase: bool,
@@ -41,13 +43,24 @@ pub struct FaultRecovery {
     pub p95_back_s: Option<f64>,
     /// From the fault until consumers received at their old rate; `None` if they did not within the phase.
     pub delivery_back_s: Option<f64>,
+    /// Why it would prove nothing if the subject was not seen to recover.
+    pub doubt: Option<RecoveryDoubt>,
 }
 
 impl FaultRecovery {
-    /// From the fault until rate, p95 and delivery recovered.
+    /// From the fault until rate, p95 and delivery recovered. It is never shorter than the outage.
     pub fn recovery_s(self) -> Option<f64> {
-        Some(self.rate_back_s?.max(self.p95_back_s?).max(self.delivery_back_s?))
+        Some(self.rate_back_s?.max(self.p95_back_s?).max(self.delivery_back_s?).max(self.unavailable_s))
     }
+
+    /// Whether the subject certainly had not recovered when the load ended.
+    pub fn is_unrecovered(self) -> bool {
+        self.recovery_s().is_none() && self.doubt.is_none()
+    }
+}
+
+fn too_little_load(fault_end_s: f64, load_end_s: f64) -> Option<RecoveryDoubt> {
+    (load_end_s < fault_end_s + LOAD_AFTER_MIN_S).then_some(RecoveryDoubt::TooLittleLoad)
 }
 
 /// The phase in which a fault began.
@@ -68,7 +81,8 @@ pub fn recovery_after(trial: &Trial, fault: &Fault) -> Option<FaultRecovery> {
 /// The server answers on while a client is killed, so the slowest message that the fault hit tells the time.
 pub fn recovery_after_client_fault(trial: &Trial, fault: &Fault) -> Option<f64> {
     let phase = phase_of(trial, fault)?;
-    Some(match cost_of(trial, fault).and_then(|(cost, _)| cost.longest_delay_s) {
+    let cost = cost_of(trial, fault).map(|(cost, _)| cost);
+    Some(match cost.and_then(|cost| Some(cost.longest_delay_s?.max(cost.outage_s()))) {
         Some(delay_s) => delay_s.max(phase.slowest_job_us() / 1e6),
         // A record before 0.1.5 does not tell which messages were hit.
         None => phase.slowest_delivery_us() / 1e6,
@@ -89,7 +103,10 @@ fn measured(trial: &Trial, fault: &Fault) -> Option<FaultRecovery> {
         cost.outage_between(fault.start_s, end_s)
             >= (end_s - fault.start_s - RESTART_MARGIN_S).max(2.0 * RESTART_MARGIN_S)
     };
+    let ends_s = cost.faults.iter().filter_map(|index| trial.faults.get(*index)).map(Fault::until_s);
+    let too_little_load = too_little_load(ends_s.fold(0.0, f64::max), trial.phases.last()?.end_s);
     Some(FaultRecovery {
+        doubt: cost.recovery_doubt.or(too_little_load),
         // Faults that overlap share their outage, and a sum must have it once.
         unavailable_s: if is_first { cost.outage_s() } else { 0.0 },
         outlasts_phase: cost.outlasts_load,
@@ -114,7 +131,7 @@ pub fn may_hide_outage(subject: &Subject, phase: &str, limit_us: f64) -> bool {
     median(&resolutions_us).is_some_and(|resolution_us| limit_us < resolution_us)
 }
 
-/// The time without acknowledgements in each step of an upgrade; `None` as for [`recovery_after`].
+/// The outage in each step of an upgrade; `None` as for [`recovery_after`].
 pub fn outages_of_steps(trial: &Trial, upgrade: &Upgrade) -> Option<Vec<f64>> {
     if !trial.fault_costs.is_empty() {
         let is_begun = |fault: &&Fault| fault.is_upgrade() && fault.start_s <= upgrade.start_s();
@@ -125,7 +142,9 @@ pub fn outages_of_steps(trial: &Trial, upgrade: &Upgrade) -> Option<Vec<f64>> {
                 .steps
                 .iter()
                 .zip(ends_s)
-                .map(|(step, end_s)| cost.outage_between(step.start_s, end_s))
+                .map(|(step, end_s)| {
+                    step.outage_s.unwrap_or_else(|| cost.outage_between(step.start_s, end_s))
+                })
                 .collect(),
         );
     }
@@ -217,6 +236,7 @@ fn recovery_until(trial: &Trial, fault: &Fault, next_s: f64) -> Option<FaultReco
             .end_s
             .is_some_and(|end_s| unavailable_s >= (end_s - fault.start_s - length_s / 2.0).max(length_s));
     Some(FaultRecovery {
+        doubt: too_little_load(fault.until_s(), phase.end_s),
         unavailable_s,
         outlasts_phase,
         awaited_restart,

@@ -167,7 +167,8 @@ impl Objective {
             let value = subject.median(phase, metric).filter(|value| !condition.holds(*value));
             conditions.extend(value.map(|_| condition.words()));
             if is_lower_bound(subject, phase, metric) {
-                found.push("its outage outlasted the phase".to_owned());
+                let what = if metric == Metric::DrainTime { "backlog" } else { "outage" };
+                found.push(format!("its {what} outlasted the phase"));
             } else if let Some(value) = value {
                 found.push(format!("{} is {}", metric.title(), Scale::alone(metric.unit(), value)));
             }

@@ -88,9 +88,9 @@ impl<'r> Ranker<'r> {
             [_] => Standing::Won,
             _ if best.iter().any(|entry| entry.unsent.is_some()) => Standing::Unsent,
             _ if best.iter().any(|entry| entry.is_limited) => Standing::HarnessLimited,
-            [first, others @ ..] if others.iter().all(has_interval) => {
-                Standing::Level { is_open: others.iter().any(|other| !self.is_decided(first, other)) }
-            }
+            [first, others @ ..] if others.iter().all(has_interval) => Standing::Level {
+                is_open: first.is_lower_bound || others.iter().any(|other| !self.is_decided(first, other)),
+            },
             _ => Standing::TooFewTrials,
         }
     }

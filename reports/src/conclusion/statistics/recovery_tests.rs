@@ -61,7 +61,7 @@ fn every_outage_of_a_rolling_fault_counts_and_belongs_to_its_step() {
     trial.faults = vec![fault("upgrade", 4.5, 9.6)];
     let whole = recovery_after(trial, &trial.faults[0]).unwrap();
     assert_eq!((whole.unavailable_s, whole.rate_back_s), (2.0, Some(5.0)));
-    let step = |(start_s, end_s)| UpgradeStep { member: String::new(), start_s, end_s };
+    let step = |(start_s, end_s)| UpgradeStep { member: String::new(), start_s, end_s, outage_s: None };
     let upgrade =
         Upgrade { steps: [(4.5, 6.0), (6.0, 8.0), (8.0, 9.6)].map(step).into(), ..Upgrade::default() };
     assert_eq!(outages_of_steps(trial, &upgrade), Some(vec![0.5, 0.0, 1.5]));

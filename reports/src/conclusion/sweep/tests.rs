@@ -201,7 +201,7 @@ fn each_failed_upgrade_of_a_sweep_names_its_own_release() {
             from: "2.11.9".to_owned(),
             to: releases[index].to_owned(),
             members: 1,
-            steps: vec![UpgradeStep { member: "nats".to_owned(), start_s: 1.0, end_s: 2.0 }],
+            steps: vec![UpgradeStep { member: "nats".to_owned(), start_s: 1.0, end_s: 2.0, outage_s: None }],
             refusal: Some(EndedServer {
                 name: "nats".to_owned(),
                 how: "it ended".to_owned(),

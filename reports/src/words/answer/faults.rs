@@ -1,7 +1,7 @@
 //! Describes the effect of faults on each subject.
 
 use indexmap::IndexMap;
-use queuebench_model::{Fault, FaultKind, Metric};
+use queuebench_model::{Fault, FaultKind, Metric, RecoveryDoubt};
 
 use crate::{
     conclusion::{
@@ -12,6 +12,9 @@ use crate::{
     text::{and, count, distinct, plural},
     words::fault_cost::{self, MIN_OUTAGE_S},
 };
+
+/// The headline has the outages of so many subjects. The table has all.
+const OUTAGES_MAX: usize = 4;
 
 /// The subjects that met such a fault and are proven to have lost nothing.
 fn kept_all(run: &Concluded, is_meant: fn(&Fault) -> bool) -> Vec<&str> {
@@ -32,37 +35,57 @@ pub(super) fn spared(run: &Concluded) -> Option<String> {
 }
 
 /// The answer to a power cut, unless the sentence on allowed losses gives it.
-fn nothing_lost_in_power_cut(run: &Concluded) -> Option<String> {
+pub(super) fn nothing_lost_in_power_cut(run: &Concluded) -> Option<String> {
     let names = kept_all(run, Fault::cut_power);
     let is_said = run.conclusion().has(FindingKind::AllowedLoss);
     (!names.is_empty() && !is_said).then(|| format!("In a power cut, {} lost nothing.", and(&names)))
 }
 
-/// States how long the subjects were unavailable. This is the headline when there is no recovery time, as on a ramp,
-/// where p95 never returns to its earlier level.
-fn outage(run: &Concluded) -> Option<String> {
+/// States how long the subjects were unavailable. It comes before their time to recover.
+pub(super) fn outage(run: &Concluded) -> Option<String> {
     let of_subject = |subject: &Subject| {
-        let seconds = total_outage_s(subject).filter(|_| still_missing(run, subject).is_none())?;
-        Some(format!("{} was unavailable for {seconds:.1} s", subject.name))
+        Some(format!("{} was unavailable for {}", subject.name, leading_outage(run, subject)?))
     };
-    let outages: Vec<String> = run.subjects.iter().filter_map(of_subject).collect();
+    let mut outages: Vec<String> = run.subjects.iter().filter_map(of_subject).collect();
+    if outages.len() > OUTAGES_MAX {
+        let more = outages.split_off(OUTAGES_MAX - 1).len();
+        outages.push(format!("{more} more are in the table"));
+    }
     (!outages.is_empty()).then(|| format!("After the fault, {}.", and(&outages)))
 }
 
-fn total_outage_s(subject: &Subject) -> Option<f64> {
+/// `None` if there is none to tell, or if the sentence on an upgrade or on a missing recovery has it.
+fn leading_outage(run: &Concluded, subject: &Subject) -> Option<String> {
+    if still_missing(run, subject).is_some() || subject.faults().all(|fault| fault.is_upgrade()) {
+        return None;
+    }
     let phases = subject.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
     let seconds = phases.map(|figure| figure.median).sum::<f64>() / 1e6;
-    (seconds >= MIN_OUTAGE_S).then_some(seconds)
+    let results = fault_cost::results(run, subject);
+    if results.is_empty() {
+        let is_lower_bound = subject.estimated_recovery().is_some_and(|estimate| estimate.outlasts_phase);
+        let bound = if is_lower_bound { "at least " } else { "" };
+        return (seconds >= MIN_OUTAGE_S).then(|| format!("{bound}{seconds:.1} s"));
+    }
+    // Nobody expects an outage of a killed client.
+    let is_news = seconds >= MIN_OUTAGE_S || !subject.faults().all(|fault| fault.hit_client());
+    is_news.then(|| fault_cost::total_outage(&results) + &fault_cost::worst_part(&results))
 }
 
-/// What the faults did to all subjects, where no ranking by recovery says it.
-pub(super) fn effect(run: &Concluded) -> Option<String> {
-    nothing_lost_in_power_cut(run).or_else(|| outage(run).filter(|_| leads_with_outages(run)))
-}
-
-fn leads_with_outages(run: &Concluded) -> bool {
-    let (events, _) = run.ranking_metrics();
-    events.is_empty() && nothing_lost_in_power_cut(run).is_none()
+/// Names the subjects whose recovery is not decided, in a sentence for each cause.
+pub(super) fn undecided(run: &Concluded) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for (doubt, cause) in [
+        (RecoveryDoubt::NoCalmTime, "no calm time came before the fault"),
+        (RecoveryDoubt::TooLittleLoad, "too little load followed the fault"),
+    ] {
+        let doubted = run.subjects.iter().filter(|subject| subject.recovery_doubt() == Some(doubt));
+        let names: Vec<&str> = doubted.map(|subject| subject.name.as_str()).collect();
+        if !names.is_empty() {
+            sentences.push(format!("The recovery of {} is not decided: {cause}.", and(&names)));
+        }
+    }
+    sentences
 }
 
 /// The figures of a subject's recovery that earlier sentences give.
@@ -76,7 +99,7 @@ impl Said {
     fn about(run: &Concluded, subject: &Subject) -> Self {
         let outage = match still_missing(run, subject) {
             Some(state) => !state.outage().is_empty(),
-            None => leads_with_outages(run) && total_outage_s(subject).is_some(),
+            None => leading_outage(run, subject).is_some(),
         };
         let (events, _) = run.ranking_metrics();
         let recovery = events
@@ -169,6 +192,9 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
     if is_estimated && estimate.is_some() {
         text.push_str(" These times are estimates from the record's windows.");
     }
+    if fault_cost::results(run, subject).iter().any(|result| result.publishing.is_none()) {
+        text.push_str(" This record shows only outages of the whole load.");
+    }
     if subject.needs_longer_load() {
         text.push_str(" A longer --duration may show its recovery.");
     }
@@ -203,12 +229,8 @@ pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
 /// The table has the other figures, fault by fault.
 fn total_outage(run: &Concluded, subject: &Subject) -> String {
     let results = fault_cost::results(run, subject);
-    let outage = fault_cost::outage(
-        results.iter().map(|result| result.outage_s).sum(),
-        results.iter().map(|result| result.resolution_s).fold(0.0, f64::max),
-        results.iter().any(|result| result.outage_is_lower_bound),
-    );
-    let mut text = format!("unavailable for {outage}{}", if results.len() > 1 { " in all" } else { "" });
+    let mut text =
+        format!("unavailable for {}{}", fault_cost::total_outage(&results), fault_cost::sides(&results));
     let elections: Vec<String> =
         results.iter().filter_map(|result| result.new_leader_s).map(fault_cost::time).collect();
     if !elections.is_empty() {

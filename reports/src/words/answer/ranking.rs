@@ -153,6 +153,7 @@ impl Question<'_> {
         let figure = column_scale(self.run, self.phase, self.metric).labelled(&entry.interval);
         match (entry.is_limited, self.metric.better()) {
             _ if entry.unsent.is_some() => format!("{figure} for the part that was sent"),
+            _ if entry.is_lower_bound => format!("at least {figure}"),
             (false, _) => figure,
             (true, Direction::Lower) => format!("at most {figure}"),
             (true, Direction::Higher) => format!("at least {figure}"),
@@ -166,6 +167,7 @@ impl Question<'_> {
             Metric::Recovery if subject.figure(self.phase, Metric::Unavailable).is_none() => {
                 "its recovery could not be measured"
             }
+            Metric::Recovery if subject.recovery_doubt().is_some() => "its recovery is not decided",
             Metric::Recovery => "had not recovered when the phase ended",
             Metric::DrainTime => "did not catch up",
             Metric::EndToEndP95 => "no deliveries",

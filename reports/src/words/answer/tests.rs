@@ -129,7 +129,10 @@ fn refusals_during_an_outage_do_not_hide_the_recovery() {
     let mut run = pair(3);
     kill(&mut run.subjects[0]);
     run.subjects[0].trials.iter_mut().for_each(|trial| trial.phases[2].errors = 10_000);
-    assert_eq!(headline_of(run), "Time to recover at 10,000/s, under a fault: nats, 2.00 s.");
+    assert_eq!(
+        headline_of(run),
+        "After the fault, nats was unavailable for 1.0 s. Time to recover at 10,000/s, under a fault: nats, 2.00 s."
+    );
 }
 
 #[test]
@@ -185,6 +188,28 @@ fn after_a_backlog_the_answer_is_about_the_drain() {
     }
     summarize(&mut run);
     insta::assert_snapshot!(answer_text(&run));
+}
+
+#[test]
+fn a_backlog_that_outlasts_the_load_has_only_a_lower_bound() {
+    let mut run = pair(3);
+    // The open load ends 6 s after the consumers return.
+    for (subject, time_to_parity_s) in run.subjects.iter_mut().zip([2.0, 9.0]) {
+        for trial in &mut subject.trials {
+            trial.phases.truncate(3);
+            trial.phases[2].end_s = trial.phases[2].start_s + 6.0;
+            trial.phases[1].received_per_s = 0.0;
+            trial.backlog = Some(crate::record::Backlog { time_to_parity_s, ..Default::default() });
+        }
+    }
+    summarize(&mut run);
+    let judged = |limit: &str| {
+        let gate: crate::conclusion::gate::Gate = format!("*.steady-10k.drain_us {limit}").parse().unwrap();
+        Vec::from_iter(gate.evaluate(&run, None).unwrap().iter().map(|result| (result.holds, result.value)))
+    };
+    assert_eq!(judged("< 20s"), [(true, Some(2e6)), (false, None)]);
+    assert_eq!(judged("< 5s"), [(true, Some(2e6)), (false, Some(9e6))]);
+    assert!(answer_text(&run).contains("kafka at least 9.0"), "{}", answer_text(&run));
 }
 
 #[test]

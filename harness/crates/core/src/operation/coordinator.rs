@@ -65,7 +65,7 @@ pub(super) async fn run_phases<O: Operate>(
 ) -> Result<(Measurement, Vec<Leaves<O>>), TrialError> {
     let profile = &spec.profile;
     let window_ns = profile.window_ns();
-    let windows = WindowClock::of(profile);
+    let windows = WindowClock::of(profile, 0);
     let (pool, threads) = spawn(subject, plan, spec, &windows).await?;
     let driver = Driver { threads: &pool, plan, spec, windows: &windows, stop };
     let driven = driver.run(&mut Barrier::new(None), events).await;

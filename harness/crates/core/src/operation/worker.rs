@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::thread::JoinHandle;
 
+use queuebench_model::Route;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -15,7 +16,7 @@ use super::{Leaves, Operate, Operation, OperationStatus, SETTLE_DEADLINE, Worker
 use crate::clock::{self, Nanos};
 use crate::ledger::ProducerLedger;
 use crate::plan::{Plan, Schedule};
-use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
+use crate::recorder::{AckRecorder, Progress, RouteRecorder, SendRecorder, WindowClock, Windows};
 use crate::runtime::{block_on_local, spawn_thread};
 use crate::trial::TrialError;
 use crate::trial::parts::{Inbox, Orders, Pacer, PhaseOrder, ProducerResult, ReplySender, client_runtime};
@@ -80,6 +81,9 @@ struct Shared<W> {
     worker: W,
     send: RefCell<SendRecorder>,
     ack: RefCell<AckRecorder>,
+    /// Present in a trial with faults.
+    reads: Option<RouteRecorder>,
+    writes: Option<RouteRecorder>,
     attempted: Cell<u64>,
     live: Arc<LiveCounters>,
 }
@@ -112,6 +116,8 @@ async fn work<O: Operate>(
         worker,
         send: RefCell::new(send),
         ack: RefCell::new(ack),
+        reads: spec.windows.route(Route::Reads),
+        writes: spec.windows.route(Route::Writes),
         attempted: Cell::new(0),
         live,
     });
@@ -164,8 +170,18 @@ impl<W: Worker> Shared<W> {
         self.send.borrow_mut().send(phase, due, sent);
         self.attempted.set(self.attempted.get() + 1);
         Progress::add(&self.live.sent.done, 1);
-        let outcome = self.worker.operate(Operation { phase, slot, lane, due }).await;
+        let operation = Operation { phase, slot, lane, due };
+        let route = if self.worker.is_write(operation) { &self.writes } else { &self.reads };
+        if let Some(route) = route {
+            route.ask(due);
+        }
+        let outcome = self.worker.operate(operation).await;
         let now = clock::now();
+        match (route, outcome) {
+            (None, _) => {}
+            (Some(route), OperationStatus::Done) => route.serve(None, due, now),
+            (Some(route), _) => route.fail(None, due, now),
+        }
         let mut ack = self.ack.borrow_mut();
         let is_overdue = || self.worker.time_limit().is_some_and(|limit| now - sent >= clock::nanos(limit));
         if outcome != OperationStatus::Done && is_overdue() {

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use hdrhistogram::Histogram;
+use queuebench_model::{PartRecorder, Parts, Route};
 
 use super::by_due_time::{ByDueTime, Detail};
+use super::routes::{self, RouteRecorder};
 use super::waits::{Grid, WaitRecorder};
 use super::window_histogram;
 use crate::clock::Nanos;
@@ -23,6 +25,8 @@ pub struct WindowClock {
     length_ns: u64,
     /// `None` in a trial without faults, which needs no fine record by due time.
     by_due_time: Option<Detail>,
+    /// Present in a trial with faults.
+    parts: Option<Arc<PartRecorder>>,
     /// `None` unless it was made from a profile.
     grid: Option<Grid>,
 }
@@ -30,17 +34,28 @@ pub struct WindowClock {
 impl WindowClock {
     /// Windows of this length; the first begins with [`start`](Self::start).
     pub fn new(length_ns: u64) -> Self {
-        Self { origin: Arc::new(AtomicU64::new(0)), length_ns, by_due_time: None, grid: None }
+        Self { origin: Arc::new(AtomicU64::new(0)), length_ns, by_due_time: None, parts: None, grid: None }
     }
 
-    /// The windows of a trial with this profile.
-    pub(crate) fn of(profile: &Profile) -> Self {
+    /// The windows of a trial with this profile, in a shard whose topics begin at `first_topic`.
+    pub(crate) fn of(profile: &Profile, first_topic: u16) -> Self {
         let detail = if profile.has_rolling_fault() { Detail::TimesAndLatencies } else { Detail::Times };
         Self {
             by_due_time: profile.has_faults().then_some(detail),
+            parts: profile.has_faults().then(|| Arc::new(routes::recorder(&profile.workload, first_topic))),
             grid: Some(Grid::of(profile)),
             ..Self::new(profile.window_ns())
         }
+    }
+
+    /// `None` in a trial without faults, and for a queue of dead letters.
+    pub(crate) fn route(&self, route: Route) -> Option<RouteRecorder> {
+        RouteRecorder::new(self.clone(), Arc::clone(self.parts.as_ref()?), route)
+    }
+
+    /// What all routes recorded, once their threads have ended.
+    pub(crate) fn take_parts(&self) -> Parts {
+        self.parts.as_ref().map(|parts| parts.finish()).unwrap_or_default()
     }
 
     #[inline]
@@ -120,6 +135,10 @@ impl Windows {
             finished: Vec::new(),
             recent_p95_ns: Arc::default(),
         }
+    }
+
+    pub(crate) fn clock(&self) -> &WindowClock {
+        &self.clock
     }
 
     /// Records a latency at `now`. One thread's times must not go backwards.

@@ -159,6 +159,9 @@ struct AllByDueTime {
 impl AllByDueTime {
     fn take(collected: &mut Collected, spec: &TrialConfig, groups: u16) -> Self {
         let mut times = MessageTimes { groups, ..MessageTimes::default() };
+        if let Some(producer) = collected.producers.first() {
+            times.parts = producer.send.windows.clock().take_parts();
+        }
         for (mark, phase) in collected.marks.iter().zip(&spec.profile.phases) {
             if phase.consumers != profile::Consumers::Running {
                 times.unread.push([mark.start, mark.sent_by].map(|at| at.saturating_sub(collected.origin)));

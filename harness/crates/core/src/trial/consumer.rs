@@ -18,7 +18,7 @@ use super::resubscribe::Resubscriber;
 use super::{Topic, TrialConfig, TrialError};
 use crate::envelope::{Envelope, Received};
 use crate::ledger::{ConsumerLedger, Unusual};
-use crate::recorder::{Progress, ReceiveRecorder};
+use crate::recorder::{Progress, ReceiveRecorder, RouteRecorder};
 use crate::{clock, runtime};
 
 /// The most deliveries taken at once; a consumer does not wait for a batch to fill.
@@ -54,6 +54,8 @@ pub(super) struct ConsumerSpec {
     pub(super) index: u16,
     pub(super) ledger: ConsumerLedger,
     pub(super) recorder: ReceiveRecorder,
+    /// Present in a trial with faults.
+    pub(super) route: Option<RouteRecorder>,
     /// Present if another consumer of its group may get the same message.
     pub(super) first_receipts: Option<Arc<FirstReceipts>>,
     /// Present if producers have other clocks.
@@ -118,6 +120,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         index,
         mut ledger,
         mut recorder,
+        route,
         first_receipts,
         mut clock,
         mut paused,
@@ -223,6 +226,9 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
                                     .as_mut()
                                     .map_or(envelope.due, |clock| clock.receive(&envelope, now));
                                 recorder.receive(usize::from(envelope.phase), due, now);
+                                if let Some(route) = &route {
+                                    route.serve(delivery.partition(), due, now);
+                                }
                             }
                             if follows_log && delivery.redelivered() {
                                 ledger.trail.note(&envelope, Unusual::Redelivered, now, delivery.position());

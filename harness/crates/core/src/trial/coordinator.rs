@@ -103,7 +103,7 @@ impl Coordinator<'_> {
         events: &mut dyn FnMut(Event),
     ) -> Result<Measurement, TrialError> {
         let Self { topics, plan, spec, stop, .. } = *self;
-        let windows = WindowClock::of(&spec.profile);
+        let windows = WindowClock::of(&spec.profile, spec.first_topic);
         let holdings = Holdings::watch(topics, spec);
         let pool = WorkerPool::spawn(topics, plan, spec, &windows, self.clocks).await?;
         let jobs = pool.jobs.clone();

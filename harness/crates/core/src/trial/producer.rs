@@ -5,6 +5,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use queuebench_model::Route;
 use queuebench_queue::{Publisher, Queue};
 use tokio::sync::mpsc;
 
@@ -56,7 +57,9 @@ pub(super) fn start(
 ) -> std::io::Result<ProducerHandle> {
     let phases = plan.phases.len();
     let recorder = AckRecorder::new(phases, Windows::new(spec.windows.clone()));
-    let settlement = Arc::new(Settlement::new(spec.capacity, &plan, recorder));
+    let own_topic = trial.first_topic + spec.index / trial.profile.workload.producers;
+    let route = spec.windows.route(Route::Publishing { topic: own_topic });
+    let settlement = Arc::new(Settlement::new(spec.capacity, &plan, recorder, route));
     let sent = Arc::new(Progress::default());
     let (orders, inbox) = mpsc::channel(1);
     let name = format!("producer-{}", spec.id);

@@ -19,7 +19,7 @@ use crate::ledger::{ProducerLedger, Sends};
 use crate::messages::Messages;
 use crate::plan::Plan;
 use crate::profile::MessageIds;
-use crate::recorder::{AckRecorder, Progress, SendRecorder};
+use crate::recorder::{AckRecorder, Progress, RouteRecorder, SendRecorder};
 
 /// The acknowledging side of one producer.
 #[derive(Debug)]
@@ -31,6 +31,8 @@ pub(super) struct Settlement {
     /// Locked by the thread that learns of an outcome. Only one does at a time, so there is no contention. To read
     /// progress, use the counters above: the producer may be waiting for this lock.
     pub(super) records: Mutex<Records>,
+    /// Present in a trial with faults.
+    route: Option<RouteRecorder>,
 }
 
 /// The recorded outcomes of one producer's messages.
@@ -67,13 +69,19 @@ impl Records {
 }
 
 impl Settlement {
-    pub(super) fn new(capacity: u32, plan: &Plan, recorder: AckRecorder) -> Self {
+    pub(super) fn new(
+        capacity: u32,
+        plan: &Plan,
+        recorder: AckRecorder,
+        route: Option<RouteRecorder>,
+    ) -> Self {
         let is_closed = plan.phases.iter().map(|phase| phase.schedule.is_none()).collect();
         Self {
             in_flight: InFlight::new(capacity),
             progress: Progress::default(),
             recent_p95_ns: recorder.windows.recent_p95_ns(),
             records: Mutex::new(Records { recorder, ledger: ProducerLedger::default(), is_closed }),
+            route,
         }
     }
 
@@ -84,11 +92,23 @@ impl Settlement {
     }
 
     fn settle(&self, message: Sent, outcome: Outcome, now: Nanos) {
-        self.record(&mut self.records.lock(), message, outcome, now);
+        self.record(&mut self.records.lock(), message, outcome, None, now);
     }
 
     #[inline]
-    fn record(&self, records: &mut Records, message: Sent, outcome: Outcome, now: Nanos) {
+    fn record(
+        &self,
+        records: &mut Records,
+        message: Sent,
+        outcome: Outcome,
+        partition: Option<u32>,
+        now: Nanos,
+    ) {
+        match (&self.route, outcome) {
+            (None, _) => {}
+            (Some(route), Outcome::Acknowledged) => route.serve(partition, message.due, now),
+            (Some(route), _) => route.fail(partition, message.due, now),
+        }
         let phase = usize::from(message.phase);
         match outcome {
             Outcome::Acknowledged => {
@@ -126,12 +146,19 @@ impl Completions for Settlement {
         self.complete_at(slot_of(token), outcome, clock::now());
     }
 
+    fn complete_in(&self, token: Token, outcome: Outcome, partition: Option<u32>) {
+        let now = clock::now();
+        let message = self.in_flight.read(slot_of(token));
+        self.record(&mut self.records.lock(), message, outcome, partition, now);
+        self.in_flight.free(slot_of(token));
+    }
+
     /// The outcomes arrived together, so they share one reading of the clock and one lock.
     fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {
         let now = clock::now();
         let mut records = self.records.lock();
         self.in_flight.free_all(outcomes.map(|(token, outcome)| {
-            self.record(&mut records, self.in_flight.read(slot_of(token)), outcome, now);
+            self.record(&mut records, self.in_flight.read(slot_of(token)), outcome, None, now);
             slot_of(token)
         }));
     }
@@ -254,6 +281,9 @@ impl<P: Publisher> Sender<P> {
             Ok(Submitted::Pending) => Ok(None),
             Ok(Submitted::Acknowledged) => {
                 let now = clock::now();
+                if let Some(route) = &self.settlement.route {
+                    route.serve(None, sent.due, now);
+                }
                 self.known.push((sent, now));
                 if due.at.is_some() || self.known.len() >= BATCH_MAX as usize {
                     self.pause();
@@ -290,6 +320,9 @@ impl<P: Publisher> Sender<P> {
         let message = self.build(due, at, sequence, body);
         let sent = Sent { due: at, sent: now, sequence, phase: due.phase };
         self.settlement.in_flight.fill(due.place, sent);
+        if let Some(route) = &self.settlement.route {
+            route.ask(at);
+        }
         // A simulated user's send is recorded at once, because no loop calls `pause` for it. What a fault cost
         // is measured from each message's own time.
         if due.at.is_some() || body.is_some() || self.recorder.windows.by_due_time.is_some() {

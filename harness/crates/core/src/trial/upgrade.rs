@@ -28,20 +28,21 @@ pub(super) fn add(
 }
 
 /// The windows before, during and after an upgrade. The first and the last stay within a phase, since another phase
-/// has another load.
+/// has another load. The time in which the run has the servers rewrite their files is in none of them.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a trial has few windows")]
 fn periods(upgrades: &[Upgrade], index: usize, phases: &[Phase], window_s: f64) -> [Range<u64>; 3] {
     let floor = |at_s: f64| (at_s / window_s).floor() as u64;
     let ceil = |at_s: f64| (at_s / window_s).ceil() as u64;
     let phase_at = |at_s: f64| phases.iter().rfind(|phase| phase.start_s <= at_s);
     let start_s = upgrades[index].start_s();
+    let prepared_s = upgrades[index].calm_until_s();
     let end_s = upgrades[index].end_s() + RECONNECT_S;
 
     let earlier_ends = upgrades[..index].iter().map(|earlier| earlier.end_s() + RECONNECT_S);
-    let calm_from_s = earlier_ends.fold(phase_at(start_s).map_or(0.0, |phase| phase.start_s), f64::max);
-    let later_starts = upgrades[index + 1..].iter().map(Upgrade::start_s);
+    let calm_from_s = earlier_ends.fold(phase_at(prepared_s).map_or(0.0, |phase| phase.start_s), f64::max);
+    let later_starts = upgrades[index + 1..].iter().map(Upgrade::calm_until_s);
     let calm_until_s = later_starts.fold(phase_at(end_s).map_or(0.0, |phase| phase.end_s), f64::min);
-    [ceil(calm_from_s)..floor(start_s), floor(start_s)..ceil(end_s), ceil(end_s)..floor(calm_until_s)]
+    [ceil(calm_from_s)..floor(prepared_s), floor(start_s)..ceil(end_s), ceil(end_s)..floor(calm_until_s)]
 }
 
 fn latency(series: &WindowSeries, [before, during, after]: &[Range<u64>; 3]) -> UpgradeLatency {
@@ -63,8 +64,18 @@ fn p95_us(series: &WindowSeries, windows: &Range<u64>) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::UpgradeStep;
+
     use super::*;
     use crate::recorder::{WindowClock, Windows};
+
+    #[test]
+    fn the_forced_rewrite_is_not_before_an_upgrade() {
+        let step = UpgradeStep { start_s: 8.0, end_s: 9.0, ..UpgradeStep::default() };
+        let upgrade = Upgrade { prepared_from_s: Some(5.0), steps: vec![step], ..Upgrade::default() };
+        let [before, during, _] = periods(&[upgrade], 0, &[], 0.5);
+        assert_eq!([before, during], [0..10, 16..20]);
+    }
 
     #[test]
     fn the_p95_of_a_period_weighs_each_window_by_its_messages() {

@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use queuebench_model::Route;
 use queuebench_queue::ClientErrors;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
@@ -106,6 +107,7 @@ impl WorkerPool {
                         .with_keyless(keyless)
                         .with_name(consumer_name(trial, topic, group, index)),
                     recorder: ReceiveRecorder::new(phases, Windows::new(windows.clone())),
+                    route: windows.route(Route::Delivering { topic: trial.first_topic + topic, group }),
                     first_receipts: first_receipts[usize::from(group)].clone(),
                     clock: clocks
                         .filter(|_| !has_dead_letters)

@@ -112,12 +112,14 @@ impl Worker for ClusterWorker {
     type Leaves = WorkerResult;
 
     async fn operate(&self, operation: Operation) -> OperationStatus {
+        if self.is_write(operation) { self.put(operation).await } else { self.look_up(operation).await }
+    }
+
+    fn is_write(&self, operation: Operation) -> bool {
         match self.operations[operation.phase] {
-            ClusterOperation::PutData => self.put(operation).await,
-            ClusterOperation::Mixed if operation.slot % MIXED_EVERY == MIXED_EVERY - 1 => {
-                self.put(operation).await
-            }
-            ClusterOperation::Lookup | ClusterOperation::Mixed => self.look_up(operation).await,
+            ClusterOperation::PutData => true,
+            ClusterOperation::Mixed => operation.slot % MIXED_EVERY == MIXED_EVERY - 1,
+            ClusterOperation::Lookup => false,
         }
     }
 

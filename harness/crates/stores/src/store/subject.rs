@@ -123,6 +123,14 @@ impl<S: Session> Worker for StoreWorker<S> {
         }
     }
 
+    fn is_write(&self, operation: Operation) -> bool {
+        match self.operations[operation.phase] {
+            StoreOperation::Put | StoreOperation::Cas => true,
+            StoreOperation::Mixed => is_mixed_write(operation.slot),
+            StoreOperation::Get | StoreOperation::GetSerializable | StoreOperation::Range => false,
+        }
+    }
+
     fn time_limit(&self) -> Option<Duration> {
         Some(self.timeout)
     }

@@ -8,9 +8,15 @@ use serde::{Deserialize, Serialize};
 pub struct FaultCost {
     /// Indices into the trial's faults.
     pub faults: Vec<usize>,
-    /// From when until when requests were due and none was acknowledged.
+    /// From when until when the worst part of the load was away. In a record of 0.1.5, the whole load is one part.
     pub outages_s: Vec<[f64; 2]>,
-    /// No acknowledgement came any more, so the last outage ends with the load.
+    /// The outage until a message is acknowledged, or an operation answered. `None` in a record of 0.1.5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub publishing: Option<Outage>,
+    /// `None` also without consumers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delivering: Option<Outage>,
+    /// A part was never served again, so the outage is a lower bound.
     pub outlasts_load: bool,
     /// A shorter outage may not show.
     pub resolution_s: f64,
@@ -19,14 +25,49 @@ pub struct FaultCost {
     pub delayed_after_s: f64,
     /// From a message's due time until it was acknowledged and delivered.
     pub longest_delay_s: Option<f64>,
-    /// From when on the messages that became due were served as before; `None` if the load ended first.
+    /// From when on the messages that became due were served as before; `None` if that was not seen.
     pub recovered_at_s: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_doubt: Option<RecoveryDoubt>,
     /// When a member of a store first told our client that it was the new leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_leader_at_s: Option<f64>,
     /// That of the store's members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub election_timeout_s: Option<f64>,
+}
+
+/// The outage of the worst part, in publishing or in delivering.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Outage {
+    pub length_s: f64,
+    /// `None` if the load has only one part.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<PartKind>,
+    /// Of the messages of all parts that became due meanwhile, the share that was hit.
+    pub load_share: f64,
+}
+
+/// What tells the worst part of a load from the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PartKind {
+    Topic,
+    Partition,
+    Group,
+    Reads,
+    Writes,
+}
+
+/// Why a recovery is not decided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RecoveryDoubt {
+    /// The subject was never calm before the fault, so there is nothing to compare with.
+    NoCalmTime,
+    /// The load ended too soon after the fault, or after the last message that it hit.
+    TooLittleLoad,
 }
 
 /// The messages that a fault hit.

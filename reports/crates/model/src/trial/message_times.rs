@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::Parts;
+
 /// When messages were due, and how they fared. Times are in nanoseconds since the trial's start.
 ///
 /// Its size is bounded: it halves its precision whenever it is full. The methods that a recording thread calls are
@@ -22,9 +24,8 @@ pub struct MessageTimes {
     pub bin_ns: u64,
     /// By due time, divided by `bin_ns`.
     pub bins: BTreeMap<u64, DueBin>,
-    pub gap_ns: u64,
-    /// The first and the last of each series of acknowledgements that are at most `gap_ns` apart, in order of time.
-    pub answering: Vec<[u64; 2]>,
+    #[serde(default)]
+    pub parts: Parts,
 }
 
 /// The messages that were due within one bin.
@@ -94,8 +95,7 @@ impl Default for MessageTimes {
             new_leaders: Vec::new(),
             bin_ns: Self::PRECISION_NS,
             bins: BTreeMap::new(),
-            gap_ns: Self::PRECISION_NS,
-            answering: Vec::new(),
+            parts: Parts::default(),
         }
     }
 }
@@ -103,7 +103,7 @@ impl Default for MessageTimes {
 impl MessageTimes {
     /// The schedulers of an idle machine cause shorter pauses than this, without any fault.
     pub const PRECISION_NS: u64 = 10_000_000;
-    /// The most bins and series. That is full precision for five minutes, in some 5 MB.
+    /// The most bins. That is full precision for five minutes, in some 5 MB.
     const ENTRIES_MAX: usize = 1 << 15;
 
     #[inline]
@@ -119,13 +119,6 @@ impl MessageTimes {
     #[inline]
     pub fn acknowledge(&mut self, due: u64, now: u64) {
         self.bin(due).responses.add(now.saturating_sub(due));
-        match self.answering.last_mut() {
-            Some([_, last]) if now <= *last + self.gap_ns => *last = now.max(*last),
-            _ => {
-                self.answering.push([now, now]);
-                self.bound_series();
-            }
-        }
     }
 
     #[inline]
@@ -144,11 +137,7 @@ impl MessageTimes {
         }
         other.bins.into_values().for_each(|bin| self.add_bin(bin));
         self.bound_bins();
-
-        self.answering.append(&mut other.answering);
-        self.answering.sort_unstable();
-        self.join_series(self.gap_ns.max(other.gap_ns));
-        self.bound_series();
+        self.parts.absorb(other.parts);
     }
 
     #[inline]
@@ -188,25 +177,6 @@ impl MessageTimes {
         bin.responses.absorb(&other.responses);
         bin.deliveries.absorb(&other.deliveries);
     }
-
-    #[inline]
-    fn bound_series(&mut self) {
-        while self.answering.len() > Self::ENTRIES_MAX {
-            self.join_series(2 * self.gap_ns);
-        }
-    }
-
-    #[inline]
-    fn join_series(&mut self, gap_ns: u64) {
-        self.gap_ns = gap_ns;
-        self.answering.dedup_by(|[first, last], [_, earlier_last]| {
-            let is_close = *first <= *earlier_last + gap_ns;
-            if is_close {
-                *earlier_last = (*last).max(*earlier_last);
-            }
-            is_close
-        });
-    }
 }
 
 #[cfg(test)]
@@ -223,7 +193,7 @@ mod tests {
         let mut merged = MessageTimes::default();
         merged.send(5);
         merged.absorb(times);
-        assert!(merged.bins.len().max(merged.answering.len()) <= MessageTimes::ENTRIES_MAX);
+        assert!(merged.bins.len() <= MessageTimes::ENTRIES_MAX);
         let sum = |of: fn(&DueBin) -> u64| merged.bins.values().map(of).sum::<u64>();
         assert_eq!(sum(|bin| bin.sent), 40_001);
         assert_eq!(sum(|bin| bin.responses.longer_than(10_000_000)), 40_000);

@@ -15,6 +15,9 @@ pub struct Upgrade {
     pub to: String,
     pub is_rollback: bool,
     pub members: usize,
+    /// When the run began to prepare the first step, as by having the servers rewrite their files. `None` before 0.1.6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prepared_from_s: Option<f64>,
     /// In order of time. There are fewer than members after a refusal.
     pub steps: Vec<UpgradeStep>,
     /// Why the member of the last step did not serve on the new release. It then got the old one back.
@@ -32,6 +35,9 @@ pub struct UpgradeStep {
     /// Seconds since the trial's start.
     pub start_s: f64,
     pub end_s: f64,
+    /// That of the worst part, until the next step. `None` before 0.1.6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outage_s: Option<f64>,
 }
 
 /// A percentile in the periods around an upgrade; `None` for a period without messages.
@@ -46,6 +52,11 @@ pub struct UpgradeLatency {
 impl Upgrade {
     pub fn start_s(&self) -> f64 {
         self.steps.first().map_or(0.0, |step| step.start_s)
+    }
+
+    /// When the load was last left alone before it.
+    pub fn calm_until_s(&self) -> f64 {
+        self.prepared_from_s.unwrap_or(self.start_s())
     }
 
     pub fn end_s(&self) -> f64 {

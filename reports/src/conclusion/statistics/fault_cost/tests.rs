@@ -1,11 +1,15 @@
 //! A server in simulated time, whose script gives the truth.
 
+use queuebench_model::{PartKind, PartRecorder, Route, Upgrade, UpgradeStep};
+
 use super::*;
 use crate::{record, sample};
 
 const MS: u64 = 1_000_000;
 /// The end of the open phases of the sample.
 const LOAD_MS: u64 = 19_000;
+/// The time of a delivery that does not come.
+const NEVER: u64 = 1 << 30;
 
 /// What the server does with a message. Times are in milliseconds since the trial's start.
 #[derive(Clone, Copy)]
@@ -26,6 +30,60 @@ pub(crate) fn frozen(periods: &[[u64; 2]]) -> impl Fn(u64) -> Fate {
     }
 }
 
+/// At 500 messages a second, the load alternates between two topics. At a lower rate, it has one.
+pub(crate) fn topic_of(due: u64) -> u16 {
+    u16::from(due % 4 == 2)
+}
+
+/// What one of three shards records. `partition_of` tells a message's partition from its due time.
+fn shard(
+    dues: impl Iterator<Item = u64>,
+    partition_of: fn(u64) -> Option<u32>,
+    server: &dyn Fn(u64) -> Fate,
+) -> MessageTimes {
+    let routes = [0, 1].map(|topic| [Route::Publishing { topic }, Route::Delivering { topic, group: 0 }]);
+    let parts = PartRecorder::new(routes.concat(), 10_000);
+    let mut times = MessageTimes::default();
+    // Each is a time, a step and a due time.
+    let mut events = Vec::new();
+    for due in dues {
+        events.push((due, "ask", due));
+        match server(due) {
+            Fate::Served { acknowledged, delivered } => {
+                events.extend([(acknowledged, "acknowledge", due), (delivered, "deliver", due)]);
+            }
+            Fate::Rejected => events.push((due + 1, "reject", due)),
+            Fate::Unanswered => {}
+        }
+    }
+    events.sort_unstable();
+    for (at, step, due) in events {
+        let route = 2 * usize::from(topic_of(due));
+        let partition = partition_of(due);
+        let [at, due] = [at * MS, due * MS];
+        match step {
+            "ask" => {
+                times.send(due);
+                parts.ask(route, due);
+            }
+            "acknowledge" => {
+                times.acknowledge(due, at);
+                parts.serve(route, partition, due, at);
+            }
+            "reject" => {
+                times.reject(due);
+                parts.fail(route, partition, due, at);
+            }
+            _ if at == NEVER * MS => {}
+            _ => {
+                times.deliver(due, at);
+                parts.serve(route + 1, partition, due, at);
+            }
+        }
+    }
+    MessageTimes { parts: parts.finish(), ..times }
+}
+
 /// Plays a message every `spacing_ms` through three shards, and measures the faults, each a kind and a period.
 pub(crate) fn play(
     trial: &mut record::Trial,
@@ -33,26 +91,21 @@ pub(crate) fn play(
     faults: &[(&str, [u64; 2])],
     server: &dyn Fn(u64) -> Fate,
 ) {
+    play_partitions(trial, spacing_ms, faults, |_| None, server);
+}
+
+fn play_partitions(
+    trial: &mut record::Trial,
+    spacing_ms: usize,
+    faults: &[(&str, [u64; 2])],
+    partition_of: fn(u64) -> Option<u32>,
+    server: &dyn Fn(u64) -> Fate,
+) {
     let mut merged = MessageTimes { groups: 1, ..MessageTimes::default() };
-    for shard in 0..3 {
-        let mut times = MessageTimes::default();
-        let mut answers = Vec::new();
-        for due in (0..LOAD_MS).step_by(spacing_ms).skip(shard).step_by(3) {
-            times.send(due * MS);
-            match server(due) {
-                Fate::Served { acknowledged, delivered } => {
-                    answers.push((acknowledged, due));
-                    times.deliver(due * MS, delivered * MS);
-                }
-                Fate::Rejected => times.reject(due * MS),
-                Fate::Unanswered => {}
-            }
-        }
-        answers.sort_unstable();
-        answers.into_iter().for_each(|(at, due)| times.acknowledge(due * MS, at * MS));
-        merged.absorb(times);
+    for number in 0..3 {
+        merged.absorb(shard((0..LOAD_MS).step_by(spacing_ms).skip(number).step_by(3), partition_of, server));
     }
-    trial.phases.retain(|phase| phase.start_s < seconds(LOAD_MS * MS) - 0.5);
+    keep_open_phases(trial);
     let fault = |(kind, [from, to]): &(&str, [u64; 2])| {
         sample::fault(kind, "nats", seconds(from * MS), seconds(to * MS))
     };
@@ -61,6 +114,11 @@ pub(crate) fn play(
         trial.message_times = Some(merged);
         measure_faults(trial);
     });
+}
+
+/// A record has the facts of a trial in its last phase, so add those only afterwards.
+fn keep_open_phases(trial: &mut record::Trial) {
+    trial.phases.retain(|phase| phase.start_s < seconds(LOAD_MS * MS) - 0.5);
 }
 
 /// At 500 messages a second.
@@ -78,8 +136,8 @@ fn assert_near(measured_s: impl Into<Option<f64>>, truth_ms: u64) {
 }
 
 #[test]
-fn a_stall_is_measured_within_10_ms_also_without_a_calm_time_before_it() {
-    for (start, length) in [(5_203, 120), (5_203, 380), (5_203, 1_270), (0, 380), (15, 120)] {
+fn a_stall_is_measured_within_10_ms() {
+    for (start, length) in [(5_203, 120), (5_203, 380), (5_203, 1_270)] {
         let stall = [start, start + length];
         let [cost] = &costs(&[("pause", stall)], &frozen(&[stall]))[..] else { panic!() };
         assert_near(cost.outage_s(), length);
@@ -89,6 +147,92 @@ fn a_stall_is_measured_within_10_ms_also_without_a_calm_time_before_it() {
         assert!(cost.hit.delayed.abs_diff((length - 10) / 2) <= 1, "{cost:?}");
         assert_eq!((cost.hit.total(), cost.outlasts_load), (cost.hit.delayed, false));
     }
+}
+
+#[test]
+fn a_slow_start_does_not_shorten_the_recovery() {
+    let fault = [10_000, 14_000];
+    let cost = &costs(&[("pause", fault)], &frozen(&[[6_000, 8_500], fault]))[0];
+    assert_near(cost.delayed_after_s, 10);
+    assert_near(cost.outage_s(), 4_000);
+    assert_near(cost.recovered_at_s, 14_000);
+}
+
+#[test]
+fn without_a_calm_time_the_outage_is_measured_and_the_recovery_is_not_decided() {
+    for (slow_until, fault) in [(0, [0, 380]), (0, [15, 135]), (4_950, [5_000, 9_000])] {
+        let cost = &costs(&[("pause", fault)], &frozen(&[[0, slow_until], fault]))[0];
+        assert_near(cost.outage_s(), fault[1] - fault[0]);
+        assert_eq!((cost.recovered_at_s, cost.recovery_doubt), (None, Some(RecoveryDoubt::NoCalmTime)));
+    }
+}
+
+#[test]
+fn the_outage_is_that_of_the_worst_topic_and_each_side_has_one() {
+    let server = |due: u64| match (topic_of(due), due) {
+        (0, 5_000..7_000) => served(7_000),
+        (1, 5_000..8_000) => Fate::Served { acknowledged: due + 1, delivered: 8_000 },
+        _ => served(due),
+    };
+    let cost = &costs(&[("kill", [5_000, 6_000])], &server)[0];
+    let [publishing, delivering] = [cost.publishing, cost.delivering].map(Option::unwrap);
+    assert_near(publishing.length_s, 2_000);
+    assert_eq!(publishing.part, Some(PartKind::Topic));
+    assert!((publishing.load_share - 0.5).abs() < 0.01, "{cost:?}");
+    assert_near(delivering.length_s, 3_000);
+    assert_near(cost.outage_s(), 3_000);
+    assert_near(cost.recovered_at_s, 8_000);
+}
+
+#[test]
+fn sparse_partitions_have_only_the_outage_that_their_requests_met() {
+    // Each of 2,000 partitions gets a message every 4 s.
+    let partition_of = |due: u64| u32::try_from(due / 2 % 2_000).ok();
+    let cost_with = |server: &dyn Fn(u64) -> Fate| {
+        let trial = &mut sample::raw(1).0.subjects[1].trials[0];
+        play_partitions(trial, 2, &[("kill", [5_000, 12_000])], partition_of, server);
+        trial.decode().fault_costs.remove(0)
+    };
+    let unharmed = cost_with(&served);
+    assert_eq!(unharmed.outage_s(), 0.0);
+    assert!((3.5..5.0).contains(&unharmed.resolution_s), "{unharmed:?}");
+
+    let refused = cost_with(&|due| if (5_000..5_300).contains(&due) { Fate::Rejected } else { served(due) });
+    assert_near(refused.outage_s(), 300);
+
+    let is_away = |due| partition_of(due) == Some(500) && (5_000..11_000).contains(&due);
+    let one_away = cost_with(&|due| served(if is_away(due) { 11_000 } else { due }));
+    assert_near(one_away.outage_s(), 6_000);
+    assert_near(one_away.recovered_at_s, 11_000);
+    assert_eq!(one_away.publishing.unwrap().part, Some(PartKind::Partition));
+}
+
+#[test]
+fn a_topic_that_delivers_no_more_has_a_lower_bound() {
+    let trial = &mut sample::raw(1).0.subjects[1].trials[0];
+    keep_open_phases(trial);
+    trial.edit(|trial| trial.not_received = 2_250);
+    play(trial, 2, &[("kill", [10_000, 11_000])], &|due| match (topic_of(due), due) {
+        (1, 10_000..) => Fate::Served { acknowledged: due + 1, delivered: NEVER },
+        _ => served(due),
+    });
+    let cost = &trial.decode().fault_costs[0];
+    assert!(cost.outlasts_load);
+    assert_near(cost.outage_s(), 9_000);
+}
+
+#[test]
+fn each_step_of_an_upgrade_has_its_own_worst_topic() {
+    let trial = &mut sample::raw(1).0.subjects[1].trials[0];
+    let steps = [4.0, 7.0].map(|start_s| UpgradeStep { start_s, end_s: start_s + 2.0, ..Default::default() });
+    keep_open_phases(trial);
+    trial.edit(|trial| trial.upgrades = vec![Upgrade { steps: steps.to_vec(), ..Upgrade::default() }]);
+    let stalls = [[4_000, 6_000], [7_000, 7_300]];
+    let server = |due| frozen(&[stalls[usize::from(topic_of(due))]])(due);
+    play(trial, 2, &[("upgrade", [4_000, 9_000])], &server);
+    let measured = trial.decode().upgrades.remove(0).steps;
+    assert_near(measured[0].outage_s, 2_000);
+    assert_near(measured[1].outage_s, 300);
 }
 
 #[test]
@@ -102,14 +246,6 @@ fn refusals_and_missing_answers_are_an_outage_and_are_counted_exactly() {
     assert_near(cost.outage_s(), 80);
     assert_eq!(cost.hit, MessagesHit { rejected: 40, unknown: 5, ..MessagesHit::default() });
     assert_near(cost.recovered_at_s, 5_080);
-}
-
-#[test]
-fn failed_requests_show_an_outage_that_is_shorter_than_the_usual_response() {
-    let server = |due| if (5_000..5_300).contains(&due) { Fate::Rejected } else { served(due + 200) };
-    let cost = &costs(&[("kill", [5_000, 5_300])], &server)[0];
-    assert!(cost.resolution_s > 0.4, "{cost:?}");
-    assert_near(cost.outage_s(), 300);
 }
 
 #[test]
@@ -167,11 +303,11 @@ fn a_server_that_answers_in_bursts_is_slow_and_not_away() {
 }
 
 #[test]
-fn each_outage_of_a_rolling_fault_counts_and_a_much_later_one_does_not() {
-    let stalls = [[4_000, 4_100], [6_000, 6_300], [8_000, 8_060], [15_000, 16_000]];
+fn lasting_gaps_add_up_and_short_or_much_later_ones_do_not() {
+    let stalls = [[4_000, 4_700], [6_000, 6_600], [8_000, 8_060], [15_000, 16_000]];
     let cost = &costs(&[("rolling-restart", [4_000, 9_000])], &frozen(&stalls))[0];
-    assert_near(cost.outage_s(), 460);
-    assert_near(cost.recovered_at_s, 8_060);
+    assert_near(cost.outage_s(), 1_300);
+    assert_near(cost.recovered_at_s, 6_600);
 }
 
 #[test]

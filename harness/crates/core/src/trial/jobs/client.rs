@@ -36,6 +36,7 @@ pub(crate) trait Job {
     fn redelivered(&self) -> bool;
     fn deliveries(&self) -> Option<u32>;
     fn position(&self) -> Option<Position>;
+    fn partition(&self) -> Option<u32>;
     fn ack(self: Box<Self>) -> LocalBoxFuture<'static, Result<(), AckError>>;
     fn retry(self: Box<Self>, backoff: Duration) -> LocalBoxFuture<'static, Result<(), AckError>>;
     fn reject(self: Box<Self>);
@@ -56,6 +57,10 @@ impl<D: Delivery> Job for D {
 
     fn position(&self) -> Option<Position> {
         Delivery::position(self)
+    }
+
+    fn partition(&self) -> Option<u32> {
+        Delivery::partition(self)
     }
 
     fn ack(self: Box<Self>) -> LocalBoxFuture<'static, Result<(), AckError>> {

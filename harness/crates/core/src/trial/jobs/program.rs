@@ -396,6 +396,9 @@ impl Supervisor<'_> {
         let is_first = tally.end(attempt, at, at) == Ending::Done;
         if is_first {
             self.spec.recorder.receive(message.phase.into(), message.due, at);
+            if let Some(route) = &self.spec.route {
+                route.serve(None, message.due, at);
+            }
             self.spec.ledger.finish(message);
             self.program.history.lock().retire(message);
             Progress::add(&self.finished.done, 1);

@@ -346,11 +346,15 @@ impl<'a> Workers<'a> {
         }
         self.answering.push(match ending {
             Ending::Done | Ending::Cleared => {
+                let mut due = message.due;
                 if ending == Ending::Done {
-                    let due = spec.clock.as_mut().map_or(message.due, |clock| clock.receive(&message, now));
+                    due = spec.clock.as_mut().map_or(due, |clock| clock.receive(&message, now));
                     spec.recorder.receive(message.phase.into(), due, now);
                 } else {
-                    spec.recorder.count_over_time(message.phase.into(), message.due, now);
+                    spec.recorder.count_over_time(message.phase.into(), due, now);
+                }
+                if let Some(route) = &spec.route {
+                    route.serve(job.partition(), due, now);
                 }
                 spec.ledger.finish(&message);
                 Progress::add(&self.finished.done, 1);

@@ -1,0 +1,293 @@
+//! The parts of a load, and the gaps in which one of them waited in vain.
+//!
+//! A server may fail one topic or partition and serve all others. So the threads of a shard note each request in one
+//! [`PartRecorder`], which keeps a few times for each part and one bounded list of gaps. A gap begins when a request is
+//! due, so a part that gets no requests has none.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
+
+use super::MessageTimes;
+
+/// The most gaps that a trial keeps, in some 6 MB. Beyond that, the shorter ones go.
+const GAPS_MAX: usize = 1 << 18;
+/// A recorder has room for so many parts at least, because a topic may have more partitions than the profile says.
+const PARTS_MIN: usize = 1 << 14;
+/// The most parts, in some 16 MB. Beyond that, several partitions count as one.
+const PARTS_MAX: usize = 1 << 18;
+
+/// One way that requests take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Route {
+    /// Also the operations that do not say what they do.
+    Reads,
+    Writes,
+    Publishing {
+        topic: u16,
+    },
+    Delivering {
+        topic: u16,
+        group: u16,
+    },
+}
+
+/// A whole route, or one of its partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Part {
+    pub route: Route,
+    pub partition: Option<u32>,
+}
+
+/// How one part was served. Times are in nanoseconds since the trial's start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartTimes {
+    pub part: Part,
+    pub served: u64,
+    pub last_served: u64,
+    /// From when until when a request was due and none was served. One that never ended has `u64::MAX`. Those of
+    /// different shards may overlap.
+    pub gaps: Vec<[u64; 2]>,
+}
+
+/// All parts that had a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Parts {
+    /// Gaps up to this length are left out.
+    pub precision_ns: u64,
+    /// Sorted by part.
+    pub all: Vec<PartTimes>,
+}
+
+impl Default for Parts {
+    fn default() -> Self {
+        Self { precision_ns: MessageTimes::PRECISION_NS, all: Vec::new() }
+    }
+}
+
+impl Parts {
+    /// Adds the parts of another shard.
+    pub fn absorb(&mut self, mut other: Self) {
+        self.precision_ns = self.precision_ns.max(other.precision_ns);
+        self.all.append(&mut other.all);
+        self.all.sort_by_key(|times| times.part);
+        self.all.dedup_by(|next, kept| {
+            let is_same = next.part == kept.part;
+            if is_same {
+                kept.served += next.served;
+                kept.last_served = kept.last_served.max(next.last_served);
+                kept.gaps.append(&mut next.gaps);
+            }
+            is_same
+        });
+        while self.gap_count() > GAPS_MAX {
+            self.precision_ns = self.precision_ns.saturating_mul(2);
+            for times in &mut self.all {
+                times.gaps.retain(|[start, end]| end - start > self.precision_ns);
+            }
+        }
+    }
+
+    fn gap_count(&self) -> usize {
+        self.all.iter().map(|times| times.gaps.len()).sum()
+    }
+}
+
+/// What a part has seen since it last served a request.
+#[derive(Debug, Default)]
+struct Waiting {
+    served: u64,
+    last_served: u64,
+    /// The earliest due time of a request that was not served.
+    since: Option<u64>,
+    last_failed: Option<u64>,
+    /// The due time of the first request after the last failure, or of the first at all.
+    asked: Option<u64>,
+}
+
+impl Waiting {
+    /// Ends the wait with a request that was due at `due` and was served at `now`.
+    ///
+    /// After a failure, a sparse part may get no request for long. Nobody waited then, so that time divides the gap.
+    #[inline]
+    fn end(&mut self, due: u64, now: u64) -> [[u64; 2]; 2] {
+        let start = self.since.take().map_or(due, |since| since.min(due)).max(self.last_served);
+        let asked = self.asked.take().map_or(due, |asked| asked.min(due));
+        match self.last_failed.take() {
+            Some(failed) if asked.saturating_sub(failed) > now.saturating_sub(asked) => {
+                [[start, failed], [asked, now]]
+            }
+            _ => [[start, now], [now, now]],
+        }
+    }
+}
+
+/// Records the gaps of all parts. It allocates only in [`new`](Self::new) and [`finish`](Self::finish).
+///
+/// A `route` is a number from [`number_of`](Self::number_of). The methods that a recording thread calls are inlined,
+/// because this crate is compiled without optimisation.
+#[derive(Debug)]
+pub struct PartRecorder {
+    routes: Vec<Route>,
+    /// The places of each route: one for the whole, and then those of its partitions.
+    width: usize,
+    parts: Box<[Mutex<Waiting>]>,
+    precision_ns: AtomicU64,
+    /// Each with the place of its part.
+    gaps: Mutex<Vec<(usize, [u64; 2])>>,
+}
+
+impl PartRecorder {
+    pub fn new(routes: Vec<Route>, partitions: u16) -> Self {
+        let count = routes.len().max(1);
+        let width = (usize::from(partitions) + 1).clamp(PARTS_MIN / count, PARTS_MAX / count).max(2);
+        Self {
+            parts: (0..count * width).map(|_| Mutex::default()).collect(),
+            routes,
+            width,
+            precision_ns: AtomicU64::new(MessageTimes::PRECISION_NS),
+            gaps: Mutex::new(Vec::with_capacity(GAPS_MAX)),
+        }
+    }
+
+    /// `None` for a route that is not recorded.
+    pub fn number_of(&self, route: Route) -> Option<usize> {
+        self.routes.iter().position(|known| *known == route)
+    }
+
+    /// A request is sent. Its partition is not known yet.
+    #[inline]
+    pub fn ask(&self, route: usize, due: u64) {
+        let mut waiting = lock(&self.parts[self.place(route, None)]);
+        waiting.since.get_or_insert(due);
+        waiting.asked.get_or_insert(due);
+    }
+
+    /// A request was rejected, or ended without an answer.
+    #[inline]
+    pub fn fail(&self, route: usize, partition: Option<u32>, due: u64, now: u64) {
+        for place in self.places(route, partition) {
+            let mut waiting = lock(&self.parts[place]);
+            waiting.since = Some(waiting.since.map_or(due, |since| since.min(due)));
+            waiting.last_failed = Some(now);
+            waiting.asked = None;
+        }
+    }
+
+    /// A request was acknowledged, or a message delivered.
+    #[inline]
+    pub fn serve(&self, route: usize, partition: Option<u32>, due: u64, now: u64) {
+        for place in self.places(route, partition) {
+            let mut waiting = lock(&self.parts[place]);
+            let gaps = waiting.end(due, now);
+            waiting.served += 1;
+            waiting.last_served = waiting.last_served.max(now);
+            drop(waiting);
+            self.keep(place, gaps);
+        }
+    }
+
+    /// Takes what was recorded, once all threads have ended.
+    pub fn finish(&self) -> Parts {
+        for (place, part) in self.parts.iter().enumerate() {
+            let mut waiting = lock(part);
+            let gaps = match (waiting.asked, waiting.last_failed) {
+                (Some(asked), _) => waiting.end(asked, u64::MAX),
+                (None, Some(failed)) => waiting.end(failed, failed),
+                (None, None) => continue,
+            };
+            self.keep(place, gaps);
+        }
+        let mut gaps = vec![Vec::new(); self.parts.len()];
+        for (place, gap) in lock(&self.gaps).drain(..) {
+            gaps[place].push(gap);
+        }
+        let mut all = Vec::new();
+        for (place, gaps) in gaps.into_iter().enumerate() {
+            let Waiting { served, last_served, .. } = *lock(&self.parts[place]);
+            if served > 0 || !gaps.is_empty() {
+                let partition = (place % self.width).checked_sub(1).and_then(|number| number.try_into().ok());
+                let part = Part { route: self.routes[place / self.width], partition };
+                all.push(PartTimes { part, served, last_served, gaps });
+            }
+        }
+        all.sort_by_key(|times| times.part);
+        Parts { precision_ns: self.precision_ns.load(Relaxed), all }
+    }
+
+    #[inline]
+    fn place(&self, route: usize, partition: Option<u32>) -> usize {
+        route * self.width + partition.map_or(0, |number| 1 + number as usize % (self.width - 1))
+    }
+
+    /// A request counts for its partition, and for the whole route.
+    #[inline]
+    fn places(&self, route: usize, partition: Option<u32>) -> impl Iterator<Item = usize> {
+        std::iter::once(self.place(route, None)).chain(partition.map(|_| self.place(route, partition)))
+    }
+
+    #[inline]
+    fn keep(&self, place: usize, gaps: [[u64; 2]; 2]) {
+        let is_long = |[start, end]: [u64; 2]| end.saturating_sub(start) > self.precision_ns.load(Relaxed);
+        for gap in gaps {
+            if !is_long(gap) {
+                continue;
+            }
+            let mut all = lock(&self.gaps);
+            while all.len() == GAPS_MAX {
+                self.precision_ns.store(self.precision_ns.load(Relaxed).saturating_mul(2), Relaxed);
+                all.retain(|(_, kept)| is_long(*kept));
+            }
+            all.push((place, gap));
+        }
+    }
+}
+
+/// The times stay valid after a panic of another thread, which the trial reports by itself.
+#[inline]
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: u64 = 1_000_000;
+    const TOPIC: Route = Route::Publishing { topic: 0 };
+
+    #[test]
+    fn a_sparse_part_waits_only_while_a_request_is_due() {
+        let recorder = PartRecorder::new(vec![TOPIC], 1);
+        for (due_ms, is_served) in [(0, true), (9_000, false), (9_400, false), (30_000, true), (50_000, true)]
+        {
+            recorder.ask(0, due_ms * MS);
+            let end = if is_served { PartRecorder::serve } else { PartRecorder::fail };
+            end(&recorder, 0, None, due_ms * MS, (due_ms + 1) * MS);
+        }
+        recorder.ask(0, 60_000 * MS);
+        assert_eq!(recorder.finish().all[0].gaps, [[9_000 * MS, 9_401 * MS], [60_000 * MS, u64::MAX]]);
+    }
+
+    #[test]
+    fn ten_thousand_partitions_in_three_shards_stay_bounded_and_keep_the_worst_gap() {
+        let mut merged = Parts::default();
+        for shard in 0..3 {
+            let recorder = PartRecorder::new(vec![TOPIC], 10_000);
+            let room = lock(&recorder.gaps).capacity();
+            // Each request waits 15 to 44 ms, so each is a gap of its partition.
+            for number in 0..400_000 {
+                let partition = u32::try_from(number % 10_000).unwrap();
+                let wait_ms = if (shard, number) == (1, 7_777) { 8_000 } else { 15 + number % 30 };
+                recorder.serve(0, Some(partition), number * MS, (number + wait_ms) * MS);
+            }
+            assert_eq!(lock(&recorder.gaps).capacity(), room, "recording allocates nothing");
+            merged.absorb(recorder.finish());
+            assert!(merged.gap_count() <= GAPS_MAX);
+        }
+        assert_eq!((merged.all.len(), merged.precision_ns), (10_001, 40 * MS));
+        let worst = merged.all.iter().find(|times| times.part.partition == Some(7_777)).unwrap();
+        assert!(worst.gaps.contains(&[7_777 * MS, 15_777 * MS]), "{worst:?}");
+    }
+}

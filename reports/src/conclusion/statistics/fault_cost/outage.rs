@@ -1,0 +1,155 @@
+//! Finds the part of the load that was away longest.
+
+use queuebench_model::{MessageTimes, Part, PartKind, PartTimes, Route, Trial};
+
+use super::{CALM_S, LASTING_S, Period, Usual, joined, lasting_or_longest, length, seconds};
+
+/// The reads and writes of a store count as publishing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Side {
+    Publishing,
+    Delivering,
+}
+
+impl Side {
+    fn of(part: Part) -> Self {
+        if matches!(part.route, Route::Delivering { .. }) { Self::Delivering } else { Self::Publishing }
+    }
+}
+
+/// When each part had a request due, and served none.
+pub(super) struct Gaps {
+    parts: Vec<PartGaps>,
+    precision_s: f64,
+    /// A typical part gets one message in so many.
+    sparseness: f64,
+}
+
+struct PartGaps {
+    part: Part,
+    /// In order of time.
+    gaps: Vec<Period>,
+    /// The last gap ends with the load, and nothing was served after it.
+    outlasts_load: bool,
+}
+
+/// The outage of one side's worst part.
+#[derive(Default)]
+pub(super) struct Away {
+    pub(super) periods: Vec<Period>,
+    pub(super) part: Option<PartKind>,
+    /// Some part was never served again, so it may be the worst.
+    pub(super) outlasts_load: bool,
+}
+
+impl Away {
+    pub(super) fn length_s(&self) -> f64 {
+        self.periods.iter().fold(0.0, |sum, period| sum + length(period))
+    }
+}
+
+impl Gaps {
+    pub(super) fn new(times: &MessageTimes, trial: &Trial, load_end_s: f64) -> Self {
+        let all = &times.parts.all;
+        let mut parts = Vec::new();
+        for part in all {
+            let mut gaps = joined(part.gaps.iter().map(|gap| gap.map(seconds)).collect(), 0.0);
+            let last_served_s = seconds(part.last_served);
+            if Side::of(part.part) == Side::Delivering {
+                keep_while_read(&mut gaps, times, load_end_s);
+                if trial.lacks_messages() && is_stuck(part, all) {
+                    gaps.push([last_served_s, f64::INFINITY]);
+                }
+            }
+            let mut outlasts_load = false;
+            if let Some([_, end_s]) = gaps.last_mut().filter(|[_, end_s]| *end_s > last_served_s) {
+                outlasts_load = *end_s >= load_end_s - CALM_S;
+                *end_s = end_s.min(load_end_s);
+            }
+            parts.push(PartGaps { part: part.part, gaps, outlasts_load });
+        }
+
+        let mut served: Vec<u64> = all.iter().map(|part| part.served).filter(|count| *count > 0).collect();
+        served.sort_unstable();
+        let acknowledged: u64 = times.bins.values().map(|bin| bin.responses.count).sum();
+        let typical = served.get(served.len().saturating_sub(1) / 2);
+        let sparseness = typical.map_or(1.0, |typical| (acknowledged as f64 / *typical as f64).max(1.0));
+        Self { parts, precision_s: seconds(times.parts.precision_ns), sparseness }
+    }
+
+    /// An outage of a typical part may fall between two of its messages if it is shorter than this. `spacing_s` is that of
+    /// the whole load.
+    pub(super) fn resolution_s(&self, spacing_s: f64) -> f64 {
+        (spacing_s * self.sparseness).max(self.precision_s)
+    }
+
+    /// The gaps of all parts that exceed the delay threshold.
+    pub(super) fn overdue(&self, usual: Usual) -> impl Iterator<Item = Period> {
+        self.parts.iter().flat_map(move |part| {
+            part.gaps.iter().copied().filter(move |gap| length(gap) > usual.limit_s(Side::of(part.part)))
+        })
+    }
+
+    /// The worst part within a period. Only the gaps count that had begun by `felt_until_s`.
+    pub(super) fn worst(&self, side: Side, usual: Usual, [from_s, to_s]: Period, felt_until_s: f64) -> Away {
+        let rivals = || self.parts.iter().filter(|part| Side::of(part.part) == side);
+        let overdue_within = |&[start_s, end_s]: &Period| {
+            let within = [start_s.max(from_s), end_s.min(to_s)];
+            (start_s <= felt_until_s && length(&within) > usual.limit_s(side)).then_some(within)
+        };
+        let mut worst = Away::default();
+        let mut worst_part = None;
+        let mut outlasts_load = false;
+        for part in rivals() {
+            outlasts_load |= part.outlasts_load && part.gaps.last().and_then(overdue_within).is_some();
+            let periods = lasting_or_longest(part.gaps.iter().filter_map(overdue_within).collect());
+            let away = Away { periods, ..Away::default() };
+            if away.length_s() > worst.length_s() {
+                worst = away;
+                worst_part = Some(part.part);
+            }
+        }
+        let part =
+            worst_part.and_then(|worst| rivals().filter_map(|other| difference(worst, other.part)).next());
+        Away { part, outlasts_load, ..worst }
+    }
+}
+
+/// Leaves out the waits that are no outage of delivering: those while the profile keeps consumers away, and that for
+/// a single late message once the load is over.
+fn keep_while_read(gaps: &mut Vec<Period>, times: &MessageTimes, load_end_s: f64) {
+    for [start_s, end_s] in gaps.iter_mut() {
+        for [from_s, to_s] in times.unread.iter().map(|period| period.map(seconds)) {
+            if *start_s <= to_s && *end_s >= from_s {
+                *start_s = to_s;
+            }
+        }
+    }
+    gaps.retain(|[start_s, end_s]| start_s < end_s && *start_s < load_end_s - LASTING_S);
+}
+
+/// Whether messages went on to reach a part that delivered no more. Its consumers cannot know of those.
+fn is_stuck(delivering: &PartTimes, all: &[PartTimes]) -> bool {
+    let Route::Delivering { topic, .. } = delivering.part.route else { return false };
+    let source = Part { route: Route::Publishing { topic }, ..delivering.part };
+    all.binary_search_by_key(&source, |times| times.part).is_ok_and(|index| {
+        let later_s = seconds(all[index].last_served.saturating_sub(delivering.last_served));
+        all[index].served > delivering.served && later_s >= LASTING_S
+    })
+}
+
+/// What tells the `worst` part from another on its side.
+fn difference(worst: Part, other: Part) -> Option<PartKind> {
+    if worst.partition.is_some() {
+        return Some(PartKind::Partition);
+    }
+    match (worst.route, other.route) {
+        (own, other) if own == other => None,
+        (Route::Reads, _) => Some(PartKind::Reads),
+        (Route::Writes, _) => Some(PartKind::Writes),
+        (Route::Delivering { topic, .. }, Route::Delivering { topic: other, .. }) if topic == other => {
+            Some(PartKind::Group)
+        }
+        _ => Some(PartKind::Topic),
+    }
+}
