@@ -3,7 +3,8 @@
 //! When a process reaps a child, the kernel adds the child's counters to its own. So a plain sum counts twice what a
 //! connection of PostgreSQL or a log rewrite of Redis wrote.
 //!
-//! The kernel's count is capped at the bytes that the processes wrote, plus a page for each write.
+//! The kernel's count is capped at the bytes that a process wrote, plus a page for each write. The cap holds between two samples.
+//! Over a whole life it would mix two counters: after a large file, the small writes of a log would count with their bare bytes.
 
 use std::collections::HashMap;
 
@@ -13,7 +14,7 @@ use procfs::process::{Process, Stat};
 struct Counters {
     /// The kernel charges a whole folio, up to 2 MiB, for a small write after each flush.
     charged: u64,
-    /// What the process wrote, but at least a page for each call. It caps `charged`.
+    /// What the process wrote, and a page for each call. It caps `charged`.
     written: u64,
 }
 
@@ -31,7 +32,7 @@ impl Reading {
     pub(super) fn of(process: &Process, stat: &Stat) -> Option<Self> {
         let counters = process.io().ok().map(|io| Counters {
             charged: io.write_bytes,
-            written: io.wchar.max(io.syscw * procfs::page_size()),
+            written: io.wchar + io.syscw * procfs::page_size(),
         });
         (counters.is_some() || process.stat().is_ok_and(|now| now.vsize > 0)).then_some(Self {
             pid: stat.pid,
@@ -47,6 +48,8 @@ struct Writer {
     last: Counters,
     /// The part of `last` that has been counted for its children.
     of_children: Counters,
+    /// The rest of `last`, when it was last counted.
+    own: Counters,
     counted: u64,
 }
 
@@ -64,23 +67,27 @@ impl DiskWrites {
             let writer = self.living.entry(reading.pid).or_default();
             (writer.parent, writer.last) = (reading.parent, last);
         }
-        for (_, ended) in self.living.extract_if(|pid, _| !exists(*pid)).collect::<Vec<_>>() {
-            self.of_ended += ended.own_bytes();
+        for (_, mut ended) in self.living.extract_if(|pid, _| !exists(*pid)).collect::<Vec<_>>() {
+            self.of_ended += ended.count();
             if let Some(parent) = self.living.get_mut(&ended.parent) {
                 parent.of_children.charged += ended.last.charged;
                 parent.of_children.written += ended.last.written;
             }
         }
-        self.living.values_mut().for_each(|writer| writer.counted = writer.own_bytes());
-        Some(self.of_ended + self.living.values().map(|writer| writer.counted).sum::<u64>())
+        Some(self.of_ended + self.living.values_mut().map(Writer::count).sum::<u64>())
     }
 }
 
 impl Writer {
-    /// It never falls, though a child may have ended just after `last` was read.
-    fn own_bytes(&self) -> u64 {
-        let charged = self.last.charged.saturating_sub(self.of_children.charged);
-        charged.min(self.last.written.saturating_sub(self.of_children.written)).max(self.counted)
+    /// Adds what is new in `last`, and returns the total. It never falls, though a child may have ended just after `last` was read.
+    fn count(&mut self) -> u64 {
+        let own = Counters {
+            charged: self.last.charged.saturating_sub(self.of_children.charged).max(self.own.charged),
+            written: self.last.written.saturating_sub(self.of_children.written).max(self.own.written),
+        };
+        self.counted += (own.charged - self.own.charged).min(own.written - self.own.written);
+        self.own = own;
+        self.counted
     }
 }
 
@@ -106,6 +113,16 @@ mod tests {
         let total = |charged| DiskWrites::default().total(&[reading(1, charged, 8192)], |_| true);
         assert_eq!(total(2 << 20), Some(8192));
         assert_eq!(total(0), Some(0), "a write to a socket is none to the disk");
+    }
+
+    #[test]
+    fn earlier_writes_do_not_change_what_a_later_one_counts() {
+        let later = |charged, written| {
+            let mut writes = DiskWrites::default();
+            let before = writes.total(&[reading(1, charged, written)], |_| true).unwrap();
+            writes.total(&[reading(1, charged + 4096, written + 4500)], |_| true).unwrap() - before
+        };
+        assert_eq!([later(0, 0), later(1 << 30, 1 << 20), later(1 << 20, 1 << 30)], [4096; 3]);
     }
 
     #[test]
