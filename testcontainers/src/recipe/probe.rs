@@ -14,8 +14,10 @@ use crate::request::Credentials;
 
 /// Between two attempts.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Timeout of one attempt.
+/// Timeout of the first attempt.
 pub(crate) const ATTEMPT: Duration = Duration::from_secs(2);
+/// Timeout of the attempts after one that timed out. A probe takes a dozen round trips, and its server may be far away.
+const PATIENT_ATTEMPT: Duration = Duration::from_secs(8);
 
 /// The reason given for an authentication failure, which is not retried.
 pub(crate) const LOGIN_REFUSED: &str = "the server refused the log-in";
@@ -89,17 +91,21 @@ pub(crate) async fn repeat(
 ) -> Result<Ready, NotReady> {
     let deadline = Instant::now() + limit;
     let mut last = "no answer".to_owned();
+    let mut patience = ATTEMPT;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return Err(NotReady::Yet(last));
         }
-        match timeout(left.min(ATTEMPT), attempt()).await {
+        match timeout(left.min(patience), attempt()).await {
             Ok(Ok(ready)) => return Ok(ready),
             Ok(Err(NotReady::Yet(reason))) => last = reason,
             Ok(Err(never)) => return Err(never),
             // If the deadline cut this attempt short, keep the previous error, which says more.
-            Err(_) if left >= ATTEMPT => last = format!("no answer within {ATTEMPT:?}"),
+            Err(_) if left >= patience => {
+                last = format!("no answer within {patience:?}");
+                patience = PATIENT_ATTEMPT;
+            }
             Err(_) => {}
         }
         sleep(INTERVAL).await;

@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use super::Target;
 use super::client::{Client, Request};
-use super::leader::{Claim, GivenUp, Leader, QUERY_TIMEOUT};
+use super::leader::{Claim, GivenUp, Leader};
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
 
 /// One lane's open connections: to the leader and to its assigned member.
@@ -121,7 +121,7 @@ impl HttpClient {
             term: u64,
             is_self: bool,
         }
-        let (_, body) = ask(&self.members[member], "/raft/leader", QUERY_TIMEOUT).await.ok()?;
+        let (_, body) = ask(&self.members[member], "/raft/leader", self.timeout).await.ok()?;
         let status: Status = serde_json::from_slice(&body).ok()?;
         status.is_self.then_some(Claim::Leads(status.term))
     }

@@ -16,7 +16,9 @@ use super::client::Addressee;
 use super::response::StoreError;
 
 /// The timeout for asking a member whether it leads, so that a frozen member does not hold up the search.
-pub(super) const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
+/// The same for members that were too far away for that. A question takes up to four round trips, with its connection.
+const FAR_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// An answer is overdue after this time. A member has as long to say whether it leads, while answers are overdue.
 const OVERDUE: Duration = Duration::from_millis(100);
 /// The pause between two searches.
@@ -50,6 +52,8 @@ pub(super) struct Leader {
     changes: RefCell<Vec<Nanos>>,
     /// Counts the leader's answers.
     answers: Cell<u64>,
+    /// How long a search waits for a member.
+    patience: Cell<Duration>,
     /// Held during a search after an error. It has when the last one began.
     searching: Mutex<Option<Instant>>,
     /// Held by the one overdue request that searches for all.
@@ -85,6 +89,7 @@ impl Leader {
             is_term_old: Cell::new(false),
             changes: RefCell::default(),
             answers: Cell::new(0),
+            patience: Cell::new(QUERY_TIMEOUT),
             searching: Mutex::default(),
             watching: Mutex::default(),
         }
@@ -102,7 +107,14 @@ impl Leader {
     /// Searches until there is a leader.
     pub(super) async fn wait_for_first(&self, limit: Duration, ask: impl Ask) -> Result<(), String> {
         let found = async {
-            while !self.search(QUERY_TIMEOUT, &ask).await {
+            loop {
+                let began = Instant::now();
+                if self.search(self.patience.get(), &ask).await {
+                    break;
+                }
+                if began.elapsed() >= QUERY_TIMEOUT {
+                    self.patience.set(FAR_QUERY_TIMEOUT);
+                }
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -117,7 +129,7 @@ impl Leader {
         let mut last = self.searching.lock().await;
         if last.is_none_or(|began| began < called) {
             let began = Instant::now();
-            self.search(QUERY_TIMEOUT, &ask).await;
+            self.search(self.patience.get(), &ask).await;
             *last = Some(began);
         }
     }
