@@ -64,6 +64,8 @@ def shorten_ack_wait(name: str, table: Table) -> None:
         table["ack_wait_ms"] = ACK_WAIT_MS
     elif table.get("group_type") == "share":
         table.setdefault("group_settings", {})["share.record.lock.duration.ms"] = "15000"
+    elif name == "kafka" and "properties" not in table:
+        table["session_timeout_ms"] = 20_000
 
 
 def limit_deliveries(name: str, table: Table, most: int) -> str | None:

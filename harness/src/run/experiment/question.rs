@@ -6,6 +6,7 @@ use std::time::Duration;
 use queuebench_model::Metric;
 use queuebench_reports::gate::Slo;
 use queuebench_reports::objective::Objective;
+use queuebench_testcontainers::Server;
 
 use super::compare::external_server;
 use super::curve::{self, CurveTask};
@@ -13,7 +14,7 @@ use super::options::RunOptions;
 use super::probe::{held_phase, hold_profile};
 use super::{CapacityTask, Gates, Names, Point, Remarks, Task, Usage};
 use crate::capacity::{Bounds, round_rate};
-use crate::profile::{Model, Phase, Profile, RateShape, Work};
+use crate::profile::{FaultKind, Model, Phase, Profile, RateShape, Work};
 use crate::subject::{Deployment, SubjectRequest};
 use crate::units::Span;
 
@@ -161,6 +162,17 @@ pub(super) fn allow_for_work(profile: &mut Profile) {
     let last = profile.consumer().map(|it| it.work.mean().saturating_mul(3)).unwrap_or_default();
     let needed = last.saturating_add((time_behind(profile) * 2).min(DRAIN_MAX)).min(DRAIN_DEADLINE_MAX);
     profile.drain_deadline.0 = profile.drain_deadline.0.max(needed);
+}
+
+/// Kafka waits 45 s for a killed consumer, and so does the default `drain_deadline`. The others then need time to take over.
+pub(super) fn allow_for_session(profile: &mut Profile, subjects: &[SubjectRequest]) {
+    const SESSION: Duration = Duration::from_secs(45);
+    const TAKING_OVER: Duration = Duration::from_secs(15);
+    let kills_consumer = profile.timeline().iter().any(|fault| fault.is(FaultKind::KillConsumer));
+    let has_kafka = subjects.iter().any(|subject| subject.backend.server_kinds().contains(&Server::Kafka));
+    if kills_consumer && has_kafka && profile.drain_deadline.0 == SESSION {
+        profile.drain_deadline.0 += TAKING_OVER;
+    }
 }
 
 /// Why arithmetic alone rules out the load or its objective.

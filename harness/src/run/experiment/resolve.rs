@@ -75,6 +75,7 @@ impl Draft {
         if is_changed && swept.iter().all(|(key, _)| key.path != ["drain_deadline"]) {
             question::allow_for_work(&mut profile);
         }
+        question::allow_for_session(&mut profile, &subjects);
         match profile.check() {
             Ok(()) => Ok(Point::new(profile, subjects)),
             Err(error) if flags.is_empty() || !swept.is_empty() => Err(error.into()),

@@ -126,6 +126,10 @@ macro_rules! family {
                 }
             }
 
+            fn bounds(&self) -> Vec<crate::Bound> {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.bounds()),+ }
+            }
+
             fn set_concurrency(&self, workers: usize) {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.set_concurrency(workers)),+ }
             }

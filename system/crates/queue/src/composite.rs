@@ -341,6 +341,15 @@ impl<Q: Queue> Queue for Composite<Q> {
         answered.unwrap_or_else(|| Err(inner.unreachable("no child declared the group in time")))
     }
 
+    fn bounds(&self) -> Vec<crate::Bound> {
+        let own = crate::Bound::messages(
+            crate::Holder::Publisher,
+            self.inner.settings.max_in_flight as usize,
+            "max_in_flight",
+        );
+        self.child_queues().flat_map(Queue::bounds).chain([own]).collect()
+    }
+
     async fn assignments_at_server(&self, group: &str) -> Vec<crate::Assignment> {
         join_all(self.child_queues().map(|queue| queue.assignments_at_server(group))).await.concat()
     }

@@ -18,8 +18,8 @@ use crate::client_errors::ErrorLog;
 use crate::connections::Connections;
 use crate::message::Message;
 use crate::{
-    Abilities, Completions, Depth, DepthError, Options, OutboxPublisher, Outcome, Promise, Queue, QueueError,
-    Statistics, SubscribeOptions,
+    Abilities, Bound, Completions, Depth, DepthError, Holder, Options, OutboxPublisher, Outcome, Promise,
+    Queue, QueueError, Statistics, SubscribeOptions,
 };
 
 mod panics;
@@ -173,6 +173,12 @@ pub trait Driver: Sized + Send + Sync + 'static {
         async { self.depth().await.map_err(DepthError::decode) }
     }
 
+    /// See [`Queue::bounds`].
+    #[doc(hidden)]
+    fn bounds(&self) -> Vec<Bound> {
+        Vec::new()
+    }
+
     /// See [`Queue::assignments_at_server`].
     #[doc(hidden)]
     fn assignments_at_server(&self, _group: &str) -> impl Future<Output = Vec<crate::Assignment>> + Send {
@@ -307,6 +313,12 @@ impl<D: Driver> Queue for Driven<D> {
         let depth =
             caught("depth", self.errors(), async { Box::pin(self.driver.depth_or_gone()).await }).await;
         depth.map_err(|reason| DepthError::decode(QueueError::Failed { backend: D::NAME, reason }))?
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        let mut bounds = self.driver.bounds();
+        bounds.push(Bound::messages(Holder::Publisher, MAX_IN_FLIGHT, "producers"));
+        bounds
     }
 
     async fn assignments_at_server(&self, group: &str) -> Vec<crate::Assignment> {

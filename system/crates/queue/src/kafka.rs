@@ -17,6 +17,7 @@
 //! | key | meaning |
 //! |---|---|
 //! | `acks = 1` | The leader acknowledges alone. The producer is not idempotent, so a retry may duplicate or reorder. |
+//! | `connections` | The connections of each publisher to a broker. By default one, or one for six partitions if the brokers are 5 ms away. |
 //! | `group_type = "share"` | Share groups, through librdkafka's preview: members share partitions, in no order. |
 //! | `group_settings` | Settings of each share group. Subscribing sets them on the broker, with a start at the oldest message, 10 deliveries and a lock of 30 s. |
 //!
@@ -39,6 +40,7 @@ use tokio::sync::oneshot;
 mod admin;
 mod arena;
 mod blocking;
+mod bounds;
 mod client;
 mod config;
 mod counters;
@@ -55,6 +57,7 @@ mod poller;
 mod publisher;
 mod reports;
 mod share;
+mod spread;
 mod stats;
 mod stock;
 mod subscriber;
@@ -74,10 +77,11 @@ use self::native::Change;
 use self::options::ShareGroups;
 use self::publisher::{Core, Registry};
 use self::share::{Accepted, ShareState};
+use self::spread::Spread;
 use self::stats::ClientStatus;
 use crate::error::close_result;
 use crate::{
-    Acknowledge, Completions, DeliveryPromise, Depth, DepthError, Options, Promise, Queue, QueueError,
+    Acknowledge, Bound, Completions, DeliveryPromise, Depth, DepthError, Options, Promise, Queue, QueueError,
     Statistics, SubscribeOptions,
 };
 
@@ -94,6 +98,7 @@ pub struct Kafka(Arc<Inner>);
 struct Inner {
     config: KafkaConfig,
     admin: Admin,
+    spread: Spread,
     counters: Arc<Counters>,
     publishers: Arc<Registry>,
     opened: AtomicUsize,
@@ -128,11 +133,19 @@ impl Kafka {
             let counters = Arc::new(Counters::default());
             let status = Arc::new(ClientStatus::new(Arc::clone(&counters)));
             let settings = config.clone();
-            let admin = blocking::run("open", move || Admin::open(settings, status)).await??;
+            let connections = options::connections(&config, &options)?;
+            let open = move || {
+                let admin = Admin::open(settings, status)?;
+                let spread =
+                    Spread::choose(admin.config(), connections, || admin.is_further_than(spread::FAR));
+                Ok::<_, QueueError>((admin, spread))
+            };
+            let (admin, spread) = blocking::run("open", open).await??;
             tracing::info!(topic = config.topic, created = admin.created(), "topic open");
             Ok(Self(Arc::new(Inner {
                 config: KafkaConfig { partitions: config.partitions, ..admin.config().clone() },
                 admin,
+                spread,
                 counters,
                 publishers: Arc::default(),
                 opened: AtomicUsize::new(0),
@@ -201,7 +214,7 @@ impl Queue for Kafka {
             let inner = Arc::clone(&self.0);
             let core = blocking::run("publisher", move || {
                 let number = inner.opened.fetch_add(1, SeqCst);
-                Core::open(&inner.config, number, &completions, &inner.counters)
+                Core::open(&inner.config, inner.spread, number, &completions, &inner.counters)
             })
             .await??;
             let publisher = KafkaPublisher::new(core, Arc::clone(&self.0.publishers));
@@ -297,6 +310,15 @@ impl Queue for Kafka {
         answer.ok().flatten().into_iter().collect()
     }
 
+    fn bounds(&self) -> Vec<Bound> {
+        let Inner { config, spread, share, .. } = &*self.0;
+        let of_consumers = match share {
+            Some(_) => vec![Bound::Prefetch],
+            None => bounds::of_group(config, spread.partitions),
+        };
+        [bounds::of_publisher(config, *spread), of_consumers].concat()
+    }
+
     fn retry_method(&self) -> Option<&'static str> {
         self.0.share.as_ref().map(|_| client::RETRY_BY_RELEASE)
     }
@@ -310,6 +332,9 @@ impl Queue for Kafka {
         let mut evidence = blocking::run("settings", move || inner.admin.evidence()).await??;
         let of_groups = self.0.share.iter().flat_map(|share| &share.settings);
         evidence.extend(of_groups.map(|(name, value)| (format!("group.{name}"), value.clone())));
+        if self.0.spread.connections > 1 {
+            evidence.insert("connections_per_producer".to_owned(), self.0.spread.connections.to_string());
+        }
         Ok(evidence)
     }
 

@@ -64,6 +64,7 @@ macro_rules! with_clients {
 mod abilities;
 pub mod address;
 pub mod any;
+mod bound;
 pub mod client;
 mod client_errors;
 pub mod composite;
@@ -114,6 +115,8 @@ mod wire;
 
 pub use abilities::{Abilities, Limit};
 pub use any::{AnyQueue, SingleQueue};
+#[doc(hidden)]
+pub use bound::{Amount, Bound, Holder};
 pub use client::{Client, ClientKind, Credentials};
 pub use client_errors::ClientErrors;
 pub use composite::{Composite, CompositeConfig};
@@ -187,6 +190,12 @@ pub trait Queue: Send + Sync + 'static {
     /// The disk space that the queue uses on the server, if the backend reports it.
     fn storage(&self) -> impl Future<Output = Result<Option<Storage>, QueueError>> + Send {
         async { Ok(None) }
+    }
+
+    /// What can limit its clients while the server idles.
+    #[doc(hidden)]
+    fn bounds(&self) -> Vec<Bound> {
+        Vec::new()
     }
 
     /// How each group with members in this process divides the partitions. Empty if consumers own no partitions.

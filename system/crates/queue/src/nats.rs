@@ -66,6 +66,7 @@ use super::{
 };
 use crate::connections::{Connections, boxed_task, every};
 use crate::error::{close_result, with_causes};
+use crate::{Bound, Holder};
 use connect::{OnEvent, failed};
 use delivery::{DeliveryContext, History};
 use inbox::Inbox;
@@ -432,6 +433,17 @@ impl Queue for Nats {
 
     fn client_errors(&self) -> crate::ClientErrors {
         self.inner.connections.counters.errors.read()
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        let config = &self.inner.config;
+        vec![
+            Bound::messages(Holder::Publisher, config.max_in_flight, "max_in_flight"),
+            Bound::messages(Holder::AllPublishers, config.connections * config.max_in_flight, "connections"),
+            Bound::Prefetch,
+            Bound::bytes(Holder::Consumer, subscriber::REQUEST_BYTES, "consumers"),
+            Bound::messages(Holder::Group, config.max_ack_pending as usize, "max_ack_pending"),
+        ]
     }
 
     fn statistics(&self) -> Statistics {

@@ -81,8 +81,8 @@ use crate::delivery::{DeliveryContext, PrefetchSubscriber, TrackedDelivery};
 use crate::guest::Findings;
 use crate::outbox::OutboxPublisher;
 use crate::{
-    Acknowledge, Completions, DeliveryPromise, Depth, DepthError, Options, Promise, Queue, QueueError,
-    Statistics, Storage, SubscribeOptions, compiled_here,
+    Acknowledge, Bound, Completions, DeliveryPromise, Depth, DepthError, Holder, Options, Promise, Queue,
+    QueueError, Statistics, Storage, SubscribeOptions, compiled_here,
 };
 use consumer::Consumer;
 use control::Control;
@@ -359,6 +359,25 @@ impl Queue for Postgres {
         // A savepoint is refused outside a transaction, so this fails if the server has ended ours.
         let ended = session.query(&self.config, "SAVEPOINT held; COMMIT").await;
         ended.map(drop).map_err(|error| failed(&format!("the long transaction ended early: {error}")))
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        let (inserts, claims, setting) = match self.variant.client {
+            crate::ClientKind::Tuned => {
+                let batch = self.config.batch_messages;
+                (publisher::statements_in_flight(self.control.was_pooled()) * batch, batch, "batch_messages")
+            }
+            // A consumer's message takes one statement to claim it, and one to acknowledge it.
+            crate::ClientKind::Stock => {
+                (self.variant.pool_size, self.variant.pool_size.div_ceil(2), "pool_size")
+            }
+        };
+        vec![
+            Bound::messages(Holder::Publisher, self.config.max_in_flight, "max_in_flight"),
+            Bound::messages(Holder::Publisher, inserts, setting),
+            Bound::Prefetch,
+            Bound::messages(Holder::Consumer, claims, setting),
+        ]
     }
 
     fn statistics(&self) -> Statistics {

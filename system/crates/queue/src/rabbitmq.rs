@@ -56,8 +56,8 @@ use crate::connections::Connections;
 use crate::delivery::{DeliveryContext, PrefetchSubscriber};
 use crate::guest::Findings;
 use crate::{
-    Acknowledge, Completions, DeliveryPromise, Depth, DepthError, Options, OutboxPublisher, Promise, Queue,
-    QueueError, Statistics, SubscribeOptions, compiled_here,
+    Acknowledge, Bound, Completions, DeliveryPromise, Depth, DepthError, Holder, Options, OutboxPublisher,
+    Promise, Queue, QueueError, Statistics, SubscribeOptions, compiled_here,
 };
 use connection::{Connection, ConnectionError};
 use consumer::Consumer;
@@ -325,6 +325,10 @@ impl Queue for Rabbitmq {
 
     fn client_errors(&self) -> crate::ClientErrors {
         self.connections.counters.errors.read()
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        vec![Bound::messages(Holder::Publisher, self.config.max_in_flight, "max_in_flight"), Bound::Prefetch]
     }
 
     fn statistics(&self) -> Statistics {

@@ -61,8 +61,8 @@ use crate::delivery::{DeliveryContext, TrackedDelivery};
 use crate::guest::Findings;
 use crate::outbox::OutboxPublisher;
 use crate::{
-    Acknowledge, ClientKind, Completions, DeliveryPromise, Depth, DepthError, Promise, Queue, QueueError,
-    Statistics, SubscribeOptions, compiled_here,
+    Acknowledge, Bound, ClientKind, Completions, DeliveryPromise, Depth, DepthError, Holder, Promise, Queue,
+    QueueError, Statistics, SubscribeOptions, compiled_here,
 };
 use acknowledger::Acknowledger;
 use connection::Connection;
@@ -252,6 +252,14 @@ impl Queue for Redis {
 
     fn client_errors(&self) -> crate::ClientErrors {
         self.connections.counters.errors.read()
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        vec![
+            Bound::messages(Holder::Publisher, self.config.max_in_flight, "max_in_flight"),
+            Bound::Prefetch,
+            Bound::messages(Holder::Consumer, subscriber::BATCH, "consumers"),
+        ]
     }
 
     fn statistics(&self) -> Statistics {

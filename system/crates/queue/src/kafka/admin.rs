@@ -31,6 +31,9 @@ mod share_groups;
 /// The polling interval while waiting for the cluster.
 const STEP: Duration = Duration::from_millis(20);
 
+/// How long a broker gets to show that it is near. One that has just started is slow at first.
+const DISTANCE_PROBE: Duration = Duration::from_millis(500);
+
 /// The topic settings that decide durability and limits, recorded as evidence.
 const TOPIC_EVIDENCE: &[&str] = &[
     "cleanup.policy",
@@ -143,6 +146,22 @@ impl Admin {
     /// Whether `open` created the topic.
     pub(super) fn created(&self) -> bool {
         self.created
+    }
+
+    /// Whether every answer of the brokers takes longer than `round_trip`. One fast answer proves them near, however busy
+    /// they are.
+    pub(super) fn is_further_than(&self, round_trip: Duration) -> bool {
+        let until = Instant::now() + DISTANCE_PROBE;
+        loop {
+            let asked = Instant::now();
+            let answer = self.probe.fetch_metadata(Some(&self.config.topic), self.config.connect_timeout());
+            if answer.is_err() || asked.elapsed() < round_trip {
+                return false;
+            }
+            if Instant::now() >= until {
+                return true;
+            }
+        }
     }
 
     /// Events wait on the probe's queue until it is polled. Log lines go ahead of errors, and a poll without a timeout

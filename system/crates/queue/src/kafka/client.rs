@@ -33,6 +33,7 @@ impl Client for Kafka {
 
     fn check_with(config: &KafkaConfig, options: &Options) -> Result<(), QueueError> {
         with_acks(config, options)?.validate()?;
+        options::connections(config, options)?;
         ShareGroups::of(config, options).map(drop)
     }
 
@@ -80,6 +81,8 @@ impl Client for Kafka {
             // Kafka's weakest promise is the page cache.
             durability: spec.durability.max(Durability::ProcessCrash),
             max_in_flight: spec.in_flight.max(1),
+            // With a shorter one, consumers lose their places in a shorter outage, and the broker then waits for them.
+            session_timeout_ms: KafkaConfig::STOCK_SESSION_TIMEOUT_MS,
             ..default
         }
     }
@@ -147,6 +150,26 @@ impl Client for Kafka {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_subject_has_the_session_timeout_of_the_makers() {
+        let changed = Kafka::changed_defaults(&Kafka::fresh(&QueueSpec::new("t", "127.0.0.1:1")));
+        assert!(!changed.iter().any(|setting| setting.starts_with("session.timeout.ms")), "{changed:?}");
+    }
+
+    #[test]
+    fn connections_that_cannot_work_are_refused() {
+        for (settings, wanted) in [
+            (json!({ "connections": 0 }), "from 1 to 64"),
+            (json!({ "connections": "many" }), "from 1 to 64"),
+            (json!({ "connections": 2, "client": "stock" }), "tuned"),
+            (json!({ "connections": 2, "transactions": { "transactional_id": "t" } }), "`transactions`"),
+        ] {
+            let config: crate::QueueConfig = serde_json::from_value(json!({ "kafka": settings })).unwrap();
+            let refusal = config.validate().unwrap_err().to_string();
+            assert!(refusal.contains(wanted), "{settings}: {refusal}");
+        }
+    }
 
     #[test]
     fn a_client_certificate_alone_turns_encryption_on() {

@@ -77,7 +77,8 @@ pub struct KafkaConfig {
     pub transactions: Option<Transactions>,
 
     /// After this long without a heartbeat, the broker evicts a consumer. If `properties` has
-    /// `group.protocol = "consumer"`, the broker's own setting applies instead. Default 20,000.
+    /// `group.protocol = "consumer"`, the broker's own setting applies instead. Default 20,000, so that a service soon
+    /// takes over from a dead one. A subject of a run has Kafka's own default, 45,000.
     pub session_timeout_ms: u32,
     /// How often processed offsets are committed. 0 means as soon as possible, which is every 10 ms. Default 1,000.
     pub commit_interval_ms: u32,

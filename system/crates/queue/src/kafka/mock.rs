@@ -11,6 +11,7 @@ use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::publisher::Core;
+use super::spread::Spread;
 use super::{KafkaConfig, KafkaPublisher};
 use crate::message::Message;
 use crate::{Completions, Outcome, Publisher, Token};
@@ -60,9 +61,13 @@ impl Broker {
 
 /// A producer and the receiver of its outcomes.
 pub(super) fn core(config: &KafkaConfig) -> (Arc<Core>, OutcomeReceiver) {
+    core_with(config, Spread::choose(config, None, || false))
+}
+
+pub(super) fn core_with(config: &KafkaConfig, spread: Spread) -> (Arc<Core>, OutcomeReceiver) {
     let (sender, outcomes) = mpsc::channel();
     let sink: Arc<dyn Completions> = Arc::new(ChannelSink(sender));
-    (Core::open(config, 0, &sink, &Arc::default()).unwrap(), outcomes)
+    (Core::open(config, spread, 0, &sink, &Arc::default()).unwrap(), outcomes)
 }
 
 /// A publisher and the receiver of its outcomes.

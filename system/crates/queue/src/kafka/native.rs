@@ -4,6 +4,7 @@
 //!   header, and looks the topic up each time; a handle does neither.
 //! - [`FetchQueue`]: messages in batches and apart from the consumer's events. The wrapper makes one event
 //!   per message (0.8 µs) and panics on a header name that is not UTF-8, which any foreign producer may send.
+//! - [`TopicHandle::partition_of`]: the partition of a key.
 //! - [`message_status`]: whether the broker may have stored a failed message.
 //! - [`ShareConsumer`] and [`alter_group`]: share groups.
 //! - [`partitions_of_members`]: groups of the protocol `consumer`.
@@ -92,8 +93,31 @@ impl<C: ProducerContext> TopicHandle<C> {
         &self.producer
     }
 
-    /// Copies a message into the producer's queue. `opaque` comes back with its delivery report.
-    pub(super) fn produce(&self, message: &Message, opaque: usize) -> Result<(), RDKafkaErrorCode> {
+    /// The partition that the partitioner `murmur2` gives this key, among at least one.
+    pub(super) fn partition_of(&self, key: &[u8], partitions: u32) -> u32 {
+        // SAFETY: the topic is alive, the key is read during the call only, and this partitioner ignores both opaques.
+        let partition = unsafe {
+            c::rd_kafka_msg_partitioner_murmur2(
+                self.topic.as_ptr(),
+                key.as_ptr().cast(),
+                key.len(),
+                partitions.max(1).cast_signed(),
+                ptr::null_mut(),
+                ptr::null_mut(),
+            )
+        };
+        partition.cast_unsigned()
+    }
+
+    /// Copies a message into the producer's queue. Without a `partition`, the partitioner chooses. `opaque` comes back with
+    /// the delivery report.
+    pub(super) fn produce(
+        &self,
+        message: &Message,
+        partition: Option<u32>,
+        opaque: usize,
+    ) -> Result<(), RDKafkaErrorCode> {
+        let partition = partition.map_or(ANY_PARTITION, u32::cast_signed);
         let opaque = opaque as *mut c_void;
         let key = (!message.key.is_empty()).then_some(&message.key);
         let key_pointer = key.map_or(ptr::null_mut(), |key| key.as_ptr().cast_mut().cast::<c_void>());
@@ -104,7 +128,7 @@ impl<C: ProducerContext> TopicHandle<C> {
             let result = unsafe {
                 c::rd_kafka_produce(
                     self.topic.as_ptr(),
-                    ANY_PARTITION,
+                    partition,
                     c::RD_KAFKA_MSG_F_COPY,
                     payload,
                     message.payload.len(),
@@ -123,6 +147,8 @@ impl<C: ProducerContext> TopicHandle<C> {
                 self.producer.client().native_ptr(),
                 v::RD_KAFKA_VTYPE_RKT,
                 self.topic.as_ptr(),
+                v::RD_KAFKA_VTYPE_PARTITION,
+                partition,
                 v::RD_KAFKA_VTYPE_MSGFLAGS,
                 c::RD_KAFKA_MSG_F_COPY,
                 v::RD_KAFKA_VTYPE_VALUE,

@@ -1,4 +1,4 @@
-//! The [`Options`] of the Kafka backend: who acknowledges a message, and the type of its groups.
+//! The [`Options`] of the Kafka backend: who acknowledges a message, the connections of a publisher, and the type of its groups.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,9 @@ use super::native::ShareConsumer;
 use super::{BACKEND, KafkaConfig, invalid};
 use crate::{ClientKind, Limit, Options, QueueError};
 
-pub(super) const KEYS: &[&str] = &["acks", "group_settings", "group_type"];
+pub(super) const KEYS: &[&str] = &["acks", "connections", "group_settings", "group_type"];
+
+const CONNECTIONS_MAX: u32 = 64;
 
 const START: &str = "share.auto.offset.reset";
 const DELIVERIES: &str = "share.delivery.count.limit";
@@ -83,6 +85,22 @@ impl ShareGroups {
             .map_err(|reason| invalid("properties", &reason))?;
         Ok(Some(Self { settings, lock: Duration::from_millis(lock_ms.into()), deliveries }))
     }
+}
+
+/// The connections of each publisher, if the options choose them.
+pub(super) fn connections(config: &KafkaConfig, options: &Options) -> Result<Option<u32>, QueueError> {
+    let reason = match options.get::<u32>(BACKEND, "connections") {
+        Ok(wanted @ (None | Some(1))) => return Ok(wanted),
+        Ok(Some(2..=CONNECTIONS_MAX)) if config.client == ClientKind::Stock => {
+            "the stock client has one; want `client = \"tuned\"`".to_owned()
+        }
+        Ok(Some(2..=CONNECTIONS_MAX)) if config.transactions.is_some() => {
+            "a transaction takes one connection; want no `transactions`".to_owned()
+        }
+        Ok(wanted @ Some(2..=CONNECTIONS_MAX)) => return Ok(wanted),
+        _ => format!("must be a whole number from 1 to {CONNECTIONS_MAX}"),
+    };
+    Err(invalid("connections", &reason))
 }
 
 /// The configuration with the option `acks` among its properties.

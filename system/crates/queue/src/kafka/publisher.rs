@@ -19,6 +19,7 @@ use super::counters::Counters;
 use super::in_flight_limit::{Closed, InFlightLimit};
 use super::native::{self, TopicHandle};
 use super::reports::Reports;
+use super::spread::Spread;
 use super::stats::ClientStatus;
 use super::transaction::Transaction;
 use super::{BACKEND, KafkaConfig, blocking, failed};
@@ -31,9 +32,13 @@ const _: () = assert!(size_of::<usize>() >= size_of::<u64>(), "kafka needs a 64-
 /// How long closing waits for the reports of messages it purged.
 const PURGE: Duration = Duration::from_secs(2);
 
-/// One native producer and its state.
+/// The native producers of one publisher, and their state.
 pub(super) struct Core {
-    topic: TopicHandle<Reports>,
+    /// One for each connection of the `spread`.
+    topics: Vec<TopicHandle<Reports>>,
+    spread: Spread,
+    opened: Instant,
+    /// Those of the first producer. All share their window, sink and counters.
     reports: Arc<Reports>,
     max_payload_bytes: usize,
     drain: Duration,
@@ -42,58 +47,82 @@ pub(super) struct Core {
 /// The producers of one queue, so that closing it can wait for them.
 pub(super) type Registry = Mutex<Vec<Arc<Core>>>;
 
+/// Creates a native producer and blocks until it can send without delay.
+fn connect(
+    config: &KafkaConfig,
+    number: usize,
+    context: Reports,
+) -> Result<TopicHandle<Reports>, QueueError> {
+    let started = Instant::now();
+    let limit = config.connect_timeout();
+    let status = Arc::clone(&context.status);
+    let transaction = context.transaction.clone();
+    let unreachable = || QueueError::Unreachable {
+        backend: BACKEND,
+        address: config.brokers.clone(),
+        waited: started.elapsed(),
+        reason: status.recent_errors(),
+    };
+    let producer: ThreadedProducer<Reports> =
+        config.producer(number).create_with_context(context).map_err(|error| failed(error.to_string()))?;
+    if let Some(transaction) = &transaction {
+        transaction
+            .init(&producer, limit)
+            .map_err(|reason| failed(format!("{reason}; {}", status.recent_errors())))?;
+    }
+    // Without this the first message would wait for the partitions' leaders.
+    if let Err(error) = producer.client().fetch_metadata(Some(&config.topic), limit) {
+        tracing::debug!(%error, "no metadata for a new producer");
+        return Err(unreachable());
+    }
+    // An idempotent producer would also wait for its id, which takes half a second.
+    while !config.is_leader_only() && !status.producer_ready() {
+        if started.elapsed() >= limit {
+            return Err(unreachable());
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    TopicHandle::new(producer, &config.topic).map_err(failed)
+}
+
 impl Core {
-    /// Creates the producer and blocks until it can send without delay.
+    /// Creates the producers and blocks until they can send without delay.
     pub(super) fn open(
         config: &KafkaConfig,
+        spread: Spread,
         number: usize,
         sink: &Arc<dyn Completions>,
         counters: &Arc<Counters>,
     ) -> Result<Arc<Self>, QueueError> {
-        let started = Instant::now();
-        let limit = config.connect_timeout();
-        let status = Arc::new(ClientStatus::new(Arc::clone(counters)));
         let window = Arc::new(InFlightLimit::new(config.max_in_flight));
         let transaction = config.transactions.clone().map(|settings| Arc::new(Transaction::new(settings)));
-        let unreachable = |status: &ClientStatus| QueueError::Unreachable {
-            backend: BACKEND,
-            address: config.brokers.clone(),
-            waited: started.elapsed(),
-            reason: status.recent_errors(),
+        let of_each = spread.config_of_each(config);
+        let connect_one = || {
+            let context = Reports {
+                status: Arc::new(ClientStatus::new(Arc::clone(counters))),
+                window: Arc::clone(&window),
+                sink: Arc::clone(sink),
+                counters: Arc::clone(counters),
+                transaction: transaction.clone(),
+            };
+            connect(&of_each, number, context)
         };
-        let context = Reports {
-            status: Arc::clone(&status),
-            window: Arc::clone(&window),
-            sink: Arc::clone(sink),
-            counters: Arc::clone(counters),
-            transaction: transaction.clone(),
-        };
-        let producer: ThreadedProducer<Reports> = config
-            .producer(number)
-            .create_with_context(context)
-            .map_err(|error| failed(error.to_string()))?;
-        if let Some(transaction) = &transaction {
-            transaction
-                .init(&producer, limit)
-                .map_err(|reason| failed(format!("{reason}; {}", status.recent_errors())))?;
-        }
-        // Without this the first message would wait for the partitions' leaders.
-        if let Err(error) = producer.client().fetch_metadata(Some(&config.topic), limit) {
-            tracing::debug!(%error, "no metadata for a new producer");
-            return Err(unreachable(&status));
-        }
-        // An idempotent producer would also wait for its id, which takes half a second.
-        while !config.is_leader_only() && !status.producer_ready() {
-            if started.elapsed() >= limit {
-                return Err(unreachable(&status));
+        // Each takes several round trips, so all connect at once.
+        let topics = std::thread::scope(|scope| {
+            let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, connect_one);
+            let others: Vec<_> = (1..spread.connections).map(spawn).collect();
+            let mut topics = vec![connect_one()?];
+            for other in others {
+                let thread = other.map_err(|error| failed(format!("no thread to connect: {error}")))?;
+                topics.push(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
             }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        let reports = Arc::clone(producer.client().context());
-        let topic = TopicHandle::new(producer, &config.topic).map_err(failed)?;
+            Ok::<_, QueueError>(topics)
+        })?;
         let core = Arc::new(Self {
-            topic,
-            reports,
+            reports: Arc::clone(topics[0].producer().client().context()),
+            topics,
+            spread,
+            opened: Instant::now(),
             max_payload_bytes: config.longest_payload(),
             drain: Duration::from_millis(config.delivery_timeout_ms.into()) + PURGE,
         });
@@ -103,8 +132,27 @@ impl Core {
         Ok(core)
     }
 
+    /// The first producer. With transactions it is the only one.
     pub(super) fn producer(&self) -> &ThreadedProducer<Reports> {
-        self.topic.producer()
+        self.topics[0].producer()
+    }
+
+    /// The connection that takes a message, and its partition unless the partitioner chooses that.
+    ///
+    /// The connection follows from the key alone. So a key keeps its order also with another partitioner, or after the topic
+    /// has gained partitions.
+    fn route(&self, message: &Message) -> (&TopicHandle<Reports>, Option<u32>) {
+        match &self.topics[..] {
+            [only] => (only, None),
+            all if message.key.is_empty() => {
+                let partition = self.spread.sticky_partition(self.opened.elapsed());
+                (&all[self.spread.connection_of(partition)], Some(partition))
+            }
+            all => {
+                let partition = all[0].partition_of(&message.key, self.spread.partitions);
+                (&all[self.spread.connection_of(partition)], None)
+            }
+        }
     }
 
     pub(super) fn reports(&self) -> &Arc<Reports> {
@@ -127,7 +175,9 @@ impl Core {
     pub(super) fn finish(&self, until: Instant) -> usize {
         let left = self.window().wait_idle(until);
         if left > 0 {
-            self.producer().purge(PurgeConfig::default().queue().inflight());
+            for topic in &self.topics {
+                topic.producer().purge(PurgeConfig::default().queue().inflight());
+            }
             if let Some(transaction) = &self.reports.transaction {
                 transaction.give_up();
             }
@@ -166,12 +216,13 @@ impl Core {
         // `usize` is 64 bits wide, see above.
         #[expect(clippy::cast_possible_truncation, reason = "checked at compile time above")]
         let opaque = token.0 as usize;
+        let (topic, partition) = self.route(message);
         let result = match &self.reports.transaction {
-            Some(transaction) => match transaction.within(|| self.topic.produce(message, opaque)) {
+            Some(transaction) => match transaction.within(|| topic.produce(message, partition, opaque)) {
                 Some(result) => result,
                 None => return Ok(false),
             },
-            None => self.topic.produce(message, opaque),
+            None => topic.produce(message, partition, opaque),
         };
         match result {
             Ok(()) => Ok(true),
@@ -188,7 +239,7 @@ impl Core {
                 Ok(true)
             }
             Err(code) => {
-                let reason = match self.producer().client().fatal_error() {
+                let reason = match topic.producer().client().fatal_error() {
                     Some((_, text)) => text,
                     None => code.to_string(),
                 };
@@ -320,6 +371,7 @@ mod tests {
     use std::task::Poll;
 
     use rdkafka::consumer::{BaseConsumer, Consumer};
+    use rdkafka::{Message as _, Offset, TopicPartitionList};
 
     use super::*;
     use crate::kafka::mock::{self, Broker, PATIENCE};
@@ -352,6 +404,37 @@ mod tests {
         for _ in 0..4 {
             let (_, outcome) = outcomes.recv_timeout(PATIENCE).unwrap();
             assert_eq!(outcome, Outcome::Acknowledged);
+        }
+    }
+
+    #[tokio::test]
+    async fn each_partition_gets_its_messages_in_order_through_one_connection() {
+        const MESSAGES: u64 = 600;
+        let broker = Broker::start(12);
+        let config = KafkaConfig { partitions: 12, ..broker.config() };
+        let (core, outcomes) = mock::core_with(&config, Spread::choose(&config, None, || true));
+        let publisher = KafkaPublisher::new(Arc::clone(&core), Arc::default());
+        let message = |number: u64| Message::new(number.to_string()).with_key(format!("key-{}", number % 50));
+        for number in 0..MESSAGES {
+            let _ = publisher.publish(message(number), Token(number)).await.unwrap();
+        }
+        for _ in 0..MESSAGES {
+            assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap().1, Outcome::Acknowledged);
+        }
+
+        let reader: BaseConsumer = config.observer().set("group.id", "g").create().unwrap();
+        let mut partitions = TopicPartitionList::new();
+        for partition in 0..12 {
+            partitions.add_partition_offset(mock::TOPIC, partition, Offset::Beginning).unwrap();
+        }
+        reader.assign(&partitions).unwrap();
+        let mut last = [None; 12];
+        for _ in 0..MESSAGES {
+            let record = reader.poll(PATIENCE).unwrap().unwrap();
+            let number: u64 = record.payload_view::<str>().unwrap().unwrap().parse().unwrap();
+            let partition = usize::try_from(record.partition()).unwrap();
+            assert!(last[partition].replace(number) < Some(number));
+            assert!(std::ptr::eq(core.route(&message(number)).0, &raw const core.topics[partition % 2]));
         }
     }
 

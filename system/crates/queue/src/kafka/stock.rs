@@ -19,8 +19,8 @@ use crate::client::{Client as _, ClientKind, QueueSpec};
 use crate::driver::{Driver, DriverResult, Received};
 use crate::message::{Message, MessageId};
 use crate::{
-    Abilities, Depth, DepthError, Options, Outcome, Promise, Queue as _, QueueError, RejectReason,
-    SubscribeOptions, UnknownReason,
+    Abilities, Bound, Depth, DepthError, Holder, Options, Outcome, Promise, Queue as _, QueueError,
+    RejectReason, SubscribeOptions, UnknownReason,
 };
 
 const ID_HEADER: &str = "message_id";
@@ -79,6 +79,13 @@ impl Driver for StockKafka {
     /// The default producer is not idempotent, and the consumer cannot tell a redelivery: no order can be proven.
     fn promise(&self) -> Promise {
         Promise { ordered_per_key: false, ..self.0.promise() }
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        let config = self.0.config();
+        let mut bounds = super::bounds::of_group(config, self.0.0.spread.partitions);
+        bounds.push(Bound::messages(Holder::Publisher, config.max_in_flight, "max_in_flight"));
+        bounds
     }
 
     fn producer(&self) -> impl Future<Output = DriverResult<Self::Producer>> + Send {

@@ -17,12 +17,14 @@ use crate::client::{Client as _, ClientKind, QueueSpec};
 use crate::driver::{Driver, DriverResult, Received};
 use crate::message::Message;
 use crate::{
-    Abilities, Acknowledge, Depth, DepthError, Options, Outcome, Promise, Queue as _, QueueError,
-    RejectReason, SubscribeOptions, UnknownReason,
+    Abilities, Acknowledge, Bound, Depth, DepthError, Holder, Options, Outcome, Promise, Queue as _,
+    QueueError, RejectReason, SubscribeOptions, UnknownReason,
 };
 
 /// The library's default for the messages that a subscription buffers.
 const SUBSCRIPTION_CAPACITY: usize = 65_536;
+/// Its default for the publishes that wait for their acknowledgement.
+const ACKS_IN_FLIGHT: usize = 5_000;
 /// Its defaults for a pull request. A smaller prefetch lowers the batch.
 const BATCH: usize = 200;
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -82,6 +84,15 @@ impl Driver for StockNats {
 
     fn promise(&self) -> Promise {
         self.0.promise()
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        vec![
+            Bound::messages(Holder::Publisher, ACKS_IN_FLIGHT, "producers"),
+            Bound::Prefetch,
+            Bound::messages(Holder::Consumer, BATCH, "consumers"),
+            Bound::messages(Holder::Group, self.0.inner.config.max_ack_pending as usize, "max_ack_pending"),
+        ]
     }
 
     async fn producer(&self) -> DriverResult<Self::Producer> {

@@ -39,7 +39,7 @@ const SILENCE: Duration = Duration::from_millis(4_500);
 pub(super) const CHECK: Duration = Duration::from_millis(250);
 
 /// The bytes that one request may bring: an eighth of the server's default `max_pending`.
-const REQUEST_BYTES: usize = 8 * 1024 * 1024;
+pub(super) const REQUEST_BYTES: usize = 8 * 1024 * 1024;
 /// The allowance for the subjects of a message, which count towards a request's bytes.
 const SUBJECT_BYTES: usize = 8 * 1024;
 /// The descriptions of the statuses that end a request with a limit in bytes. They share their code with failures.

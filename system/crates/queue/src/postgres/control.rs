@@ -59,6 +59,11 @@ impl Control {
         self.0.lock().await.as_ref().map_or((false, false), |it| (it.is_pooled(), it.is_encrypted))
     }
 
+    /// Whether the last query went through a pooler. False while a query runs.
+    pub(super) fn was_pooled(&self) -> bool {
+        self.0.try_lock().is_ok_and(|last| last.as_ref().is_some_and(|connection| connection.is_pooled()))
+    }
+
     /// The server's values of these settings.
     pub(super) async fn settings(
         &self,

@@ -58,8 +58,7 @@ impl Sender {
     ) -> Result<(), ConnectionError> {
         let (most, limit) = (self.config.batch_messages, self.config.answer_timeout());
         within(limit, connection.prepare(INSERT, &self.insert)).await?;
-        // A pooler may hand the session on after the first answer, in the middle of a second statement.
-        let depth = if connection.is_pooled() { 1 } else { 2 };
+        let depth = statements_in_flight(connection.is_pooled());
         let mut taken = Vec::new();
         // One timer for all statements: setting a new one wakes the runtime with a system call.
         let mut timer = pin!(sleep(limit));
@@ -97,6 +96,11 @@ impl Sender {
             }
         }
     }
+}
+
+/// A pooler may hand the session on after the first answer, in the middle of a second statement.
+pub(super) fn statements_in_flight(is_pooled: bool) -> usize {
+    if is_pooled { 1 } else { 2 }
 }
 
 /// The outcome of a statement whose answer never came.

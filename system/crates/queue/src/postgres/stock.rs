@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_postgres::error::Severity;
@@ -34,6 +35,17 @@ impl From<tokio_postgres::Error> for ConnectionError {
 struct Session {
     client: Client,
     statements: Vec<Statement>,
+}
+
+impl Session {
+    async fn prepare(client: Client, settings: &str, statements: &[&str]) -> Result<Self, ConnectionError> {
+        client.batch_execute(settings).await?;
+        let mut prepared = Vec::new();
+        for statement in statements {
+            prepared.push(client.prepare(statement).await?);
+        }
+        Ok(Self { client, statements: prepared })
+    }
 }
 
 #[derive(Default)]
@@ -68,11 +80,16 @@ impl Pool {
             login.options(options);
         }
         let settings = sql::set(&[&config.session_settings(), settings].concat());
-        let mut pool = Self::default();
-        for _ in 0..size {
+        // One after the other, the connections to a distant server would not be ready within the connect timeout.
+        let connect = || async {
             let stream = connection::open_socket(&route, host, encryption).await?.0.stream;
             // The stream is encrypted already, if it is to be.
-            let (client, mut connection) = login.connect_raw(stream, NoTls).await?;
+            login.connect_raw(stream, NoTls).await.map_err(ConnectionError::from)
+        };
+        let mut pool = Self::default();
+        let mut preparing = Vec::new();
+        let connecting: Vec<_> = std::iter::repeat_with(connect).take(size).collect();
+        for (client, mut connection) in try_join_all(connecting).await? {
             let notified = Arc::clone(&pool.notified);
             pool.connections.spawn(async move {
                 loop {
@@ -84,13 +101,9 @@ impl Pool {
                     }
                 }
             });
-            client.batch_execute(&settings).await?;
-            let mut prepared = Vec::new();
-            for statement in statements {
-                prepared.push(client.prepare(statement).await?);
-            }
-            pool.sessions.push(Session { client, statements: prepared });
+            preparing.push(Session::prepare(client, &settings, statements));
         }
+        pool.sessions = try_join_all(preparing).await?;
         Ok(pool)
     }
 }

@@ -25,7 +25,7 @@ use crate::{SubscribeError, Subscriber};
 pub(super) const BLOCK: Duration = Duration::from_secs(2);
 const BLOCK_MS: &str = "2000";
 /// The maximum number of messages in one request. They are all parsed at once.
-const BATCH: usize = 1_000;
+pub(super) const BATCH: usize = 1_000;
 
 /// Receives from a group. Owned by one task.
 #[derive(Debug)]

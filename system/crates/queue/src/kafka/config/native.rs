@@ -200,7 +200,7 @@ impl KafkaConfig {
     /// An idempotent producer keeps one batch per partition in flight, because librdkafka counts messages where it
     /// means to count requests (its pull request 4989). While more batches are due, its thread spins on a core that the
     /// broker may need. With one request held back the thread sleeps: half the CPU at the same rate.
-    fn requests_in_flight(&self) -> u32 {
+    pub(in crate::kafka) fn requests_in_flight(&self) -> u32 {
         if self.is_leader_only() { 5 } else { self.partitions.saturating_sub(1).clamp(2, 5) }
     }
 

@@ -30,6 +30,9 @@ pub(super) const OF_SHARE_CONSUMER: [(&str, &str); 1] = [("fetch_wait_ms", "fetc
 const STOCK_REQUEST_TIMEOUT_MS: u32 = 30_000;
 
 impl KafkaConfig {
+    /// The default of librdkafka and of Kafka's Java consumer.
+    pub(in crate::kafka) const STOCK_SESSION_TIMEOUT_MS: u32 = 45_000;
+
     pub(in crate::kafka) fn tuning_names() -> impl Iterator<Item = &'static str> {
         OF_PRODUCER.into_iter().chain(OF_CONSUMER).map(|(name, _)| name)
     }
@@ -46,7 +49,7 @@ impl KafkaConfig {
             max_in_flight_bytes: 1 << 30,
             request_timeout_ms: STOCK_REQUEST_TIMEOUT_MS,
             commit_interval_ms: 5_000,
-            session_timeout_ms: 45_000,
+            session_timeout_ms: Self::STOCK_SESSION_TIMEOUT_MS,
             ..self
         }
     }
