@@ -250,7 +250,7 @@ impl<'r> Question<'r> {
     }
 
     /// What helps against a limit of the harness. One subject may need more threads, and another a larger window.
-    fn remedy(&self, warning: &Warning) -> Option<&'static str> {
+    fn remedy(&self, warning: &Warning) -> Option<String> {
         let subject = self
             .run
             .subject(warning.subject.as_deref()?)

@@ -16,6 +16,7 @@ mod assignment;
 mod barrier;
 mod blocks;
 mod bottleneck;
+mod bounds;
 mod clocks;
 mod compat;
 mod consumer;

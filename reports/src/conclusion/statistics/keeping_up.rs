@@ -38,11 +38,11 @@ pub(crate) fn keeping_up(run: &Run, subject: &Subject, phase: &str) -> Option<Ke
     })
 }
 
-/// A backlog says nothing about a subject if the harness sent late, or took the CPU from the server.
+/// A backlog says nothing about a subject if the harness sent late, reached a bound of its own, or took the CPU from the server.
 fn without_our_share(found: KeepingUp, phase: &Phase) -> KeepingUp {
     let is_ours = match found.shortfall {
         Some(Shortfall::Producers) => phase.load_verdict == LoadVerdict::GeneratorLimited,
-        Some(Shortfall::Consumers) => was_starved(phase),
+        Some(Shortfall::Consumers) => held_consumers_back(phase),
         Some(Shortfall::Failures) | None => false,
     };
     if is_ours {
@@ -52,8 +52,8 @@ fn without_our_share(found: KeepingUp, phase: &Phase) -> KeepingUp {
     }
 }
 
-fn was_starved(phase: &Phase) -> bool {
-    matches!(phase.bottleneck, Some(Bottleneck::Machine { .. }))
+fn held_consumers_back(phase: &Phase) -> bool {
+    matches!(phase.bottleneck, Some(Bottleneck::Machine { .. } | Bottleneck::Bound { .. }))
 }
 
 fn shortfall(run: &Run, subject: &Subject, phase: &str) -> Option<Shortfall> {
@@ -69,7 +69,7 @@ pub(crate) fn fell_behind(run: &Run, subject: &Subject, phase: &str) -> bool {
 pub(crate) fn consumers_fell_behind(run: &Run, subject: &Subject, phase: &str) -> bool {
     let Some(groups) = reading_groups(run, phase) else { return false };
     let in_closed_loops = subject.counted(phase).filter(|(trial, phase)| {
-        model::consumers_fell_behind_closed_loop(trial, phase, groups) && !was_starved(phase)
+        model::consumers_fell_behind_closed_loop(trial, phase, groups) && !held_consumers_back(phase)
     });
     in_closed_loops.count() * 2 > subject.counted(phase).count()
         || shortfall(run, subject, phase) == Some(Shortfall::Consumers)

@@ -11,27 +11,28 @@ use crate::{
 const MORE_CPU: &str = "give the load more cores, or other machines with `--on`";
 
 /// The bottleneck that most of the subject's trials had in this phase.
-fn usual(subject: &Subject, phase: &str) -> Option<Bottleneck> {
-    let all: Vec<_> = measured_as(subject, phase).filter_map(|(_, phase)| phase.bottleneck).collect();
+fn usual<'s>(subject: &'s Subject, phase: &'s str) -> Option<&'s Bottleneck> {
+    let all: Vec<_> =
+        measured_as(subject, phase).filter_map(|(_, phase)| phase.bottleneck.as_ref()).collect();
     all.iter().copied().max_by_key(|one| all.iter().filter(|other| other.remedy() == one.remedy()).count())
 }
 
 /// What the user can do, if the harness [was the limit](is_limited).
-pub(in crate::conclusion) fn what_to_raise(subject: &Subject, phase: &str) -> Option<&'static str> {
+pub(in crate::conclusion) fn what_to_raise(subject: &Subject, phase: &str) -> Option<String> {
     is_limited(subject, phase).then(|| match usual(subject, phase) {
         // A user's function cannot run on other machines.
         None | Some(Bottleneck::Machine { .. }) if subject.is_function() || subject.is_own_store() => {
-            "give the test more cores"
+            "give the test more cores".to_owned()
         }
-        bottleneck => bottleneck.map_or(MORE_CPU, Bottleneck::remedy),
+        bottleneck => bottleneck.map_or_else(|| MORE_CPU.to_owned(), Bottleneck::remedy),
     })
 }
 
 /// Cause and remedy, as sentences to append to a warning.
 pub(super) fn explain(subject: &Subject, phase: &str) -> String {
-    let cause = usual(subject, phase).map(|it| it.to_string());
-    let sentences = cause.as_deref().into_iter().chain(what_to_raise(subject, phase));
-    sentences.map(|sentence| [" ", &capitalized(sentence), "."].concat()).collect()
+    let cause = usual(subject, phase).map(Bottleneck::to_string);
+    let sentences = cause.into_iter().chain(what_to_raise(subject, phase));
+    sentences.map(|sentence| [" ", &capitalized(&sentence), "."].concat()).collect()
 }
 
 #[cfg(test)]

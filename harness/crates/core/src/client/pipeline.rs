@@ -14,10 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use queuebench_queue::kafka::KafkaConfig;
 use queuebench_queue::{
-    Completions, DeliveryPromise, Depth, DepthError, Durability, Promise, Queue, QueueError, Statistics,
-    SubscribeOptions,
+    Bound, Completions, DeliveryPromise, Depth, DepthError, Durability, Holder, Promise, Queue, QueueError,
+    Statistics, SubscribeOptions,
 };
+use queuebench_testcontainers::Server;
 use tokio_util::sync::CancellationToken;
 
 use crate::description::pipeline::PipelineConfig;
@@ -121,6 +123,17 @@ impl Queue for Pipeline {
                 Durability::ProcessCrash
             },
         }
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        let mut bounds =
+            vec![Bound::messages(Holder::Publisher, self.config.connections as usize, "connections")];
+        if self.config.queue.server_kinds().contains(&Server::Kafka) {
+            // The processors have the default of the library.
+            let timeout_ms = KafkaConfig::default().session_timeout_ms;
+            bounds.push(Bound::SessionTimeout(Duration::from_millis(timeout_ms.into())));
+        }
+        bounds
     }
 
     async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<PipelinePublisher, QueueError> {

@@ -138,8 +138,9 @@ pub(crate) fn assemble(
         ..Trial::new(delivery)
     };
     for (index, mark) in collected.marks.iter().enumerate() {
-        super::bottleneck::judge_thread(&mut trial, index, mark.saturated_thread);
+        super::bottleneck::judge_thread(&mut trial, index, mark.saturated_thread.clone());
     }
+    super::bounds::judge_in_flight(&mut trial.phases);
     if let Some(order) = spec.load_end.order() {
         super::upgrade::add(&mut trial, &order.upgrades, &by_due_time.responses, &by_due_time.deliveries);
     }
@@ -271,12 +272,14 @@ impl Merged {
         }
     }
 
-    /// The harness limited the phase if it had no CPU left, or if it sent late although nothing blocked the producers
-    /// and the service time was below the lag.
+    /// The harness limited the phase if it had no CPU left. Or it sent late although nothing blocked the producers, and that
+    /// lag explains how long messages waited.
     fn load_verdict(&self, phase: &Phase, mark: &PhaseMark, spec: &TrialConfig) -> LoadVerdict {
+        let is_unread = phase.timeline.as_ref().is_some_and(|timeline| timeline.is_unread);
         let late = phase.offered_per_s.is_some()
             && self.blocked == 0
-            && is_late_by_itself(&self.lag, &self.service, clock::nanos(spec.profile.pacing_slack()));
+            && is_late_by_itself(&self.lag, &self.service, clock::nanos(spec.profile.pacing_slack()))
+            && (is_unread || explains_wait(&self.lag, &self.end_to_end));
         let cores = std::thread::available_parallelism()
             .map_or(1.0, |n| f64::from(u32::try_from(n.get()).unwrap_or(1)));
         let saturated = !spec.embedded && mark.own_cpu_s / mark.sending_s() > SATURATED * cores;
@@ -341,9 +344,27 @@ fn is_late_by_itself(lag: &Histogram<u64>, service: &Histogram<u64>, slack_ns: u
     lag_ns > LAG_LIMIT_NS + slack_ns && !service.is_empty() && service.value_at_quantile(0.99) < lag_ns
 }
 
+/// Whether late sends are at least half of what the slowest messages waited beyond the fastest.
+fn explains_wait(lag: &Histogram<u64>, end_to_end: &Histogram<u64>) -> bool {
+    let wait_ns = end_to_end.value_at_quantile(0.99).saturating_sub(end_to_end.min());
+    lag.value_at_quantile(0.99) * 2 >= wait_ns
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn milliseconds_of_lag_do_not_explain_seconds_of_backlog() {
+        let of_ms = |values: &[u64]| {
+            let mut histogram = new_histogram();
+            values.iter().for_each(|ms| histogram.record(ms * 1_000_000).unwrap());
+            histogram
+        };
+        assert!(!explains_wait(&of_ms(&[0, 4]), &of_ms(&[1, 3_000])));
+        assert!(explains_wait(&of_ms(&[0, 4]), &of_ms(&[100, 105])), "the work of a job is no wait");
+        assert!(explains_wait(&of_ms(&[0, 4]), &of_ms(&[])), "nothing consumes");
+    }
 
     #[test]
     fn the_harness_is_not_the_limit_of_a_subject_that_acknowledged_nothing() {

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::assemble::{self, Collected};
 use super::barrier::Barrier;
+use super::bounds::Clients;
 use super::drain::{self, Drain, QUEUE_POLL_INTERVAL};
 use super::driver::{Driven, Driver};
 use super::holdings::Holdings;
@@ -147,7 +148,7 @@ impl Coordinator<'_> {
         if let Some(holdings) = holdings {
             outcome.trial.holdings = holdings.count(topics);
         }
-        self.describe_clients(&mut outcome, jobs.as_deref(), &errors);
+        self.describe_clients(&mut outcome, jobs.as_deref(), &errors, events);
         outcome.trial.doubt = drained.doubt;
         outcome.trial.queue_gone = drained.gone;
         outcome.ledger.give_verdict(&mut outcome.trial, promise, groups);
@@ -211,12 +212,24 @@ impl Coordinator<'_> {
     }
 
     /// Adds what only the clients know: their limits, their jobs and their errors.
-    fn describe_clients(&self, outcome: &mut Measurement, jobs: Option<&Jobs>, errors: &ClientErrors) {
+    fn describe_clients(
+        &self,
+        outcome: &mut Measurement,
+        jobs: Option<&Jobs>,
+        errors: &ClientErrors,
+        events: &mut dyn FnMut(Event),
+    ) {
         let profile = &self.spec.profile;
         let queue = &*self.topics[0];
         let trial = &mut outcome.trial;
         if !self.spec.embedded {
+            let bounds = queue.bounds();
+            let clients = Clients::new(&bounds, profile, queue.abilities().linger);
             bottleneck::judge_windows(&mut trial.phases, queue.abilities().linger, profile);
+            clients.judge(trial);
+            if let Some(text) = clients.session_warning(trial) {
+                events(Event::Warning { text });
+            }
         }
         if let Some(limit) = super::delivery_limit::effect(queue, jobs, profile) {
             trial.delivery_limit = Some(limit);

@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use queuebench_queue::client::QueueSpec;
 use queuebench_queue::{
-    Abilities, AnyQueue, Assignment, ClientErrors, Composite, Depth, DepthError, Producer, Promise, Queue,
-    QueueConfig, QueueError, SingleQueue, Statistics, Storage, SubscribeOptions,
+    Abilities, AnyQueue, Assignment, Bound, ClientErrors, Composite, Depth, DepthError, Producer, Promise,
+    Queue, QueueConfig, QueueError, SingleQueue, Statistics, Storage, SubscribeOptions,
 };
 
 use super::TrialError;
@@ -43,6 +43,7 @@ pub(crate) trait Topic: Send + Sync {
     fn assignments(&self) -> Vec<Assignment>;
     fn assignments_at_server<'a>(&'a self, group: &'a str) -> LocalBoxFuture<'a, Vec<Assignment>>;
     fn abilities(&self) -> Abilities;
+    fn bounds(&self) -> Vec<Bound>;
     fn delay_messages(&self, delay: Duration) -> Result<(), QueueError>;
     fn set_concurrency(&self, workers: usize);
     fn dead_letter_address(&self) -> Option<&str>;
@@ -92,6 +93,10 @@ impl<Q: Queue> Topic for Erased<Q> {
 
     fn abilities(&self) -> Abilities {
         self.1
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        self.0.bounds()
     }
 
     fn statistics(&self) -> Statistics {

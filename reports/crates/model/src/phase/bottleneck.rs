@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum Bottleneck {
     /// `busy_share` is the part of the phase in which the thread ran.
@@ -24,6 +24,17 @@ pub enum Bottleneck {
     },
     /// Too few messages were in flight to make any of them wait at the server.
     Window,
+    /// Our clients may have only so many `messages` under way, and the round trip set their rate. `setting` raises that.
+    Bound {
+        setting: String,
+        messages: f64,
+        round_trip_ms: f64,
+    },
+    /// A producer has one partition in each request, and too few requests in flight for all.
+    Requests {
+        in_flight: u32,
+        partitions: u32,
+    },
     /// The machine was full, and the harness used `harness_share` of it.
     Machine {
         harness_share: f64,
@@ -31,15 +42,18 @@ pub enum Bottleneck {
 }
 
 impl Bottleneck {
-    pub fn remedy(self) -> &'static str {
-        match self {
+    pub fn remedy(&self) -> String {
+        let remedy = match self {
+            Self::Bound { setting, .. } => return format!("raise `{setting}`"),
+            Self::Requests { .. } => "raise `connections`, or use fewer partitions",
             Self::ProducerThread { .. } => "raise `producers`",
             Self::ConsumerThread { .. } => "raise `consumers`",
             Self::ClientThread { .. } => "raise `producers` and `consumers`",
             Self::Linger { .. } => "raise `in_flight` or lower `linger_ms`",
             Self::Window => "raise `in_flight`",
             Self::Machine { .. } => "give the load more cores, or other machines with `--on`",
-        }
+        };
+        remedy.to_owned()
     }
 }
 
@@ -58,6 +72,19 @@ impl fmt::Display for Bottleneck {
             Self::Machine { harness_share } => {
                 let percent = harness_share * 100.0;
                 return write!(f, "the machine was full, and the harness took {percent:.0} % of it");
+            }
+            Self::Bound { messages, round_trip_ms, .. } => {
+                let decimals = usize::from(*round_trip_ms < 10.0);
+                return write!(
+                    f,
+                    "our clients could have only {messages} under way in each round trip of {round_trip_ms:.decimals$} ms"
+                );
+            }
+            Self::Requests { in_flight, partitions } => {
+                return write!(
+                    f,
+                    "our client's {in_flight} requests in flight made {partitions} partitions take turns"
+                );
             }
             Self::Window => {
                 return f.write_str("the window of messages in flight was too small to load the server");

@@ -137,7 +137,7 @@ fn merge_phase(phase: &mut Phase, mut shard: Phase) {
     phase.unassigned = combine(phase.unassigned, shard.unassigned, |a, b| (a.0 + b.0, a.1 + b.1));
     phase.harness_cpu = combine(phase.harness_cpu, shard.harness_cpu, Add::add);
     phase.is_left_out |= shard.is_left_out;
-    replace(&mut phase.bottleneck, shard.bottleneck);
+    replace(&mut phase.bottleneck, shard.bottleneck.clone());
     replace(&mut phase.consumers, shard.consumers);
     replace(&mut phase.core_use, shard.core_use);
     replace(&mut phase.cost, shard.cost);
