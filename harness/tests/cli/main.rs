@@ -4,6 +4,7 @@ mod backends;
 mod cluster;
 mod consumers;
 mod curve;
+mod distance;
 mod dual_write;
 mod evidence;
 mod experiments;
