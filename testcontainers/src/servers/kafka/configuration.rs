@@ -67,7 +67,8 @@ fn config(layout: &Layout) -> String {
         ("min.insync.replicas", &in_sync),
         ("log.dirs", &escape(data_dir)),
         ("auto.create.topics.enable", "false"),
-        ("group.initial.rebalance.delay.ms", "0"),
+        // A trial's consumers start together. One that misses the first assignment costs two heartbeats of 3 s.
+        ("group.initial.rebalance.delay.ms", "100"),
         ("offsets.topic.replication.factor", &replicas),
         ("offsets.topic.num.partitions", "8"),
         ("transaction.state.log.replication.factor", &replicas),
