@@ -2,7 +2,8 @@
 //!
 //! The first climbs take the coarse rates of the ladder, and so find where each subject ends. Later ones add the fine rates
 //! around every subject's end, for all subjects, so that they meet there. A climb has only the rates that lack trials.
-//! At last each subject gets a check of its highest kept rate, and further ones at lower rates until one lasts.
+//! Beside a server, a queue in our own process is only a *yardstick*, and gets nothing but the coarse rates.
+//! At last every other subject gets a check of its highest kept rate, and further ones at lower rates until one lasts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -105,9 +106,14 @@ impl Climbs {
             return None;
         }
         let curve_of = |subject: &Subject| Curve::of(&subject.curve.steps);
-        let all: Vec<Curve> = record.subjects.iter().map(curve_of).collect();
-        let own = curve_of(record.subjects.iter().find(|subject| subject.name == request.name)?);
+        let rivals = record.subjects.iter().filter(|subject| !is_yardstick(subject, record));
+        let all: Vec<Curve> = rivals.map(curve_of).collect();
+        let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
+        let own = curve_of(subject);
         let mut rates_per_s = lacking(&own, &all, self.task.first_per_s);
+        if is_yardstick(subject, record) {
+            rates_per_s.retain(|per_s| serves_a_yardstick(&own, *per_s));
+        }
         if profile.shards == 1 && self.climbers[at].climbs >= SEARCHING_CLIMBS_MAX {
             rates_per_s.retain(|per_s| own.at(*per_s).is_some_and(|point| point.trials < TRIALS_MIN));
         }
@@ -127,10 +133,10 @@ impl Climbs {
     fn check(&mut self, benchmarks: &[Benchmark], record: &Run, at: usize) -> Option<Step> {
         let Benchmark { request, profile, .. } = &benchmarks[at];
         let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
-        // Beside a server, a queue in our own process is only a yardstick.
-        let is_yardstick = subject.is_embedded() && !record.subjects.iter().all(Subject::is_embedded);
-        let per_s =
-            rate_to_check(&subject.curve).filter(|_| !self.climbers[at].has_ended && !is_yardstick)?;
+        if self.climbers[at].has_ended || is_yardstick(subject, record) {
+            return None;
+        }
+        let per_s = rate_to_check(&subject.curve)?;
         Some(self.order(at, self.task.check(profile, per_s), true))
     }
 
@@ -316,6 +322,15 @@ impl Schedule for Climbs {
     }
 }
 
+fn is_yardstick(subject: &Subject, record: &Run) -> bool {
+    subject.is_embedded() && !record.subjects.iter().all(Subject::is_embedded)
+}
+
+/// Nobody is ranked against a yardstick, so it needs no fine rates, and no trials in place of disturbed ones.
+fn serves_a_yardstick(own: &Curve, per_s: f64) -> bool {
+    coarse_up_to(per_s) == per_s && own.at(per_s).is_none_or(|point| point.trials < TRIALS_MIN)
+}
+
 /// The rate of a subject's next check.
 fn rate_to_check(record: &CurveRecord) -> Option<f64> {
     let Some(last) = record.checks.last() else {
@@ -353,7 +368,7 @@ fn dead_at(trial: &Trial, steps: &[RateStep], subject: &Subject) -> Option<f64> 
     (is_dead && was_kept).then_some(per_s)
 }
 
-/// The rates at which `own` lacks trials, rising. `all` are the curves of all subjects so far.
+/// The rates at which `own` lacks trials, rising. `all` are the curves so far of the subjects that are ranked.
 fn lacking(own: &Curve, all: &[Curve], first_per_s: f64) -> Vec<f64> {
     let rate = |point: Option<&CurvePoint>| point.map(|point| point.offered_per_s);
     let mut lowest = first_per_s;
