@@ -194,12 +194,17 @@ impl Bench {
 
     fn line(&self, figures: Option<MainFigures>) -> String {
         let name = &self.name;
-        match figures.and_then(|figures| figures.latencies_us[1].zip(figures.throughput_per_s)) {
-            Some((p95_us, per_s)) => {
-                format!("{name:<23} p95: {:>8.3} ms   throughput: {per_s:>9.0}/s", p95_us / 1e3)
-            }
-            None => format!("{name:<23} not measured"),
-        }
+        let Some(MainFigures {
+            latencies_us: [_, Some(p95_us), _],
+            throughput_per_s: Some(per_s),
+            is_throughput_a_lower_bound,
+            ..
+        }) = figures
+        else {
+            return format!("{name:<23} not measured");
+        };
+        let bound = if is_throughput_a_lower_bound { "   at least: the harness was the limit" } else { "" };
+        format!("{name:<23} p95: {:>8.3} ms   throughput: {per_s:>9.0}/s{bound}", p95_us / 1e3)
     }
 
     /// The p95, give or take half of its interval.
@@ -230,5 +235,30 @@ impl Bench {
             .and_then(|()| std::fs::copy(measured.join(RECORD_FILE), folder.join(RECORD_FILE)))
             .map(drop)
             .with_context(|| format!("cannot write {}", folder.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_that_the_harness_set_is_marked_after_the_figures() {
+        let bench = Bench {
+            name: "load/queues/kafka".to_owned(),
+            subject: "kafka".to_owned(),
+            point: None,
+            baseline: None,
+        };
+        let line = |is_throughput_a_lower_bound| {
+            bench.line(Some(MainFigures {
+                latencies_us: [Some(2_416.0); 3],
+                p95_ci95_us: None,
+                throughput_per_s: Some(217_722.0),
+                is_throughput_a_lower_bound,
+            }))
+        };
+        assert_eq!(line(false), "load/queues/kafka       p95:    2.416 ms   throughput:    217722/s");
+        assert_eq!(line(true), line(false) + "   at least: the harness was the limit");
     }
 }

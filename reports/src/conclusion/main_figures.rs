@@ -5,7 +5,7 @@ use queuebench_model::{Metric, Subject};
 use crate::{
     conclusion::{
         Objective,
-        statistics::{latency_phase, throughput_phase},
+        statistics::{is_limited, latency_phase, throughput_phase},
     },
     run::{Counted, Run},
 };
@@ -18,6 +18,8 @@ pub struct MainFigures {
     /// The interval of the p95; `None` with too few trials.
     pub p95_ci95_us: Option<[f64; 2]>,
     pub throughput_per_s: Option<f64>,
+    /// Whether the harness set that rate, so that the subject may carry more.
+    pub is_throughput_a_lower_bound: bool,
 }
 
 impl MainFigures {
@@ -47,6 +49,9 @@ impl MainFigures {
             latencies_us: latencies.map(|metric| median(of_latency, metric)),
             p95_ci95_us: figure(of_latency, Metric::EndToEndP95).and_then(|figure| figure.ci95),
             throughput_per_s: median(of_throughput, Metric::Received),
+            is_throughput_a_lower_bound: run
+                .subject(subject)
+                .is_some_and(|found| is_limited(found, of_throughput)),
         }
     }
 }
