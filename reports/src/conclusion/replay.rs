@@ -51,7 +51,7 @@ pub(crate) struct Carried<'r> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LoadOutcome {
     KeptUp,
-    /// Of the phases in which it did, this one has the largest backlog.
+    /// The first phase in which it did.
     FellBehind {
         phase: String,
     },
@@ -90,21 +90,15 @@ impl Concluded {
         let has_kept_all =
             judged.len() == phases.len() && judged.iter().all(|(_, found)| found.kept_up == KeptUp::Yes);
         // An unmeasured phase after the warm-up is part of the load too, and its backlog carries over.
-        let after_warm_up = self.run.profile.phases.iter().skip_while(|phase| !phase.is_measured);
+        let planned = &self.run.profile.phases;
+        let after_warm_up = planned.iter().skip_while(|phase| !phase.is_measured);
         for phase in after_warm_up.filter(|phase| !phase.is_measured) {
             if let Some(found) = subject.keeping_up(&phase.name).filter(KeepingUp::fell_behind) {
-                judged.insert(0, (&phase.name, found));
+                judged.push((&phase.name, found));
             }
         }
-        let largest = |is_meant: fn(&KeepingUp) -> bool| {
-            // On a tie, this takes the first.
-            judged
-                .iter()
-                .rev()
-                .filter(|(_, found)| is_meant(found))
-                .max_by_key(|(_, found)| found.largest_backlog)
-        };
-        let behind = largest(KeepingUp::fell_behind);
+        judged.sort_by_key(|(name, _)| planned.iter().position(|phase| phase.name == **name));
+        let behind = judged.iter().find(|(_, found)| found.fell_behind());
         let is_in_doubt = subject.measured().cut_short().is_some()
             || !self.about(subject).is_sound()
             || self.finding(subject, FindingKind::NotRecovered).is_some();
@@ -117,7 +111,9 @@ impl Concluded {
         } else {
             LoadOutcome::NotDecided
         };
-        let peak = largest(|found| found.fell_behind() || found.catch_up_s != Some(0.0));
+        let waited = judged.iter().filter(|(_, found)| found.fell_behind() || found.catch_up_s != Some(0.0));
+        // On a tie, this takes the first.
+        let peak = waited.rev().max_by_key(|(_, found)| found.largest_backlog);
         let backlog =
             peak.map(|(_, found)| Backlog { messages: found.largest_backlog, catch_up_s: found.catch_up_s });
         let largest_in = peak

@@ -77,6 +77,9 @@ pub(super) fn all(run: &Concluded, histograms: &Histograms, palette: &Palette) -
     if run.curves().is_some() {
         let replaced = [sections.comparison(), sections.by_rate()];
         files_only.extend(replaced.into_iter().flatten().flat_map(|section| section.charts));
+    } else if run.replay.is_some() {
+        // A phase's p95 depends on the backlog that it inherits, so it is no point of a curve.
+        files_only.extend(sections.by_rate().into_iter().flat_map(|section| section.charts));
     } else if run.capacity.is_none() {
         drawn.extend(sections.by_rate());
     }

@@ -370,6 +370,19 @@ pub struct ReplayLine {
     pub name: String,
     pub rate_per_s: Line,
     pub latency_us: Line,
+    /// Only for a subject that fell behind.
+    pub backlog: Option<Backlog>,
+}
+
+/// Where a subject delivered less than was offered.
+#[derive(Debug)]
+pub struct Backlog {
+    /// The corners of each area between the two rates, in the units of the axes.
+    pub areas: Vec<Vec<(f64, f64)>>,
+    /// When the backlog was largest, and the rate that was delivered then.
+    pub peak: (f64, f64),
+    /// Like `3,600 behind`.
+    pub label: String,
 }
 
 /// Latency against the offered rate.

@@ -3,12 +3,12 @@
 use queuebench_model::{Moment, Phase};
 use queuebench_outputs::{
     axis::Axis,
-    chart::{Band, Chart, Ink, Line, Plot, ReplayLine, ReplayPlot, Width},
+    chart::{Backlog, Band, Chart, Ink, Line, Plot, ReplayLine, ReplayPlot, Width},
 };
 
 use super::Sections;
 use crate::{
-    conclusion::{Subject, TrialSeries},
+    conclusion::{LoadOutcome, Subject, TrialSeries},
     run::Counted,
     text::{bounds, capitalized, count, millis, or_dash, rate},
     views::chart::{Section, section},
@@ -28,9 +28,9 @@ impl Sections<'_> {
         shown.retain(|(_, trial)| !trial.moments.is_empty());
         let (_, longest) = shown.iter().max_by(|a, b| end_s(a.1).total_cmp(&end_s(b.1)))?;
         let offered = self.offered(longest);
-        let lines: Vec<ReplayLine> =
-            shown.iter().map(|(subject, trial)| self.replay_line(subject, trial)).collect();
         let highest_offered = bounds(offered.values()).1;
+        let lines: Vec<ReplayLine> =
+            shown.iter().map(|(subject, trial)| self.replay_line(subject, trial, highest_offered)).collect();
         let highest = bounds(lines.iter().flat_map(|line| line.rate_per_s.values())).1.max(highest_offered);
         let has_peak = replay.shown.len() > 1;
         let phase = |phase: &Phase| {
@@ -64,6 +64,9 @@ impl Sections<'_> {
         if shown.iter().any(|(subject, _)| subject.trials.len() > 1) {
             let choice = if plot.marks.is_empty() { "" } else { ", or one in which messages went wrong" };
             text.push(format!("Each subject's trial with the median p95{choice}."));
+        }
+        if plot.lines.iter().any(|line| line.backlog.is_some()) {
+            text.push("A shade is what was offered and not yet done.".to_owned());
         }
         if highest > RATE_AXIS * highest_offered {
             text.push("The highest rates are cut off.".to_owned());
@@ -120,7 +123,7 @@ impl Sections<'_> {
         Line::through(points.into_iter().map(Some), Ink::Neutral, 1.5, 1.0)
     }
 
-    fn replay_line(&self, subject: &Subject, trial: &TrialSeries) -> ReplayLine {
+    fn replay_line(&self, subject: &Subject, trial: &TrialSeries, highest_per_s: f64) -> ReplayLine {
         let line = |figure: fn(&Moment) -> Option<f64>| {
             let mut points = Vec::new();
             for unbroken in
@@ -131,12 +134,36 @@ impl Sections<'_> {
             }
             Line::through(points.into_iter(), self.ink(subject), 1.8, 0.9)
         };
+        let fell_behind = self.run.carried().iter().any(|carried| {
+            carried.subject.name == subject.name && matches!(carried.outcome, LoadOutcome::FellBehind { .. })
+        });
         ReplayLine {
             name: subject.name.clone(),
+            backlog: backlog(&trial.moments, highest_per_s).filter(|_| fell_behind),
             rate_per_s: line(|moment| Some(moment.delivered_per_s)),
             latency_us: line(|moment| moment.p95_us),
         }
     }
+}
+
+/// Random arrivals exceed the rate that was asked for, which is drawn. So no area rises above `highest_per_s`.
+fn backlog(moments: &[Moment], highest_per_s: f64) -> Option<Backlog> {
+    let peak = moments.iter().rev().max_by_key(|moment| moment.backlog).filter(|peak| peak.backlog > 0)?;
+    let is_short = |moment: &Moment| moment.delivered_per_s < moment.offered_per_s.min(highest_per_s);
+    let area = |stretch: &[Moment]| {
+        let above = stretch.iter().map(|moment| (middle_s(moment), moment.offered_per_s.min(highest_per_s)));
+        let below = stretch.iter().rev().map(|moment| (middle_s(moment), moment.delivered_per_s));
+        above.chain(below).collect()
+    };
+    Some(Backlog {
+        areas: moments
+            .split(|moment| !is_short(moment))
+            .filter(|stretch| stretch.len() > 1)
+            .map(area)
+            .collect(),
+        peak: (middle_s(peak), peak.delivered_per_s.min(highest_per_s)),
+        label: format!("{} behind", count(peak.backlog)),
+    })
 }
 
 fn middle_s(moment: &Moment) -> f64 {

@@ -16,8 +16,8 @@ use crate::{
 
 /// The height of a line of text.
 const ROW: f64 = 17.0;
-const RATE_HEIGHT: f64 = 96.0;
-const LATENCY_HEIGHT: f64 = 128.0;
+const RATE_HEIGHT: f64 = 124.0;
+const LATENCY_HEIGHT: f64 = 124.0;
 /// The room above a panel for its title.
 const TITLE_HEIGHT: f64 = 27.0;
 /// Between the upper panel and the title of the lower one.
@@ -25,6 +25,7 @@ const GAP: f64 = 10.0;
 const AXIS_HEIGHT: f64 = 24.0;
 /// A phase's name that is cut any shorter is unreadable.
 const NAME_WIDTH_MIN: f64 = 40.0;
+const BACKLOG_OPACITY: f64 = 0.13;
 
 pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> String {
     let end = |name: &str, line: &Line| {
@@ -56,11 +57,17 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> St
         rates.y_axis(&rates.y.ticks(3), tick);
         latencies.y_axis(&latencies.y.ticks(5), latency_tick);
         for line in &plot.lines {
+            for corners in line.backlog.iter().flat_map(|backlog| &backlog.areas) {
+                rates.area(corners.clone(), line.rate_per_s.ink, BACKLOG_OPACITY);
+            }
+        }
+        for line in &plot.lines {
             rates.line(&line.rate_per_s);
             latencies.line(&line.latency_us);
         }
         // It lies on top, because a subject that keeps up would cover it.
         rates.line(&plot.offered);
+        backlog_labels(&rates, plot);
         for (panel, title) in [(&rates, &plot.rate_title), (&latencies, &plot.latency_title)] {
             let title = shortened(title, size.width.into());
             panel.text((0.0, panel.top - 11.0), HPos::Left, Ink::Text, false, &title);
@@ -69,6 +76,25 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> St
         curves::labels(&latencies, &names, width);
         marks::draw(sheet, &plot.marks, size.width.into());
     })
+}
+
+/// Writes each backlog's size before the moment at which it was largest. One that finds no room is only in the table.
+fn backlog_labels(sheet: &Sheet<'_>, plot: &ReplayPlot) {
+    let mut taken: Vec<(f64, f64, f64)> = Vec::new();
+    for line in &plot.lines {
+        let Some(backlog) = &line.backlog else { continue };
+        let (at_s, per_s) = backlog.peak;
+        let width = bold_width(&backlog.label);
+        let right = (sheet.x_of(at_s) - 4.0).max(sheet.left + width + 4.0);
+        let left = right - width;
+        let baseline = (sheet.y_of(per_s) - 6.0).max(sheet.top + 12.0);
+        let covers =
+            |(from, to, y): &(f64, f64, f64)| *from < right && left < *to && (y - baseline).abs() < ROW;
+        if !taken.iter().any(covers) {
+            sheet.text((right, baseline), HPos::Right, line.rate_per_s.ink, true, &backlog.label);
+            taken.push((left, right, baseline));
+        }
+    }
 }
 
 /// Draws where each phase begins, and its name where that fits.

@@ -110,6 +110,11 @@ fn each_outcome_has_its_sentence() {
         (&SHOP[..], [strong, strong].as_slice(), "Both keep up with the whole load. Lowest p95 at 2,500/s"),
         (&SHOP, &[strong], "nats keeps up with the whole load. p95 at 2,500/s"),
         (&SHOP, &[weak, weak], "None keeps up with the whole load. nats falls"),
+        (
+            &SHOP[..2],
+            &[(400.0, 5.0)],
+            "nats does not keep up with the whole load. It falls behind in usual. Its backlog reaches 6,800 messages in sale",
+        ),
         (&SHOP[1..2], &[strong, strong], "Lowest p95 at 2,500/s"),
         (
             &SHOP[1..2],
@@ -120,6 +125,18 @@ fn each_outcome_has_its_sentence() {
         let headline = answer(&replayed(load, queues)).headline;
         assert!(headline.starts_with(wanted) && !headline.contains("hroughput"), "{headline}");
     }
+}
+
+#[test]
+fn the_timeline_marks_the_backlog_of_those_that_fell_behind() {
+    let page = html(&shop(), &Histograms::default()).unwrap();
+    assert!(page.contains("3,600 behind") && page.contains("600 behind"));
+    let calm = html(&replayed(&SHOP, &[(1e4, 5.0)]), &Histograms::default()).unwrap();
+    assert!(!calm.contains("0 behind"));
+    assert!(
+        !page.contains("p95 against throughput"),
+        "a phase's p95 depends on the backlog that it inherits"
+    );
 }
 
 #[test]
