@@ -12,7 +12,7 @@ use crate::{
         answer::slo_words,
         columns::{CapacityCell, Column, CurveCell, CurveColumn, behind_note, phase_heading},
         hold,
-        key_settings::{key_settings, many_changed_defaults},
+        key_settings::{further_settings, key_settings, many_changed_defaults},
         load::{brief_load, column_scale, is_leading, megabytes_per_s, rate_unit},
         summary_table::{State, delivery},
         title::description,
@@ -134,7 +134,7 @@ fn how(subject: &Subject) -> String {
 pub(super) fn answer(run: &Concluded, palette: &Palette) -> AnswerTable {
     let columns = Column::all(run, &|_| true);
     let row = |subject: &Subject| AnswerRow {
-        setup: Setup::of(run, subject, palette),
+        setup: Setup { settings: further_settings(run, subject), ..Setup::of(run, subject, palette) },
         cells: columns.iter().map(|column| cell(run, subject, column)).collect(),
         verdict: delivery(run, subject),
         promise: promise(run, subject),

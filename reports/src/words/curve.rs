@@ -1,7 +1,7 @@
 //! Words the curves: who has the lowest p95 in which range, where each subject falls behind, and what its hold showed.
 
 use indexmap::IndexMap;
-use queuebench_model::{StepLimit, Unit};
+use queuebench_model::{RateStep, StepLimit, Unit};
 
 use super::answer::Line;
 use crate::{
@@ -199,12 +199,28 @@ fn throughputs(subjects: &[&SubjectCurve]) -> Option<String> {
         let noun = if clauses.is_empty() { "a p95 of " } else { "" };
         let p95 = Scale::alone(Unit::Microseconds, check.p95_us);
         clauses.push(format!(
-            "{}{verb}{bound} {}/s with {noun}{p95}",
+            "{}{verb}{bound} {}/s with {noun}{p95}{}",
             subject.name,
-            rate(check.offered_per_s)
+            rate(check.offered_per_s),
+            own_part(&check)
         ));
     }
-    (!clauses.is_empty()).then(|| format!("For {}, {}.", span(length_s), listed(&clauses)))
+    (!clauses.is_empty()).then(|| format!("For {}, {}.", check_length(length_s), listed(&clauses)))
+}
+
+/// A check that sent its last messages late took a little longer than it should. That proves no more.
+pub(super) fn check_length(length_s: f64) -> String {
+    span((length_s + 0.1).floor())
+}
+
+/// Says so if most of a p95 passed before the message was sent, and the subject was not the reason.
+fn own_part(check: &RateStep) -> &'static str {
+    let is_ours = matches!(check.limited_by, Some(StepLimit::Machine | StepLimit::Harness));
+    if is_ours && check.schedule_lag_p95_us * 2.0 > check.p95_us {
+        " (mostly our own delay in sending)"
+    } else {
+        ""
+    }
 }
 
 /// Where each subject ends by its short trials alone. `subjects` are by rising rate.
@@ -348,6 +364,18 @@ mod tests {
             conditions: Conditions::of(&Run::decode(&sample::raw(1).0).subjects[1], ""),
         };
         lead(&Curves { subjects: Vec::new(), rankings: Vec::new(), counted: Counted::Messages }, &ranking)
+    }
+
+    #[test]
+    fn a_p95_that_passed_before_sending_is_not_put_down_to_the_server() {
+        let trial = sample::raw(1).0.subjects[1].trials[0].decode();
+        let step = crate::conclusion::rate_step(&trial, &trial.phases[1], Some(1)).unwrap();
+        let late = RateStep { p95_us: 597e3, schedule_lag_p95_us: 543e3, limited_by: None, ..step };
+        assert_eq!(own_part(&late), "", "the server may have held the sender back");
+        let on_a_full_machine = RateStep { limited_by: Some(StepLimit::Machine), ..late };
+        assert_eq!(own_part(&on_a_full_machine), " (mostly our own delay in sending)");
+        assert_eq!(own_part(&RateStep { schedule_lag_p95_us: 300.0, ..on_a_full_machine }), "");
+        assert_eq!([9.999, 10.53].map(check_length), ["10 s", "10 s"]);
     }
 
     #[test]

@@ -369,8 +369,13 @@ impl Located<'_> {
     fn gate_figure(&self) -> Option<String> {
         let Detail::Gate(result) = &self.finding.detail else { return None };
         let [value, limit] = result.figures();
-        let value = if result.value.is_some() { value } else { "no proven figure".to_owned() };
-        let is_of_phase = result.metric.parse::<Metric>().is_ok();
+        let is_keeping_up = result.metric == "kept_up";
+        let value = match result.value {
+            None => "no proven figure".to_owned(),
+            Some(0.0) if is_keeping_up => "“did not keep up”".to_owned(),
+            Some(_) => value,
+        };
+        let is_of_phase = is_keeping_up || result.metric.parse::<Metric>().is_ok();
         let phase = if is_of_phase { format!(" in {}", result.phase) } else { String::new() };
         let limit = match result.limit {
             None if result.value.is_some() => " (the baseline has no such figure)".to_owned(),

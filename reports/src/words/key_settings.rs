@@ -7,8 +7,20 @@ use crate::{
 
 /// Flushing, replication, batching, ids and the client, as a list in words.
 pub(crate) fn key_settings(run: &Concluded, subject: &Subject) -> String {
+    facts(run, subject).join(", ")
+}
+
+/// The same for a row of the page. Its group tells the flushing, and its description the client.
+pub(crate) fn further_settings(run: &Concluded, subject: &Subject) -> String {
+    let has_sentence = super::client::sentence(run, subject).is_some();
+    let mut all = facts(run, subject);
+    all.retain(|fact| *fact != subject.promise.facts() && !(has_sentence && fact.ends_with(" client")));
+    all.join(", ")
+}
+
+fn facts(run: &Concluded, subject: &Subject) -> Vec<String> {
     if subject.is_embedded() || subject.is_function() || subject.is_own_store() {
-        return String::new();
+        return Vec::new();
     }
     let stated = if subject.is_durability_stated { " (as stated by you)" } else { "" };
     // A pipeline's record does not hold the settings of its queue.
@@ -40,7 +52,7 @@ pub(crate) fn key_settings(run: &Concluded, subject: &Subject) -> String {
         notifies_in_each_commit.then(|| "a NOTIFY in each commit, so commits take turns".to_owned()),
         queue.poll_interval_ms.map(|ms| format!("polls every {ms} ms")),
     ];
-    facts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    facts.into_iter().flatten().collect()
 }
 
 /// A longer list of changed defaults would bury the key settings.

@@ -17,6 +17,8 @@ const VALUE_CHARS_MAX: usize = 40;
 /// Keys that say where a server is. They differ although nobody chose so.
 const NOT_CHOSEN: [&str; 7] =
     ["address", "addresses", "brokers", "endpoints", "monitor_url", "servers", "url"];
+/// Keys that follow from the choice between the stock client and the tuned one.
+const OF_CLIENT: [&str; 2] = ["batch_messages", "pool_size"];
 
 /// The server's name and its version. A fork has its name in its version, like `Valkey 9.1.0`.
 pub(crate) fn release(subject: &Subject) -> (&str, &str) {
@@ -47,7 +49,12 @@ pub(crate) fn label(run: &Concluded, subject: &Subject) -> Option<String> {
         words.push(version.to_owned());
     }
     let (own, all): (_, Vec<_>) = (choices(subject), family.iter().map(|it| choices(it)).collect());
+    let has_both_clients = family.len() == 2 && family[0].tuning.is_stock() != family[1].tuning.is_stock();
     for key in all.iter().flat_map(IndexMap::keys).collect::<IndexSet<_>>() {
+        // Batches and pools come with the client, and the subject's line says how.
+        if has_both_clients && OF_CLIENT.contains(&key.as_str()) {
+            continue;
+        }
         if all.iter().any(|other| other.get(key) != own.get(key)) {
             words.push(match own.get(key).map(String::as_str).or_else(|| value_in_effect(subject, key)) {
                 Some(value) if value.chars().count() <= VALUE_CHARS_MAX => format!("{key} = {value}"),
@@ -65,6 +72,9 @@ pub(crate) fn label(run: &Concluded, subject: &Subject) -> Option<String> {
 
 /// The value that a setting had although the user's keys leave it out: from their file, or from our own tuning.
 fn value_in_effect<'s>(subject: &'s Subject, key: &str) -> Option<&'s str> {
+    if key == "client" {
+        return subject.tuning.client.as_deref();
+    }
     // The key of a composite begins with the child's name, which the list of changed defaults lacks.
     let (_, children) = kind(subject);
     let of_child = children.iter().find_map(|child| key.strip_prefix(child.as_str())?.strip_prefix('.'));

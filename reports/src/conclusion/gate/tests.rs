@@ -347,5 +347,8 @@ fn a_gate_asks_who_kept_up_and_fails_if_that_is_not_decided() {
         Vec::from_iter(found("*.steady-2k.kept_up == 1").iter().map(|result| (result.value, result.holds)));
     assert_eq!(results, [(Some(1.0), true), (Some(0.0), false), (None, false), (Some(1.0), true)]);
     assert_eq!(found("memory.*.kept_up == 1").len(), 2, "the closed phase has no rate to keep up with");
+    run.gates = found("nats.*.kept_up == 1");
+    let headline = crate::answer::answer(&run).headline;
+    assert!(headline.contains("with “did not keep up” for nats in steady-2k"), "{headline}");
     assert!("*.sale.kept_up == 2".parse::<Gate>().unwrap_err().expected.contains("1 or 0"));
 }

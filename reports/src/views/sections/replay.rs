@@ -66,7 +66,7 @@ impl Sections<'_> {
             text.push(format!("Each subject's trial with the median p95{choice}."));
         }
         if plot.lines.iter().any(|line| line.backlog.is_some()) {
-            text.push("A shade is what was offered and not yet done.".to_owned());
+            text.push("A coloured area is the load that had to wait.".to_owned());
         }
         if highest > RATE_AXIS * highest_offered {
             text.push("The highest rates are cut off.".to_owned());

@@ -39,7 +39,10 @@ fn question(from: &str, to: &str) -> String {
 fn names(run: &Concluded, family: &[&Subject]) -> Vec<String> {
     let labels = family.iter().filter_map(|subject| label(run, subject));
     let mut labels: Vec<_> = labels.filter(|label| label.chars().count() <= LABEL_CHARS_MAX).collect();
-    if distinct(&labels).len() < family.len() {
+    // A name like `postgres-stock` says it more briefly.
+    let is_stock_named =
+        family.iter().any(|subject| subject.tuning.is_stock() && subject.name.ends_with("-stock"));
+    if is_stock_named || distinct(&labels).len() < family.len() {
         return family.iter().map(|subject| subject.name.clone()).collect();
     }
     let (server, version) = release(family[0]);

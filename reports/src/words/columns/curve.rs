@@ -5,7 +5,7 @@ use queuebench_model::{NOISE_THRESHOLD, StepLimit, Unit};
 use crate::{
     conclusion::{Concluded, Curves, Subject, SubjectCurve},
     text::{Scale, rate, span},
-    words::load::megabytes_per_s,
+    words::{curve::check_length, load::megabytes_per_s},
 };
 
 pub(crate) enum CurveColumn {
@@ -105,7 +105,7 @@ fn kept_up(run: &Concluded, subject: &SubjectCurve) -> Option<CurveCell> {
         Some(check) => Some(format!(
             "p95 {} in {}",
             Scale::alone(Unit::Microseconds, check.p95_us),
-            span(check.length_s)
+            check_length(check.length_s)
         )),
         None => (kept.kept_share() < 1.0)
             .then(|| format!("in {} of {} trials", kept.kept_trials(), kept.steps.len())),

@@ -87,7 +87,7 @@ fn the_settings_behind_a_figure_are_named() {
     let page = page(&mut run);
     for wanted in [
         "nats: not flushed, does not wait for a batch, with ids.",
-        ">not flushed, waits 1 ms for a batch · <b>not default:</b> linger.ms=1<",
+        ">waits 1 ms for a batch · <b>not default:</b> linger.ms=1<",
         "a fixed heap, not a need, for kafka (1,024 MiB)",
     ] {
         assert!(page.contains(wanted), "{wanted}");
