@@ -40,6 +40,7 @@ fn figures(trial: &Value) -> &Value {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_command_runs_only_if_it_is_allowed_and_then_beside_its_profile() {
     let dir = profile("", &[("own", "command = ['touch', 'ran']".to_owned())]);
     let (dir, inner) = (dir.path(), dir.path().join("inner"));
@@ -81,6 +82,7 @@ fn wrong_keys_and_impossible_loads_are_refused_beforehand() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_program_stands_beside_a_built_in_queue_in_a_sweep_over_its_own_setting() {
     let keys =
         "workload.producers = 2\nworkload.consumers = 2\nconsumer = { work = '5ms', concurrency = 50 }";
@@ -102,6 +104,7 @@ fn a_program_stands_beside_a_built_in_queue_in_a_sweep_over_its_own_setting() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn each_lie_is_counted_and_judged_by_the_stated_promise() {
     let cases = [
         ("lose", "at-least-once", [2, 0, 0], 4),
@@ -126,6 +129,7 @@ fn each_lie_is_counted_and_judged_by_the_stated_promise() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn held_jobs_are_not_lost_and_hide_no_loss() {
     let cases =
         [("+= 1", "of 100 jobs, 0 lost", "2 still held", 1), ("= 1", "own lost 1 of 100", "1 still held", 4)];
@@ -142,7 +146,7 @@ fn held_jobs_are_not_lost_and_hide_no_loss() {
 }
 
 #[test]
-#[ignore = "needs more than ten seconds"]
+#[ignore = "needs Python, and more than ten seconds"]
 fn a_kill_interrupts_real_jobs_which_only_an_honest_queue_starts_again() {
     let keys = "consumer = { work = '600ms', concurrency = 100 }\nfault = [{ at = '300ms', kind = 'kill-consumer' }]";
     let dir = profile(keys, &[("honest", plain("")), ("forgetful", plain("settings.lie = 'forget'"))]);
@@ -166,7 +170,7 @@ fn troubled(trouble: &str, keys: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs more than ten seconds"]
+#[ignore = "needs Python, and more than ten seconds"]
 fn a_job_that_raises_or_kills_its_process_is_lost_only_if_that_is_certain() {
     let cases = [
         ("raise retry", 0, "none lost"),
@@ -193,7 +197,7 @@ fn a_job_that_raises_or_kills_its_process_is_lost_only_if_that_is_certain() {
 }
 
 #[test]
-#[ignore = "needs NATS"]
+#[ignore = "needs Python and NATS"]
 fn a_worker_that_exits_when_the_leader_of_its_queue_is_killed_starts_again() {
     let own = troubled("exit-with-server", "server = 'nats'\nreplicas = 3\ndurability = 'node-loss'");
     let dir = profile("", &[("own", own)]);
@@ -209,7 +213,7 @@ fn a_worker_that_exits_when_the_leader_of_its_queue_is_killed_starts_again() {
 }
 
 #[test]
-#[ignore = "needs NATS"]
+#[ignore = "needs Python and NATS"]
 fn a_queue_that_is_gone_after_a_fault_has_lost_the_jobs_that_are_not_done() {
     let kill = "fault = [{ at = '300ms', kind = 'kill', duration = '100ms' }]";
     let dir = profile(kill, &[("own", troubled("raise say gone", "server = 'nats'"))]);
@@ -219,7 +223,7 @@ fn a_queue_that_is_gone_after_a_fault_has_lost_the_jobs_that_are_not_done() {
 }
 
 #[test]
-#[ignore = "needs more than ten seconds"]
+#[ignore = "needs Python, and more than ten seconds"]
 fn a_queue_that_is_gone_is_not_taken_for_empty_while_a_job_is_in_work() {
     let dir = profile("drain_deadline = '3s'", &[("own", troubled("raise gone", ""))]);
     assert_exit(&queuebench(dir.path(), &RUN), 1);
@@ -228,6 +232,7 @@ fn a_queue_that_is_gone_is_not_taken_for_empty_while_a_job_is_in_work() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_worker_that_leaves_gets_sigterm_and_then_sigkill() {
     let keys = "consumer = { work = '300ms', concurrency = 100, \
                 event = [{ at = '1ms', kind = 'join' }, { at = '500ms', kind = 'leave' }] }";
@@ -243,6 +248,7 @@ fn a_worker_that_leaves_gets_sigterm_and_then_sigkill() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_program_that_misbehaves_fails_its_trial_and_loses_nothing() {
     let cases = [
         ("command = ['./absent']".to_owned(), "cannot start `./absent`"),
@@ -277,6 +283,7 @@ fn a_program_that_misbehaves_fails_its_trial_and_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn no_process_or_folder_outlives_a_run_that_is_interrupted_or_killed() {
     // The producer has a child and a daemon. The worker starts after it is ready, and never gets ready.
     let script = format!(

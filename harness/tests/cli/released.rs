@@ -91,9 +91,9 @@ fn charts_of(id: &str) -> Vec<String> {
 fn assert_nothing_is_gone(commit: &str, id: &str) -> BTreeSet<String> {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let archive =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../reports/tests/data/{commit}.tar.xz"));
-    let unpacked = Command::new("tar").arg("-xJf").arg(archive).current_dir(dir.path()).status();
-    assert!(unpacked.is_ok_and(|status| status.success()), "tar and xz are needed");
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../reports/tests/data/{commit}.tar.gz"));
+    let unpacked = Command::new("tar").arg("-xzf").arg(archive).current_dir(dir.path()).status();
+    assert!(unpacked.is_ok_and(|status| status.success()), "tar and gzip are needed");
     let stored = dir.path().join(id);
     let record = queuebench_reports::folder::read_record(&stored.join("result.json")).expect("a record");
     let (_, arguments) = record.command.split_once("queuebench ").expect("the program's name");

@@ -1,6 +1,7 @@
 //! Members that start from an older copy, a surviving disk or a backup.
 
-use std::process::Command;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 use crate::{common::copy_dir, processes::Process, storm::form, support::eventually};
 
@@ -61,14 +62,24 @@ async fn a_cluster_of_one_is_made_from_a_disk_that_is_left() {
     .await;
 }
 
+/// In HTTP/1.0 a response has no chunks, and ends with its connection.
+async fn download(address: &str, path: &str) -> Vec<u8> {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(format!("GET {path} HTTP/1.0\r\nhost: {address}\r\n\r\n").as_bytes()).await.unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.unwrap();
+    assert!(response[8..].starts_with(b" 200 "), "{}", String::from_utf8_lossy(&response));
+    let head_end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap();
+    response.split_off(head_end + 4)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_a_serving_node_begins_another_cluster() {
     let directory = tempfile::tempdir().unwrap();
     let nodes = form(directory.path(), 3).await;
     assert!(nodes[0].put("key", "value").await);
     let backup = directory.path().join("cluster.backup");
-    let url = format!("http://{}/backup", nodes[2].http);
-    assert!(Command::new("curl").args(["-sfo", backup.to_str().unwrap(), &url]).status().unwrap().success());
+    std::fs::write(&backup, download(&nodes[2].http, "/backup").await).unwrap();
     drop(nodes);
     let (mut new, elsewhere) = (Process::new(1), tempfile::tempdir().unwrap());
     for value in ["value", "later"] {

@@ -59,7 +59,9 @@ impl ChildProcess {
 
     /// Sends a signal, named as for `kill`: `-TERM`.
     pub(crate) fn signal(&self, name: &str) {
-        assert!(Command::new("kill").args([name, &self.0.id().to_string()]).status().unwrap().success());
+        // The shell has `kill` built in, and a machine may lack the program.
+        let kill = format!("kill {name} {}", self.0.id());
+        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
     }
 
     pub(crate) async fn ended(&mut self, limit: Duration) -> ExitStatus {
@@ -89,9 +91,9 @@ pub(crate) fn copy_dir(from: &Path, to: &Path) {
 /// A fresh copy of the data directories that commit 8dd12f3 wrote. See `data/README.md`.
 pub(crate) fn released_data() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/8dd12f3.tar.xz");
-    let unpacked = Command::new("tar").args(["-xJf", archive, "-C"]).arg(directory.path()).status();
-    assert!(unpacked.unwrap().success(), "tar and xz are needed");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/8dd12f3.tar.gz");
+    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(directory.path()).status();
+    assert!(unpacked.unwrap().success(), "tar and gzip are needed");
     directory
 }
 

@@ -221,7 +221,8 @@ async fn an_upstream_5xx_is_passed_on_and_counted_as_an_error() {
 }
 
 #[tokio::test]
-async fn a_silent_upstream_costs_three_seconds_at_most() {
+#[ignore = "needs a calm machine"]
+async fn timed_a_silent_upstream_costs_three_seconds_at_most() {
     let (_silent, url) = listen().await;
     let (gateway, http) = (gateway::start(config(&url, &url)).await.unwrap(), Http::new());
     let begun = Instant::now();

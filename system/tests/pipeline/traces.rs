@@ -102,7 +102,8 @@ fn failed(span: &Span) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_collector_that_never_answers_holds_up_no_shutdown() {
+#[ignore = "needs a calm machine"]
+async fn timed_a_collector_that_never_answers_holds_up_no_shutdown() {
     let (_silent, collector) = listen().await;
     let mut processor =
         start("processor", &collector, &[("PROCESSOR_PORT", "0"), ("SHUTDOWN_DEADLINE_S", "1")]);

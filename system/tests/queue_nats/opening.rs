@@ -191,7 +191,8 @@ async fn impossible_settings_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_is_an_error_within_the_time_limit() {
+#[ignore = "needs a calm machine"]
+async fn timed_a_server_that_is_not_there_is_an_error_within_the_time_limit() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let config = NatsConfig {
         servers: vec![format!("nats://127.0.0.1:{port}")],

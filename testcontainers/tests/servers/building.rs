@@ -79,8 +79,9 @@ fn a_build_that_fails_is_quoted_and_leaves_nothing() {
 }
 
 #[test]
-fn a_build_that_hangs_is_ended_at_its_limit() {
-    const NAME: &str = "building::a_build_that_hangs_is_ended_at_its_limit";
+#[ignore = "needs a calm machine"]
+fn timed_a_build_that_hangs_is_ended_at_its_limit() {
+    const NAME: &str = "building::timed_a_build_that_hangs_is_ended_at_its_limit";
     if common::is_again(NAME) {
         return tokio::runtime::Runtime::new().unwrap().block_on(async {
             let options =

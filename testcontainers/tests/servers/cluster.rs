@@ -1,7 +1,9 @@
 //! Clusters of etcd, of our own store and of our own coordination library, as child processes and in containers:
 //! members broken one by one, cut off from each other, added and removed.
 
-use std::process::Command;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::time::Duration;
 
 use queuebench_testcontainers::{Cluster, Provisioner, Server, StartOptions, Via, start_cluster};
 
@@ -15,14 +17,16 @@ async fn open(backend: Server, options: &StartOptions) -> Cluster {
 
 /// The answer to a request, if it is a success.
 fn ask(method: &str, url: &str, body: &str) -> Option<String> {
-    let output = Command::new("curl")
-        .args(["--silent", "--max-time", "5", "--write-out", "\n%{http_code}", "--request", method])
-        .args(["--data", body, url])
-        .output()
-        .unwrap();
-    let answer = String::from_utf8(output.stdout).unwrap();
-    let (body, status) = answer.rsplit_once('\n').unwrap();
-    (status == "200").then(|| body.to_owned())
+    let (address, path) = url.strip_prefix("http://").and_then(|rest| rest.split_once('/')).unwrap();
+    let mut stream = TcpStream::connect(address).ok()?;
+    stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    // In HTTP/1.0 a response has no chunks, and ends with its connection.
+    let head = format!("{method} /{path} HTTP/1.0\r\nhost: {address}\r\ncontent-length: {}", body.len());
+    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).ok()?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
+    (head.split(' ').nth(1) == Some("200")).then(|| body.to_owned())
 }
 
 /// Sets a key to itself, at a member that may have to be the leader. A key is a letter.
@@ -96,7 +100,7 @@ async fn agree(cluster: &Cluster, members: &[usize]) {
 }
 
 /// Applies every fault to a member and checks that the store keeps what it acknowledged. Needs a multi-thread runtime:
-/// the links between child processes are tasks of this process, and curl blocks its thread.
+/// the links between child processes are tasks of this process, and a request blocks its thread.
 async fn keeps_its_data(backend: Server, via: Via) {
     let label = format!("keeps-{backend}");
     let arguments = match backend {

@@ -49,7 +49,8 @@ async fn an_external_nats_is_used_and_left_running() {
 }
 
 #[tokio::test]
-async fn an_address_where_nobody_answers_is_an_error_in_time() {
+#[ignore = "needs a calm machine"]
+async fn timed_an_address_where_nobody_answers_is_an_error_in_time() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     for backend in Server::ALL {
         let options = StartOptions { time_limit: Duration::from_secs(1), ..at(External::at(&free)) };

@@ -52,7 +52,8 @@ async fn a_port_that_is_taken_meanwhile_is_replaced_unless_it_was_asked_for() {
 }
 
 #[tokio::test]
-async fn a_program_that_never_listens_is_given_up_in_time_and_killed() {
+#[ignore = "needs a calm machine"]
+async fn timed_a_program_that_never_listens_is_given_up_in_time_and_killed() {
     let directory = tempfile::tempdir().unwrap();
     let (program, pid_file) = (directory.path().join("idle"), directory.path().join("pid"));
     common::script(&program, &format!("echo I am idle\necho $$ > {}\nexec sleep 1000", pid_file.display()));

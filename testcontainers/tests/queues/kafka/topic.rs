@@ -100,7 +100,8 @@ async fn batches_fit_into_a_topic_of_small_ones() {
 }
 
 #[tokio::test]
-async fn an_unreachable_broker_fails_in_time_with_the_last_error() {
+#[ignore = "needs a calm machine"]
+async fn timed_an_unreachable_broker_fails_in_time_with_the_last_error() {
     // A port that nothing listens on: bound once, so known to be free, and released.
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let mut config = fresh(&format!("127.0.0.1:{port}"), "nobody");

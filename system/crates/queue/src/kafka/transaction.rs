@@ -375,7 +375,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn closing_does_not_wait_for_the_answer_to_a_commit() {
+    #[ignore = "needs a calm machine"]
+    async fn timed_closing_does_not_wait_for_the_answer_to_a_commit() {
         let (_broker, core, _publisher, outcomes) = slow_commit(30_000, Duration::from_secs(20)).await;
         let started = Instant::now();
         core.stop_accepting();

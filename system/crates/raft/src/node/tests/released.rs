@@ -11,9 +11,9 @@ fn urls() -> Vec<String> {
 }
 
 fn unpack(into: &Path) {
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/8dd12f3.tar.xz");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/8dd12f3.tar.gz");
     let unpacked =
-        std::process::Command::new("tar").args(["-xJf", archive, "-C"]).arg(into).args(NAMES).status();
+        std::process::Command::new("tar").args(["-xzf", archive, "-C"]).arg(into).args(NAMES).status();
     assert!(unpacked.unwrap().success());
 }
 
