@@ -2,7 +2,6 @@
 //! `QUEUEBENCH_GENERATE=1` writes that page anew.
 
 use std::collections::HashSet;
-use std::path::Path;
 use std::process::Command as Process;
 
 use clap::{Arg, Command, CommandFactory as _, Parser as _};
@@ -159,12 +158,7 @@ fn flags_take_what_people_type_and_the_run_says_how_it_read_them() {
 
 #[test]
 fn the_reference_has_every_flag() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/flags.md");
-    if std::env::var_os("QUEUEBENCH_GENERATE").is_some() {
-        std::fs::write(&path, page()).unwrap();
-    }
-    let is_current = std::fs::read_to_string(path).unwrap() == page();
-    assert!(is_current, "docs/reference/flags.md is out of date: run this test with QUEUEBENCH_GENERATE=1");
+    crate::generated::assert_current("docs/reference/flags.md", &page());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! What users rely on: the flags, the manual, and the items of the releases.
 
 mod flags;
+mod generated;
 mod manual;
 mod released_api;
 mod released_types;

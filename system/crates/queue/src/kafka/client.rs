@@ -15,6 +15,11 @@ const RETRY_IN_CONSUMER: &str =
 
 impl Client for Kafka {
     const NAME: &'static str = BACKEND;
+    /// - `acks`: With `1`, the leader acknowledges alone. A retry may then duplicate or reorder, and a failover may lose
+    ///   messages. Default `all`.
+    /// - `connections`: The connections of each publisher, 1 to 64. By default they follow the distance to the brokers.
+    /// - `group_settings`: The broker's settings for each share group, like `share.delivery.count.limit`.
+    /// - `group_type`: With `share`, several consumers can read one partition, in no order. Default `consumer`.
     const OPTIONS: &'static [&'static str] = options::KEYS;
     const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("redpanda", Meaning::Compatible)];
     type Config = KafkaConfig;

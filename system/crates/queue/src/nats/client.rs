@@ -14,6 +14,7 @@ use crate::{Abilities, Durability, Limit, Options, QueueError};
 impl Client for Nats {
     const NAME: &'static str = BACKEND;
     const KNOWS_IDS: bool = true;
+    /// - `schedules`: Whether the stream can delay a message. It needs NATS 2.12, and a load with `delay` turns it on.
     const OPTIONS: &'static [&'static str] = &[schedule::OPTION];
     const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[("jetstream", Meaning::Same)];
     type Config = NatsConfig;

@@ -12,6 +12,11 @@ use crate::{Abilities, Durability, Options, QueueError};
 
 impl Client for Postgres {
     const NAME: &'static str = BACKEND;
+    /// - `client`: `tuned` is our own client, and the default. `stock` is tokio-postgres, used as its documentation shows.
+    /// - `groups`: The number of consumer groups, 1 to 256. Each has a table of its own. A run takes it from the workload.
+    /// - `kind`: `table` is our own table, and the default. `pgmq` uses that extension.
+    /// - `poll_interval_ms`: Idle consumers poll this often, and producers send no `NOTIFY`. Default none; 100 for pgmq.
+    /// - `pool_size`: The stock client's connections for each producer and each consumer, 1 to 64. Default 4.
     const OPTIONS: &'static [&'static str] = variant::KEYS;
     const OTHER_NAMES: &'static [(&'static str, Meaning)] = &[
         ("postgresql", Meaning::Same),
