@@ -151,7 +151,8 @@ fn meaning(source: &str, field: &Member) -> String {
 
 /// The value in a run, unless it follows from the run's servers or its name.
 fn value_in_a_run(settings: &Value, key: &str) -> String {
-    let is_of_servers = ["address", "brokers", "children", "monitor_url", "servers"].contains(&key);
+    let is_of_servers =
+        ["address", "brokers", "children", "durability", "monitor_url", "servers"].contains(&key);
     match &settings[key] {
         value if is_of_servers || value.to_string().contains("trialname") => "set by the run".to_owned(),
         Value::Null => String::new(),
@@ -166,7 +167,7 @@ fn the_reference_explains_every_setting_of_every_backend() {
          A profile sets them in a subject's table, beside the [keys that every subject has](profile.md#subjects):\n\n    \
          [subjects.kafka]\n    linger_ms = 5\n\n\
          `--sweep kafka.linger_ms=0,1,5` tries several values. A key that ends in `_ms` is in milliseconds. The second column has \
-         the value in a run of the profile `standard`.\n"
+         the value in a run of the profile `standard`. A default in the third column is that of the Rust library.\n"
     );
     let profile = Profile::load("standard", |_| ()).unwrap();
     for (backend, config, files) in BACKENDS {
