@@ -1,6 +1,6 @@
 //! A function of the test as a fault.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -50,6 +50,25 @@ async fn a_queue_gets_it_too_and_the_runs_profile_stays_usable() {
     assert!(text.contains("memory: drop the cache") && text.contains("memory: drop the index"), "{text}");
     let again = LoadTest::new("own-fault-queue").profile(report.folder().join("profile.toml"));
     again.duration("200ms").run().await.unwrap().assert_passed();
+}
+
+#[tokio::test]
+async fn a_slow_job_after_it_is_no_outage_of_the_queue() {
+    let is_next_slow = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&is_next_slow);
+    let (test, _folder) = short("own-fault-slow-job", PAYLOAD);
+    let test = test.duration("4s").consumers(1).handler(move |_| {
+        let seconds = if is_next_slow.swap(false, Relaxed) { 2 } else { 0 };
+        async move {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            returns().await
+        }
+    });
+    let test = test.fault_with("nothing", "1s", move || {
+        flag.store(true, Relaxed);
+        returns()
+    });
+    test.gate("memory.*.unavailable_us < 1500ms").run().await.unwrap().assert_passed();
 }
 
 #[tokio::test]

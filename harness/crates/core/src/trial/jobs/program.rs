@@ -59,6 +59,8 @@ struct Supervisor<'a> {
     state: State,
     in_work: BTreeMap<WorkKey, InWork>,
     starts: u64,
+    /// When its last job ended. We cannot tell whether it had room for another before.
+    busy_until: Nanos,
 }
 
 /// Runs until the trial stops its consumers. A failure of the program goes to [`Program::failure`].
@@ -74,6 +76,7 @@ pub(in crate::trial) async fn run(program: &Program, jobs: &Jobs, task: Consumer
         state: State::Running,
         in_work: BTreeMap::new(),
         starts: 0,
+        busy_until: 0,
     };
     program.activity.lock().supervised += 1;
     if let Err(reason) = supervisor.supervise().await {
@@ -277,6 +280,9 @@ impl Supervisor<'_> {
             has_failed: false,
         };
         let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
+        if let Some(route) = self.spec.route.as_ref().filter(|_| is_first) {
+            route.serve(None, message.due.max(self.busy_until).min(began), began);
+        }
         let (work, is_altered) = (clock::nanos(work), crc != sent_crc);
         if is_altered {
             self.spec.ledger.corrupted_one();
@@ -388,6 +394,7 @@ impl Supervisor<'_> {
 
     /// Enters an attempt that ended at `at`. Returns whether it was the first to finish its job.
     fn count(&mut self, attempt: &Attempt, at: Nanos) -> bool {
+        self.busy_until = self.busy_until.max(at);
         let (message, mut tally) = (&attempt.message, self.jobs.tally.lock());
         if let Some(phase) = self.jobs.current_phase() {
             tally.phases[phase].busy_s[attempt.consumer] += clock::seconds(at - attempt.began);
@@ -396,9 +403,6 @@ impl Supervisor<'_> {
         let is_first = tally.end(attempt, at, at) == Ending::Done;
         if is_first {
             self.spec.recorder.receive(message.phase.into(), message.due, at);
-            if let Some(route) = &self.spec.route {
-                route.serve(None, message.due, at);
-            }
             self.spec.ledger.finish(message);
             self.program.history.lock().retire(message);
             Progress::add(&self.finished.done, 1);

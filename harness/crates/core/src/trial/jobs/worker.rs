@@ -60,6 +60,8 @@ struct Workers<'a> {
     /// When it first cleared a message after the load.
     clears_since: Option<Nanos>,
     clears_slowly: bool,
+    /// When all workers were last busy, and the partition of the job that ended then.
+    busy_until: Option<(Nanos, Option<u32>)>,
 }
 
 pub(in crate::trial) async fn run(
@@ -86,6 +88,7 @@ pub(in crate::trial) async fn run(
         failed_acks: 0,
         clears_since: None,
         clears_slowly: false,
+        busy_until: None,
     };
     let consuming = async {
         let source = workers.subscribe(topic, ready).await?;
@@ -241,6 +244,7 @@ impl<'a> Workers<'a> {
         let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
         if is_first {
             self.spec.ledger.check_order(&message, job.redelivered());
+            self.note_delivery(&message, job.partition(), began);
         }
         if let Some(handler) = self.jobs.handler.as_ref().filter(|_| !is_cleared) {
             return self.begin_handling(handler, attempt, job);
@@ -253,6 +257,15 @@ impl<'a> Workers<'a> {
         self.spec.last_received.fetch_max(end, Relaxed);
         self.arrivals += 1;
         self.working.insert((end, self.arrivals), (attempt, began + work, job));
+    }
+
+    /// Ends a gap in delivering. The server is not charged with the work, nor with the wait for a worker of this partition.
+    fn note_delivery(&self, message: &Envelope, partition: Option<u32>, now: Nanos) {
+        let Some(route) = &self.spec.route else { return };
+        let due = self.spec.clock.as_ref().map_or(message.due, |clock| clock.due(message));
+        let busy_until =
+            self.busy_until.filter(|(_, of_job)| *of_job == partition).map_or(0, |(until, _)| until);
+        route.serve(partition, due.max(busy_until), now);
     }
 
     /// The envelope of an intact message of this trial. The ledger counts any other.
@@ -331,6 +344,9 @@ impl<'a> Workers<'a> {
 
     /// Records how an attempt ended, and tells the queue.
     fn answer(&mut self, message: Envelope, ending: Ending, job: Box<dyn Job>, now: Nanos) {
+        if self.working.len() + self.handling.len() + 1 >= self.jobs.settings.concurrency as usize {
+            self.busy_until = Some((now, job.partition()));
+        }
         let (jobs, spec) = (self.jobs, &mut self.spec);
         if matches!(ending, Ending::Duplicate | Ending::DeadLetterAgain) {
             spec.ledger.duplicate(&message);
@@ -346,15 +362,11 @@ impl<'a> Workers<'a> {
         }
         self.answering.push(match ending {
             Ending::Done | Ending::Cleared => {
-                let mut due = message.due;
                 if ending == Ending::Done {
-                    due = spec.clock.as_mut().map_or(due, |clock| clock.receive(&message, now));
+                    let due = spec.clock.as_mut().map_or(message.due, |clock| clock.receive(&message, now));
                     spec.recorder.receive(message.phase.into(), due, now);
                 } else {
-                    spec.recorder.count_over_time(message.phase.into(), due, now);
-                }
-                if let Some(route) = &spec.route {
-                    route.serve(job.partition(), due, now);
+                    spec.recorder.count_over_time(message.phase.into(), message.due, now);
                 }
                 spec.ledger.finish(&message);
                 Progress::add(&self.finished.done, 1);
