@@ -2,7 +2,8 @@
 //!
 //! By Little's law, a bound of 4 messages and a round trip of 250 ms allow 16 messages a second. The fastest acknowledgement of
 //! the trial stands for the round trip. A phase that fell behind at about that rate was limited by the bound. One that stayed
-//! far below it was limited by the server, where its messages then waited for most of their time.
+//! far below it was limited by the server, where its messages then waited for most of their time. A bound that allows more
+//! than was offered excuses nothing.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -15,6 +16,8 @@ use crate::profile::{Consumers, Profile};
 
 /// Arithmetic explains a figure if it is within these multiples of the measured one.
 const EXPLAINS: RangeInclusive<f64> = 0.5..=2.0;
+/// A usual round trip is a little longer than the fastest, so a bound just above the offered rate may still hold it back.
+const ABOVE_OFFERED_MAX: f64 = 1.1;
 /// A message waits for its partition's turn only if it takes longer than the batch before it and its own.
 const TURN_ROUND_TRIPS_MIN: f64 = 2.5;
 /// With a shorter round trip, a turn costs the broker's time for each request, and more connections do not help.
@@ -30,13 +33,28 @@ struct Ceiling {
 }
 
 impl Ceiling {
-    fn explaining(self, per_s: f64, round_trip_s: f64) -> Option<Bottleneck> {
-        EXPLAINS.contains(&(self.messages / round_trip_s / per_s)).then(|| Bottleneck::Bound {
+    /// `per_s` is the rate that `phase` reached.
+    fn explaining(self, phase: &Phase, per_s: f64, round_trip_s: f64) -> Option<Bottleneck> {
+        let allowed_per_s = self.messages / round_trip_s;
+        let is_reached = peak_per_s(phase).is_none_or(|offered| allowed_per_s <= ABOVE_OFFERED_MAX * offered);
+        (is_reached && EXPLAINS.contains(&(allowed_per_s / per_s))).then(|| Bottleneck::Bound {
             setting: self.setting.to_owned(),
             messages: self.messages.round(),
             round_trip_ms: round_trip_s * 1e3,
         })
     }
+}
+
+/// The highest rate that a phase offered; `None` for a closed one.
+fn peak_per_s(phase: &Phase) -> Option<f64> {
+    let mut peak = phase.offered_per_s?;
+    let mut start_s = 0.0;
+    for slice in phase.timeline.iter().flat_map(|timeline| &timeline.slices) {
+        // One message more or less is chance, and in a short slice it would be a peak.
+        peak = peak.max(slice.due.saturating_sub(1) as f64 / (slice.end_s - start_s));
+        start_s = slice.end_s;
+    }
+    Some(peak)
 }
 
 /// Blames the `in_flight` of open phases. In a closed phase it is the load itself.
@@ -48,7 +66,7 @@ pub(super) fn judge_in_flight(phases: &mut [Phase]) {
             && publishers_fell_behind(phase)
             && let Some(in_flight) = phase.in_flight
             && let Some(bottleneck) = (Ceiling { messages: in_flight as f64, setting: "in_flight" })
-                .explaining(phase.achieved_per_s, phase.service_us.min / 1e6)
+                .explaining(phase, phase.achieved_per_s, phase.service_us.min / 1e6)
         {
             phase.set_bottleneck(bottleneck);
         }
@@ -93,7 +111,7 @@ impl<'a> Clients<'a> {
             let window = phase.in_flight.map_or(f64::INFINITY, |in_flight| in_flight as f64);
             let mut ceilings = self.of_publishers().into_iter().filter(|ceiling| ceiling.messages < window);
             if let Some(found) =
-                ceilings.find_map(|ceiling| ceiling.explaining(phase.achieved_per_s, round_trip_s))
+                ceilings.find_map(|ceiling| ceiling.explaining(phase, phase.achieved_per_s, round_trip_s))
             {
                 return Some(found);
             }
@@ -104,7 +122,7 @@ impl<'a> Clients<'a> {
         if fell_behind && self.profile.phases[index].consumers == Consumers::Running {
             let per_s = phase.received_per_s / groups as f64;
             if let Some(found) =
-                self.of_group().into_iter().find_map(|ceiling| ceiling.explaining(per_s, round_trip_s))
+                self.of_group().into_iter().find_map(|ceiling| ceiling.explaining(phase, per_s, round_trip_s))
             {
                 return Some(found);
             }
@@ -246,6 +264,8 @@ mod tests {
         assert_eq!(found(&bounds, behind(30.0)), named("pool_size", 8.0));
         assert_eq!(found(&bounds, behind(10.0)), None, "the messages waited at the server");
         assert_eq!(found(&bounds[2..], behind(390.0)), named("consumers", 100.0));
+        let enough = Phase { offered_per_s: Some(26.0), ..behind(19.0) };
+        assert_eq!(found(&bounds, enough), None, "the pool allows 32 messages a second");
         let kept_up = Phase { unsent: 0, offered_per_s: Some(30.0), ..behind(30.0) };
         assert_eq!(found(&bounds, kept_up), None);
     }
