@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use queuebench_queue::client::QueueSpec;
-use queuebench_queue::guest::{self, Choices, Findings};
+use queuebench_queue::guest::{self, Choices, Findings, Flushing};
 use queuebench_queue::{Durability, QueueConfig};
 use queuebench_testcontainers::{External, Server, StartOptions, start};
 use serde_json::{Value, json};
@@ -79,6 +79,12 @@ fn rows_of(findings: &Findings) -> Vec<(&'static str, String)> {
     rows.dedup();
     if let Value::String(class) = json!(findings.proof.asked.and(findings.proof.class())) {
         rows.push(("durability", class));
+        if findings.proof.flushing == Flushing::Unread {
+            rows.push((
+                "caution",
+                "that class is not read from the server; state its own with --durability".to_owned(),
+            ));
+        }
     }
     rows.extend(findings.dropping_policies.iter().flatten().map(|policy| ("drops", policy.clone())));
     rows.extend(admission::leftovers(findings).map(|names| ("leftovers", names)));

@@ -146,7 +146,8 @@ pub(super) async fn durability(
     };
     findings.fact("flushing", if flushing == Flushing::Unread { UNREAD } else { &has });
     findings.proof = Proof { flushing, asked: Some(config.durability), ..Proof::default() };
-    findings.proof.require(BACKEND, format!("{needed}; the server has {has}: change that, or set volatile"))
+    let proven = if flushing == Flushing::Written { "process-crash" } else { "volatile" };
+    findings.proof.require(BACKEND, format!("{needed}; the server has {has}: change that, or set {proven}"))
 }
 
 /// From version 8 on, the I/O threads of Redis and Valkey may send a reply before the main thread has written the file.
