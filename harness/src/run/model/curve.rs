@@ -1,6 +1,6 @@
 //! The curve on subjects whose capacity is known.
 
-use queuebench_model::Stage;
+use queuebench_model::{RateStep, Stage};
 use queuebench_reports::answer::answer;
 use serde_json::{Value, json};
 
@@ -115,6 +115,19 @@ fn a_rate_that_lasts_only_a_few_seconds_is_not_the_throughput() {
     assert!(headline.contains("For 10 s, redis carries 3,000/s with a p95 of 1.00 ms."), "{headline}");
     let table = std::fs::read_to_string(played.report.folder.join("curve.csv")).unwrap();
     assert!(table.lines().rfind(|row| row.ends_with("true")).unwrap().starts_with("redis,3000,"), "{table}");
+}
+
+#[test]
+fn a_rate_that_the_checks_passed_over_is_not_the_throughput() {
+    let played = Played::of(&case(&[Truth { capacity_per_s: 5_500.0, ..SOUND }]), false);
+    let mut run = played.report.run.clone();
+    run.subjects[0].edit(|subject| {
+        let lasted = subject.curve.checks[0];
+        subject.curve.checks =
+            vec![RateStep { kept_up: false, ..lasted }, RateStep { offered_per_s: 1e3, ..lasted }];
+    });
+    let headline = answer(&run).headline;
+    assert!(headline.contains("For 10 s, redis carries 1,000/s"), "{headline}");
 }
 
 #[test]

@@ -117,15 +117,15 @@ fn is_proven(rungs: &[Rung]) -> bool {
     (0..rungs[0].duels.len()).all(beats)
 }
 
-/// Those that were not clearly beaten at half of the rates; at least two.
+/// Those that kept up with all of the rates, and were not clearly beaten at half of them; at least two.
 fn contenders(rungs: &[&Rung], subjects: usize) -> Vec<usize> {
     let defeats =
         |at: usize| rungs.iter().filter(|rung| rung.duels[at].as_ref().is_some_and(Duel::is_clear)).count();
     let outlasted =
         |at: usize| rungs.iter().filter(|rung| matches!(rung.duels[at], Some(Duel::Outlasts))).count();
     let mut all: Vec<usize> = (0..subjects).collect();
-    all.sort_by_key(|at| (defeats(*at), outlasted(*at)));
-    let count = all.iter().filter(|at| defeats(**at) * 2 <= rungs.len()).count();
+    all.sort_by_key(|at| (outlasted(*at), defeats(*at)));
+    let count = all.iter().filter(|at| outlasted(**at) == 0 && defeats(**at) * 2 <= rungs.len()).count();
     all.truncate(count.max(2));
     all.sort_unstable();
     all
@@ -272,6 +272,15 @@ mod tests {
         let b = curve(&like, "b", &[1.03, 0.97, 1.03, 1.0], 0.02, rng);
         let slow = curve(&like, "slow", &[9.0; 4], 0.02, rng);
         assert_eq!(said(&ranges(&[&a, &slow, &b])), ["a|b 2000..10000", "b 20000..20000"]);
+    }
+
+    #[test]
+    fn one_that_falls_behind_within_a_range_is_no_contender_in_it() {
+        let (like, rng) = (server(), &mut Pcg64::seed_from_u64(1));
+        let a = curve(&like, "a", &[1.0; 4], 0.02, rng);
+        let b = curve(&like, "b", &[1.03, 0.97, 1.03, 0.97], 0.02, rng);
+        let weak = curve(&like, "weak", &[1.05, 1.05, 1.05, 500.0], 0.02, rng);
+        assert_eq!(said(&ranges(&[&a, &weak, &b])), ["a|b 2000..20000"]);
     }
 
     #[test]

@@ -39,7 +39,8 @@ impl Curve {
         Self::of(&record.steps).decided().with_checks(&record.checks).without_tries()
     }
 
-    /// A rate that did not last ends the curve, whatever short trials showed above it.
+    /// A rate that did not last ends the curve, whatever short trials showed above it. Nor do they count between that rate
+    /// and the one that lasted.
     fn with_checks(mut self, checks: &[RateStep]) -> Self {
         for check in checks {
             let index = self.points.partition_point(|point| point.offered_per_s < check.offered_per_s);
@@ -51,6 +52,11 @@ impl Curve {
         let has_failed = |point: &CurvePoint| point.check.is_some_and(|check| !check.kept_up);
         if let Some(end) = self.points.iter().position(has_failed) {
             self.points.truncate(end + 1);
+            if let Some(lasted) = checks.iter().rfind(|check| check.kept_up) {
+                self.points.retain(|point| {
+                    point.check.is_some() || point.offered_per_s < lasted.offered_per_s || !point.kept_up()
+                });
+            }
         }
         self
     }

@@ -37,6 +37,8 @@ const SEARCHING_CLIMBS_MAX: u32 = 6;
 /// The most checks of a subject. After so many that failed, each further one halves the rate.
 const CHECKS_MAX: usize = 6;
 const CLOSE_CHECKS_MAX: usize = 3;
+/// One of the first checks goes at most two steps below the one that failed.
+const CHECK_SHARE_MIN: f64 = 0.625;
 /// From this share of what the workers can finish, they explain a backlog.
 const WORKERS_BUSY_SHARE: f64 = 0.9;
 /// The first pause between provisional pages. Each is twice the last, since drawing takes a while. A subject's first
@@ -344,8 +346,9 @@ fn rate_to_check(record: &CurveRecord) -> Option<f64> {
         return Some(last.offered_per_s);
     }
     let share = if record.checks.len() < CLOSE_CHECKS_MAX { 0.99 } else { 0.5 };
-    // What it delivered while it was behind is the most that it can keep.
-    let most_per_s = (share * last.offered_per_s).min(last.delivered_per_s.max(last.offered_per_s / 2.0));
+    // It seldom keeps more than it delivered while it was behind. But an overload can make a server far slower.
+    let most_per_s =
+        (share * last.offered_per_s).min(last.delivered_per_s.max(CHECK_SHARE_MIN * last.offered_per_s));
     ladder().rfind(|rung| rung.per_s <= most_per_s).map(|rung| rung.per_s)
 }
 
