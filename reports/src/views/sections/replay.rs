@@ -135,7 +135,13 @@ impl Sections<'_> {
             Line::through(points.into_iter(), self.ink(subject), 1.8, 0.9)
         };
         let fell_behind = self.run.carried().iter().any(|carried| {
-            carried.subject.name == subject.name && matches!(carried.outcome, LoadOutcome::FellBehind { .. })
+            let never_cleared = carried.backlog.is_some_and(|backlog| backlog.catch_up_s.is_none());
+            let is_behind = match carried.outcome {
+                LoadOutcome::FellBehind { .. } => true,
+                LoadOutcome::NotDecided => never_cleared,
+                LoadOutcome::KeptUp | LoadOutcome::Failed { .. } => false,
+            };
+            carried.subject.name == subject.name && is_behind
         });
         ReplayLine {
             name: subject.name.clone(),

@@ -114,6 +114,12 @@ impl Question<'_> {
         let (result, others) = match standing {
             Standing::Won => (format!("{}, {}", best[0].name(), self.figure(&best[0])), beaten),
             Standing::Unsent => ("not known, as a part of the load was never sent".to_owned(), all),
+            // The order of the others is known all the same.
+            Standing::HarnessLimited if !beaten.is_empty() && is_first_among_unlimited(best) => {
+                let limited = Vec::from_iter(best[1..].iter().map(Entry::name));
+                let first = format!("{}, {}", best[0].name(), self.figure(&best[0]));
+                (format!("{first}, leaving out {}, where the harness was the limit", and(&limited)), beaten)
+            }
             Standing::HarnessLimited => ("not known, as the harness was the limit".to_owned(), all),
             Standing::Level { is_open } => {
                 let result = if *is_open { "not decided between" } else { "a tie of" };
@@ -191,4 +197,9 @@ impl Question<'_> {
         (!parts.is_empty())
             .then(|| format!("{figure} {}, {}.", self.run.load_of(self.phase), parts.join("; ")))
     }
+}
+
+/// Whether the first is unbeaten only beside subjects that the harness limited.
+fn is_first_among_unlimited(best: &[Entry<'_>]) -> bool {
+    matches!(best, [first, others @ ..] if !first.is_limited && others.iter().all(|other| other.is_limited))
 }

@@ -30,6 +30,7 @@ pub(super) fn line(run: &Concluded) -> Option<Line> {
     if !undecided.is_empty() {
         rest.push(format!("The trials do not decide whether {} {}.", and(&undecided), keeps_up(&undecided)));
     }
+    rest.extend(all.iter().filter_map(|carried| excused_backlog(run, carried)).take(SENTENCES_MAX));
     let load = if run.replay.is_some() { "the whole load" } else { "the load" };
     let result = match (&kept[..], all.len()) {
         ([], 1) => format!("{} does not keep up with {load}", behind[0]),
@@ -50,6 +51,22 @@ pub(super) fn line(run: &Concluded) -> Option<Line> {
 
 fn keeps_up(names: &[&str]) -> &'static str {
     if names.len() == 1 { "keeps up" } else { "keep up" }
+}
+
+/// A backlog that never cleared belongs in the answer, even if the harness may have caused it.
+fn excused_backlog(run: &Concluded, carried: &Carried<'_>) -> Option<String> {
+    let Carried { subject, outcome: LoadOutcome::NotDecided, backlog: Some(backlog), .. } = carried else {
+        return None;
+    };
+    let is_limited = run.measured_phases().iter().any(|phase| subject.is_limited(phase));
+    (is_limited && backlog.catch_up_s.is_none()).then(|| {
+        let messages = count(backlog.messages);
+        format!(
+            "{} fell {messages} {} behind, but the harness was the limit.",
+            subject.name,
+            run.counted.many()
+        )
+    })
 }
 
 /// Like `redis falls 3,600 messages behind in sale, and needs 4.5 s to catch up.`

@@ -2,7 +2,7 @@
 
 #![expect(clippy::cast_possible_truncation, reason = "small invented counts")]
 
-use queuebench_model::{Slice, Timeline, Track, Waits};
+use queuebench_model::{Bottleneck, Slice, Timeline, Track, Waits};
 use serde_json::json;
 
 use crate::{
@@ -124,6 +124,22 @@ fn each_outcome_has_its_sentence() {
     ] {
         let headline = answer(&replayed(load, queues)).headline;
         assert!(headline.starts_with(wanted) && !headline.contains("hroughput"), "{headline}");
+    }
+}
+
+#[test]
+fn a_subject_that_the_harness_limited_hides_neither_its_backlog_nor_the_order_of_the_others() {
+    let mut run = replayed(&SHOP[..2], &[(1_300.0, 5.0), (1e4, 18.0), (1e4, 60.0)]);
+    for trial in &mut run.subjects[0].trials {
+        trial.phases[1].edit(|phase| phase.set_bottleneck(Bottleneck::Machine { harness_share: 0.66 }));
+    }
+    summarize(&mut run);
+    let headline = answer(&run).headline;
+    for wanted in [
+        "nats fell 3,600 messages behind, but the harness was the limit.",
+        "kafka, 18.0 ms, leaving out nats, where the harness was the limit (composite 60.0 ms)",
+    ] {
+        assert!(headline.contains(wanted), "{headline}");
     }
 }
 
