@@ -5,6 +5,8 @@
 //! supports it. Every subject appears, with its figure or the reason why it has none. The gravest findings come first: a
 //! fast queue that loses messages has not won.
 
+use queuebench_model::Unit;
+
 use crate::{
     conclusion::{Concluded, FindingKind, Scaling, Subject},
     run::WarningCode,
@@ -186,6 +188,13 @@ fn of_trials(run: &Concluded) -> Sentences {
         // The outage leads, and leaves the ranking by recovery its place.
         if is_of_events {
             all.headline.extend(faults::outage(run));
+        }
+        // A curve gives each subject one throughput, so the change of a burst does not stand beside it.
+        if has_curve {
+            let (rates, others): (Vec<_>, Vec<_>) =
+                metrics.iter().cloned().partition(|(metric, _)| metric.unit() == Unit::PerSecond);
+            all.changes.extend(changes::lines(run, &rates));
+            changes = changes::lines(run, &others);
         }
         if all.comparisons.len() + changes.len() <= COMPARISONS_MAX {
             all.comparisons.append(&mut changes);

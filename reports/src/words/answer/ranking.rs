@@ -111,14 +111,19 @@ impl Question<'_> {
         let Rivals { all, best, beaten, standing, .. } = rivals;
         let figures =
             |entries: &[Entry<'_>]| shortened(entries.iter().map(|entry| self.named(entry)).collect());
+        let (limited, unlimited): (Vec<Entry<'_>>, Vec<Entry<'_>>) =
+            best.iter().partition(|entry| entry.is_limited);
         let (result, others) = match standing {
             Standing::Won => (format!("{}, {}", best[0].name(), self.figure(&best[0])), beaten),
             Standing::Unsent => ("not known, as a part of the load was never sent".to_owned(), all),
-            // The order of the others is known all the same.
-            Standing::HarnessLimited if !beaten.is_empty() && is_first_among_unlimited(best) => {
-                let limited = Vec::from_iter(best[1..].iter().map(Entry::name));
-                let first = format!("{}, {}", best[0].name(), self.figure(&best[0]));
-                (format!("{first}, leaving out {}, where the harness was the limit", and(&limited)), beaten)
+            // The others can be compared all the same.
+            Standing::HarnessLimited if !best[0].is_limited && unlimited.len() + beaten.len() > 1 => {
+                let leaders = match &unlimited[..] {
+                    [only] => format!("{}, {}", only.name(), self.figure(only)),
+                    several => format!("not decided between {}", and(&figures(several))),
+                };
+                let names = Vec::from_iter(limited.iter().map(Entry::name));
+                (format!("{leaders}, leaving out {}, where the harness was the limit", and(&names)), beaten)
             }
             Standing::HarnessLimited => ("not known, as the harness was the limit".to_owned(), all),
             Standing::Level { is_open } => {
@@ -197,9 +202,4 @@ impl Question<'_> {
         (!parts.is_empty())
             .then(|| format!("{figure} {}, {}.", self.run.load_of(self.phase), parts.join("; ")))
     }
-}
-
-/// Whether the first is unbeaten only beside subjects that the harness limited.
-fn is_first_among_unlimited(best: &[Entry<'_>]) -> bool {
-    matches!(best, [first, others @ ..] if !first.is_limited && others.iter().all(|other| other.is_limited))
 }

@@ -27,10 +27,20 @@ pub(super) fn line(run: &Concluded) -> Option<Line> {
         let more = rest.split_off(SENTENCES_MAX - 1).len();
         rest.push(format!("The table has the other {more}."));
     }
-    if !undecided.is_empty() {
-        rest.push(format!("The trials do not decide whether {} {}.", and(&undecided), keeps_up(&undecided)));
+    let mut unexplained = Vec::new();
+    for carried in all.iter().filter(|carried| carried.outcome == LoadOutcome::NotDecided) {
+        match excused_backlog(run, carried).filter(|_| rest.len() < SENTENCES_MAX) {
+            Some(sentence) => rest.push(sentence),
+            None => unexplained.push(carried.subject.name.as_str()),
+        }
     }
-    rest.extend(all.iter().filter_map(|carried| excused_backlog(run, carried)).take(SENTENCES_MAX));
+    if !unexplained.is_empty() {
+        rest.push(format!(
+            "The trials do not decide whether {} {}.",
+            and(&unexplained),
+            keeps_up(&unexplained)
+        ));
+    }
     let load = if run.replay.is_some() { "the whole load" } else { "the load" };
     let result = match (&kept[..], all.len()) {
         ([], 1) => format!("{} does not keep up with {load}", behind[0]),

@@ -1,5 +1,5 @@
 use pretty_assertions::assert_eq;
-use queuebench_model::{DeliveryVerdict, Deployment, Durability, LoadVerdict, Setup};
+use queuebench_model::{DeliveryVerdict, Deployment, Durability, LoadVerdict, RateStep, Setup};
 use serde_json::json;
 
 use super::*;
@@ -49,6 +49,18 @@ fn two_versions_are_answered_by_their_change() {
             "From nats 2.11.1 to 2.11.3: throughput the same within 1 %, from 61,800/s to 61,800/s with 256 in flight."
         ]
     );
+}
+
+#[test]
+fn beside_a_curve_the_change_of_a_burst_is_not_in_the_answer() {
+    let mut run = two([2.0, 2.0, 2.0], |subject| subject.version = "9.9.9".to_owned());
+    let has_burst = |run: &Run| crate::answer::answer(run).headline.contains(": throughput");
+    assert!(has_burst(&run));
+    let step = RateStep { offered_per_s: 500.0, p95_us: 1e3, kept_up: true, ..RateStep::default() };
+    for subject in &mut run.subjects {
+        subject.edit(|subject| subject.curve.steps = vec![step; 3]);
+    }
+    assert!(!has_burst(&run));
 }
 
 #[test]
