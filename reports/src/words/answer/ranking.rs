@@ -113,17 +113,22 @@ impl Question<'_> {
             |entries: &[Entry<'_>]| shortened(entries.iter().map(|entry| self.named(entry)).collect());
         let (limited, unlimited): (Vec<Entry<'_>>, Vec<Entry<'_>>) =
             best.iter().partition(|entry| entry.is_limited);
+        let mut left_out = String::new();
         let (result, others) = match standing {
             Standing::Won => (format!("{}, {}", best[0].name(), self.figure(&best[0])), beaten),
             Standing::Unsent => ("not known, as a part of the load was never sent".to_owned(), all),
-            // The others can be compared all the same.
-            Standing::HarnessLimited if !best[0].is_limited && unlimited.len() + beaten.len() > 1 => {
+            // One that is so far behind must not hide how the others compare.
+            Standing::HarnessLimited
+                if limited.iter().all(|entry| are_far_apart(&best[0], entry))
+                    && unlimited.len() + beaten.len() > 1 =>
+            {
                 let leaders = match &unlimited[..] {
                     [only] => format!("{}, {}", only.name(), self.figure(only)),
                     several => format!("not decided between {}", and(&figures(several))),
                 };
                 let names = Vec::from_iter(limited.iter().map(Entry::name));
-                (format!("{leaders}, leaving out {}, where the harness was the limit", and(&names)), beaten)
+                left_out = format!("; this leaves out {}, where the harness was the limit", and(&names));
+                (leaders, beaten)
             }
             Standing::HarnessLimited => ("not known, as the harness was the limit".to_owned(), all),
             Standing::Level { is_open } => {
@@ -135,9 +140,9 @@ impl Question<'_> {
         Line {
             result,
             rest: if others.is_empty() {
-                String::new()
+                left_out
             } else {
-                format!(" ({})", figures(others).join(", "))
+                format!(" ({}){left_out}", figures(others).join(", "))
             },
             is_open: matches!(standing, Standing::Level { is_open: true }),
             ..Line::default()
@@ -202,4 +207,9 @@ impl Question<'_> {
         (!parts.is_empty())
             .then(|| format!("{figure} {}, {}.", self.run.load_of(self.phase), parts.join("; ")))
     }
+}
+
+/// Whether one figure is ten times the other.
+fn are_far_apart(a: &Entry<'_>, b: &Entry<'_>) -> bool {
+    (a.interval.median / b.interval.median).log10().abs() >= 1.0
 }

@@ -137,7 +137,7 @@ fn a_subject_that_the_harness_limited_hides_neither_its_backlog_nor_the_order_of
     let headline = answer(&run).headline;
     for wanted in [
         "nats fell 3,600 messages behind, but the harness was the limit.",
-        "kafka, 18.0 ms, leaving out nats, where the harness was the limit (composite 60.0 ms)",
+        "kafka, 18.0 ms (composite 60.0 ms); this leaves out nats, where the harness was the limit",
     ] {
         assert!(headline.contains(wanted), "{headline}");
     }
