@@ -131,6 +131,7 @@ fn a_trial_that_fails_does_not_wait_for_the_faults_that_were_to_come() {
         r#"
 name = "cut-short"
 trials = 1
+warm_up = "0s"
 [workload]
 payload = "128B"
 [[phase]]
