@@ -54,7 +54,7 @@ fn two_versions_are_answered_by_their_change() {
 #[test]
 fn beside_a_curve_the_change_of_a_burst_is_not_in_the_answer() {
     let mut run = two([2.0, 2.0, 2.0], |subject| subject.version = "9.9.9".to_owned());
-    let has_burst = |run: &Run| crate::answer::answer(run).headline.contains(": throughput");
+    let has_burst = |run: &Run| answer(run).headline.contains(": throughput");
     assert!(has_burst(&run));
     let step = RateStep { offered_per_s: 500.0, p95_us: 1e3, kept_up: true, ..RateStep::default() };
     for subject in &mut run.subjects {
