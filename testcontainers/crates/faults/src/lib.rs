@@ -8,6 +8,7 @@ mod disk;
 mod link_fault;
 mod links;
 mod processes;
+mod sockets;
 
 pub use disk::{Disk, DiskFault, Mount, unmount_stale};
 pub use link_fault::{Degradation, LinkFault};

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ffi::OsStr;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::{fs, io};
@@ -27,6 +27,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::descendants;
 use crate::link_fault::{LinkFault, Wire};
+use crate::sockets::Sockets;
 
 /// Maximum concurrent connections per proxy.
 const CONNECTIONS_MAX: usize = 1024;
@@ -155,11 +156,6 @@ impl State {
 
     /// Matches the connections against the sockets that each member's processes hold now.
     fn resolve_dialers(&self, connections: &[Arc<Connection>]) {
-        // Search the raw text and symlinks: parsing everything takes longer than some servers' connect timeout.
-        let lists =
-            ["/proc/net/tcp", "/proc/net/tcp6"].map(|list| fs::read_to_string(list).unwrap_or_default());
-        // Java reaches IPv4 addresses through IPv6 sockets.
-        let sockets = lists.concat().replace(&format!(" {:024X}", u32::from_ne_bytes([0, 0, 255, 255])), " ");
         let mut members = HashMap::new();
         for (member, pid) in self.processes.lock().clone() {
             let files = descendants(pid).into_iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")));
@@ -169,10 +165,10 @@ impl State {
                 }
             }
         }
+        let sockets = Sockets::new();
         for connection in connections {
-            let dialer = match socket(&sockets, connection.from, connection.proxy) {
-                // A socket that no process holds has the inode number 0.
-                None | Some("0") => Dialer::Gone,
+            let dialer = match sockets.inode(connection.from, connection.proxy) {
+                None => Dialer::Gone,
                 Some(number) => {
                     let member = members.get(OsStr::new(&format!("socket:[{number}]")));
                     member.map_or(Dialer::NonMember, |member| Dialer::Member(*member))
@@ -181,18 +177,6 @@ impl State {
             let _ = connection.dialer.set(dialer);
         }
     }
-}
-
-/// The inode number of the socket from `local` to `remote`, in the kernel's socket table.
-fn socket(list: &str, local: SocketAddr, remote: SocketAddr) -> Option<&str> {
-    let listed = |address: SocketAddr| match address.ip() {
-        // The kernel prints the address in native byte order.
-        IpAddr::V4(ip) => format!("{:08X}:{:04X}", u32::from_ne_bytes(ip.octets()), address.port()),
-        IpAddr::V6(_) => String::new(),
-    };
-    let (_, rest) = list.split_once(&format!(" {} {} ", listed(local), listed(remote)))?;
-    // The columns are state, queues, timer, retransmits, user, timeout and inode.
-    rest.lines().next()?.split_whitespace().nth(6)
 }
 
 impl Connection {

@@ -1,0 +1,141 @@
+//! Finds the inode of a TCP socket on this machine by its two addresses.
+//!
+//! The kernel answers that for one socket through [sock_diag](https://man7.org/linux/man-pages/man7/sock_diag.7.html).
+//! Its table in `/proc` serves only where it lacks that interface. On a busy machine, reading the table takes longer than
+//! some servers' connect timeout. And a reader can miss a socket while others come and go.
+
+use std::cell::LazyCell;
+use std::net::{SocketAddr, SocketAddrV4};
+use std::{fs, io};
+
+use rustix::io::Errno;
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
+
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const NLM_F_REQUEST: u16 = 1;
+/// The length of `nlmsghdr`, which precedes each message.
+const HEADER_LEN: usize = 16;
+/// The length of `nlmsghdr` and `inet_diag_req_v2`.
+const REQUEST_LEN: u32 = 72;
+/// The place of `idiag_inode` in `inet_diag_msg`.
+const INODE_AT: usize = 68;
+
+/// Looks up sockets. It reads the table at most once, so make a new one for newer sockets.
+pub(crate) struct Sockets {
+    table: LazyCell<String>,
+}
+
+impl Sockets {
+    pub(crate) fn new() -> Self {
+        Self { table: LazyCell::new(read_table) }
+    }
+
+    /// The inode of the socket from `local` to `remote`; none if no process has it open.
+    pub(crate) fn inode(&self, local: SocketAddr, remote: SocketAddr) -> Option<u32> {
+        // The proxies listen on IPv4.
+        let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (local, remote) else { return None };
+        // The kernel's error for a socket that is gone is also its error for a missing interface.
+        let inode = ask_kernel(local, remote).ok().or_else(|| find_in(&self.table, local, remote))?;
+        (inode != 0).then_some(inode)
+    }
+}
+
+/// This also finds the IPv6 sockets through which Java reaches IPv4 addresses.
+fn ask_kernel(local: SocketAddrV4, remote: SocketAddrV4) -> io::Result<u32> {
+    let kernel = rustix::net::socket_with(
+        AddressFamily::NETLINK,
+        SocketType::DGRAM,
+        SocketFlags::CLOEXEC,
+        Some(netlink::SOCK_DIAG),
+    )?;
+    rustix::net::send(&kernel, &request(local, remote), SendFlags::empty())?;
+    // The kernel has responded before `send` returns.
+    let mut response = [0; 512];
+    let (length, _) = rustix::net::recv(&kernel, &mut response, RecvFlags::DONTWAIT)?;
+    let is_found = response[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes();
+    match response[..length].get(HEADER_LEN + INODE_AT..).and_then(<[u8]>::first_chunk) {
+        Some(inode) if is_found => Ok(u32::from_ne_bytes(*inode)),
+        _ => Err(Errno::NOENT.into()),
+    }
+}
+
+fn request(local: SocketAddrV4, remote: SocketAddrV4) -> Vec<u8> {
+    const IPV4_TCP: [u8; 4] = [2, 6, 0, 0];
+    const SEQUENCE_AND_SENDER: [u8; 8] = [0; 8];
+    const ANY_STATE: [u8; 4] = [0xff; 4];
+    const REST_OF_AN_IPV6_ADDRESS: [u8; 12] = [0; 12];
+    const ANY_INTERFACE: [u8; 4] = [0; 4];
+    const NO_COOKIE: [u8; 8] = [0xff; 8];
+    let fields: [&[u8]; _] = [
+        &REQUEST_LEN.to_ne_bytes(),
+        &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
+        &NLM_F_REQUEST.to_ne_bytes(),
+        &SEQUENCE_AND_SENDER,
+        &IPV4_TCP,
+        &ANY_STATE,
+        &local.port().to_be_bytes(),
+        &remote.port().to_be_bytes(),
+        &local.ip().octets(),
+        &REST_OF_AN_IPV6_ADDRESS,
+        &remote.ip().octets(),
+        &REST_OF_AN_IPV6_ADDRESS,
+        &ANY_INTERFACE,
+        &NO_COOKIE,
+    ];
+    fields.concat()
+}
+
+/// Returns the raw text, with IPv4 addresses in IPv6 sockets written as the others are. Parsing it all would take longer.
+fn read_table() -> String {
+    let lists = ["/proc/net/tcp", "/proc/net/tcp6"].map(|list| fs::read_to_string(list).unwrap_or_default());
+    lists.concat().replace(&format!(" {:024X}", u32::from_ne_bytes([0, 0, 255, 255])), " ")
+}
+
+fn find_in(table: &str, local: SocketAddrV4, remote: SocketAddrV4) -> Option<u32> {
+    // The kernel prints an address in native byte order.
+    let listed = |address: SocketAddrV4| {
+        format!("{:08X}:{:04X}", u32::from_ne_bytes(address.ip().octets()), address.port())
+    };
+    let (_, rest) = table.split_once(&format!(" {} {} ", listed(local), listed(remote)))?;
+    // The columns are state, queues, timer, retransmits, user, timeout and inode.
+    rest.lines().next()?.split_whitespace().nth(6)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpListener, TcpStream};
+    use std::time::{Duration, Instant};
+
+    use super::*;
+
+    #[test]
+    fn a_socket_is_found_until_it_is_closed() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let remote = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
+        let mut streams = vec![TcpStream::connect(remote).unwrap()];
+        // As Java connects. A machine may lack IPv6.
+        streams.extend(TcpStream::connect((Ipv4Addr::LOCALHOST.to_ipv6_mapped(), remote.port())));
+        for stream in streams {
+            let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
+            let inode = u32::try_from(rustix::fs::fstat(&stream).unwrap().st_ino).unwrap();
+            assert_eq!(Sockets::new().inode(local.into(), remote.into()), Some(inode));
+            drop(stream);
+            // A child that another test starts has the socket too, until it runs its program.
+            let deadline = Instant::now() + Duration::from_secs(60);
+            while Sockets::new().inode(local.into(), remote.into()).is_some() {
+                assert!(Instant::now() < deadline, "the closed socket is still found");
+            }
+        }
+    }
+
+    #[test]
+    fn the_table_has_the_inode_in_its_tenth_column() {
+        let address = format!("{:08X}", u32::from_ne_bytes([127, 0, 0, 1]));
+        let table = format!(
+            "   7: {address}:9C40 {address}:0050 01 00000000:00000000 00:00000000 00000000  1000  0 4711 1\n"
+        );
+        let at = |port| SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
+        assert_eq!(find_in(&table, at(40_000), at(80)), Some(4711));
+        assert_eq!(find_in(&table, at(80), at(40_000)), None);
+    }
+}
