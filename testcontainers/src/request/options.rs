@@ -78,7 +78,8 @@ impl Default for StartOptions {
             arguments: Vec::new(),
             cuttable: false,
             breakable_disk: false,
-            time_limit: Duration::from_secs(60),
+            // Beside a build on two cores, Kafka and RabbitMQ can take over a minute.
+            time_limit: Duration::from_secs(180),
             prepare_limit: Duration::from_secs(600),
             progress: Progress::default(),
         }

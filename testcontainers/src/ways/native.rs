@@ -107,20 +107,19 @@ impl NativeServer {
             state: Mutex::default(),
             _ports: ports,
         };
-        let left = options.time_limit.saturating_sub(begin.elapsed());
-        let (process, version) = started.serve(&mut workspace, &mut endings, left).await?;
+        let (process, version) = started.serve(&mut workspace, &mut endings, begin).await?;
         *started.state.get_mut() =
             State { process: Some(process), workspace: Some(workspace), memory, endings };
         options.needs.setup.check_reported(server, &version)?;
         Ok((started, ServerInfo { version, command, configuration, image: None }))
     }
 
-    /// Starts the process and waits until it is ready; returns its version.
+    /// Starts the process and waits until it is ready; returns its version. The time limit counts from `begin`.
     async fn serve(
         &self,
         workspace: &mut Workspace,
         endings: &mut Endings,
-        limit: Duration,
+        begin: Instant,
     ) -> Result<(Process, String), StartError> {
         let log_start = workspace.begin_log();
         let invocation = self.invocation.lock().clone();
@@ -133,7 +132,7 @@ impl NativeServer {
         workspace.record.set_server(process.pid()).map_err(StartError::io("write the server's record"))?;
         let ready = tokio::select! {
             status = process.exited() => return Err(workspace.exited(endings.with_cause(status.to_string()))),
-            ready = workspace.until_ready(&self.layout, limit) => ready?,
+            ready = workspace.until_ready(&self.layout, begin, self.time_limit) => ready?,
         };
         Ok((process, workspace.version(ready, log_start).await))
     }
@@ -265,7 +264,7 @@ impl NativeServer {
         let State { workspace: Some(workspace), endings, .. } = &mut *state else {
             return Err(self.not_running("it was stopped permanently"));
         };
-        let served = self.serve(workspace, endings, self.time_limit).await;
+        let served = self.serve(workspace, endings, Instant::now()).await;
         let (process, version) = served.map_err(|error| FaultError::Restart(Box::new(error)))?;
         state.process = Some(process);
         state.endings.is_known = false;

@@ -154,8 +154,13 @@ impl Workspace {
         fs::metadata(&self.log).map_or(0, |metadata| metadata.len())
     }
 
-    /// Probes until the server is ready, fails permanently, or `limit` expires.
-    pub(crate) async fn until_ready(&self, layout: &Layout, limit: Duration) -> Result<Ready, StartError> {
+    /// Probes until the server is ready, fails permanently, or `limit` has passed since `begin`.
+    pub(crate) async fn until_ready(
+        &self,
+        layout: &Layout,
+        begin: Instant,
+        limit: Duration,
+    ) -> Result<Ready, StartError> {
         let address = layout.address();
         let target = Target {
             address: &address,
@@ -163,7 +168,7 @@ impl Workspace {
             credentials: &Credentials::default(),
             kafka_client: None,
         };
-        let answer = self.backend.recipe().until_ready(&target, limit).await;
+        let answer = self.backend.recipe().until_ready(&target, limit.saturating_sub(begin.elapsed())).await;
         answer.map_err(|not_ready| match not_ready {
             NotReady::Yet(last) => self.not_ready(address, limit, &last),
             NotReady::Never(reason) => StartError::Unsuitable { backend: self.backend, address, reason },

@@ -109,6 +109,8 @@ impl Started {
 
 /// How long a server at a given address may take to answer.
 pub(crate) const EXTERNAL_LIMIT: Duration = Duration::from_secs(10);
+/// How much longer the start may take for each further replica.
+const TIME_FOR_A_REPLICA: Duration = Duration::from_secs(60);
 /// How long a server may take to stop at the end.
 const STOP_DEADLINE: Duration = Duration::from_secs(15);
 
@@ -386,7 +388,11 @@ impl Servers {
         let is_first = !self.named.contains(&backend) && !deployment.setup.names_release();
         let options = containers::StartOptions {
             // An external server is either up or not. Ours has to start first, and its replicas share the cores.
-            time_limit: if external.is_some() { EXTERNAL_LIMIT } else { given.time_limit * replicas.into() },
+            time_limit: if external.is_some() {
+                EXTERNAL_LIMIT
+            } else {
+                given.time_limit + TIME_FOR_A_REPLICA * u32::from(replicas).saturating_sub(1)
+            },
             via,
             external,
             // The variable names an image of the usual release.

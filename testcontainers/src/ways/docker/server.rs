@@ -110,13 +110,12 @@ impl DockerServer {
             endpoint,
             link,
         };
-        let left = options.time_limit.saturating_sub(started.elapsed());
         let served = match server.endpoint {
             Some(ref endpoint) => server.within("published", ENGINE_LIMIT, endpoint.publish()).await,
             None => Ok(()),
         };
         let served = match served {
-            Ok(()) => server.serve(&mut *server.state.lock().await, left).await,
+            Ok(()) => server.serve(&mut *server.state.lock().await, started).await,
             Err(error) => Err(StartError::Engine { reason: error.to_string() }),
         };
         match served
@@ -134,7 +133,7 @@ impl DockerServer {
     }
 
     /// Waits until the newly started server is ready; returns its version.
-    async fn serve(&self, state: &mut State, limit: Duration) -> Result<String, StartError> {
+    async fn serve(&self, state: &mut State, begin: Instant) -> Result<String, StartError> {
         let State { container: Some(container), workspace: Some(workspace), .. } = state else {
             return Err(StartError::Engine { reason: "the container was removed".to_owned() });
         };
@@ -152,7 +151,7 @@ impl DockerServer {
                 state.printed = copy.finish().await;
                 return Err(workspace.exited(status));
             }
-            answer = workspace.until_ready(&self.layout, limit) => answer,
+            answer = workspace.until_ready(&self.layout, begin, self.time_limit) => answer,
         };
         state.log = Some(copy);
         let ready = answer?;
@@ -298,7 +297,7 @@ impl DockerServer {
         self.end(self.container(&state)?, RESTART_STOP_LIMIT).await?;
         self.finish_log(&mut state).await;
         self.within("restarted", ENGINE_LIMIT, self.container(&state)?.start()).await?;
-        self.serve(&mut state, self.time_limit)
+        self.serve(&mut state, Instant::now())
             .await
             .map(|_| ())
             .map_err(|error| FaultError::Restart(Box::new(error)))
@@ -336,7 +335,7 @@ impl DockerServer {
         if let Some(endpoint) = endpoint {
             self.within("published", ENGINE_LIMIT, endpoint.publish()).await?;
         }
-        let version = self.serve(&mut state, self.time_limit).await.map_err(failed)?;
+        let version = self.serve(&mut state, Instant::now()).await.map_err(failed)?;
         request.needs.setup.check_reported(self.backend, &version).map_err(failed)?;
         Ok(version)
     }
