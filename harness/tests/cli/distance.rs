@@ -17,7 +17,6 @@ use relay::Relay;
 
 const NEAR_MS: u32 = 20;
 const FAR_MS: u32 = 250;
-const REPEATS_MAX: usize = 2;
 const CLIENTS: [&str; 2] = ["tuned", "stock"];
 
 /// A server that `queuebench up` runs.
@@ -178,34 +177,23 @@ impl Row {
     }
 }
 
-/// The cases mostly wait, so they run side by side. On a busy machine a server is not idle, so a case with a flaw runs again
-/// alone. A bound of ours shows every time.
-fn run_all(servers: &[Idle], cases: &[Case]) -> Vec<Row> {
-    let mut rows: Vec<Row> = thread::scope(|scope| {
-        let running: Vec<_> = cases.iter().map(|case| scope.spawn(|| case.run(servers))).collect();
+/// The cases mostly wait, so they run side by side. Their servers are up by then, since one that starts takes both cores.
+fn run_all(cases: &[(Case, &[Idle])]) -> Vec<Row> {
+    thread::scope(|scope| {
+        let running: Vec<_> = cases.iter().map(|(case, servers)| scope.spawn(|| case.run(servers))).collect();
         running.into_iter().map(|case| case.join().expect("the case runs")).collect()
-    });
-    for _ in 0..REPEATS_MAX {
-        for row in rows.iter_mut().filter(|row| row.flaw().is_some()) {
-            *row = row.case.run(servers);
-        }
-    }
-    rows
-}
-
-fn check(server: &'static str, cases: &[Case]) {
-    run_all(&[Idle::start(server)], cases).iter().for_each(Row::check);
+    })
 }
 
 #[test]
-#[ignore = "needs Kafka"]
-fn the_partitions_of_a_distant_kafka_do_not_take_turns() {
-    check("kafka", &[Case::new("kafka", "tuned", 48, FAR_MS)]);
+#[ignore = "needs Kafka and a calm machine"]
+fn timed_the_partitions_of_a_distant_kafka_do_not_take_turns() {
+    Case::new("kafka", "tuned", 48, FAR_MS).run(&[Idle::start("kafka")]).check();
 }
 
 #[test]
-#[ignore = "needs NATS, PostgreSQL, RabbitMQ, Redis and etcd"]
-fn a_distant_server_keeps_up_or_our_bound_is_named() {
+#[ignore = "needs NATS, PostgreSQL, RabbitMQ, Redis, etcd and a calm machine"]
+fn timed_a_distant_server_keeps_up_or_our_bound_is_named() {
     let far = |backend, client| Case::new(backend, client, 1, FAR_MS);
     let cases = [
         far("nats", "tuned"),
@@ -215,15 +203,14 @@ fn a_distant_server_keeps_up_or_our_bound_is_named() {
         far("etcd", "tuned"),
         Case { in_flight: 20, bound: Some("in_flight"), ..far("kv", "tuned") },
     ];
-    thread::scope(|scope| {
-        for case in cases {
-            scope.spawn(move || check(case.backend, &[case]));
-        }
-    });
+    let servers = cases.map(|case| [Idle::start(case.backend)]);
+    let cases: Vec<_> = cases.into_iter().zip(servers.iter().map(|server| &server[..])).collect();
+    // Three at a time leave the cores idle enough.
+    cases.chunks(3).flat_map(run_all).for_each(|row| row.check());
 }
 
 #[test]
-#[ignore = "needs every server, and minutes"]
+#[ignore = "needs every server, a calm machine, and minutes"]
 fn long_check_every_backend_at_a_distance() {
     println!(
         "| subject | client | partitions | round trip, ms | messages/s | publish p95, ms | end to end | kept up |"
@@ -239,9 +226,11 @@ fn long_check_every_backend_at_a_distance() {
         for &count in partitions {
             let mut cases = Vec::new();
             for round_trip_ms in [NEAR_MS, FAR_MS] {
-                cases.extend(clients.iter().map(|client| Case::new(backend, client, count, round_trip_ms)));
+                for client in clients {
+                    cases.push((Case::new(backend, client, count, round_trip_ms), &servers[..]));
+                }
             }
-            for row in run_all(&servers, &cases) {
+            for row in run_all(&cases) {
                 println!("{}", row.line());
                 rows.push(row);
             }

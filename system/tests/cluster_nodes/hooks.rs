@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, mpsc},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use parking_lot::Mutex;
@@ -155,9 +155,8 @@ async fn a_stop_loses_no_event() {
     let (kit, events, hold) = start_with_lease_hook(directory.path()).await;
     end_leases(&kit, &["d", "e", "f"]).await;
     assert_eq!(events.recv_timeout(PATIENCE).unwrap(), "d", "delivered events are not repeated");
-    let began = Instant::now();
-    kit.stop().await;
-    assert!(began.elapsed() < Duration::from_secs(10), "a hook that hangs is not waited for");
+    // The hook hangs until `hold` is dropped.
+    tokio::time::timeout(PATIENCE, kit.stop()).await.expect("a hook that hangs is not waited for");
     drop((kit, hold));
 
     // A start that fails keeps the undelivered events for the next one.

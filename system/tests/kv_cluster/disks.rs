@@ -33,7 +33,6 @@ use tokio::{net::TcpListener, task::JoinSet};
 use crate::{
     cluster::{HEAL, until},
     common::listen,
-    faults::WHOLE,
 };
 
 struct Disks {
@@ -182,6 +181,10 @@ impl Ledger {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs more than ten seconds"]
 async fn power_loss_of_the_whole_cluster_loses_nothing_acknowledged() {
+    cut_the_power(HEAL).await;
+}
+
+pub(crate) async fn cut_the_power(limit: Duration) {
     let mut cluster = Disks::start().await;
     let mut ledger = Ledger::default();
     let mut random = 7u64;
@@ -212,7 +215,7 @@ async fn power_loss_of_the_whole_cluster_loses_nothing_acknowledged() {
             cluster.restart(index).await;
         }
         ledger.verify(&cluster.client()).await;
-        assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
+        assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
     }
     cluster.stop_all().await;
 }
@@ -263,6 +266,10 @@ async fn a_membership_change_completes_after_its_client_disconnects() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs more than ten seconds"]
 async fn a_leader_whose_disk_hangs_hands_over_and_then_fails() {
+    stall_the_leaders_disk(HEAL).await;
+}
+
+pub(crate) async fn stall_the_leaders_disk(limit: Duration) {
     // The node fails after twenty election timeouts, so use those of `faults::FAST`.
     let mut cluster = Disks::start_with(|config| {
         config.election_timeout = Duration::from_millis(400);
@@ -283,7 +290,7 @@ async fn a_leader_whose_disk_hangs_hands_over_and_then_fails() {
     })
     .await;
     client.put(b"k", "after".into()).await.unwrap();
-    assert!(began.elapsed() < WHOLE, "writes went on after {:?} only", began.elapsed());
+    assert!(began.elapsed() < limit, "writes went on after {:?} only", began.elapsed());
     let other = (hung + 1) % 3;
     let read =
         cluster.server(other).kv().read(Consistency::Linearizable, |store| store.get(&"k".into())).await;
@@ -299,6 +306,10 @@ async fn a_leader_whose_disk_hangs_hands_over_and_then_fails() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_disk_is_full_fails_and_recovers_with_space() {
+    fill_the_leaders_disk(HEAL).await;
+}
+
+pub(crate) async fn fill_the_leaders_disk(limit: Duration) {
     let mut cluster = Disks::start().await;
     let client = cluster.client();
     client.put(b"k", "1".into()).await.unwrap();
@@ -319,7 +330,7 @@ async fn a_node_whose_disk_is_full_fails_and_recovers_with_space() {
         kv.filter(|kv| kv.value == "3").map(|_| ())
     })
     .await;
-    assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
+    assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
     writers.stop(&mut ledger).await;
     ledger.verify(&client).await;
     cluster.stop_all().await;

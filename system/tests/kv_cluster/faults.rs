@@ -36,9 +36,6 @@ pub(crate) struct Load {
 
 const KEYS: u64 = 20;
 
-/// How long a cluster may take, from a fault on, until all its members are back and have the same log.
-pub(crate) const WHOLE: Duration = Duration::from_secs(10);
-
 /// Timeouts short enough to fit many faults into a test, and long enough for a busy machine.
 pub(crate) const FAST: [&str; 2] = ["--election-ms=400", "--heartbeat-ms=50"];
 
@@ -159,9 +156,9 @@ impl Load {
     }
 
     /// The same, within the time limit counted from the fault.
-    async fn wait_until_healed(&self, began: Instant) {
+    async fn wait_until_healed(&self, began: Instant, limit: Duration) {
         self.wait_for_progress(100).await;
-        assert!(began.elapsed() < WHOLE, "writes went on after {:?} only", began.elapsed());
+        assert!(began.elapsed() < limit, "writes went on after {:?} only", began.elapsed());
     }
 
     /// Stops the load and checks its writes against the cluster's current state.
@@ -224,6 +221,10 @@ async fn depose_with_late_answers(cluster: &Cluster, round: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_write_is_lost_when_nodes_are_killed_under_load() {
+    kill_one_at_a_time(HEAL).await;
+}
+
+pub(crate) async fn kill_one_at_a_time(limit: Duration) {
     let kills = kills();
     let mut cluster = Cluster::start_with_links(3, &["--snapshot-entries=200", FAST[0], FAST[1]]).await;
     let load = start_load(&cluster, 8);
@@ -243,7 +244,7 @@ async fn no_acknowledged_write_is_lost_when_nodes_are_killed_under_load() {
         cluster.spawn(victim);
         cluster.wait_until_whole(victim).await;
         slowest = slowest.max(began.elapsed());
-        assert!(began.elapsed() < WHOLE, "kill {round} was healed after {:?} only", began.elapsed());
+        assert!(began.elapsed() < limit, "kill {round} was healed after {:?} only", began.elapsed());
     }
     assert!(killed_leaders >= kills / 2, "{killed_leaders} of {kills} kills hit the leader");
     let acknowledged = load.verify(&cluster).await;
@@ -253,6 +254,10 @@ async fn no_acknowledged_write_is_lost_when_nodes_are_killed_under_load() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once() {
+    kill_all_at_once(HEAL).await;
+}
+
+pub(crate) async fn kill_all_at_once(limit: Duration) {
     let mut cluster = Cluster::start(3, &FAST).await;
     let load = start_load(&cluster, 8);
     for _ in 0..3 {
@@ -263,7 +268,7 @@ async fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once() {
         let began = Instant::now();
         cluster.spawn_all();
         cluster.wait_until_whole(0).await;
-        assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
+        assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
     }
     load.verify(&cluster).await;
 }
@@ -271,6 +276,10 @@ async fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs more than ten seconds"]
 async fn a_paused_leader_answers_no_stale_read() {
+    pause_the_leader(HEAL).await;
+}
+
+pub(crate) async fn pause_the_leader(limit: Duration) {
     let cluster = Cluster::start(3, &FAST).await;
     let load = start_load(&cluster, 4);
     let mut paused = 0;
@@ -316,7 +325,7 @@ async fn a_paused_leader_answers_no_stale_read() {
         let reads_ended = Instant::now();
         cluster.wait_until_whole(old).await;
         let whole_after = back_after + reads_ended.elapsed();
-        assert!(whole_after < WHOLE, "whole again after {whole_after:?} only");
+        assert!(whole_after < limit, "whole again after {whole_after:?} only");
     }
     assert_eq!(paused, 5, "a pause that moved no leader proves nothing");
     load.verify(&cluster).await;
@@ -324,6 +333,10 @@ async fn a_paused_leader_answers_no_stale_read() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_far_behind_catches_up_by_snapshot_under_load() {
+    leave_a_follower_behind(HEAL).await;
+}
+
+pub(crate) async fn leave_a_follower_behind(limit: Duration) {
     let mut cluster = Cluster::start(3, &["--snapshot-entries=50", FAST[0], FAST[1]]).await;
     let leader = cluster.leader().await;
     let behind = others(leader)[0];
@@ -343,13 +356,17 @@ async fn a_follower_far_behind_catches_up_by_snapshot_under_load() {
         async || cluster.metric(behind, "raft_snapshots_received_total").await.filter(|n| *n > 0.0);
     until("a snapshot is received", received).await;
     cluster.wait_until_whole(behind).await;
-    assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
+    assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
     load.wait_for_progress(100).await;
     load.verify(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_join_leave_and_hand_over_under_load() {
+    change_the_members(HEAL).await;
+}
+
+pub(crate) async fn change_the_members(limit: Duration) {
     let mut cluster = Cluster::start(3, &["--snapshot-entries=100", FAST[0], FAST[1]]).await;
     let load = start_load(&cluster, 4);
     load.wait_for_progress(100).await;
@@ -362,7 +379,7 @@ async fn members_join_leave_and_hand_over_under_load() {
     let transfer = Bytes::from_static(br#"{"to":"kv4"}"#);
     let handed = cluster.write(Method::POST, "/raft/transfer", transfer).await;
     assert_eq!(handed.status, StatusCode::OK, "{:?}", handed.body);
-    load.wait_until_healed(began).await;
+    load.wait_until_healed(began, limit).await;
 
     let (gone, began) = (0, Instant::now());
     let path = format!("/raft/members/{}", cluster.members[gone].name);
@@ -370,16 +387,16 @@ async fn members_join_leave_and_hand_over_under_load() {
     assert_eq!(removed.status, StatusCode::OK, "{:?}", removed.body);
     assert_eq!(body(&removed)["members"].as_array().unwrap().len(), 3);
     cluster.kill(gone);
-    load.wait_until_healed(began).await;
+    load.wait_until_healed(began, limit).await;
 
     let (leader, began) = (cluster.leader().await, Instant::now());
     let url = cluster.url(leader, &format!("/raft/members/{}", cluster.members[leader].name));
-    let removed = cluster.client.send(Method::DELETE, &url, &[], Bytes::new(), WHOLE).await.unwrap();
+    let removed = cluster.client.send(Method::DELETE, &url, &[], Bytes::new(), HEAL).await.unwrap();
     assert_eq!(removed.status, StatusCode::OK, "a leader removes itself: {:?}", removed.body);
     let left: Vec<_> = (1..4).filter(|index| *index != leader).collect();
     cluster.wait_for_leader(&left).await;
     cluster.kill(leader);
-    load.wait_until_healed(began).await;
+    load.wait_until_healed(began, limit).await;
     load.verify(&cluster).await;
 }
 

@@ -16,6 +16,7 @@ mod failover;
 mod faults;
 mod forward;
 mod grpc;
+mod healing;
 mod interface;
 mod kvctl;
 mod link;

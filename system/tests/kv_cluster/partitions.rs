@@ -1,18 +1,22 @@
 //! Links between nodes are cut, silently: a member in the minority neither confirms a write nor answers a
 //! linearizable read, and all members recover once the links do.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
 
 use crate::{
-    cluster::{Cluster, others},
-    faults::{FAST, WHOLE, start_load},
+    cluster::{Cluster, HEAL, others},
+    faults::{FAST, start_load},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_in_the_minority_confirms_nothing_and_reads_nothing_stale() {
+    cut_off_the_leader(HEAL).await;
+}
+
+pub(crate) async fn cut_off_the_leader(limit: Duration) {
     let cluster = Cluster::start_with_links(3, &FAST).await;
     let load = start_load(&cluster, 4);
     for round in 0..2 {
@@ -42,7 +46,7 @@ async fn a_leader_in_the_minority_confirms_nothing_and_reads_nothing_stale() {
         let began = Instant::now();
         cluster.part(old, false);
         cluster.wait_until_whole(old).await;
-        assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
+        assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
         // The first read that it answers must be current.
         assert_eq!(cluster.until_status(old, "/kv/k", StatusCode::OK).await.body, value("after"));
     }
@@ -51,6 +55,10 @@ async fn a_leader_in_the_minority_confirms_nothing_and_reads_nothing_stale() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_in_the_minority_neither_disturbs_the_majority_nor_answers_for_it() {
+    cut_off_a_follower(HEAL).await;
+}
+
+pub(crate) async fn cut_off_a_follower(limit: Duration) {
     let cluster = Cluster::start_with_links(3, &FAST).await;
     cluster.write(Method::PUT, "/kv/k", "before").await;
     cluster.wait_for_equal_state().await;
@@ -69,7 +77,7 @@ async fn a_follower_in_the_minority_neither_disturbs_the_majority_nor_answers_fo
     let began = Instant::now();
     cluster.part(apart, false);
     cluster.wait_for_equal_state().await;
-    assert!(began.elapsed() < WHOLE, "whole again after {:?} only", began.elapsed());
+    assert!(began.elapsed() < limit, "whole again after {:?} only", began.elapsed());
     assert_eq!(cluster.until_status(apart, "/kv/k", StatusCode::OK).await.body, "49");
     // Thanks to pre-vote, its return did not depose the leader.
     assert_eq!(term(cluster.json(leader, "/raft/state").await.unwrap()), before, "pre-vote is off");

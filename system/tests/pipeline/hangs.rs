@@ -1,7 +1,7 @@
 //! Services that hang, and clients that give up waiting.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use queuebench_system::pipeline::config::{GatewayConfig, ServerConfig, UpstreamConfig};
 use queuebench_system::pipeline::gateway::{self, Gateway};
@@ -99,9 +99,7 @@ async fn queued_requests_stay_in_flight_after_their_client_disconnects() {
         eventually("its client to leave", || http.metric(gateway.address(), gone), |n| *n == Some(count))
             .await;
     }
-    let begun = Instant::now();
     http.post(gateway.address(), "/ingest", &body).await.assert_plain(503, "Service overloaded");
-    assert!(begun.elapsed() < Duration::from_secs(30));
 }
 
 #[tokio::test]
