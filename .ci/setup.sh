@@ -23,9 +23,12 @@ failed=false
 
 # Runs a step and notes its time. A failed step does not hide what the later ones would find.
 step() { # TITLE COMMAND...
-    local start=$SECONDS outcome=''
+    local start=$SECONDS began=$EPOCHSECONDS outcome=''
     printf '\n== %s (%d s)\n' "$1" $start
-    "${@:2}" || { outcome=' FAILED'; failed=true; }
+    if ! "${@:2}"; then
+        outcome=' FAILED' failed=true
+        .ci/last-lines reports/runs -newermt "@$began"
+    fi
     step_times+=$(printf '%6d s  %s%s' $((SECONDS - start)) "$1" "$outcome")$'\n'
 }
 

@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, LocalBoxFuture};
 use parking_lot::Mutex;
 use queuebench_faults::Disk;
 
-use crate::machine::Cores;
+use crate::machine::{Cores, show_logs_if_panicking};
 use crate::recipe::{Endpoint, ProcessorQueue};
 use crate::request::{External, FaultError, Provisioner, Server};
 use crate::ways::docker::DockerServer;
@@ -29,7 +29,7 @@ mod upgrade;
 /// can share it; the calls are serialized.
 ///
 /// Dropping it kills the server and removes its temporary files. That is a last resort, since the server cannot flush
-/// its data.
+/// its data. If a panic drops it, it first prints the last lines of its log.
 pub struct Running {
     backend: Server,
     address: String,
@@ -58,6 +58,14 @@ impl fmt::Debug for Running {
             .field("facts", &self.facts)
             .field("inner", &self.inner)
             .finish()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(log) = self.log_path() {
+            show_logs_if_panicking(log);
+        }
     }
 }
 

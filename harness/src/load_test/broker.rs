@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use queuebench_testcontainers::show_logs_if_panicking;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -19,6 +20,7 @@ const FAULT_LENGTH: Duration = Duration::from_secs(1);
 const FAULT_LENGTH_MAX: Duration = Duration::from_secs(3_600);
 
 /// A real broker on this machine, for a service that takes its URL. Dropping it stops the servers and removes their data.
+/// If the test has failed, it first prints the last lines of their logs.
 ///
 /// ```no_run
 /// # mod shop {
@@ -134,6 +136,14 @@ impl Broker {
             }
         }
         text
+    }
+}
+
+impl Drop for Broker {
+    fn drop(&mut self) {
+        for log in &self.logs {
+            show_logs_if_panicking(log);
+        }
     }
 }
 

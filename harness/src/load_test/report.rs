@@ -12,6 +12,7 @@ use queuebench_reports::gate::broken_in_trials;
 use queuebench_reports::record::Run;
 use queuebench_reports::run::WarningCode;
 use queuebench_reports::sweep::Sweep;
+use queuebench_testcontainers::show_logs_if_panicking;
 
 use super::SubjectReport;
 use crate::exit::Exit;
@@ -19,6 +20,8 @@ use crate::run::RunReport;
 use crate::ui::printable;
 
 /// What a load test found. `Display` gives the answer and the table, as the command prints them.
+///
+/// If the test fails where the variable `CI` is set, the report also prints the last lines of the servers' logs.
 #[derive(Clone, Debug)]
 #[must_use = "a load test that failed returns a report too: call `assert_passed`"]
 pub struct Report {
@@ -156,6 +159,15 @@ impl Report {
     /// The subject of this name; in a sweep, at the first point.
     pub fn subject(&self, name: &str) -> Option<&SubjectReport> {
         self.subjects.iter().find(|subject| subject.name == name)
+    }
+}
+
+impl Drop for Report {
+    fn drop(&mut self) {
+        // At a desk, the message names the folder. On a build machine, that folder is gone with the job.
+        if std::env::var_os("CI").is_some() {
+            show_logs_if_panicking(&self.folder);
+        }
     }
 }
 

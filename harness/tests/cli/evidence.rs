@@ -5,15 +5,15 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
-use tempfile::TempDir;
 
+use crate::folder::Folder;
 use crate::{assert_exit, assert_fails, queuebench, record, text, with_profile, words};
 
 const RUN: &str = "run quick.toml --via native --require all --allow-programs";
 const LATEST: &str = "reports/runs/latest";
 
 /// `rest` follows the keys of the only phase.
-pub(super) fn load(faults: &str, rate: u32, seconds: u32, rest: &str) -> TempDir {
+pub(super) fn load(faults: &str, rate: u32, seconds: u32, rest: &str) -> Folder {
     with_profile(&format!(
         "name = 'evidence'\ntrials = 1\nfault = [{faults}]\nworkload.payload = '8KiB'\n\
          [[phase]]\nname = 'steady'\nmodel = 'open'\nrate = '{rate}/s'\nduration = '{seconds}s'\n{rest}"
@@ -21,7 +21,7 @@ pub(super) fn load(faults: &str, rate: u32, seconds: u32, rest: &str) -> TempDir
 }
 
 /// The first trial of the latest run, and what its last phase notes.
-pub(super) fn first_trial(dir: &TempDir) -> (Value, Value) {
+pub(super) fn first_trial(dir: &Folder) -> (Value, Value) {
     let trial = record(dir.path())["subjects"][0]["trials"][0].take();
     let notes =
         trial["phases"].as_array().and_then(|phases| phases.last()).expect("a phase")["extra"].clone();
@@ -117,11 +117,11 @@ fn each_server_of_a_sweep_has_its_log_and_names_its_limit() {
 }
 
 /// Moves the latest run to `run` in a new directory, and removes all that it was made from.
-fn keep_only_the_folder(dir: TempDir) -> TempDir {
-    let elsewhere = tempfile::tempdir().expect("a directory");
+fn keep_only_the_folder(dir: Folder) -> Folder {
+    let elsewhere = Folder::new();
     fs::rename(dir.path().join(LATEST).canonicalize().expect("a run"), elsewhere.path().join("run"))
         .expect("it moves");
-    dir.close().expect("it is removed");
+    drop(dir);
     elsewhere
 }
 
@@ -134,7 +134,7 @@ fn repeat_in(folder: &Path) {
 }
 
 /// A load on the memory queue, with these keys of `[workload]` and of its only phase.
-fn load_of_files(workload: &str, phase: &str) -> TempDir {
+fn load_of_files(workload: &str, phase: &str) -> Folder {
     with_profile(&format!(
         "name = 'files'\ntrials = 1\n[workload]\n{workload}\n\
          [[phase]]\nname = 'steady'\nmodel = 'open'\nrate = '100/s'\nduration = '100ms'\n{phase}\n[subjects.memory]"

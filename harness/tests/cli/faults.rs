@@ -5,9 +5,10 @@ mod verdicts;
 use serde_json::Value;
 
 use super::{QUICK, assert_exit, queuebench, record, text, with_profile, words};
+use crate::folder::Folder;
 
 /// A folder with a profile of one trial at 200 messages/s; `rest` is appended to the phase's table.
-fn profile(top: &str, faults: &str, seconds: u32, rest: &str) -> tempfile::TempDir {
+fn profile(top: &str, faults: &str, seconds: u32, rest: &str) -> Folder {
     with_profile(&format!(
         "name = 'faults'\ntrials = 1\n{top}\nfault = [{faults}]\n[workload]\npayload = '128B'\n\
          [[phase]]\nname = 'steady'\nmodel = 'open'\nrate = '200/s'\nduration = '{seconds}s'\n{rest}"

@@ -63,7 +63,8 @@ fn a_share_group_has_more_workers_than_partitions_and_retries_by_release() {
         kafka = { group_type = 'share' }
         strict = { backend = 'kafka', group_type = 'share', group_settings = { 'share.delivery.count.limit' = '2' } }");
     let [memory, kafka] = ["memory", "kafka"].map(|name| {
-        let subject = run.subjects.iter().find(|subject| subject.name == name).unwrap();
+        let subject = run.subjects.iter().find(|subject| subject.name == name);
+        let subject = subject.unwrap_or_else(|| panic!("{name} did not run: {:?}", run.skipped));
         subject.trials[0].phases[0].decode().consumers.unwrap()
     });
     assert!(kafka.done_by_consumer.iter().filter(|done| **done > 0).count() > 1, "{kafka:?}");

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::nats::{Streams, complete_phase, has_warning, light_load};
 use super::process::wait_for;
 use super::{assert_exit, assert_fails, command, finish, record, signal, text, with_profile, words};
+use crate::folder::Folder;
 
 const LIMIT: Duration = Duration::from_secs(240);
 
@@ -24,7 +24,7 @@ struct Namespace {
     name: String,
     config: String,
     image: String,
-    dir: TempDir,
+    dir: Folder,
 }
 
 impl Namespace {

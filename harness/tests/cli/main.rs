@@ -9,6 +9,7 @@ mod dual_write;
 mod evidence;
 mod experiments;
 mod faults;
+mod folder;
 mod gates;
 mod journeys;
 mod kafka;
@@ -36,8 +37,8 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use folder::Folder;
 use process::{finish, is_running, shards_of, signal, start, wait_until};
-use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_queuebench");
 
@@ -71,8 +72,8 @@ fn queuebench(dir: &Path, arguments: &[&str]) -> Output {
 }
 
 /// A temporary directory with `profile` in `quick.toml`.
-fn with_profile(profile: &str) -> TempDir {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+fn with_profile(profile: &str) -> Folder {
+    let dir = Folder::new();
     std::fs::write(dir.path().join("quick.toml"), profile).expect("the file is written");
     dir
 }
@@ -380,6 +381,7 @@ fn a_required_subject_that_cannot_be_started_is_5_and_another_is_skipped_by_name
             .args(require)
             // Nothing listens on this port, and a given address takes precedence over starting a server.
             .env("NATS_URL", "nats://me:secret@127.0.0.1:1")
+            .env("CARGO", "cargo")
             .output()
             .expect("the program starts")
     };

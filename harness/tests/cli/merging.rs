@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::nats::{Nats, complete_phase, has_warning, light_load};
 use super::{
     assert_exit, assert_fails, command, finish, queuebench, signal, start, wait_until, with_profile, words,
 };
+use crate::folder::Folder;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// A folder with `spec.json`.
-fn planned(subject: &str, duration: &str) -> TempDir {
+fn planned(subject: &str, duration: &str) -> Folder {
     let dir = with_profile(&light_load(duration));
     let plan = queuebench(dir.path(), &words(&format!("plan {subject} --profile quick.toml --seed 7")));
     assert_exit(&plan, 0);

@@ -1,6 +1,7 @@
 //! The pipeline with several processors, and a soak: what each leaves in the record.
 
 use super::{assert_exit, assert_fails, files_with, page, queuebench, record, text, with_profile, words};
+use crate::folder::Folder;
 
 fn pipeline<'a>(more: &[&'a str]) -> Vec<&'a str> {
     ["compare", "pipeline", "--backends", "memory"].iter().chain(more).copied().collect()
@@ -29,7 +30,7 @@ fn processors_are_compared_by_their_number_and_the_law_is_fitted() {
 
 #[test]
 fn a_pipeline_is_refused_that_names_something_twice() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = Folder::new();
     for (arguments, word) in [
         (&["--processors", "2,2"][..], "twice"),
         (&["--processors", "0"], "0"),
@@ -61,7 +62,7 @@ fn a_soak_checks_for_resource_growth() {
 #[test]
 #[ignore = "needs NATS and Kafka"]
 fn a_sweep_gives_each_strategy_to_the_processors() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = Folder::new();
     let line = "compare pipeline --backends composite --rate 50/s --duration 1s --trials 1 --require all \
                 --sweep strategy=fail-fast,best-effort";
     assert_exit(&queuebench(dir.path(), &words(line)), 0);

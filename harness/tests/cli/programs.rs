@@ -4,13 +4,14 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::folder::Folder;
 
 const PLAIN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/workers/plain/worker.py");
 const TROUBLED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/troubled_worker.py");
 const RUN: [&str; 3] = ["run", "quick.toml", "--allow-programs"];
 
 /// A hundred jobs. `keys` go to the top of the profile, and each subject is a name and its keys.
-fn profile(keys: &str, subjects: &[(&str, String)]) -> TempDir {
+fn profile(keys: &str, subjects: &[(&str, String)]) -> Folder {
     let tables =
         subjects.iter().map(|(name, keys)| format!("[subjects.{name}]\nbackend = 'program'\n{keys}\n"));
     with_profile(&format!(

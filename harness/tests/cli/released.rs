@@ -8,6 +8,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{assert_exit, queuebench};
+use crate::folder::Folder;
 
 /// A key with one of these parts depends on the machine, the server's version, or what happened in the run.
 const CIRCUMSTANTIAL: [&str; 19] = [
@@ -89,7 +90,7 @@ fn charts_of(id: &str) -> Vec<String> {
 /// Repeats the run `id` that `commit` wrote, and returns the contents of the new folder.
 #[track_caller]
 fn assert_nothing_is_gone(commit: &str, id: &str) -> BTreeSet<String> {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = Folder::new();
     let archive =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../reports/tests/data/{commit}.tar.gz"));
     let unpacked = Command::new("tar").arg("-xzf").arg(archive).current_dir(dir.path()).status();

@@ -8,20 +8,20 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::nats::{Nats, complete_phase, has_warning, light_load};
 use super::{
     PROGRAM, assert_exit, assert_fails, finish, is_running, page, queuebench, record, signal, start,
     wait_until, with_profile, words,
 };
+use crate::folder::Folder;
 
 const SSHD: &str = "/usr/sbin/sshd";
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// An sshd that every host name leads to, and a folder for runs.
 struct Hosts {
-    dir: TempDir,
+    dir: Folder,
     sshd: Child,
 }
 

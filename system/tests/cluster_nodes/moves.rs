@@ -33,7 +33,7 @@ async fn members_that_have_all_moved_find_each_other() {
         true
     })
     .await;
-    agree(&moved, directory.path()).await;
+    agree(&moved).await;
     // Every member is listed at its new address.
     eventually("the new addresses", async || {
         let shown = moved[2].get("/nodes").await.unwrap_or_default();

@@ -75,7 +75,7 @@ impl<'a> Nodes<'a> {
                 self.start(node);
             }
         }
-        agree(&self.all, self.directory).await;
+        agree(&self.all).await;
         for node in &self.all {
             eventually("readiness", async || node.get("/ready").await.is_some()).await;
             let has_two_peers =

@@ -4,14 +4,14 @@ use std::{
     collections::BTreeSet,
     fs::File,
     io::Write as _,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, ExitStatus, Stdio},
     time::{Duration, Instant},
 };
 
 use serde_json::Value;
 
-use crate::common::{ChildProcess, free_port, wait_for};
+use crate::common::{ChildProcess, free_port, show_log_if_panicking, wait_for};
 use crate::support::{HEALTH, PATIENCE, ask_at, eventually, status_of};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,6 +24,16 @@ pub(crate) struct Process {
     pub(crate) http: String,
     pub(crate) raft: String,
     child: Option<ChildProcess>,
+    /// Known from its first start on.
+    log: Option<PathBuf>,
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if let Some(log) = &self.log {
+            show_log_if_panicking(log);
+        }
+    }
 }
 
 pub(crate) fn free_address() -> String {
@@ -32,7 +42,7 @@ pub(crate) fn free_address() -> String {
 
 impl Process {
     pub(crate) fn new(number: usize) -> Self {
-        Self { number, http: free_address(), raft: free_address(), child: None }
+        Self { number, http: free_address(), raft: free_address(), child: None, log: None }
     }
 
     pub(crate) fn id(&self) -> String {
@@ -67,7 +77,7 @@ impl Process {
 
     /// Starts it with these variables and no others; its log goes to a file.
     pub(crate) fn spawn(&mut self, directory: &Path, variables: &[(&str, &str)]) {
-        let log = directory.join(format!("{}.log", self.id()));
+        let log = self.log.insert(directory.join(format!("{}.log", self.id())));
         let mut log = File::options().create(true).append(true).open(log).unwrap();
         writeln!(log, "{STARTED}").unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_clusternode"));
@@ -169,16 +179,8 @@ fn whole(ids: &BTreeSet<String>, partitions: &Value) -> bool {
     })
 }
 
-/// The end of a node's log.
-fn log_tail(id: &str, directory: &Path) -> String {
-    let log = std::fs::read_to_string(directory.join(format!("{id}.log"))).unwrap_or_default();
-    // Skip partition changes: one line for each replica would crowd out the rest.
-    let lines: Vec<_> = log.lines().filter(|line| !line.contains("partition change")).collect();
-    format!("{id}:\n{}", lines[lines.len().saturating_sub(15)..].join("\n"))
-}
-
 /// Waits until all running nodes show exactly the running ones, with the same whole assignment.
-pub(crate) async fn agree(nodes: &[Process], directory: &Path) -> Duration {
+pub(crate) async fn agree(nodes: &[Process]) -> Duration {
     let began = Instant::now();
     let wanted: BTreeSet<_> = nodes.iter().filter(|node| node.runs()).map(Process::id).collect();
     loop {
@@ -192,8 +194,7 @@ pub(crate) async fn agree(nodes: &[Process], directory: &Path) -> Duration {
         }
         if began.elapsed() > PATIENCE * 2 {
             let shown: Vec<_> = views.into_iter().map(|view| view.map(|(ids, _)| ids)).collect();
-            let logs: Vec<_> = nodes.iter().map(|node| log_tail(&node.id(), directory)).collect();
-            panic!("no agreement on {wanted:?}: {shown:?}\n{}", logs.join("\n"));
+            panic!("no agreement on {wanted:?}: {shown:?}");
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

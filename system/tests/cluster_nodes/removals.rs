@@ -17,7 +17,7 @@ async fn form_without_probes(directory: &Path, count: usize) -> Vec<Process> {
         let known = if node.number == 1 { &[][..] } else { &first };
         node.start_with(directory, known, &[("HEALTH_INTERVAL_MS", "600000")]);
     }
-    agree(&nodes, directory).await;
+    agree(&nodes).await;
     // A follower probes new members within a second.
     for node in &nodes {
         eventually("it leads, or has probed the leader", async || {
@@ -41,7 +41,7 @@ async fn after_the_leaders_death_a_live_member_stays_and_the_dead_one_can_go() {
     assert_eq!(nodes[leader].remove(&nodes[live]).await, "409");
     eventually("the dead member is removed", async || nodes[leader].remove(&nodes[dead]).await == "200")
         .await;
-    agree(&nodes, directory.path()).await;
+    agree(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -36,7 +36,7 @@ pub(crate) async fn form(directory: &Path, count: usize) -> Vec<Process> {
         let known = if node.number == 1 { Vec::new() } else { vec![first.clone()] };
         node.start(directory, &known);
     }
-    agree(&nodes, directory).await;
+    agree(&nodes).await;
     nodes
 }
 
@@ -124,7 +124,7 @@ async fn fault(
         nodes[removed].kill();
         nodes[removed].start(directory, &known);
     }
-    let took = agree(nodes, directory).await;
+    let took = agree(nodes).await;
     let fault = if paused { "paused" } else { "killed" };
     format!("{fault} {victims:?} for {lasts:?}, removed {removed:?}, agreed {took:?} later")
 }
@@ -227,7 +227,7 @@ async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Failove
     })
     .await;
     let detected = died.elapsed();
-    agree(nodes, directory).await;
+    agree(nodes).await;
     let agreed = died.elapsed();
     let after = nodes[witness].view().await.unwrap().1;
     let (before, after) = (before.as_object().unwrap(), after.as_object().unwrap());
@@ -237,7 +237,7 @@ async fn death(nodes: &mut [Process], directory: &Path, round: usize) -> Failove
     let hooks = wait_for("a hook reports the failure", PATIENCE, new_hooks).await;
     let known = others(nodes, nodes[victim].number);
     nodes[victim].start(directory, &known);
-    agree(nodes, directory).await;
+    agree(nodes).await;
     Failover { of_leader, detected, agreed, moved, hooks }
 }
 

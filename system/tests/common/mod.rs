@@ -77,6 +77,18 @@ impl Drop for ChildProcess {
     }
 }
 
+/// While a test fails, prints the last lines of a server's log. Call it from a `Drop`.
+#[allow(clippy::print_stderr, reason = "the test harness captures this with the test's other output")]
+pub(crate) fn show_log_if_panicking(path: &Path) {
+    if std::thread::panicking() {
+        let log = std::fs::read_to_string(path).unwrap_or_default();
+        // A cluster node logs one line for each replica, which would crowd out the rest.
+        let lines: Vec<_> = log.lines().filter(|line| !line.contains("partition change")).collect();
+        let last = &lines[lines.len().saturating_sub(40)..];
+        eprintln!("--- the last lines of {}\n{}", path.display(), last.join("\n"));
+    }
+}
+
 /// The value of one series in a Prometheus scrape.
 pub(crate) fn metric(scrape: &str, series: &str) -> Option<f64> {
     scrape.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?.parse().ok()

@@ -58,6 +58,12 @@ fn handles_sigterm(process: u32) -> bool {
     u64::from_str_radix(caught.trim(), 16).unwrap() & (1 << 14) != 0
 }
 
+impl Drop for Running {
+    fn drop(&mut self) {
+        crate::common::show_log_if_panicking(self.stderr.path());
+    }
+}
+
 impl Running {
     pub(crate) fn program(name: &str, environment: &[(&str, &str)]) -> Self {
         Self::start(command(name).envs(environment.iter().copied()))

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use queuebench_system::queue::nats::NatsConfig;
 
-use crate::common::{ChildProcess, free_port};
+use crate::common::{ChildProcess, free_port, show_log_if_panicking};
 
 fn program() -> PathBuf {
     let named = std::env::var_os("QUEUEBENCH_NATS_SERVER").map(PathBuf::from);
@@ -38,6 +38,12 @@ pub(crate) struct Server {
     pub(crate) dir: tempfile::TempDir,
     pub(crate) port: u16,
     pub(crate) monitor_port: u16,
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        show_log_if_panicking(&self.path("log"));
+    }
 }
 
 impl Server {

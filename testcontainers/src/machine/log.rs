@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::request::LogTail;
 
@@ -13,6 +13,9 @@ const TAIL_LINES: usize = 20;
 const TAIL_BYTES: u64 = 64 * 1024;
 /// Longer lines are cut, so that one cannot fill the terminal.
 const LINE_CHARS: usize = 400;
+
+/// How many logs a failed test shows.
+const SHOWN_LOGS: usize = 12;
 
 /// A longer log loses its middle.
 const BYTES_MAX: u64 = 16 << 20;
@@ -46,6 +49,45 @@ pub(crate) fn bound(path: &Path) {
 /// The last lines of the file at `path`; none if it cannot be read. `kept` says whether the file outlives the error.
 pub(crate) fn tail(path: &Path, kept: bool) -> LogTail {
     LogTail { lines: tail_of(&end_of(path).unwrap_or_default()), path: kept.then(|| path.to_owned()) }
+}
+
+/// While a test fails, prints the last lines of the log at `path`, or of the logs below that folder.
+///
+/// Call it from a `Drop`, before the logs are removed.
+#[doc(hidden)]
+#[expect(clippy::print_stderr, reason = "the test harness captures this with the test's other output")]
+pub fn show_logs_if_panicking(path: &Path) {
+    if std::thread::panicking() {
+        eprint!("{}", last_lines_below(path));
+    }
+}
+
+/// Quotes the logs that were written last, each under its path.
+fn last_lines_below(path: &Path) -> String {
+    let mut logs = logs_below(path);
+    logs.sort_by_cached_key(|log| log.metadata().and_then(|metadata| metadata.modified()).ok());
+    let mut text = String::new();
+    for log in &logs[logs.len().saturating_sub(SHOWN_LOGS)..] {
+        text.push_str(&format!("--- the last lines of {}\n", log.display()));
+        for line in tail(log, true).lines {
+            text.push_str(&line.replace(char::is_control, " "));
+            text.push('\n');
+        }
+    }
+    text
+}
+
+/// It follows no link, since `latest` would show a run's logs twice.
+fn logs_below(path: &Path) -> Vec<PathBuf> {
+    let Ok(metadata) = path.symlink_metadata() else { return Vec::new() };
+    if metadata.is_dir() {
+        let entries = path.read_dir().into_iter().flatten().flatten();
+        entries.flat_map(|entry| logs_below(&entry.path())).collect()
+    } else if metadata.is_file() && metadata.len() > 0 && path.extension().is_some_and(|end| end == "log") {
+        vec![path.to_owned()]
+    } else {
+        Vec::new()
+    }
 }
 
 /// The end of the file.
@@ -85,6 +127,20 @@ mod tests {
         assert_eq!(lines[0], "line 80");
         assert_eq!(lines[19], "line 99");
         assert_eq!(tail_of(&"x".repeat(5000))[0].len(), LINE_CHARS);
+    }
+
+    #[test]
+    fn each_log_below_a_folder_is_quoted_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let logs = dir.path().join("run/logs");
+        std::fs::create_dir_all(&logs).unwrap();
+        std::fs::write(logs.join("nats.log"), "ready\nno \x1b[1mspace\n").unwrap();
+        std::fs::write(logs.join("empty.log"), "").unwrap();
+        std::fs::write(dir.path().join("run/result.json"), "{}").unwrap();
+        std::os::unix::fs::symlink("run", dir.path().join("latest")).unwrap();
+        let wanted = format!("--- the last lines of {}/nats.log\nready\nno  [1mspace\n", logs.display());
+        assert_eq!(last_lines_below(dir.path()), wanted);
+        assert_eq!(last_lines_below(&logs.join("nats.log")), wanted);
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! What a real run records about each subject's settings and cost.
 
+use crate::folder::Folder;
 use crate::{assert_exit, assert_fails, page, queuebench, record, with_profile, words};
 
-fn profile(subjects: &str) -> tempfile::TempDir {
+fn profile(subjects: &str) -> Folder {
     with_profile(&format!(
         "name = 'fair'\ntrials = 1\nwarm_up = '0s'\ndrain_deadline = '2m'\nworkload.payload = '64B'\n\
          phase = [{{ name = 'steady', model = 'open', rate = '100/s', duration = '2s' }}]\n[subjects]\n{subjects}"

@@ -5,10 +5,10 @@ use std::process::{Child, Command, Output, Stdio};
 
 use queuebench_testcontainers::{Server, StartOptions, Via, prepare, start_cluster};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use super::host::{exchange, free_port};
+use crate::folder::Folder;
 use crate::{assert_exit, assert_fails, command, files_with, record, text, wait_until, words};
 
 #[path = "../../../../system/tests/common/certificates.rs"]
@@ -26,20 +26,20 @@ struct Etcd {
 }
 
 impl Etcd {
-    fn spawn(dir: &TempDir, address: String, arguments: &str) -> Self {
+    fn spawn(dir: &Folder, address: String, arguments: &str) -> Self {
         Runtime::new()
             .expect("a runtime")
             .block_on(prepare(Server::Etcd, &native()))
             .expect("it is installed");
         let mut etcd = Command::new(super::native_way("etcd")["what"].as_str().expect("a path"));
-        etcd.args(words(arguments)).current_dir(dir).stderr(Stdio::null());
+        etcd.args(words(arguments)).current_dir(dir.path()).stderr(Stdio::null());
         let etcd = Self { process: etcd.spawn().expect("it starts"), address };
         wait_until("etcd listens", || TcpStream::connect(&etcd.address).is_ok());
         etcd
     }
 
     /// A cluster of one, which also listens at `more_urls`.
-    fn alone(dir: &TempDir, more_urls: &str, flags: &str) -> Self {
+    fn alone(dir: &Folder, more_urls: &str, flags: &str) -> Self {
         let address = format!("127.0.0.1:{}", free_port());
         let peer = format!("http://127.0.0.1:{}", free_port());
         let arguments = format!(
@@ -73,12 +73,12 @@ fn call(address: &str, method: &str, body: &Value) -> String {
 }
 
 /// One trial of puts.
-fn run(dir: &TempDir, at: &str, flags: &str, variables: &[(&str, &str)]) -> Output {
+fn run(dir: &Folder, at: &str, flags: &str, variables: &[(&str, &str)]) -> Output {
     let line = format!("compare kv --backends etcd --trials 1 --at etcd={at} {flags}");
     command(dir.path(), &words(&line)).envs(variables.iter().copied()).output().expect("it starts")
 }
 
-fn delivery(dir: &TempDir) -> Value {
+fn delivery(dir: &Folder) -> Value {
     record(dir.path())["subjects"][0]["trials"][0]["delivery"].take()
 }
 

@@ -16,9 +16,9 @@ use queuebench_queue::{
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, prepare};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+use crate::folder::Folder;
 use crate::{assert_exit, assert_fails, command, finish, record, shards_of, signal, text, wait_until, words};
 
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -30,7 +30,7 @@ pub(super) struct Host {
     pub(super) address: String,
     /// An address at which the server lists its queues.
     pub(super) listing: String,
-    pub(super) dir: TempDir,
+    pub(super) dir: Folder,
     runtime: Runtime,
 }
 
