@@ -47,13 +47,25 @@ fn a_fault_that_no_subject_can_get_is_refused() {
 
 #[test]
 #[ignore = "needs Redis"]
+fn a_fault_that_begins_after_the_load_proves_nothing() {
+    // The second waits until the server is back from the first.
+    let kills = "{ at = '1s', kind = 'kill', duration = '997ms' }, { at = '1998ms', kind = 'kill', duration = '1ms' }";
+    let dir = load(kills, 5, 2, "[subjects.redis]");
+    let run = queuebench(dir.path(), &words(RUN));
+    assert_exit(&run, 1);
+    let answer = words(&text(&run.stdout)).join(" ");
+    assert!(answer.contains("redis is not verified") && answer.contains("the load"), "{answer}");
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn a_server_that_comes_back_empty_is_found_although_consumers_kept_up() {
     let kill = "{ at = '1250ms', kind = 'kill', duration = '100ms' }";
-    let dir = load(kill, 2, 2, "[subjects.redis]\nserver_settings.appendonly = 'no'");
+    let dir = load(kill, 2, 6, "[subjects.redis]\nserver_settings.appendonly = 'no'");
     let run = queuebench(dir.path(), &words(RUN));
     let (trial, notes) = first_trial(&dir);
     assert!(notes["witness"]["delivery"]["lost"].as_u64() > Some(0), "{notes}");
-    assert_eq!(trial["delivery"]["attempted"], 4, "the witness's messages are not the user's");
+    assert_eq!(trial["delivery"]["attempted"], 12, "the witness's messages are not the user's");
     assert_eq!(
         trial["delivery"]["verdict"],
         "kept",

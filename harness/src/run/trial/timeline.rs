@@ -1,7 +1,7 @@
 //! Injects the profile's faults into the subject's servers, each at its time.
 //!
 //! The load continues meanwhile. Every fault is undone, also when the trial ends early, so that the next trial finds a
-//! working server. The trial fails if a server does not come back, or if a fault was not yet due when the load ended.
+//! working server. The trial fails if a server does not come back, or if a fault had not begun when the load ended.
 
 use std::time::Duration;
 
@@ -201,6 +201,7 @@ impl<'a> Timeline<'a> {
 
     /// Moves what has happened into the trial's record.
     pub(crate) fn describe(&self, trial: &mut Trial) {
+        let too_late = self.first_after_the_load(trial);
         // The shard has recorded the kills of a program's workers.
         trial.faults.append(&mut self.done.lock());
         trial.faults.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
@@ -217,9 +218,23 @@ impl<'a> Timeline<'a> {
         }
         trial.deaths = std::mem::take(&mut *self.deaths.lock());
         trial.deaths.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
-        if let Some(cause) = trial.upgrades.iter().find_map(Upgrade::failure) {
+        if let Some(cause) = trial.upgrades.iter().find_map(Upgrade::failure).or(too_late) {
             trial.set_not_verified(cause);
         }
+    }
+
+    /// Names a fault that met no load, and so proves nothing. It waited for an earlier one, or the machine was too busy.
+    fn first_after_the_load(&self, trial: &Trial) -> Option<String> {
+        if self.stop.is_cancelled() || trial.outcome().cause().is_some() {
+            return None;
+        }
+        let load_end_s = trial.phases.last()?.end_s;
+        let done = self.done.lock();
+        let Fault { kind, victim, start_s, .. } = done.iter().find(|fault| fault.start_s > load_end_s)?;
+        Some(format!(
+            "the {} of {victim} began only at {start_s:.1} s, after the load had ended; make the load longer",
+            kind.name()
+        ))
     }
 
     async fn inject(
