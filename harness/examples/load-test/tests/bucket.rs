@@ -1,4 +1,4 @@
-//! Checks a store that is not ours: a key-value bucket of NATS on three servers, while its leader is paused.
+//! Checks a store that is not ours: a key-value bucket of NATS on three servers, while the links between them are slow.
 
 #![cfg(target_os = "linux")]
 
@@ -76,16 +76,17 @@ impl Store for Bucket {
 /// `report.assert_passed()` instead.
 #[tokio::test]
 async fn a_direct_get_may_be_stale() -> Result<(), Error> {
-    let nats = Arc::new(Broker::builder("nats").replicas(3).queue(STREAM).start().await?);
+    let nats =
+        Arc::new(Broker::builder("nats").replicas(3).queue(STREAM).prepare_for("slow-link").start().await?);
     let bucket = Bucket::create(nats.urls()).await?;
     let report = LoadTest::new("bucket")
         .store("bucket", bucket)
-        .fault_with("pause the leader", "2s", move || {
+        .fault_with("slow the links", "2s", move || {
             let nats = nats.clone();
-            async move { nats.fault_for("pause-leader", Duration::from_secs(12)).await }
+            async move { nats.fault_for("slow-link", Duration::from_secs(5)).await }
         })
         .rate("300/s")
-        .duration("18s")
+        .duration("10s")
         .trials(1)
         .run()
         .await?;
