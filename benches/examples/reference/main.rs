@@ -6,7 +6,8 @@
 //!
 //! The server works on one message at a time for `--cost`, and answers `--delay` later. Below its capacity, evenly
 //! spaced messages never wait for each other, so every one of them takes `cost + delay`. That truth is arithmetic, and
-//! owes nothing to our recorder. Whatever we report beyond it counts as our error, also the time on loopback.
+//! owes nothing to our recorder. No client reaches it, because loopback and wake-ups take time too. So a bare client takes
+//! turns with ours, and shows that share.
 //!
 //! With `--faults`, the server stalls, refuses and holds messages back on a script, and the table has what that cost.
 
@@ -28,6 +29,7 @@ use queuebench_reports::conclusion::Curve;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::record::Subject;
 
+mod bare;
 mod client;
 mod faults;
 mod script;
@@ -39,9 +41,12 @@ const NOBODY: u32 = 65_534;
 const LOW_RATES: [f64; 3] = [100.0, 1_000.0, 4_000.0];
 /// Its high rates, as shares of the server's capacity.
 const CAPACITY_SHARES: [f64; 3] = [0.4, 0.6, 0.8];
+const PERCENTILES: [usize; 3] = [50, 95, 99];
 
 #[derive(Debug, Parser)]
-#[command(about = "Prints our p50, p95 and p99 beside those of a server whose latency is known")]
+#[command(
+    about = "Prints our p50, p95 and p99 and those of a bare client, against a server whose latency is known"
+)]
 struct Options {
     /// The CPU time that the server spends on each message, 10us to 500us. It sets the capacity
     #[arg(long, default_value = "40us")]
@@ -81,6 +86,7 @@ fn run() -> Result<()> {
     let costs = Duration::from_micros(10)..=Duration::from_micros(500);
     ensure!(costs.contains(&options.cost.0), "--cost must be 10us to 500us");
     ensure!(options.delay.0 <= Duration::from_secs(1), "--delay must be at most 1s");
+    ensure!(options.trials > 0, "--trials must be at least 1");
     if options.serve {
         let listener = TcpListener::from(std::io::stdin().as_fd().try_clone_to_owned()?);
         let script = if options.faults { &script::SCRIPT[..] } else { &[] };
@@ -92,10 +98,11 @@ fn run() -> Result<()> {
     }
 
     let is_root = rustix::process::geteuid().is_root();
-    let subject = measure(&options)?;
+    let rows = with_server(|server| measure(&options, server))?;
     println!("\n{}:\n", if is_root { "As root" } else { "Without privileges" });
-    print_table(&options, &subject)?;
+    print_table(&options, &rows);
     if options.curve {
+        let subject = with_server(|server| load(&options.profile(server, options.trials), true))?;
         print_end(&options, &subject)?;
     }
     if is_root && !options.once {
@@ -114,12 +121,12 @@ impl Options {
         LOW_RATES.into_iter().filter(|rate| *rate < high[0]).chain(high).collect()
     }
 
-    fn profile(&self, server: SocketAddr) -> String {
+    fn profile(&self, server: SocketAddr, trials: u32) -> String {
         let mut lines = vec![
             "name = 'reference'".to_owned(),
-            format!("trials = {}", self.trials),
+            format!("trials = {trials}"),
             "warm_up = '0s'".to_owned(),
-            "workload = { payload = '256B', consumers = 2 }".to_owned(),
+            format!("workload = {{ payload = '{}B', consumers = 2 }}", bare::PAYLOAD_LEN),
             format!("subjects.reference = {{ address = '{server}' }}"),
         ];
         if let Some(slack) = self.pacing_slack {
@@ -133,14 +140,38 @@ impl Options {
     }
 }
 
-/// Starts the server, loads it at each rate, and returns its record.
-fn measure(options: &Options) -> Result<Subject> {
-    let folder = tempfile::tempdir()?;
-    let profile = folder.path().join("reference.toml");
-    with_server(|address| {
-        std::fs::write(&profile, options.profile(address))?;
-        load(&profile, folder.path(), options.curve)
-    })
+/// The [`PERCENTILES`] of one trial, in milliseconds.
+type Percentiles = [f64; PERCENTILES.len()];
+
+/// The trials of both clients at one rate.
+#[derive(Default)]
+struct Row {
+    rate_per_s: f64,
+    ours: Vec<Percentiles>,
+    bare: Vec<Percentiles>,
+}
+
+/// The clients take turns, so that a change in the machine's speed meets both.
+fn measure(options: &Options, server: SocketAddr) -> Result<Vec<Row>> {
+    let mut rows: Vec<_> =
+        options.rates().into_iter().map(|rate_per_s| Row { rate_per_s, ..Row::default() }).collect();
+    for _ in 0..options.trials {
+        let subject = load(&options.profile(server, 1), false)?;
+        for row in &mut rows {
+            let phase = format!("at-{}", row.rate_per_s);
+            let summary = subject.summary.get(&phase).context("a rate was not measured")?;
+            row.ours.push(PERCENTILES.map(|percentile| {
+                let figure = summary.get(&format!("end_to_end_p{percentile}_us"));
+                figure.map_or(f64::NAN, |figure| figure.median / 1e3)
+            }));
+            let sorted = bare::latencies(server, row.rate_per_s, options.duration.0)?;
+            row.bare.push(PERCENTILES.map(|percentile| {
+                let latency = sorted.get(sorted.len() * percentile / 100);
+                latency.map_or(f64::NAN, |latency| latency.as_secs_f64() * 1e3)
+            }));
+        }
+    }
+    Ok(rows)
 }
 
 fn with_server<T>(work: impl FnOnce(SocketAddr) -> Result<T>) -> Result<T> {
@@ -159,26 +190,44 @@ fn with_server<T>(work: impl FnOnce(SocketAddr) -> Result<T>) -> Result<T> {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn load(profile: &Path, out: &Path, has_curve: bool) -> Result<Subject> {
-    let test = LoadTest::new("reference").profile(profile).flags([Path::new("--out"), out]);
+async fn load(profile: &str, has_curve: bool) -> Result<Subject> {
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("reference.toml");
+    std::fs::write(&file, profile)?;
+    let test = LoadTest::new("reference").profile(file).flags([Path::new("--out"), folder.path()]);
     let report = if has_curve { test.curve() } else { test }.run().await?;
     ensure!(report.passed(), "{report}");
     RunFolder::open(report.folder())?.record()?.subjects.pop().context("the run has no subject")
 }
 
-fn print_table(options: &Options, subject: &Subject) -> Result<()> {
+/// The median of each percentile over the trials.
+fn medians(trials: &[Percentiles]) -> Percentiles {
+    std::array::from_fn(|column| {
+        let mut values: Vec<f64> = trials.iter().map(|trial| trial[column]).collect();
+        values.sort_by(f64::total_cmp);
+        values[values.len() / 2].midpoint(values[(values.len() - 1) / 2])
+    })
+}
+
+fn print_table(options: &Options, rows: &[Row]) {
     let truth_ms = (options.cost.0 + options.delay.0).as_secs_f64() * 1e3;
-    println!("| messages/s | truth, ms | our p50 |     p95 |     p99 | error of p95 |");
-    println!("|-----------:|----------:|--------:|--------:|--------:|-------------:|");
-    for rate in options.rates() {
-        let summary = subject.summary.get(&format!("at-{rate}")).context("a rate was not measured")?;
-        let [p50, p95, p99] = ["p50", "p95", "p99"].map(|percentile| {
-            summary.get(&format!("end_to_end_{percentile}_us")).map_or(f64::NAN, |figure| figure.median / 1e3)
-        });
-        let error = p95 - truth_ms;
-        println!("| {rate:10} | {truth_ms:9.2} | {p50:7.2} | {p95:7.2} | {p99:7.2} | {error:+12.2} |");
+    println!("The server takes {truth_ms:.2} ms. All figures are in ms.\n");
+    println!(
+        "| messages/s | our p50 |   p95 |   p99 | bare p50 |   p95 |   p99 | our p95 - truth | - bare |"
+    );
+    println!(
+        "|-----------:|--------:|------:|------:|---------:|------:|------:|----------------:|-------:|"
+    );
+    for row in rows {
+        let [p50, p95, p99] = medians(&row.ours);
+        let [bare_p50, bare_p95, bare_p99] = medians(&row.bare);
+        println!(
+            "| {:10} | {p50:7.2} | {p95:5.2} | {p99:5.2} | {bare_p50:8.2} | {bare_p95:5.2} | {bare_p99:5.2} | {:+15.2} | {:+6.2} |",
+            row.rate_per_s,
+            p95 - truth_ms,
+            p95 - bare_p95,
+        );
     }
-    Ok(())
 }
 
 fn print_end(options: &Options, subject: &Subject) -> Result<()> {

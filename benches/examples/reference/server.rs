@@ -17,7 +17,7 @@ use crate::script::{Mishap, Step};
 pub(crate) const PRODUCER: u8 = b'p';
 pub(crate) const CONSUMER: u8 = b'c';
 /// The length and the partition.
-const HEAD_LEN: usize = 5;
+pub(crate) const HEAD_LEN: usize = 5;
 const ACKNOWLEDGED: u8 = 0;
 pub(crate) const REFUSED: u8 = 1;
 
