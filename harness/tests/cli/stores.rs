@@ -50,7 +50,9 @@ operation = "range"
 fn a_run_over_our_store_is_judged_and_a_stale_read_or_a_lost_write_in_its_history_is_4() {
     let dir = with_profile(STORE);
     let arguments = ["compare", "kv", "--backends", "kv", "--profile", "quick.toml", "--via", "native"];
-    assert_exit(&queuebench(dir.path(), &arguments), 0);
+    let run = queuebench(dir.path(), &arguments);
+    assert_exit(&run, 0);
+    assert!(text(&run.stdout).contains("✓ linearizable"), "{}", text(&run.stdout));
     let record = record(dir.path());
     assert_eq!(record["verdicts"]["consistency"], "linearizable", "{}", record["warnings"]);
     let subject = &record["subjects"][0];

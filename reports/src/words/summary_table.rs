@@ -135,6 +135,7 @@ pub(crate) fn delivery(run: &Concluded, subject: &Subject) -> State {
         }
         DeliveryState::NotVerified => State::plain("?", "not verified"),
         DeliveryState::Undecided => State::plain("?", "undecided"),
+        DeliveryState::NoneLost if subject.is_store => State::good("linearizable"),
         DeliveryState::NoneLost => State::good("none lost"),
         DeliveryState::Missing => {
             let kinds = [

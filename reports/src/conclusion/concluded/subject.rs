@@ -46,6 +46,8 @@ pub(crate) struct Subject {
     /// The gravest fate of a message outside the rounds, and a file of evidence that has it.
     pub(crate) evidence_of_stages: Option<(Fate, String)>,
     pub(crate) is_program: bool,
+    /// Whether its trials were judged by the linearizability of their histories.
+    pub(crate) is_store: bool,
     pub(crate) trials: Vec<TrialSeries>,
     run: Arc<Run>,
     index: usize,
@@ -74,6 +76,7 @@ impl Subject {
             holds: subject.stages.holds.clone(),
             open_search: subject.stages.open_search.clone(),
             evidence_of_stages: subject.stages.evidence.clone(),
+            is_store: subject.trials.iter().any(|trial| trial.delivery.promise.delivery == "linearizable"),
             is_program: subject.trials.iter().any(|trial| trial.program.is_some()),
             trials: subject.trials.iter().map(|trial| TrialSeries::of(run, trial)).collect(),
             run: Arc::clone(run),
