@@ -146,23 +146,27 @@ fn the_manual_lists_every_warning() {
 
 Each entry of `warnings` in the [record](record.md) has one of [these codes](#codes). A later version may add codes.
 
-A warning that could change the answer stands right below it, and says what to do. One that is particular to the run is under
-\"Notes on this run\". The others are part of the method, so only the record has them.
+A report shows a warning in one of three ways:
 
-## What holds for most runs
+- If the warning could change the answer, it stands right below the answer, and says what to do.
+- If it only concerns this run, it is under \"Notes on this run\".
+- If it is true of most runs, only the record has it. The next section lists those.
+
+## What is true of most runs
 
 | fact | code |
 |---|---|
-| On a machine with fewer than four cores, servers and load compete for them. Expect higher figures where each has its own. | `cores-shared` |
-| In a closed phase each message waits for an earlier response. Its latency follows from the number in flight, so read latency from an open phase. | `closed-model-percentiles` |
-| Trials differ, often by half or more. The confidence interval of a figure shows how much. | `unstable-trials` |
-| The figures leave out the trials that other work [disturbed](../method/trials.md#disturbance). Their median absorbs a few that the harness limited. | `disturbed-trials`, `generator-limited` |
-| Warm-up and rounds have a time limit. If that could change the answer, it says \"Not warm\" or \"Not decided\". | `not-warm`, `budget-spent` |
-| An in-process queue promises no durability, and our threads limit it. Its CPU and memory include the harness. | `durability-differs`, `generator-limited`, `embedded-resources` |
-| Subjects that need the same server share it, so its memory is not that of one. | `memory-shared` |
-| A load test runs its trials in your process. They agree more closely than fresh processes would, and the harness's cost includes yours. | `shared-process` |
-| A run of one or two trials compares no speed, so it measures the harness itself only briefly. | `short-calibration` |
-| A capacity search confirms its rate with probes, so it needs no three rounds. | `too-few-trials` |
+| On a machine with fewer than four cores, servers and load compete for the cores. Expect more speed where each has its own. | `cores-shared` |
+| In a closed phase, each message waits for the response to an earlier one. Its latency then follows from the number in flight. Read latencies from an open phase instead. | `closed-model-percentiles` |
+| Trials of one subject often differ by half or more. The interval below a figure shows how much. | `unstable-trials` |
+| The figures leave out the trials that other work [disturbed](../method/trials.md#disturbance). | `disturbed-trials` |
+| The harness may be the limit in a few trials. A figure is the median of all trials, so those few hardly move it. | `generator-limited` |
+| The warm-up and the trials each have a time limit. If reaching it could change the answer, the report says \"Not warm\" or \"Not decided\". | `not-warm`, `budget-spent` |
+| The in-process queue promises no durability, and the threads of the harness limit its speed. Its CPU time and memory include those of the harness. | `durability-differs`, `generator-limited`, `embedded-resources` |
+| Subjects that need the same server share it, as `nats` and `composite` do. The memory of each then includes that of the other. | `memory-shared` |
+| A load test runs its trials in your process. Such trials agree more closely than fresh processes would. The CPU time of the harness includes that of your code. | `shared-process` |
+| A run of one or two trials ranks no subjects, so it measures the harness's own delay only briefly. | `short-calibration` |
+| A capacity search may have fewer than three trials at a rate. It confirms the rate that it found with further trials of its own. | `too-few-trials` |
 
 ## Codes
 

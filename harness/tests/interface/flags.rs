@@ -13,13 +13,13 @@ const HEAD: &str = "# Flags and exit codes
 
 | exit code | meaning |
 |---|---|
-| 0 | done, and all verdicts hold |
+| 0 | the run is complete, and nothing failed |
 | 1 | the run failed, a subject is [not verified](../method/verdicts.md), or a history could not be decided |
 | 2 | bad usage, profile or configuration |
 | 3 | a gate or objective failed |
 | 4 | delivery or consistency was violated |
 | 5 | a required subject could not be started |
-| 130 | interrupted; what was measured is kept |
+| 130 | interrupted; the run's folder has what was measured until then |
 
 If several apply, the precedence is 130, 4, 3, 5, 1.
 ";
@@ -78,10 +78,11 @@ fn page() -> String {
             page += "\n| argument | meaning | default |\n|---|---|---|\n";
             page.extend(own.into_iter().map(row));
         }
-        let shared: Vec<_> =
-            shared.into_iter().filter_map(Arg::get_long).map(|it| format!("`--{it}`")).collect();
+        let mut shared: Vec<_> =
+            shared.into_iter().filter_map(Arg::get_long).map(|name| format!("`--{name}`")).collect();
+        shared.sort();
         if !shared.is_empty() {
-            page += &format!("\nAs above: {}.\n", shared.join(", "));
+            page += &format!("\nIt also takes these flags of the commands above: {}.\n", shared.join(", "));
         }
     }
     page

@@ -66,7 +66,7 @@ impl Warnings {
         let trials = run.subjects.iter().map(|subject| subject.trials.len()).min().unwrap_or(0);
         if trials < TRIALS_MIN && !run.subjects.is_empty() {
             let text = format!(
-                "{}: intervals and verdicts need at least {TRIALS_MIN} trials of each subject.",
+                "{}: intervals and rankings need at least {TRIALS_MIN} trials of each subject.",
                 plural(trials, "trial")
             );
             self.push(WarningCode::TooFewTrials, None, text);

@@ -47,25 +47,25 @@ macro_rules! warning_codes {
 warning_codes! {
     /// The run ended early, or a part of it failed.
     Partial: "partial", "Incomplete";
-    /// A promise was broken.
+    /// A subject lost, repeated, altered or reordered messages, and its promise does not allow that.
     DeliveryViolated: "delivery-violated", "Broken promise";
     /// The subjects have different durability classes.
     DurabilityDiffers: "durability-differs", "Not the same promise";
-    /// Subjects were started in different ways.
+    /// Some servers ran in containers and others did not, which can change their speed.
     ProvisionerDiffers: "provisioner-differs", "Not started the same way";
     /// A subject has fewer trials than a confidence interval needs.
     TooFewTrials: "too-few-trials", "Too few trials";
-    /// The harness, not the subject, was the limit.
+    /// queuebench itself could not send or receive fast enough, so the subject may be faster than its figures.
     GeneratorLimited: "generator-limited", "Limited by the harness";
-    /// The subject did not keep up: its backlog grew before the acknowledgement, or messages were never sent.
+    /// The subject acknowledged messages more slowly than they were due.
     OfferedRateNotReached: "offered-rate-not-reached", "Did not keep up";
     /// Trials of one subject differ widely.
     UnstableTrials: "unstable-trials", "Trials disagree";
     /// A hypervisor gave much of the machine's CPU time to others.
     CpuStolen: "cpu-stolen", "Stolen CPU time";
-    /// Consumers were still waiting when the deadline passed.
+    /// Messages were still missing when `drain_deadline` passed. They may have been late, and not lost.
     DrainDeadlinePassed: "drain-deadline-passed", "Missing messages may only be late";
-    /// Messages were rejected or stayed without an answer.
+    /// Messages were rejected or got no response.
     ErrorsSeen: "errors-seen", "Rejected or unanswered requests";
     /// The latencies of a closed phase depend on the number in flight.
     ClosedModelPercentiles: "closed-model-percentiles", "Latency at full load";
@@ -73,23 +73,23 @@ warning_codes! {
     CoresShared: "cores-shared", "Shared cores";
     /// CPU and memory of the subject could not be observed.
     SubjectUnobserved: "subject-unobserved", "Cost unknown";
-    /// CPU and memory contain the harness's.
+    /// The subject runs in the process of the harness, so its CPU time and memory include those of the harness.
     EmbeddedResources: "embedded-resources", "Cost includes the harness";
     /// Something else kept the machine busy.
     MachineBusy: "machine-busy", "Busy machine";
-    /// The run proves neither that a subject kept its promise nor that it broke it.
+    /// The run proves neither that a subject met its promise nor that it broke it.
     NotVerified: "not-verified", "Not verified";
     /// The consumer lag kept growing, so later messages waited longer.
     ConsumersFellBehind: "consumers-fell-behind", "Consumers fell behind";
-    /// The machine was disturbed during some trials.
+    /// Other work on the machine disturbed some trials.
     DisturbedTrials: "disturbed-trials", "Disturbed trials";
     /// Other processes used much of the CPU.
     OtherProcesses: "other-processes", "Other processes";
-    /// The median trial hides stalls that reach the p95.
+    /// Some trials had stalls. The p95 of all messages is therefore well above that of the median trial.
     Stalls: "stalls", "Stalls";
-    /// The median trial hides stalls that reach the p99.
+    /// Some trials had stalls. The p99 of all messages is therefore well above that of the median trial.
     RareStalls: "rare-stalls", "Rare stalls";
-    /// A server had not settled when its warm-up ended.
+    /// A server's speed was still changing when its warm-up ended.
     NotWarm: "not-warm", "Not warm";
     /// The time for trials ran out before every comparison was decided.
     BudgetSpent: "budget-spent", "Budget spent";
@@ -97,49 +97,49 @@ warning_codes! {
     NotDecided: "not-decided", "Not decided";
     /// A trial gave no result.
     TrialFailed: "trial-failed", "Trial failed";
-    /// A subject that the user expects was skipped.
+    /// A subject could not start, so the run left it out.
     Skipped: "skipped", "Skipped";
-    /// A client or a trial had a remark on one subject.
+    /// A remark on one subject that fits no other code. The warning's text has the details.
     Subject: "subject", "Notes on subjects";
-    /// A subject broke its promise in the search for headroom.
+    /// A subject broke its promise at a rate above yours, while the run searched for its headroom.
     BrokenAboveTheLoad: "broken-above-the-load", "Broken above the load";
     /// The history of a store is not linearizable.
     ConsistencyViolated: "consistency-violated", "Consistency violated";
-    /// The history of a store could not be decided.
+    /// The check could not tell whether a store's history is linearizable.
     ConsistencyUndecided: "consistency-undecided", "Consistency undecided";
     /// A fault of the profile could not hit this subject.
     FaultNotApplied: "fault-not-applied", "Fault not applied";
-    /// The servers kept their data on a file system in user space.
+    /// The servers' data was on our FUSE file system for disk faults, which is slower than a real disk.
     SimulatedDisk: "simulated-disk", "Simulated disk";
-    /// The servers kept their data in memory, where an fsync costs nothing.
+    /// The servers' data folder was in memory, where a flush costs nothing.
     DataInMemory: "data-in-memory", "Data in memory";
-    /// The durability class is the user's word, since the server does not show it.
+    /// The server does not show its durability, so the run took the class that you stated.
     DurabilityStated: "durability-stated", "Durability stated";
-    /// A policy of the server may drop messages.
+    /// A policy of the server, such as a limit on the length of a queue, may drop messages.
     ServerPolicy: "server-policy", "Server policy";
-    /// A setting or the state of a given server may affect the figures.
+    /// A setting or the state of a server that you gave with `--at` may affect the figures.
     ServerCaution: "server-caution", "Server caution";
-    /// Another run has left names on a given server.
+    /// A server that you gave with `--at` may still have queues or keys of another run.
     Leftovers: "leftovers", "Leftovers";
     /// A server ran as a native process, because its container failed.
     ContainerFailed: "container-failed", "Container failed";
-    /// Several subjects used one server, so its memory is not that of one.
+    /// Several subjects used one server, so each one's memory includes that of the others.
     MemoryShared: "memory-shared", "Memory shared";
-    /// The load ran on the cores of a server that has `cores`.
+    /// The machine has too few cores, so the load ran on those that `cores` had set aside for a server.
     TooFewCores: "too-few-cores", "Too few cores";
-    /// The load passed through a port that the container engine published.
+    /// The load passed through a port that the container engine published, which adds latency.
     PublishedPorts: "published-ports", "Published ports";
-    /// The baseline was paced otherwise, which changes latency and CPU per message.
+    /// The baseline had another `pacing` or `pacing_slack`. Both change latency and CPU per message.
     PacedOtherwise: "paced-otherwise", "Baseline paced otherwise";
     /// The harness was built without optimisation.
     UnoptimisedBuild: "unoptimised-build", "Unoptimised build";
-    /// The trials ran in the caller's process.
+    /// A load test ran its trials in your test's process, and not in fresh processes.
     SharedProcess: "shared-process", "Shared process";
-    /// The caller's runtime had its clock paused.
+    /// Your test had paused tokio's clock, so its latencies are too short.
     PausedClock: "paused-clock", "Paused clock";
-    /// A handler worked on each message.
+    /// Your handler ran for each message, so end-to-end latency includes its time.
     Handler: "handler", "Handler";
-    /// The caller made the bodies of the messages.
+    /// Your test made the bodies of the messages, so `payload` did not set their size.
     OwnBodies: "own-bodies", "Own bodies";
     /// A subject can be loaded from one process only.
     OneShardOnly: "one-shard-only", "One shard only";
@@ -149,7 +149,7 @@ warning_codes! {
     ShardsUnchecked: "shards-unchecked", "Shards unchecked";
     /// The merged shards differ in a setting.
     ShardSettingsDiffer: "shard-settings-differ", "Shard settings differ";
-    /// A window of merged shards has the highest percentile of any shard.
+    /// In a chart over time, each percentile is the highest of any shard. The true one may be lower.
     WindowPercentilesAreUpperBounds: "window-percentiles-are-upper-bounds", "Window percentiles are upper bounds";
     /// End-to-end latencies are as uncertain as the offsets between the shards' clocks.
     ClockUncertainty: "clock-uncertainty", "Clock uncertainty";
@@ -157,9 +157,9 @@ warning_codes! {
     OwnMessagesTimed: "own-messages-timed", "Own messages timed";
     /// The offsets between the shards' clocks are less certain than `--clock-tolerance` asks.
     ClockToleranceExceeded: "clock-tolerance-exceeded", "Clock tolerance exceeded";
-    /// The record's `calibration` is from a short measurement.
+    /// The harness measured its own delay and CPU cost only briefly, so the record's `calibration` is rough.
     ShortCalibration: "short-calibration", "Short calibration";
-    /// The load waited for over a second between two phases, so the later one took over no backlog.
+    /// The load paused for over a second between two phases, so the later phase began without a backlog.
     LoadWaited: "load-waited", "The load waited";
 }
 

@@ -54,8 +54,8 @@ pub(crate) struct ShapeFlags {
     /// Messages that each consumer works on at once
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     concurrency: Option<u16>,
-    /// Messages that a consumer holds at once [default: the profile's; without one, 10ms of --work and at least 1 for
-    /// each worker]
+    /// Unacknowledged messages that a consumer may have at once [default: the profile's; without a profile, enough for
+    /// 10ms of --work, and at least 1 for each worker]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     prefetch: Option<u16>,
     /// Partitions of a topic [default: the profile's; without one, as many as --consumers and at least 4]

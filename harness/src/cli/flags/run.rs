@@ -22,8 +22,9 @@ pub(crate) struct RunFlags {
     /// Time limit of a run with `auto` trials, once its servers are built [default: the profile's]
     #[arg(long, value_name = "SPAN")]
     budget: Option<Span>,
-    /// Add one trial of this length for each subject, with a curve at the highest rate that it kept up with; 0s skips it [default: 1m to 2m for --slo on servers that the run
-    /// starts, unless --trials or --duration is given]
+    /// A soak test: add one trial of this length for each subject. After a curve, that trial runs at the highest rate that
+    /// the subject kept up with. 0s skips it [default: 1m to 2m for --slo on servers that the run starts, unless --trials
+    /// or --duration is given]
     #[arg(long, value_name = "SPAN")]
     hold: Option<Span>,
     /// Also measure each subject at rising rates until it falls behind, and draw p95 against throughput [default: for

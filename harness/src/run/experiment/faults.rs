@@ -168,6 +168,6 @@ fn why_spared(
     } else if subject.backend.takes_replicas() {
         format!("{name} has too few servers, so add {} 3", names.replicas)
     } else {
-        format!("{name} has a single server, so want a fault like kill-leader")
+        format!("{name} has a single server, so use a fault like kill-leader")
     }
 }
