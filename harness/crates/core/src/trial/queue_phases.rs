@@ -19,6 +19,8 @@ use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
 use crate::profile::Consumers;
 
+/// So many outstanding messages may be no backlog, but the usual number on their way.
+const NEARLY_DRAINED: u64 = 100;
 /// Producers that wait and make no progress for this long count as blocked on a full queue.
 const STUCK: Duration = Duration::from_secs(1);
 /// So long before paused consumers resume, the server is asked what they have prefetched. Their resumption must not wait
@@ -148,16 +150,50 @@ impl<'a> QueuePhases<'a> {
         }
     }
 
+    /// Times the drain until only the live load is outstanding.
+    ///
+    /// A distant server always has more on its way than that. So the backlog also counts as drained at
+    /// [`NEARLY_DRAINED`], if it falls no further.
     async fn time_parity(&self, order: &PhaseOrder) {
-        let Some(Resumed { at: resumed, received_before }) = self.resumed.get() else { return };
+        let Some(resumed) = self.resumed.get() else { return };
         let live_per_s = self.plan.phases[usize::from(order.index)].mean_rate_per_s();
-        let (messages, at) = self.pool.wait_until_caught_up(received_before, live_per_s, self.stop).await;
+        let live = self.live_messages(live_per_s);
+        self.time_drain_to(live.max(NEARLY_DRAINED), resumed).await;
+        if live_per_s > 0.0 && live < NEARLY_DRAINED {
+            tokio::select! {
+                () = self.time_drain_to(live, resumed) => {}
+                () = self.until_backlog_is_level() => {}
+            }
+        }
         self.resumed.set(None);
+    }
+
+    /// How many messages may be outstanding without a backlog: fifty milliseconds of the load, and those in work.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive rate; saturates")]
+    fn live_messages(&self, live_per_s: f64) -> u64 {
+        let work = self.spec.profile.consumer().map_or(Duration::ZERO, |consumer| consumer.work.mean());
+        (live_per_s * (0.05 + work.as_secs_f64())).ceil() as u64
+    }
+
+    async fn time_drain_to(&self, level: u64, resumed: Resumed) {
+        let (messages, at) =
+            self.pool.wait_until_outstanding(level, resumed.received_before, self.stop).await;
         if let Some(backlog) = &mut self.found.borrow_mut().backlog {
-            backlog.time_to_parity_s = clock::seconds(at.saturating_sub(resumed));
+            backlog.time_to_parity_s = clock::seconds(at.saturating_sub(resumed.at));
             #[expect(clippy::cast_precision_loss, reason = "a count of messages")]
             let drained = messages as f64;
             backlog.drain_per_s = drained / backlog.time_to_parity_s.max(1e-9);
+        }
+    }
+
+    /// Returns when the backlog has not fallen for a second.
+    async fn until_backlog_is_level(&self) {
+        loop {
+            let before = self.pool.outstanding();
+            sleep(Duration::from_secs(1)).await;
+            if self.pool.outstanding() >= before {
+                return;
+            }
         }
     }
 

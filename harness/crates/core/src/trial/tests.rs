@@ -122,6 +122,19 @@ fn timed_a_backlog_drains_before_its_phase_ends() {
     }
 }
 
+/// 100 messages wait. Four workers finish 400 a second while 100 arrive, so the drain takes a third of a second.
+#[test]
+#[ignore = "needs a calm machine"]
+fn timed_a_small_backlog_drains_as_arithmetic_says() {
+    let outcome = run_null(
+        "name = 'small'\nworkload = { payload = '128B', consumers = 4 }\nconsumer.work = '10ms'\n\
+         phase = [{ name = 'build', model = 'open', rate = '100/s', duration = '1s', consumers = 'paused' }, \
+                  { name = 'drain', model = 'open', rate = '100/s', duration = '2s' }]",
+    );
+    let backlog = outcome.trial.backlog.unwrap();
+    assert!((0.28..0.42).contains(&backlog.time_to_parity_s), "{backlog:?}");
+}
+
 fn drained(consumers: &str) -> queuebench_model::Backlog {
     let profile = r#"
 name = "backlog"

@@ -250,25 +250,19 @@ impl WorkerPool {
         (settled < sent).then_some([sent, settled])
     }
 
-    /// Waits until only the live load is outstanding: fifty milliseconds of it, or a hundred messages.
-    /// Returns how many were received meanwhile and when that was.
-    pub(super) async fn wait_until_caught_up(
+    /// Waits until at most `level` messages are outstanding.
+    /// Returns how many were received since the count `before`, and when that was.
+    pub(super) async fn wait_until_outstanding(
         &self,
+        level: u64,
         before: u64,
-        live_per_s: f64,
         stop: &CancellationToken,
     ) -> (u64, Nanos) {
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "a positive rate; saturates"
-        )]
-        let live = ((live_per_s * 0.05) as u64).max(100);
         let begin = std::time::Instant::now();
-        while self.outstanding() > live && !stop.is_cancelled() {
+        while self.outstanding() > level && !stop.is_cancelled() {
             // Waking often would show in the CPU per message of a slow drain, so the pauses are long while the end is
             // far: a quarter of what is left at the rate so far. If that rate changes, the error is at most 5 %.
-            let parts = (self.received() - before) / (self.outstanding().saturating_sub(live) + 1);
+            let parts = (self.received() - before) / (self.outstanding().saturating_sub(level) + 1);
             let pause = begin.elapsed() / u32::try_from(4 * parts).unwrap_or(u32::MAX).max(20);
             tokio::time::sleep(POLL_INTERVAL.max(pause)).await;
         }
