@@ -16,7 +16,8 @@ fn profile(top: &str, faults: &str, seconds: u32, rest: &str) -> Folder {
 }
 
 fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
-    let dir = profile("drain_deadline = '90s'", faults, seconds, rest);
+    // A warm-up would take as long again, and these tests rank nothing.
+    let dir = profile("drain_deadline = '90s'\nwarm_up = '0s'", faults, seconds, rest);
     let run = queuebench(dir.path(), &["run", "quick.toml", "--via", "native", "--require", "all"]);
     assert_exit(&run, 0);
     (record(dir.path()), words(&text(&run.stdout)).join(" "))
