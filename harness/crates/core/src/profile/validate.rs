@@ -270,7 +270,7 @@ fn payload_problem(payload: &Payload, has_trace: bool) -> Option<String> {
     let Size(size) = payload.size()?;
     if size < envelope::LEN as u64 {
         let least = Size(envelope::LEN as u64);
-        return Some(format!("must be at least {least}, since every message carries its proof of origin"));
+        return Some(format!("must be at least {least}, since every message carries a stamp"));
     }
     if size > MAX_PAYLOAD_BYTES {
         return Some(format!("must be at most {}", Size(MAX_PAYLOAD_BYTES)));

@@ -233,7 +233,7 @@ impl Recording {
         let longest = Size((self.longest() + envelope::LEN) as u64);
         let keys = self.keys.iter().filter(|key| !key.is_empty()).count();
         format!(
-            "{}. {} messages {when}, with {keys} keys; the longest has {longest}, {} of them proof of origin",
+            "{}. {} messages {when}, with {keys} keys; the longest has {longest}, {} of them for its stamp",
             self.how,
             self.len(),
             envelope::LEN

@@ -205,7 +205,7 @@ fn records_without_a_time_keep_their_order_and_the_summary_says_how_a_trace_was_
         saved("t.csv", TABLE.as_bytes(), true).unwrap().1,
         "a table whose columns are separated by commas, with its header in line 1; its times are dates \
          with their offset. 2 messages from 2024-05-13T10:00:00Z to 2024-05-13T10:00:01.5Z, with 2 keys; \
-         the longest has 57B, 48 of them proof of origin"
+         the longest has 57B, 48 of them for its stamp"
     );
 }
 
