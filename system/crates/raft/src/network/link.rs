@@ -6,6 +6,9 @@
 //! A late response does not replace the connection. A thousand closed-loop clients delay everything at the leader by
 //! about 100 ms, which is a heartbeat's whole timeout, and reconnecting takes even longer. Reconnecting after a late
 //! heartbeat makes the following ones late too, for up to four seconds.
+//!
+//! Opening a connection takes three round trips, which may be longer than a heartbeat or a vote waits. So it goes on
+//! after the request that began it has timed out, and serves the next one.
 
 use std::{
     collections::HashMap,
@@ -48,51 +51,32 @@ struct Multiplexed {
     _writer: AbortOnDropHandle<()>,
 }
 
-/// A peer, identified by node id and URL.
-pub(crate) struct PeerLink {
+impl Multiplexed {
+    fn over(connection: Connection, url: String) -> Self {
+        let (receiver, sender) = connection.split();
+        let waiting =
+            Arc::new(Mutex::new(Pending { answers: HashMap::new(), last_received: Instant::now() }));
+        let (requests, asked) = mpsc::channel(REQUESTS_MAX);
+        Self {
+            url,
+            requests,
+            waiting: waiting.clone(),
+            reader: AbortOnDropHandle::new(tokio::spawn(read(receiver, waiting))),
+            _writer: AbortOnDropHandle::new(tokio::spawn(write(sender, asked))),
+        }
+    }
+}
+
+/// Opens connections to one peer.
+#[derive(Clone)]
+struct Dialer {
     identity: Arc<Identity>,
     connector: PeerConnector,
     target: NodeId,
-    url: Mutex<String>,
-    multiplexed: tokio::sync::Mutex<Option<Arc<Multiplexed>>>,
-    next_id: AtomicU64,
 }
 
-impl fmt::Debug for PeerLink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PeerLink")
-            .field("target", &self.target)
-            .field("url", &*self.url.lock())
-            .finish_non_exhaustive()
-    }
-}
-
-impl PeerLink {
-    pub(crate) fn new(
-        identity: Arc<Identity>,
-        connector: PeerConnector,
-        target: NodeId,
-        url: String,
-    ) -> Self {
-        let (url, multiplexed) = (Mutex::new(url), tokio::sync::Mutex::new(None));
-        Self { identity, connector, target, url, multiplexed, next_id: AtomicU64::new(1) }
-    }
-
-    /// Changes the peer's URL for new connections, for every holder of the link.
-    pub(crate) fn move_to(&self, url: &str) {
-        let mut current = self.url.lock();
-        if *current != url {
-            url.clone_into(&mut current);
-        }
-    }
-
-    /// Opens a new connection and completes the handshake.
-    pub(crate) async fn connect(&self) -> Result<Connection, WireError> {
-        let url = self.url.lock().clone();
-        self.connect_at(&url).await
-    }
-
-    async fn connect_at(&self, url: &str) -> Result<Connection, WireError> {
+impl Dialer {
+    async fn connect(&self, url: &str) -> Result<Connection, WireError> {
         let greet = async {
             let mut connection = self.connector.open(self.identity.route(url)).await?;
             let greeted = self.greet(&mut connection).await;
@@ -141,27 +125,79 @@ impl PeerLink {
         }
         met
     }
+}
+
+/// A peer, identified by node id and URL.
+pub(crate) struct PeerLink {
+    dialer: Dialer,
+    url: Mutex<String>,
+    /// Locked while a connection is being opened.
+    multiplexed: Arc<tokio::sync::Mutex<Option<Arc<Multiplexed>>>>,
+    /// The task that opens it, for at most [`CONNECT_TIMEOUT`].
+    opening: Mutex<Option<AbortOnDropHandle<()>>>,
+    next_id: AtomicU64,
+}
+
+impl fmt::Debug for PeerLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PeerLink")
+            .field("target", &self.dialer.target)
+            .field("url", &*self.url.lock())
+            .finish_non_exhaustive()
+    }
+}
+
+impl PeerLink {
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        connector: PeerConnector,
+        target: NodeId,
+        url: String,
+    ) -> Self {
+        Self {
+            dialer: Dialer { identity, connector, target },
+            url: Mutex::new(url),
+            multiplexed: Arc::default(),
+            opening: Mutex::default(),
+            next_id: AtomicU64::new(1),
+        }
+    }
+
+    /// Changes the peer's URL for new connections, for every holder of the link.
+    pub(crate) fn move_to(&self, url: &str) {
+        let mut current = self.url.lock();
+        if *current != url {
+            url.clone_into(&mut current);
+        }
+    }
+
+    /// Opens a new connection and completes the handshake.
+    pub(crate) async fn connect(&self) -> Result<Connection, WireError> {
+        let url = self.url.lock().clone();
+        self.dialer.connect(&url).await
+    }
 
     async fn multiplexed(&self) -> Result<Arc<Multiplexed>, WireError> {
-        let mut current = self.multiplexed.lock().await;
+        let mut current = self.multiplexed.clone().lock_owned().await;
         let here = |open: &&Arc<Multiplexed>| !open.reader.is_finished() && open.url == *self.url.lock();
         if let Some(open) = current.as_ref().filter(here) {
             return Ok(open.clone());
         }
         let url = self.url.lock().clone();
-        let (receiver, sender) = self.connect_at(&url).await?.split();
-        let waiting =
-            Arc::new(Mutex::new(Pending { answers: HashMap::new(), last_received: Instant::now() }));
-        let (requests, asked) = mpsc::channel(REQUESTS_MAX);
-        let opened = Arc::new(Multiplexed {
-            url,
-            requests,
-            waiting: waiting.clone(),
-            reader: AbortOnDropHandle::new(tokio::spawn(read(receiver, waiting))),
-            _writer: AbortOnDropHandle::new(tokio::spawn(write(sender, asked))),
-        });
-        *current = Some(opened.clone());
-        Ok(opened)
+        let dialer = self.dialer.clone();
+        let (done, opened) = oneshot::channel();
+        let open = async move {
+            let connection = dialer.connect(&url).await;
+            let opened = connection.map(|connection| Arc::new(Multiplexed::over(connection, url)));
+            *current = opened.as_ref().ok().cloned();
+            let _ = done.send(opened);
+        };
+        {
+            // Locked first, or this handle could replace that of a later task.
+            let mut opening = self.opening.lock();
+            *opening = Some(AbortOnDropHandle::new(tokio::spawn(open)));
+        }
+        opened.await.unwrap_or(Err(WireError::Closed))
     }
 
     /// Opens the multiplexed connection if needed. An error here means that no request was sent.
@@ -264,8 +300,8 @@ mod tests {
         Ok(())
     }
 
-    #[tokio::test]
-    async fn a_connection_survives_a_late_answer_but_not_silence() {
+    /// A link to a peer that waits for `delay` before each handshake, and the count of the connections to that peer.
+    async fn link_to_mock(dir: &std::path::Path, delay: Duration) -> (PeerLink, Arc<AtomicU64>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = format!("http://{}", listener.local_addr().unwrap());
         let opened = Arc::new(AtomicU64::new(0));
@@ -273,14 +309,33 @@ mod tests {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 counted.fetch_add(1, Ordering::Relaxed);
-                tokio::spawn(mock_peer(stream));
+                tokio::spawn(async move {
+                    tokio::time::sleep(delay).await;
+                    mock_peer(stream).await
+                });
             }
         });
-        let dir = tempfile::tempdir().unwrap();
         let own = "http://127.0.0.1:1";
         let founders = Membership::Founder(vec![own.to_owned(), peer.clone()]);
-        let identity = Arc::new(Identity::open(dir.path(), "own", own, &founders).unwrap());
-        let link = PeerLink::new(identity, PeerConnector::default(), founder_id(&peer), peer);
+        let identity = Arc::new(Identity::open(dir, "own", own, &founders).unwrap());
+        (PeerLink::new(identity, PeerConnector::default(), founder_id(&peer), peer), opened)
+    }
+
+    #[tokio::test]
+    async fn a_connection_opens_although_each_request_gives_up_sooner() {
+        let dir = tempfile::tempdir().unwrap();
+        let (link, _) = link_to_mock(dir.path(), Duration::from_millis(200)).await;
+        let began = Instant::now();
+        let heartbeat = Bytes::from_static(&[0]);
+        while link.call(FrameKind::Heartbeat, heartbeat.clone(), Duration::from_millis(100)).await.is_err() {
+            assert!(began.elapsed() < Duration::from_secs(30), "no request was ever answered");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_connection_survives_a_late_answer_but_not_silence() {
+        let dir = tempfile::tempdir().unwrap();
+        let (link, opened) = link_to_mock(dir.path(), Duration::ZERO).await;
         let ask = async |payload: &'static [u8], millis| {
             link.call(FrameKind::Heartbeat, Bytes::from_static(payload), Duration::from_millis(millis)).await
         };
