@@ -16,7 +16,8 @@ use super::common::{
 async fn a_broker_that_restarts_or_freezes_loses_nothing_that_was_acknowledged() {
     let broker = own_server(Server::Kafka).await;
     let mut config = fresh(broker.address(), "faults");
-    config.delivery_timeout_ms = 60_000;
+    // A message may wait through both restarts, and each may take as long as a start is allowed to.
+    config.delivery_timeout_ms = 600_000;
     // After a restart a consumer can get nothing until its former session has timed out.
     config.session_timeout_ms = 6_000;
     let queue = open(config.clone()).await;
