@@ -33,7 +33,8 @@ impl Sockets {
     /// The inode of the socket from `local` to `remote`; none if no process has it open.
     pub(crate) fn inode(&self, local: SocketAddr, remote: SocketAddr) -> Option<u32> {
         // The proxies listen on IPv4.
-        let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (local, remote) else { return None };
+        let SocketAddr::V4(local) = local else { return None };
+        let SocketAddr::V4(remote) = remote else { return None };
         // The kernel's error for a socket that is gone is also its error for a missing interface.
         let inode = ask_kernel(local, remote).ok().or_else(|| find_in(&self.table, local, remote))?;
         (inode != 0).then_some(inode)
@@ -126,6 +127,18 @@ mod tests {
                 assert!(Instant::now() < deadline, "the closed socket is still found");
             }
         }
+    }
+
+    /// The test above would pass by the table alone.
+    #[test]
+    #[ignore = "needs a kernel with sock_diag"]
+    fn the_kernel_finds_a_socket_without_the_table() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let remote = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
+        let stream = TcpStream::connect(remote).unwrap();
+        let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
+        let inode = rustix::fs::fstat(&stream).unwrap().st_ino;
+        assert_eq!(u64::from(ask_kernel(local, remote).unwrap()), inode);
     }
 
     #[test]
