@@ -8,17 +8,10 @@ use std::cell::LazyCell;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::{fs, io};
 
-use rustix::io::Errno;
+use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, StateFlags};
+use netlink_packet_sock_diag::{AF_INET, IPPROTO_TCP, SockDiagMessage};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
-
-const SOCK_DIAG_BY_FAMILY: u16 = 20;
-const NLM_F_REQUEST: u16 = 1;
-/// The length of `nlmsghdr`, which precedes each message.
-const HEADER_LEN: usize = 16;
-/// The length of `nlmsghdr` and `inet_diag_req_v2`.
-const REQUEST_LEN: u32 = 72;
-/// The place of `idiag_inode` in `inet_diag_msg`.
-const INODE_AT: usize = 68;
 
 /// Looks up sockets. It reads the table at most once, so make a new one for newer sockets.
 pub(crate) struct Sockets {
@@ -53,37 +46,33 @@ fn ask_kernel(local: SocketAddrV4, remote: SocketAddrV4) -> io::Result<u32> {
     // The kernel has responded before `send` returns.
     let mut response = [0; 512];
     let (length, _) = rustix::net::recv(&kernel, &mut response, RecvFlags::DONTWAIT)?;
-    let is_found = response[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes();
-    match response[..length].get(HEADER_LEN + INODE_AT..).and_then(<[u8]>::first_chunk) {
-        Some(inode) if is_found => Ok(u32::from_ne_bytes(*inode)),
-        _ => Err(Errno::NOENT.into()),
+    match NetlinkMessage::deserialize(&response[..length]).map_err(io::Error::other)?.payload {
+        NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) => Ok(socket.header.inode),
+        _ => Err(io::ErrorKind::NotFound.into()),
     }
 }
 
 fn request(local: SocketAddrV4, remote: SocketAddrV4) -> Vec<u8> {
-    const IPV4_TCP: [u8; 4] = [2, 6, 0, 0];
-    const SEQUENCE_AND_SENDER: [u8; 8] = [0; 8];
-    const ANY_STATE: [u8; 4] = [0xff; 4];
-    const REST_OF_AN_IPV6_ADDRESS: [u8; 12] = [0; 12];
-    const ANY_INTERFACE: [u8; 4] = [0; 4];
     const NO_COOKIE: [u8; 8] = [0xff; 8];
-    let fields: [&[u8]; _] = [
-        &REQUEST_LEN.to_ne_bytes(),
-        &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
-        &NLM_F_REQUEST.to_ne_bytes(),
-        &SEQUENCE_AND_SENDER,
-        &IPV4_TCP,
-        &ANY_STATE,
-        &local.port().to_be_bytes(),
-        &remote.port().to_be_bytes(),
-        &local.ip().octets(),
-        &REST_OF_AN_IPV6_ADDRESS,
-        &remote.ip().octets(),
-        &REST_OF_AN_IPV6_ADDRESS,
-        &ANY_INTERFACE,
-        &NO_COOKIE,
-    ];
-    fields.concat()
+    let mut request = NetlinkMessage::from(SockDiagMessage::InetRequest(InetRequest {
+        family: AF_INET,
+        protocol: IPPROTO_TCP,
+        extensions: ExtensionFlags::empty(),
+        states: StateFlags::all(),
+        socket_id: SocketId {
+            source_address: (*local.ip()).into(),
+            source_port: local.port(),
+            destination_address: (*remote.ip()).into(),
+            destination_port: remote.port(),
+            cookie: NO_COOKIE,
+            ..SocketId::new_v4()
+        },
+    }));
+    request.header.flags = NLM_F_REQUEST;
+    request.finalize();
+    let mut bytes = vec![0; request.buffer_len()];
+    request.serialize(&mut bytes);
+    bytes
 }
 
 /// Returns the raw text, with IPv4 addresses in IPv6 sockets written as the others are. Parsing it all would take longer.
@@ -109,14 +98,18 @@ mod tests {
 
     use super::*;
 
+    fn connections_to(remote: SocketAddrV4) -> Vec<TcpStream> {
+        let mut streams = vec![TcpStream::connect(remote).unwrap()];
+        // As Java connects. A machine may lack IPv6.
+        streams.extend(TcpStream::connect((remote.ip().to_ipv6_mapped(), remote.port())));
+        streams
+    }
+
     #[test]
     fn a_socket_is_found_until_it_is_closed() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let remote = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
-        let mut streams = vec![TcpStream::connect(remote).unwrap()];
-        // As Java connects. A machine may lack IPv6.
-        streams.extend(TcpStream::connect((Ipv4Addr::LOCALHOST.to_ipv6_mapped(), remote.port())));
-        for stream in streams {
+        for stream in connections_to(remote) {
             let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
             let inode = u32::try_from(rustix::fs::fstat(&stream).unwrap().st_ino).unwrap();
             assert_eq!(Sockets::new().inode(local.into(), remote.into()), Some(inode));
@@ -135,10 +128,11 @@ mod tests {
     fn the_kernel_finds_a_socket_without_the_table() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let remote = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
-        let stream = TcpStream::connect(remote).unwrap();
-        let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
-        let inode = rustix::fs::fstat(&stream).unwrap().st_ino;
-        assert_eq!(u64::from(ask_kernel(local, remote).unwrap()), inode);
+        for stream in connections_to(remote) {
+            let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
+            let inode = rustix::fs::fstat(&stream).unwrap().st_ino;
+            assert_eq!(u64::from(ask_kernel(local, remote).unwrap()), inode);
+        }
     }
 
     #[test]
