@@ -25,6 +25,7 @@ use clap::Parser;
 use queuebench::queue::driver::Driven;
 use queuebench::units::Span;
 use queuebench::{Harness, LoadTest};
+use queuebench_numerics::bootstrap::median;
 use queuebench_reports::conclusion::Curve;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::record::Subject;
@@ -203,9 +204,8 @@ async fn load(profile: &str, has_curve: bool) -> Result<Subject> {
 /// The median of each percentile over the trials.
 fn medians(trials: &[Percentiles]) -> Percentiles {
     std::array::from_fn(|column| {
-        let mut values: Vec<f64> = trials.iter().map(|trial| trial[column]).collect();
-        values.sort_by(f64::total_cmp);
-        values[values.len() / 2].midpoint(values[(values.len() - 1) / 2])
+        let values: Vec<f64> = trials.iter().map(|trial| trial[column]).collect();
+        median(&values).unwrap_or(f64::NAN)
     })
 }
 
