@@ -66,7 +66,7 @@ fn the_recipe_keeps_a_run_and_fails_on_a_slow_down() {
     // A baseline with a different load is not comparable.
     record["profile"]["workload"]["payload"] = "1KiB".into();
     std::fs::write(&kept, record.to_string()).expect("the file is written");
-    assert_fails(&job(), 2, "its load is another one");
+    assert_fails(&job(), 2, "its load is another one, with another `workload.payload`");
 }
 
 #[test]

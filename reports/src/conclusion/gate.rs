@@ -140,6 +140,7 @@ impl GateResult {
 impl fmt::Display for GateResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sign = match self.outcome() {
+            GateOutcome::Holds if self.is_undecided() => "?",
             GateOutcome::Holds => "✓",
             GateOutcome::Broken => "✗",
             GateOutcome::NotEnoughData => "?",

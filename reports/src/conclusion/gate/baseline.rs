@@ -79,9 +79,9 @@ pub fn differences(run: &record::Run, baseline: &record::Run) -> Vec<String> {
 /// The same for typed runs.
 pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
     let mut found = Vec::new();
-    if !is_same_load(&run.profile.as_written, &baseline.profile.as_written) {
+    if let Some(key) = differing_key(&run.profile.as_written, &baseline.profile.as_written) {
         found.push(format!(
-            "its load is another one (profile {}, here {})",
+            "its load is another one, with another `{key}` (profile {}, here {})",
             baseline.profile.name, run.profile.name
         ));
     }
@@ -122,19 +122,42 @@ fn is_as_durable(before: &Subject, now: &Subject) -> bool {
         || before.provisioner == Provisioner::External && DECIDING.iter().any(|keys| keys.iter().all(is_same))
 }
 
-/// Whether two profiles describe the same load.
-fn is_same_load(a: &Value, b: &Value) -> bool {
-    a.is_null()
-        || b.is_null()
-        || canonical_load(a) == canonical_load(b) && agree(&a["subjects"], &b["subjects"])
+/// The first key that makes two profiles describe different loads, such as `phase.rate`.
+fn differing_key(a: &Value, b: &Value) -> Option<String> {
+    if a.is_null() || b.is_null() {
+        return None;
+    }
+    first_difference(&canonical_load(a), &canonical_load(b), "")
+        .or_else(|| first_disagreement(&a["subjects"], &b["subjects"], "subjects"))
 }
 
-/// Whether the settings that both have are equal.
-fn agree(a: &Value, b: &Value) -> bool {
-    match a {
-        Value::Object(a) if b.is_object() => a.iter().all(|(key, value)| agree(value, &b[key])),
-        _ => a.is_null() || b.is_null() || a == b,
+/// `a` and `b` are the values of `key`.
+fn first_difference(a: &Value, b: &Value, key: &str) -> Option<String> {
+    match (a, b) {
+        _ if a == b => None,
+        (Value::Object(of_a), Value::Object(of_b)) => {
+            let mut names = of_a.keys().chain(of_b.keys());
+            names.find_map(|name| first_difference(&a[name], &b[name], &key_below(key, name)))
+        }
+        (Value::Array(a), Value::Array(b)) if a.len() == b.len() => {
+            a.iter().zip(b).find_map(|(a, b)| first_difference(a, b, key))
+        }
+        _ => Some(key.to_owned()),
     }
+}
+
+/// The same among the settings that both have.
+fn first_disagreement(a: &Value, b: &Value, key: &str) -> Option<String> {
+    match a {
+        Value::Object(a) if b.is_object() => {
+            a.iter().find_map(|(name, value)| first_disagreement(value, &b[name], &key_below(key, name)))
+        }
+        _ => (!a.is_null() && !b.is_null() && a != b).then(|| key.to_owned()),
+    }
+}
+
+fn key_below(table: &str, name: &str) -> String {
+    if table.is_empty() { name.to_owned() } else { format!("{table}.{name}") }
 }
 
 /// A recorded profile in a form that is equal for equal loads. Every key counts unless it is listed here, so a new one
@@ -224,7 +247,10 @@ mod tests {
         ] {
             let mut other = plain.clone();
             other.pointer_mut(table).unwrap()[key] = value;
-            assert_eq!([is_same_load(&plain, &other), is_same_load(&other, &plain)], [is_same; 2], "{other}");
+            let named = (!is_same).then(|| key_below(&table.replace("/0", "").replace('/', "."), key));
+            let named = named.as_deref().map(|key| key.trim_start_matches('.'));
+            assert_eq!(differing_key(&plain, &other).as_deref(), named, "{other}");
+            assert_eq!(differing_key(&other, &plain).as_deref(), named, "{other}");
         }
     }
 }

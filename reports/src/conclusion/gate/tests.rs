@@ -94,6 +94,7 @@ fn a_gate_against_a_baseline_fails_only_when_the_interval_excludes_the_bound() {
     assert!(same.to_string().contains("(equal to the baseline"), "{same}");
     let found = against(&baseline, &slower(1.12, 3), NO_SLOWER);
     assert_eq!(found.outcome(), GateOutcome::Holds, "trials differ by as much: {found}");
+    assert!(found.to_string().starts_with("? "), "it has proved nothing: {found}");
     let found = against(&baseline, &slower(1.5, 3), NO_SLOWER);
     assert_eq!((found.outcome(), found.holds), (GateOutcome::Broken, false), "{found}");
     assert!(found.to_string().contains("(50 % higher than the baseline, 95 % interval "), "{found}");
