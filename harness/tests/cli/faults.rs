@@ -42,11 +42,12 @@ fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
 fn our_store_loses_nothing_when_all_members_lose_power() {
     let cuts: u32 = std::env::var("QUEUEBENCH_POWER_CUTS").map_or(5, |cuts| cuts.parse().unwrap());
     let kinds = ["power-cut", "torn-power-cut"].into_iter().cycle();
-    // A start reads and writes 64 MiB on the simulated disk, which takes a busy machine several seconds.
     let faults = (0..cuts)
         .zip(kinds)
         .map(|(cut, kind)| format!("{{ at = '{}s', kind = '{kind}', duration = '10ms' }},", 4 + 8 * cut));
-    let (record, output) = run(&faults.collect::<String>(), 8 * cuts + 4, "[subjects.kv]");
+    // A start reads and writes a whole segment. With the usual 64 MiB, that takes a busy machine longer than the 8 s.
+    let store = "[subjects.kv]\nserver_settings.segment-bytes = 262144";
+    let (record, output) = run(&faults.collect::<String>(), 8 * cuts + 4, store);
     let trial = &record["subjects"][0]["trials"][0];
     assert_eq!(trial["faults"].as_array().unwrap().len(), cuts as usize, "{output}");
     assert!(trial["delivery"]["acknowledged"].as_u64().unwrap() > 200, "{output}");
