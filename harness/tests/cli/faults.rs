@@ -4,7 +4,7 @@ mod verdicts;
 
 use serde_json::Value;
 
-use super::{QUICK, assert_exit, queuebench, record, text, with_profile, words};
+use super::{QUICK, assert_exit, command, queuebench, record, text, with_profile, words};
 use crate::folder::Folder;
 
 /// A folder with a profile of one trial at 200 messages/s; `rest` is appended to the phase's table.
@@ -16,9 +16,14 @@ fn profile(top: &str, faults: &str, seconds: u32, rest: &str) -> Folder {
 }
 
 fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
+    run_with(&[], faults, seconds, rest)
+}
+
+fn run_with(variables: &[(&str, &str)], faults: &str, seconds: u32, rest: &str) -> (Value, String) {
     // A warm-up would take as long again, and these tests rank nothing.
     let dir = profile("drain_deadline = '90s'\nwarm_up = '0s'", faults, seconds, rest);
-    let run = queuebench(dir.path(), &["run", "quick.toml", "--via", "native", "--require", "all"]);
+    let mut program = command(dir.path(), &words("run quick.toml --via native --require all"));
+    let run = program.envs(variables.iter().copied()).output().expect("the program starts");
     assert_exit(&run, 0);
     (record(dir.path()), words(&text(&run.stdout)).join(" "))
 }
@@ -46,8 +51,9 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
         .zip(kinds)
         .map(|(cut, kind)| format!("{{ at = '{}s', kind = '{kind}', duration = '10ms' }},", 4 + 8 * cut));
     // A start reads and writes a whole segment. With the usual 64 MiB, that takes a busy machine longer than the 8 s.
-    let store = "[subjects.kv]\nserver_settings.segment-bytes = 262144";
-    let (record, output) = run(&faults.collect::<String>(), 8 * cuts + 4, store);
+    let small_segments = [("KV_SEGMENT_BYTES", "262144"), ("QUEUEBENCH_SERVER_ENV", "KV_SEGMENT_BYTES")];
+    let (record, output) =
+        run_with(&small_segments, &faults.collect::<String>(), 8 * cuts + 4, "[subjects.kv]");
     let trial = &record["subjects"][0]["trials"][0];
     assert_eq!(trial["faults"].as_array().unwrap().len(), cuts as usize, "{output}");
     assert!(trial["delivery"]["acknowledged"].as_u64().unwrap() > 200, "{output}");
