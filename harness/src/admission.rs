@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_model::{Durability, DurabilityFacts, Settings, Subject};
+use queuebench_model::{Durability, DurabilityFacts, Settings, Subject, Trial};
 use queuebench_queue::QueueConfig;
 use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
 use queuebench_reports::run::{Warning, WarningCode};
@@ -221,11 +221,13 @@ impl Admission {
     }
 }
 
-/// A server that drops messages as it was told to has not lost them. Withdraws the loss of the subject's last trial if
+/// A server that drops messages as it was told to has not lost them. Withdraws the loss of the subject's trial if
 /// such a policy is known, and returns a warning if one is known or possible.
-pub(crate) fn explain_loss(subject: &mut Subject) -> Option<Warning> {
+pub(crate) fn explain_loss(subject: &Subject, trial: &mut Trial) -> Option<Warning> {
     let policies = subject.settings.get(POLICIES)?.as_str()?;
-    let trial = subject.trials.last_mut().filter(|trial| trial.delivery.lost + trial.not_received > 0)?;
+    if trial.delivery.lost + trial.not_received == 0 {
+        return None;
+    }
     if policies == UNKNOWN {
         let text = "the server's policies could not be read, and a limit on length, age or memory may have dropped the missing messages";
         return Some(warning(WarningCode::ServerPolicy, &subject.name, text));

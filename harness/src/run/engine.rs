@@ -249,11 +249,15 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                         is_warm_up: false,
                         profile: &turn.profile,
                     };
-                    let Some(result) = self.trial(benchmark, turn.needs_fresh_servers, &params, &bar).await
+                    let Some(mut result) =
+                        self.trial(benchmark, turn.needs_fresh_servers, &params, &bar).await
                     else {
                         bar.end(INTERRUPTED);
                         break;
                     };
+                    if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = &mut result {
+                        journal.explain_loss(name, finished);
+                    }
                     let (keep, line) = schedule.tell(benchmark, &turn, &result, &mut journal.record);
                     show(&bar, &result, line.as_deref());
                     journal.take(name, &turn.purpose, result, keep);

@@ -113,6 +113,21 @@ fn the_messages_of_an_evicted_stream_are_counted_and_the_policy_is_named() {
 
 #[test]
 #[ignore = "needs Redis"]
+fn a_search_names_the_policy_that_dropped_the_messages_of_a_probe() {
+    let settings = "server_settings = { maxmemory = '4mb', maxmemory-policy = 'allkeys-lru' }";
+    let dir = load("", 50, 1, &format!("[subjects.redis]\n{settings}"));
+    // 4 MB hold four of these messages.
+    let search = "capacity --profile quick.toml --backends redis --via native --allow-programs --slo p50<60s --payload 900KiB \
+                  --work 20ms --consumers 1 --from 50/s --to 50/s --step 1s --trials 1 --hold 0s --limit 8s";
+    let run = queuebench(dir.path(), &words(search));
+    let progress = text(&run.stderr);
+    let probe = progress.lines().find(|line| line.starts_with("[1] redis")).unwrap_or_default();
+    assert!(probe.contains("a policy that drops them") && !probe.contains('✗'), "{progress}");
+    assert_ne!(run.status.code(), Some(4), "{}", text(&run.stdout));
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn each_server_of_a_sweep_has_its_log_and_names_its_limit() {
     // A consumer that joins later could not create its group on the full server.
     let dir = load("", 800, 1, "consumers = 'paused'\n[subjects.redis]");

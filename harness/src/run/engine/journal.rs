@@ -124,6 +124,12 @@ impl Journal {
         self.record.skipped.push(skipped);
     }
 
+    /// Every trial passes here before anything judges it, so that no stage blames a server for its own policy.
+    pub(crate) fn explain_loss(&mut self, name: &str, finished: &mut Finished) {
+        let policy = admission::explain_loss(self.subject(name), &mut finished.result.trial);
+        self.warn(policy);
+    }
+
     /// Takes the result of any trial. `keep` decides only about its figures: a broken promise always counts.
     pub(crate) fn take(&mut self, name: &str, purpose: &Purpose, result: TrialResult, keep: Keep) {
         let finished = match result {
@@ -198,13 +204,7 @@ impl Journal {
             subject.quote_server(&key, &value);
         }
         subject.trials.push(result.trial);
-        let policy = admission::explain_loss(subject);
-        self.warn(
-            warnings
-                .into_iter()
-                .map(|text| Warning::new(WarningCode::Subject, Some(name), text))
-                .chain(policy),
-        );
+        self.warn(warnings.into_iter().map(|text| Warning::new(WarningCode::Subject, Some(name), text)));
         let begun_s = clock::seconds(result.started_ns.saturating_sub(self.started_ns));
         for known in [&mut self.histograms, &mut self.unsaved] {
             known.merge_at(begun_s, &histograms).expect("all of a run's histograms have the same range");
@@ -323,7 +323,8 @@ impl Journal {
     pub(crate) fn take_warm_up(&mut self, name: &str, warm_up: WarmUp) {
         let WarmUp { took_s, is_settled, is_conclusive, broken } = warm_up;
         self.subject(name).warm_up = Some(((took_s * 10.0).round() / 10.0, is_settled));
-        if let Some(finished) = broken {
+        if let Some(mut finished) = broken {
+            self.explain_loss(name, &mut finished);
             self.subject(name).count_trial(Stage::WarmUp, false, finished.trial());
             self.take_violation(name, "its warm-up", &finished);
         } else if !is_settled && is_conclusive {
