@@ -140,6 +140,7 @@ async fn followers_redirect_writes_and_serve_linearizable_reads() {
         (state["role"].as_str(), state["leader"].as_str()),
         (Some("follower"), Some(&*cluster.members[leader].name))
     );
+    assert!(state["last_log_term"].as_u64() >= Some(1), "a recovery chooses its member by this: {state}");
     until("every member lists all names", async || {
         for member in 0..3 {
             let state = cluster.json(member, "/raft/state").await?;

@@ -85,7 +85,7 @@ pub struct Status {
     #[serde(serialize_with = "or_zero")]
     pub last_log_index: Option<u64>,
     /// Term of that entry; none once the node has stopped.
-    #[serde(skip)]
+    #[serde(serialize_with = "or_zero")]
     pub last_log_term: Option<u64>,
     /// Highest index in the newest snapshot.
     #[serde(serialize_with = "or_zero")]
@@ -97,7 +97,7 @@ pub struct Status {
     pub members: Vec<Member>,
 }
 
-/// Serializes a missing index as 0, because scripts compare these numbers.
+/// Serializes a missing index or term as 0, because scripts compare these numbers.
 fn or_zero<S: Serializer>(index: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_u64(index.unwrap_or(0))
 }
