@@ -279,14 +279,13 @@ impl<Q: Queue> Queue for Composite<Q> {
     fn promise(&self) -> Promise {
         let Inner { children, common, .. } = &*self.inner;
         let needed = common.strategy.needed(children.len());
-        let mut durabilities: Vec<_> = children.iter().map(|(_, queue)| queue.promise().durability).collect();
-        durabilities.sort_unstable();
+        let classes: Vec<_> = children.iter().map(|(_, queue)| queue.promise().durability).collect();
         Promise {
             delivery: DeliveryPromise::AtLeastOnce,
             ordered_per_key: needed == children.len()
                 && children.iter().all(|(_, queue)| queue.promise().ordered_per_key),
             ordered_among_consumers: false,
-            durability: durabilities[needed - 1],
+            durability: common.strategy.durability(&classes),
         }
     }
 

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Outcome, RejectReason, UnknownReason};
+use crate::{Durability, Outcome, RejectReason, UnknownReason};
 
 /// The most children; each is a bit of a [`ChildSet`].
 pub const MAX_CHILDREN: usize = 16;
@@ -31,6 +31,17 @@ impl Strategy {
             Self::BestEffort => 1,
             Self::Quorum => children / 2 + 1,
         }
+    }
+
+    /// The strongest class that one of the children has, whichever of them acknowledge.
+    pub(super) fn durability(self, children: &[Durability]) -> Durability {
+        use Durability::{NodeLoss, PowerLoss, ProcessCrash, Volatile};
+        let is_certain = |class: &Durability| {
+            // Replicas need not flush.
+            let lacks = |child: &&Durability| *child < class || (**child, *class) == (NodeLoss, PowerLoss);
+            children.iter().filter(lacks).count() < self.needed(children.len())
+        };
+        [NodeLoss, PowerLoss, ProcessCrash].into_iter().find(is_certain).unwrap_or(Volatile)
     }
 }
 
@@ -208,6 +219,17 @@ mod tests {
             state.decide(strategy)
         };
         answers.iter().enumerate().map(step).collect()
+    }
+
+    #[test]
+    fn the_class_is_one_that_any_acknowledging_children_have() {
+        use Durability::{NodeLoss, PowerLoss, ProcessCrash, Volatile};
+        assert_eq!(Strategy::FailFast.durability(&[Volatile, PowerLoss]), PowerLoss);
+        assert_eq!(Strategy::BestEffort.durability(&[Volatile, PowerLoss]), Volatile);
+        assert_eq!(Strategy::Quorum.durability(&[Volatile, PowerLoss, PowerLoss]), PowerLoss);
+        assert_eq!(Strategy::FailFast.durability(&[NodeLoss, PowerLoss]), NodeLoss);
+        assert_eq!(Strategy::BestEffort.durability(&[NodeLoss, PowerLoss]), ProcessCrash);
+        assert_eq!(Strategy::Quorum.durability(&[Volatile, PowerLoss, NodeLoss]), ProcessCrash);
     }
 
     #[test]
