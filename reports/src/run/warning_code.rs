@@ -159,7 +159,7 @@ warning_codes! {
     ClockToleranceExceeded: "clock-tolerance-exceeded", "Clock tolerance exceeded";
     /// The harness measured its own delay and CPU cost only briefly, so the record's `calibration` is rough.
     ShortCalibration: "short-calibration", "Short calibration";
-    /// The load paused for over a second between two phases, so the later phase began without a backlog.
+    /// The load paused for over a second between two phases, so the later phase inherited less backlog, or none.
     LoadWaited: "load-waited", "The load waited";
 }
 
