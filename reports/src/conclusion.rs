@@ -125,7 +125,8 @@ impl Conclusion {
 
         let all_subjects = subjects.iter().chain(points.iter().flat_map(|point| &point.subjects));
         let is_measured = all_subjects.clone().any(|subject| subject.promise.is_some());
-        let verdicts: Vec<Verdict> = all_subjects.filter_map(|subject| subject.verdict).collect();
+        let judged = all_subjects.filter(|subject| whole.capacity.is_some() || !subject.is_yardstick);
+        let verdicts: Vec<Verdict> = judged.filter_map(|subject| subject.verdict).collect();
         let unmet = unmet_objective(whole, &verdicts, is_measured);
         // The stored verdicts know neither of a fault that never came nor of a value that has become unreadable.
         let is_unproven = findings
@@ -153,7 +154,7 @@ impl Conclusion {
     }
 }
 
-/// A search must find a rate for every subject. An objective needs one subject that meets it.
+/// A search must find a rate for every subject. An objective needs one subject that meets it, and a yardstick is none.
 fn unmet_objective(whole: &Run, verdicts: &[Verdict], is_measured: bool) -> Option<Ending> {
     let missed = verdicts.contains(&Verdict::Missed).then_some(Ending::ObjectiveNotMet);
     let not_judged = verdicts.contains(&Verdict::NotJudged).then_some(Ending::ObjectiveNotJudged);

@@ -65,6 +65,9 @@ pub struct SubjectConclusion {
     /// The messages that the first release wrote and the last one read, in the trials whose upgrades were all done.
     #[serde(skip)]
     pub(crate) carried_over: u64,
+    /// Whether it is a queue of ours without a server, beside a subject that somebody could deploy.
+    #[serde(skip)]
+    pub(crate) is_yardstick: bool,
     /// `None` unless the run has an objective.
     #[serde(skip)]
     pub(super) judgement: Option<Judgement>,
@@ -164,6 +167,11 @@ impl DeliveryState {
     }
 }
 
+/// A user's own client or function is embedded too, but it is what the user asks about.
+fn is_in_process_queue(subject: &Subject) -> bool {
+    matches!(subject.backend.as_str(), "memory" | "null")
+}
+
 impl SubjectConclusion {
     /// The measured open phases in which its producers or its consumers fell behind.
     pub fn phases_behind(&self) -> impl Iterator<Item = (&String, &KeepingUp)> {
@@ -224,6 +232,7 @@ impl SubjectConclusion {
             consumer_jobs: ConsumerJobs::of(subject),
             limited_jobs: LimitedJobs::of(subject),
             carried_over: messages_carried_over(subject),
+            is_yardstick: is_in_process_queue(subject) && !run.subjects.iter().all(is_in_process_queue),
             judgement: None,
         };
         let mut searched = run.capacity.iter().flat_map(|search| &search.subjects);

@@ -135,8 +135,13 @@ impl Objective {
         let unheld = (!unheld.is_empty() && met.iter().any(|it| hold::held(it).is_some())).then(|| {
             format!("A hold has no faults or pauses, so only the short trials show {}.", and(&unheld))
         });
-        all.iter()
-            .filter_map(why)
+        let only_yardsticks = !met.is_empty() && met.iter().all(|it| run.about(it).is_yardstick);
+        let yardstick =
+            "A queue in the harness's own process is only a yardstick, and does not count for the objective.";
+        only_yardsticks
+            .then(|| yardstick.to_owned())
+            .into_iter()
+            .chain(all.iter().filter_map(why))
             .chain(hold::sentences(run, &met, &self.phase))
             .chain(unheld)
             .chain(workers)

@@ -176,13 +176,16 @@ impl Objective {
         let median = |metric| subject.median(phase, metric).unwrap_or_default();
         let limits = |metrics: &[Metric]| self.conditions.iter().any(|it| metrics.contains(&it.metric()));
         let failed = failed_shares(subject, phase);
-        let is_limited_by_user = limits(&[Metric::Errors, Metric::ErrorShare]);
-        if failed.rejected > 0.0 && !is_limited_by_user {
-            let share = Scale::alone(Unit::Share, failed.rejected);
-            found.push(format!("it did not accept {share} of the requests"));
-        } else if failed.all > 0.0 && !is_limited_by_user {
-            let share = Scale::alone(Unit::Share, failed.all);
-            found.push(format!("{share} of the requests got no answer"));
+        // `errors` counts only rejections, so a limit on it allows no request to go without an answer.
+        let (rejected, others) = match (limits(&[Metric::ErrorShare]), limits(&[Metric::Errors])) {
+            (true, _) => (0.0, 0.0),
+            (false, true) => (0.0, failed.unanswered),
+            (false, false) => (failed.rejected, failed.all),
+        };
+        if rejected > 0.0 {
+            found.push(format!("it did not accept {} of the requests", Scale::alone(Unit::Share, rejected)));
+        } else if others > 0.0 {
+            found.push(format!("{} of the requests got no answer", Scale::alone(Unit::Share, others)));
         }
         // A burst may leave a backlog. A limit on the end-to-end latency says how much.
         let may_queue = run.rate_varies(phase)

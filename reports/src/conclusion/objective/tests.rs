@@ -103,6 +103,39 @@ fn a_low_latency_is_not_enough() {
 }
 
 #[test]
+fn a_limit_on_errors_allows_rejections_but_no_request_without_an_answer() {
+    for (condition, errors, unknown, wanted) in [
+        ("errors < 100", 50, 0, Verdict::Met),
+        ("errors < 100", 0, 50, Verdict::Missed),
+        ("error_share < 5%", 0, 50, Verdict::Met),
+    ] {
+        let mut run = run(|trial| (trial.phases[1].errors, trial.phases[1].unknown) = (errors, unknown));
+        let objective = Objective {
+            conditions: vec![condition.parse().unwrap()],
+            phase: "steady-2k".to_owned(),
+            rate_per_s: 2_000.0,
+            worker_limit_per_s: None,
+        };
+        run.subjects.iter_mut().for_each(|subject| subject.edit(|subject| objective.describe(subject)));
+        summarize(&mut run);
+        assert_eq!(verdict_of_kafka(&run), wanted, "{condition}, {errors} rejected, {unknown} unknown");
+    }
+}
+
+#[test]
+fn the_in_process_queue_meets_it_only_for_a_run_without_servers() {
+    let mut run = run(|trial| trial.phases[1].end_to_end_us.p99 = 2e5);
+    let passes = |run: &Run| Concluded::of(run).conclusion().passed();
+    assert!(passes(&run), "nats meets it");
+    run.subjects[0].backend = "memory".to_owned();
+    assert!(!passes(&run));
+    assert!(answer(&run).details[0].contains("does not count"), "{:?}", answer(&run));
+    run.subjects.truncate(1);
+    summarize(&mut run);
+    assert!(passes(&run));
+}
+
+#[test]
 fn a_limit_on_the_outage_that_is_finer_than_the_load_is_not_judged() {
     for (condition, wanted) in [("unavailable < 1ms", Verdict::NotJudged), ("unavailable < 2s", Verdict::Met)]
     {

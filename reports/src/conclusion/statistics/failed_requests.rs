@@ -11,7 +11,8 @@ const CUT_OFF_SHARE_MAX: f64 = 0.1;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FailedShares {
     pub(crate) rejected: f64,
-    /// Those, and the requests that got no answer.
+    pub(crate) unanswered: f64,
+    /// Both together.
     pub(crate) all: f64,
 }
 
@@ -23,6 +24,7 @@ pub(crate) fn failed_shares(subject: &Subject, phase: &str) -> FailedShares {
     };
     FailedShares {
         rejected: median_of(|_, phase| phase.errors),
+        unanswered: median_of(unanswered),
         all: median_of(|trial, phase| phase.errors + unanswered(trial, phase)),
     }
 }
