@@ -236,13 +236,17 @@ pub(crate) async fn run_shards(
                 }
                 Err(error) => failure = failure.or(Some(error)),
             },
-            _ = sample.tick() => {
+            due = sample.tick() => {
                 // Finding processes reads many files, so it is done only where they can change: after a fault, and
                 // for servers of several processes. PostgreSQL forks one for each connection.
                 if !timeline.is_empty() || sampler.has_forks() {
                     sampler.follow(pids());
                 }
                 sampler.sample();
+                // On a busy machine, one sample after the other would leave this task no time to inject the faults.
+                if due.elapsed() > Sampler::INTERVAL / 2 {
+                    sample.reset();
+                }
             }
             result = &mut play, if !played => {
                 played = true;
