@@ -16,14 +16,9 @@ fn profile(top: &str, faults: &str, seconds: u32, rest: &str) -> Folder {
 }
 
 fn run(faults: &str, seconds: u32, rest: &str) -> (Value, String) {
-    run_with(&[], faults, seconds, rest)
-}
-
-fn run_with(variables: &[(&str, &str)], faults: &str, seconds: u32, rest: &str) -> (Value, String) {
     // A warm-up would take as long again, and these tests rank nothing.
     let dir = profile("drain_deadline = '90s'\nwarm_up = '0s'", faults, seconds, rest);
-    let mut program = command(dir.path(), &words("run quick.toml --via native --require all"));
-    let run = program.envs(variables.iter().copied()).output().expect("the program starts");
+    let run = queuebench(dir.path(), &["run", "quick.toml", "--via", "native", "--require", "all"]);
     assert_exit(&run, 0);
     (record(dir.path()), words(&text(&run.stdout)).join(" "))
 }
@@ -50,10 +45,19 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
     let faults = (0..cuts)
         .zip(kinds)
         .map(|(cut, kind)| format!("{{ at = '{}s', kind = '{kind}', duration = '10ms' }},", 4 + 8 * cut));
+    // A closed phase always has requests in flight when the power fails, and never overloads a store on a busy machine.
+    let dir = with_profile(&format!(
+        "name = 'faults'\ntrials = 1\nwarm_up = '0s'\ndrain_deadline = '90s'\nfault = [{}]\nworkload.payload = '128B'\n\
+         [[phase]]\nname = 'steady'\nmodel = 'closed'\nin_flight = 4\nduration = '{}s'\n[subjects.kv]",
+        faults.collect::<String>(),
+        8 * cuts + 4
+    ));
     // A start reads and writes a whole segment. With the usual 64 MiB, that takes a busy machine longer than the 8 s.
     let small_segments = [("KV_SEGMENT_BYTES", "262144"), ("QUEUEBENCH_SERVER_ENV", "KV_SEGMENT_BYTES")];
-    let (record, output) =
-        run_with(&small_segments, &faults.collect::<String>(), 8 * cuts + 4, "[subjects.kv]");
+    let run =
+        command(dir.path(), &words("run quick.toml --via native")).envs(small_segments).output().unwrap();
+    assert_exit(&run, 0);
+    let (record, output) = (record(dir.path()), text(&run.stdout));
     let trial = &record["subjects"][0]["trials"][0];
     assert_eq!(trial["faults"].as_array().unwrap().len(), cuts as usize, "{output}");
     assert!(trial["delivery"]["acknowledged"].as_u64().unwrap() > 200, "{output}");
