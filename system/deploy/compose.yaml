@@ -94,10 +94,11 @@ services:
     networks: [pipeline]
     healthcheck:
       test: ["CMD", "/opt/kafka/bin/kafka-topics.sh", "--bootstrap-server", "127.0.0.1:29092", "--list"]
+      # The check starts a JVM of its own, which is slow on a busy machine.
       interval: 10s
-      timeout: 10s
+      timeout: 30s
       retries: 5
-      start_period: 30s
+      start_period: 3m
 
   processor-memory:
     <<: *processor
