@@ -37,6 +37,20 @@ duration = "500ms"
 }
 
 #[test]
+fn a_phase_that_ends_before_its_trace_says_so() {
+    let csv: String = rows().map(|(n, key)| format!("2026-01-01T00:00:{n:02}Z,{key},note {n}\n")).collect();
+    let dir = with_profile(&profile("flights.csv", "csv", "rfc3339").replace("speed = 20.0", "speed = 5.0"));
+    std::fs::write(dir.path().join("flights.csv"), format!("at,airport,note\n{csv}")).unwrap();
+    for command in [["profiles", "check", "quick.toml"], ["run", "quick.toml", "--dry-run"]] {
+        let run = queuebench(dir.path(), &command);
+        let said = text(&run.stderr) + &text(&run.stdout);
+        // At five times the pace, a record is due every 200 ms.
+        let note = "phase once ends after 3 of the trace's 10 messages; all take a `duration` of 2s";
+        assert!(said.contains(note) && !said.contains("phase looped ends"), "{said}");
+    }
+}
+
+#[test]
 fn csv_and_json_lines_replay_at_their_own_pace_scaled_and_looped() {
     let csv: String = rows().map(|(n, key)| format!("2026-01-01T00:00:{n:02}Z,{key},note {n}\n")).collect();
     let lines: String = rows()

@@ -213,6 +213,9 @@ impl Profile {
         say: &mut dyn FnMut(&str),
     ) -> Result<(Size, Option<String>), ProfileError> {
         let trace = self.read_trace(say)?;
+        if let Some(trace) = &trace {
+            self.phases.iter().filter_map(|phase| cut_note(phase, trace)).for_each(|note| say(&note));
+        }
         let of_phases = self.phases.iter().filter_map(|phase| phase.payload.as_ref());
         let of_users = self.users.iter().filter_map(|user| user.payload.as_ref());
         let payloads = of_phases.chain(of_users).chain([&self.workload.payload]);
@@ -408,6 +411,17 @@ impl Profile {
     pub fn planned_duration(&self) -> std::time::Duration {
         self.phases.iter().map(|p| p.duration.0).sum()
     }
+}
+
+/// Says so if the phase ends before its trace does. The rush may be in the part that nobody sends.
+fn cut_note(phase: &Phase, trace: &Recording) -> Option<String> {
+    let Some(RateShape::Trace(pace)) = &phase.rate else { return None };
+    let (due, all) = (trace.due_before(clock::nanos(phase.duration.0), pace.speed), trace.len());
+    let whole_s = trace.period_ns(pace.speed).div_ceil(1_000_000_000);
+    (due < all).then(|| {
+        let name = &phase.name;
+        format!("note: phase {name} ends after {due} of the trace's {all} messages; all take a `duration` of {whole_s}s")
+    })
 }
 
 #[cfg(test)]
