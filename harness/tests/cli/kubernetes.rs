@@ -156,10 +156,15 @@ fn a_deleted_pod_fails_its_trial_by_name_and_the_next_trial_runs_until_ctrl_c() 
     let namespace = Namespace::create("10m");
     let run = namespace.begin("--shards 2 --trials 2");
     poll("the load begins", || namespace.streams().have_load());
+    let first = namespace.streams();
     // The first shard owns the topic.
     let pod = namespace.kubectl("get pods -l batch.kubernetes.io/job-completion-index=0 -o name");
     namespace.kubectl(&format!("delete {pod}"));
-    poll("the second trial begins", || namespace.streams().have_load());
+    // The first trial's stream may outlast its pod.
+    poll("the second trial begins", || {
+        let streams = namespace.streams();
+        streams.have_load() && streams.name() != first.name()
+    });
     signal(run.id(), Signal::INT);
     assert_fails(&finish(run, LIMIT), 130, &format!("nats trial 1: {}", pod.trim().replace('/', " ")));
     let trial = &record(namespace.dir.path())["subjects"][0]["trials"][0];

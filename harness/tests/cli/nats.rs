@@ -50,6 +50,11 @@ impl Streams {
         self.0["streams"] == 0
     }
 
+    /// The name of the first.
+    pub(super) fn name(&self) -> &Value {
+        &self.0["account_details"][0]["stream_detail"][0]["name"]
+    }
+
     pub(super) fn have_load(&self) -> bool {
         self.0["account_details"][0]["stream_detail"][0]["state"]["last_seq"].as_u64() > Some(50)
     }
