@@ -35,7 +35,11 @@ pub(super) fn consumer_limit_in(run: &Run, subject: &Subject, phase: &str) -> Op
     let typical = trials.get(trials.len() / 2)?;
     // A program chooses its own prefetch, and an outage leaves workers idle at any prefetch.
     let is_plain = subject.trials.iter().all(|trial| trial.program.is_none() && trial.faults.is_empty());
-    why_behind(typical.consumers.as_ref()?, prefetch_cap(typical).filter(|_| is_plain))
+    let about_idling = match run.rate_varies(phase) {
+        true => Some("that is the mean of the phase, and all may have been busy at its peak".to_owned()),
+        false => prefetch_cap(typical).filter(|_| is_plain),
+    };
+    why_behind(typical.consumers.as_ref()?, about_idling)
 }
 
 /// Names the prefetch and the round trip, if they explain how few jobs were done.
@@ -57,7 +61,7 @@ fn prefetch_cap(phase: &Phase) -> Option<String> {
     })
 }
 
-fn why_behind(figures: &ConsumerFigures, prefetch_cap: Option<String>) -> Option<String> {
+fn why_behind(figures: &ConsumerFigures, about_idling: Option<String>) -> Option<String> {
     let busy: Vec<f64> = figures.busy.iter().flatten().copied().collect();
     let all = Some(busy.len()).filter(|all| *all > 0)?;
     let mean = busy.iter().sum::<f64>() / all as f64;
@@ -75,7 +79,7 @@ fn why_behind(figures: &ConsumerFigures, prefetch_cap: Option<String>) -> Option
     } else {
         let idle = rounded((1.0 - mean) * 100.0, 0);
         // Otherwise an outage and a slow server look alike.
-        let cause = prefetch_cap.map(|cap| format!(": {cap}")).unwrap_or_default();
+        let cause = about_idling.map(|remark| format!(": {remark}")).unwrap_or_default();
         format!("workers were idle {idle} % of the time{cause}")
     })
 }
@@ -108,6 +112,8 @@ pub(super) fn why_waiting(subject: &Subject, phase: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -117,6 +123,22 @@ mod tests {
             run.subjects[2].trials[0].phases[1].edit(|phase| phase.unassigned = Some((idle, 2)));
             let run = Run::decode(&run);
             assert_eq!(consumer_limit_in(&run, &run.subjects[2], "steady-2k").as_deref(), wanted);
+        }
+    }
+
+    #[test]
+    fn idle_workers_are_not_cleared_if_the_rate_varies() {
+        for (rate, is_doubted) in [(json!("2k/s"), false), (json!({ "trace": "own-pace" }), true)] {
+            let (mut run, _) = crate::sample::raw(1);
+            run.profile = json!({ "phase": [{ "name": "steady-2k", "model": "open", "rate": rate }] });
+            let trial = &mut run.subjects[1].trials[0];
+            trial.series.windows.clear();
+            trial.phases[1].received_per_s = 800.0;
+            let figures = ConsumerFigures { busy: vec![Some(0.4)], ..ConsumerFigures::default() };
+            trial.phases[1].edit(|phase| phase.consumers = Some(figures));
+            let run = Run::decode(&run);
+            let limit = consumer_limit_in(&run, &run.subjects[1], "steady-2k").unwrap();
+            assert_eq!(limit.contains("busy at its peak"), is_doubted, "{limit}");
         }
     }
 

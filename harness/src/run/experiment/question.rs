@@ -187,7 +187,7 @@ fn impossibility(options: &RunOptions, profile: &Profile, names: &Names) -> Opti
         let shown = |per_s: f64| (per_s * 100.0).round() / 100.0;
         return Some(format!(
             "no queue could carry {}/s in phase {}: with {mean} of work it takes at least {needed} consumers, and {consumers} can \
-             finish only {}/s; raise {} or --concurrency",
+             finish only {}/s; raise {} or --concurrency, with some to spare",
             shown(rate),
             phase.name,
             shown(limit),
