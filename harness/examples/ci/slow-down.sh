@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Exits with 3 if a queue is slower than in last week's baseline run.
+# Exits with 3 if a queue acknowledges or delivers more slowly than in last week's baseline run.
 #
 #   slow-down.sh KEPT [arguments of `queuebench compare queues`]
 #
@@ -14,7 +14,8 @@ machine=$(grep -m 1 'model name' /proc/cpuinfo | cksum | cut -d ' ' -f 1)-$(npro
 baseline=$kept/$machine
 held=()
 if [ -e "$baseline/result.json" ]; then
-    held=(--baseline "$baseline" --gate '*.*.response_p95_us <= 1.1x baseline')
+    held=(--baseline "$baseline" --gate '*.*.response_p95_us <= 1.1x baseline'
+        --gate '*.*.end_to_end_p95_us <= 1.1x baseline')
 fi
 "$queuebench" compare queues "$@" "${held[@]}"
 

@@ -57,16 +57,20 @@ fn the_recipe_keeps_a_run_and_fails_on_a_slow_down() {
         serde_json::from_slice(&std::fs::read(&kept).expect("a record")).expect("JSON");
     for trial in record["subjects"][0]["trials"].as_array_mut().expect("trials") {
         for phase in trial["phases"].as_array_mut().expect("phases") {
-            let p95 = phase["response_us"]["p95"].as_f64().expect("a figure");
-            phase["response_us"]["p95"] = (p95 / 1_000.0).into();
+            for latency in ["response_us", "end_to_end_us"] {
+                let p95 = phase[latency]["p95"].as_f64().expect("a figure");
+                phase[latency]["p95"] = (p95 / 1_000.0).into();
+            }
         }
     }
     std::fs::write(&kept, record.to_string()).expect("the file is written");
-    assert_fails(&job(), 3, "✗ *.*.response_p95_us");
+    let slower = job();
+    assert_fails(&slower, 3, "✗ *.*.response_p95_us");
+    assert_fails(&slower, 3, "✗ *.*.end_to_end_p95_us");
     // A baseline with a different load is not comparable.
     record["profile"]["workload"]["payload"] = "1KiB".into();
     std::fs::write(&kept, record.to_string()).expect("the file is written");
-    assert_fails(&job(), 2, "its load is another one, with another `workload.payload`");
+    assert_fails(&job(), 2, "its load is another one, and differs in `workload.payload`");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Compares a run with a baseline: whether the two are comparable, and what their ratio shows.
 
+use std::collections::BTreeSet;
+
 use queuebench_model::{Provisioner, Subject};
 use serde_json::{Value, json};
 
@@ -15,6 +17,8 @@ use crate::{
 const FEW_TRIALS_FACTOR: f64 = 4.0;
 /// Memory sizes within this share count as equal, because kernels reserve some memory for themselves.
 const SAME_MEMORY: f64 = 0.05;
+/// Two unrelated profiles differ in dozens of keys.
+const KEYS_NAMED_MAX: usize = 6;
 /// Profile keys that do not affect the load.
 const NON_LOAD_KEYS: [&str; 11] = [
     "subjects",
@@ -79,10 +83,14 @@ pub fn differences(run: &record::Run, baseline: &record::Run) -> Vec<String> {
 /// The same for typed runs.
 pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
     let mut found = Vec::new();
-    if let Some(key) = differing_key(&run.profile.as_written, &baseline.profile.as_written) {
+    let keys = differing_keys(&run.profile.as_written, &baseline.profile.as_written);
+    if !keys.is_empty() {
+        let keys: Vec<_> = keys.iter().take(KEYS_NAMED_MAX).map(|key| format!("`{key}`")).collect();
         found.push(format!(
-            "its load is another one, with another `{key}` (profile {}, here {})",
-            baseline.profile.name, run.profile.name
+            "its load is another one, and differs in {} (profile {}, here {})",
+            keys.join(", "),
+            baseline.profile.name,
+            run.profile.name
         ));
     }
     let (here, there) = (&run.environment, &baseline.environment);
@@ -122,37 +130,41 @@ fn is_as_durable(before: &Subject, now: &Subject) -> bool {
         || before.provisioner == Provisioner::External && DECIDING.iter().any(|keys| keys.iter().all(is_same))
 }
 
-/// The first key that makes two profiles describe different loads, such as `phase.rate`.
-fn differing_key(a: &Value, b: &Value) -> Option<String> {
-    if a.is_null() || b.is_null() {
-        return None;
+/// The keys that make two profiles describe different loads, such as `phase.rate`.
+fn differing_keys(a: &Value, b: &Value) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    if !a.is_null() && !b.is_null() {
+        add_differences(&canonical_load(a), &canonical_load(b), "", &mut found);
+        add_disagreements(&a["subjects"], &b["subjects"], "subjects", &mut found);
     }
-    first_difference(&canonical_load(a), &canonical_load(b), "")
-        .or_else(|| first_disagreement(&a["subjects"], &b["subjects"], "subjects"))
+    found
 }
 
 /// `a` and `b` are the values of `key`.
-fn first_difference(a: &Value, b: &Value, key: &str) -> Option<String> {
+fn add_differences(a: &Value, b: &Value, key: &str, found: &mut BTreeSet<String>) {
     match (a, b) {
-        _ if a == b => None,
+        _ if a == b => {}
         (Value::Object(of_a), Value::Object(of_b)) => {
-            let mut names = of_a.keys().chain(of_b.keys());
-            names.find_map(|name| first_difference(&a[name], &b[name], &key_below(key, name)))
+            for name in of_a.keys().chain(of_b.keys().filter(|name| !of_a.contains_key(*name))) {
+                add_differences(&a[name], &b[name], &key_below(key, name), found);
+            }
         }
         (Value::Array(a), Value::Array(b)) if a.len() == b.len() => {
-            a.iter().zip(b).find_map(|(a, b)| first_difference(a, b, key))
+            a.iter().zip(b).for_each(|(a, b)| add_differences(a, b, key, found));
         }
-        _ => Some(key.to_owned()),
+        _ => found.extend([key.to_owned()]),
     }
 }
 
 /// The same among the settings that both have.
-fn first_disagreement(a: &Value, b: &Value, key: &str) -> Option<String> {
+fn add_disagreements(a: &Value, b: &Value, key: &str, found: &mut BTreeSet<String>) {
     match a {
         Value::Object(a) if b.is_object() => {
-            a.iter().find_map(|(name, value)| first_disagreement(value, &b[name], &key_below(key, name)))
+            for (name, value) in a {
+                add_disagreements(value, &b[name], &key_below(key, name), found);
+            }
         }
-        _ => (!a.is_null() && !b.is_null() && a != b).then(|| key.to_owned()),
+        _ => found.extend((!a.is_null() && !b.is_null() && a != b).then(|| key.to_owned())),
     }
 }
 
@@ -247,10 +259,17 @@ mod tests {
         ] {
             let mut other = plain.clone();
             other.pointer_mut(table).unwrap()[key] = value;
-            let named = (!is_same).then(|| key_below(&table.replace("/0", "").replace('/', "."), key));
-            let named = named.as_deref().map(|key| key.trim_start_matches('.'));
-            assert_eq!(differing_key(&plain, &other).as_deref(), named, "{other}");
-            assert_eq!(differing_key(&other, &plain).as_deref(), named, "{other}");
+            let named = key_below(table.replace("/0", "").replace('/', ".").trim_start_matches('.'), key);
+            let named = BTreeSet::from_iter((!is_same).then_some(named));
+            assert_eq!(differing_keys(&plain, &other), named, "{other}");
+            assert_eq!(differing_keys(&other, &plain), named, "{other}");
         }
+    }
+
+    #[test]
+    fn a_derived_key_does_not_hide_the_one_that_the_user_changed() {
+        let with = |prefetch, work| json!({ "consumer": { "prefetch": prefetch, "work": work } });
+        let keys = differing_keys(&with(2, "5ms"), &with(1, "15ms"));
+        assert_eq!(Vec::from_iter(keys), ["consumer.prefetch", "consumer.work"]);
     }
 }
