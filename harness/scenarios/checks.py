@@ -78,7 +78,9 @@ def objective(scenario: Scenario, result: Result) -> Iterator[str]:
                 yield f"{name} meets the objective with a headroom of {judgement['headroom']}"
         elif "backlog grew" in " ".join(judgement["reasons"]) and all(map(_is_prompt, trials)):
             yield f"{name} is said to have a backlog, but no message waited for a worker"
-    is_met = any(judgement["verdict"] == "met" for _, judgement in judgements)
+    # The in-process queue counts only if the run has no server.
+    of_servers = [judgement for subject, judgement in judgements if subject["backend"] != "memory"]
+    is_met = any(it["verdict"] == "met" for it in of_servers or [judgement for _, judgement in judgements])
     if result.code == (Exit.MISSED if is_met else Exit.DONE):
         yield f"exit code {result.code} contradicts the objective's verdicts: {result.last_words()}"
 
