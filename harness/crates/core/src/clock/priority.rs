@@ -101,7 +101,8 @@ mod tests {
 
     /// The pacer wakes and preempts another thread in the middle of a queue operation.
     #[test]
-    fn a_pacer_lets_a_thread_that_it_interrupted_finish_with_the_memory_queue() {
+    #[ignore = "needs a calm machine, and the right to real-time priority"]
+    fn timed_a_pacer_lets_a_thread_that_it_interrupted_finish_with_the_memory_queue() {
         let config = MemoryConfig { capacity: 10, full: FullPolicy::Reject, ..MemoryConfig::default() };
         let queue = Memory::<u64>::open(config).unwrap();
         let allowed = sched_getaffinity(None).unwrap();

@@ -50,7 +50,10 @@ fn known_unknown_and_unreadable_keys_all_come_back() {
 
     let subject = released.decode();
     assert_eq!(subject.replication, Some(When::Never));
-    assert_eq!(subject.settings.keys().collect::<Vec<_>>(), ["stream", "objective.highest_per_s"]);
+    // Their order depends on whether another crate of the build turns on serde_json's `preserve_order`.
+    let mut keys = Vec::from_iter(subject.settings.keys());
+    keys.sort();
+    assert_eq!(keys, ["objective.highest_per_s", "stream"]);
     assert!(subject.recorded.unreadable_details[0].contains("`holdings` cannot be read"));
     let trial = &subject.trials[0];
     assert_eq!(trial.doubt, Some(Doubt::Uncounted));
