@@ -103,7 +103,17 @@ impl Flow {
 
     /// The rate that sets the number of messages in work in a slice. Long work outlasts the slice.
     fn recent_per_s(&self, index: usize) -> f64 {
-        self.offered_per_s(&(index..index + 1)).max(self.offered_per_s(&self.whole()))
+        let offered_per_s = self.offered_per_s(&(index..index + 1));
+        // A burst puts no more in work than the subject then finishes. The rest of it waits.
+        let taken_per_s = offered_per_s.min(self.finished_soon_per_s(index).unwrap_or(f64::INFINITY));
+        taken_per_s.max(self.offered_per_s(&self.whole()))
+    }
+
+    /// The highest rate of finished messages, from a slice until its own would usually be done. `None` if the phase ends first.
+    fn finished_soon_per_s(&self, index: usize) -> Option<f64> {
+        let done_by_s = self.steps[index].end_s + IN_WORK_FACTOR * self.usual_wait_s;
+        let last = (index..self.steps.len()).find(|at| self.steps[*at].end_s >= done_by_s)?;
+        self.steps[index..=last].iter().map(|step| step.done / (step.end_s - step.start_s)).reduce(f64::max)
     }
 
     /// By Little's law, the rate times the usual wait is in work or on its way.

@@ -252,6 +252,17 @@ fn a_stall_is_behind_only_if_its_backlog_is_left_at_the_end() {
 }
 
 #[test]
+fn a_burst_within_one_slice_is_a_backlog_unless_the_workers_take_it_at_once() {
+    let load = [(25.0, 4.0), (5_000.0, 0.02), (0.0, 4.98)];
+    // Three workers finish 50 a second, so the 100 messages take them 2 s.
+    let swamped = one_phase(&load, 3, |_, _| 0.06);
+    assert!(swamped.fell_behind() && swamped.is_only_at_peak, "{swamped:?}");
+    assert!(swamped.catch_up_s.is_some_and(|s| (1.6..2.1).contains(&s)), "{swamped:?}");
+    let ample = one_phase(&load, 100, |_, _| 0.2);
+    assert_eq!((ample.kept_up, ample.catch_up_s), (KeptUp::Yes, Some(0.0)), "{ample:?}");
+}
+
+#[test]
 fn too_little_evidence_is_not_decided() {
     assert_eq!(one_phase(&[(2.0, 5.0)], 1, |_, _| 0.001).kept_up, KeptUp::NotDecided);
     assert_eq!(one_phase(&[(10.5, 4.0)], 1, |_, _| 0.1).kept_up, KeptUp::NotDecided, "two messages wait");
