@@ -17,6 +17,9 @@ use super::window_histogram;
 use crate::clock::Nanos;
 use crate::profile::Profile;
 
+/// The origin until a trial's load begins. A faster shard's message may arrive before that, and then counts as at the start.
+const NOT_STARTED: Nanos = Nanos::MAX;
+
 /// Where windows begin and how long they are, the same for all threads of a trial.
 #[derive(Clone, Debug)]
 pub struct WindowClock {
@@ -44,6 +47,7 @@ impl WindowClock {
             by_due_time: profile.has_faults().then_some(detail),
             parts: profile.has_faults().then(|| Arc::new(routes::recorder(&profile.workload, first_topic))),
             grid: Some(Grid::of(profile)),
+            origin: Arc::new(AtomicU64::new(NOT_STARTED)),
             ..Self::new(profile.window_ns())
         }
     }
@@ -76,6 +80,7 @@ impl WindowClock {
     /// The window of `now`, and when it ends.
     fn at(&self, now: Nanos) -> (u64, Nanos) {
         let origin = self.origin.load(Ordering::Relaxed);
+        let origin = if origin == NOT_STARTED { now } else { origin };
         let index = now.saturating_sub(origin) / self.length_ns;
         (index, origin + (index + 1) * self.length_ns)
     }
@@ -253,6 +258,15 @@ mod tests {
         assert_eq!(series[&4].failed, 3);
         let median = series[&0].latency.value_at_quantile(0.5);
         assert!((2_000..2_020).contains(&median), "two digits: {median}");
+    }
+
+    #[test]
+    fn a_message_from_before_the_start_is_not_put_far_ahead() {
+        let clock = WindowClock::of(&Profile::load("smoke", |_| ()).unwrap(), 0);
+        let uptime = 3_600_000_000_000;
+        assert_eq!((clock.since_origin(uptime), clock.at(uptime).0), (0, 0));
+        clock.start(uptime);
+        assert_eq!(clock.since_origin(uptime + 5), 5);
     }
 
     #[test]
