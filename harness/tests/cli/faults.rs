@@ -57,7 +57,8 @@ fn our_store_loses_nothing_when_all_members_lose_power() {
     let run =
         command(dir.path(), &words("run quick.toml --via native")).envs(small_segments).output().unwrap();
     assert_exit(&run, 0);
-    let (record, output) = (record(dir.path()), text(&run.stdout));
+    let record = record(dir.path());
+    let output = text(&run.stdout);
     let trial = &record["subjects"][0]["trials"][0];
     assert_eq!(trial["faults"].as_array().unwrap().len(), cuts as usize, "{output}");
     assert!(trial["delivery"]["acknowledged"].as_u64().unwrap() > 200, "{output}");

@@ -416,7 +416,8 @@ impl Profile {
 /// Says so if the phase ends before its trace does. The rush may be in the part that nobody sends.
 fn cut_note(phase: &Phase, trace: &Recording) -> Option<String> {
     let Some(RateShape::Trace(pace)) = &phase.rate else { return None };
-    let (due, all) = (trace.due_before(clock::nanos(phase.duration.0), pace.speed), trace.len());
+    let due = trace.due_before(clock::nanos(phase.duration.0), pace.speed);
+    let all = trace.len();
     let whole_s = trace.period_ns(pace.speed).div_ceil(1_000_000_000);
     (due < all).then(|| {
         let name = &phase.name;

@@ -152,7 +152,9 @@ fn add_differences(a: &Value, b: &Value, key: &str, found: &mut BTreeSet<String>
         (Value::Array(a), Value::Array(b)) if a.len() == b.len() => {
             a.iter().zip(b).for_each(|(a, b)| add_differences(a, b, key, found));
         }
-        _ => found.extend([key.to_owned()]),
+        _ => {
+            found.insert(key.to_owned());
+        }
     }
 }
 
@@ -164,7 +166,10 @@ fn add_disagreements(a: &Value, b: &Value, key: &str, found: &mut BTreeSet<Strin
                 add_disagreements(value, &b[name], &key_below(key, name), found);
             }
         }
-        _ => found.extend((!a.is_null() && !b.is_null() && a != b).then(|| key.to_owned())),
+        _ if a.is_null() || b.is_null() || a == b => {}
+        _ => {
+            found.insert(key.to_owned());
+        }
     }
 }
 

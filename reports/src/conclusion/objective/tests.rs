@@ -32,6 +32,17 @@ fn run(change: impl Fn(&mut Trial)) -> Run {
     run
 }
 
+fn set_condition(run: &mut Run, condition: &str) {
+    let objective = Objective {
+        conditions: vec![condition.parse().unwrap()],
+        phase: "steady-2k".to_owned(),
+        rate_per_s: 2_000.0,
+        worker_limit_per_s: None,
+    };
+    run.subjects.iter_mut().for_each(|subject| subject.edit(|subject| objective.describe(subject)));
+    summarize(run);
+}
+
 #[track_caller]
 fn assert_kafka(verdict: Verdict, reason: &str, change: impl Fn(&mut Trial)) {
     let run = run(change);
@@ -110,14 +121,7 @@ fn a_limit_on_errors_allows_rejections_but_no_request_without_an_answer() {
         ("error_share < 5%", 0, 50, Verdict::Met),
     ] {
         let mut run = run(|trial| (trial.phases[1].errors, trial.phases[1].unknown) = (errors, unknown));
-        let objective = Objective {
-            conditions: vec![condition.parse().unwrap()],
-            phase: "steady-2k".to_owned(),
-            rate_per_s: 2_000.0,
-            worker_limit_per_s: None,
-        };
-        run.subjects.iter_mut().for_each(|subject| subject.edit(|subject| objective.describe(subject)));
-        summarize(&mut run);
+        set_condition(&mut run, condition);
         assert_eq!(verdict_of_kafka(&run), wanted, "{condition}, {errors} rejected, {unknown} unknown");
     }
 }
@@ -143,14 +147,7 @@ fn a_limit_on_the_outage_that_is_finer_than_the_load_is_not_judged() {
             let start_s = trial.phases[1].start_s + 1.0;
             trial.faults.push(sample::fault("restart", "kafka", start_s, start_s + 0.1));
         });
-        let objective = Objective {
-            conditions: vec![condition.parse().unwrap()],
-            phase: "steady-2k".to_owned(),
-            rate_per_s: 2_000.0,
-            worker_limit_per_s: None,
-        };
-        run.subjects.iter_mut().for_each(|subject| subject.edit(|subject| objective.describe(subject)));
-        summarize(&mut run);
+        set_condition(&mut run, condition);
         assert_eq!(verdict_of_kafka(&run), wanted, "{condition}");
     }
 }
