@@ -6,7 +6,7 @@ use queuebench_model::Failover;
 use queuebench_testcontainers::FaultError;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::nodes::{Nodes, POLL_INTERVAL};
+use super::nodes::{Nodes, pause_after_poll};
 use crate::cluster::view::View;
 
 /// How long all nodes may take to agree again once the killed one is back.
@@ -30,6 +30,7 @@ pub(super) async fn kill_and_restart(
     server.kill().await?;
     let (mut detected, mut agreed) = (None, None);
     while agreed.is_none() && died.elapsed() < lasts {
+        let polled = Instant::now();
         let views = nodes.views(&others).await;
         let gone = |view: &View| !view.members.contains(nodes.id(victim));
         if detected.is_none() && views.iter().flatten().any(gone) {
@@ -39,7 +40,7 @@ pub(super) async fn kill_and_restart(
             let moved = views[0].as_ref().map_or(0, |view| view.moved_from(&before));
             agreed = Some((died.elapsed(), moved));
         } else {
-            sleep(POLL_INTERVAL).await;
+            sleep(pause_after_poll(polled.elapsed())).await;
         }
     }
     sleep_until(died + lasts).await;

@@ -17,8 +17,15 @@ use crate::cluster::view::{self, View};
 const FORM_LIMIT: Duration = Duration::from_secs(60);
 /// How long a node may take to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
-/// The pause between two polls of the nodes' views.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The shortest and the longest pause between two polls of the nodes' views.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The pause after a poll that `took` so long. Nodes that are short of CPU answer slowly, and polls without a pause
+/// would take the time that they need to agree.
+pub(super) fn pause_after_poll(took: Duration) -> Duration {
+    (took * 4).clamp(PAUSE_MIN, PAUSE_MAX)
+}
 
 /// The nodes of one trial.
 pub(crate) struct Nodes {
@@ -101,11 +108,12 @@ impl Nodes {
         let members: Vec<_> = (0..self.count()).collect();
         let began = Instant::now();
         loop {
+            let polled = Instant::now();
             let agreed = self.agree(&self.views(&members).await, &members);
             if agreed || began.elapsed() >= limit {
                 return agreed;
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(pause_after_poll(polled.elapsed())).await;
         }
     }
 
