@@ -34,7 +34,7 @@ impl ProfileError {
         let line = error.span().map(|span| line_of(text, span.start));
         let mut message = with_suggestion(error.message().trim().replace('\n', "; "));
         let written = line.and_then(|line| text.lines().nth(line - 1)).unwrap_or_default();
-        message.extend(hidden_cause(written, &message));
+        message.extend(hidden_cause(written, &message).or_else(|| what_to_add(&message)));
         Self { origin: origin.to_owned(), line, message }
     }
 
@@ -154,6 +154,22 @@ fn hidden_cause(line: &str, message: &str) -> Option<&'static str> {
     } else {
         quoted?.parse::<f64>().is_ok().then_some(" (write a number without quotes)")
     }
+}
+
+/// An example of the key that a profile lacks.
+fn what_to_add(message: &str) -> Option<&'static str> {
+    Some(match message.strip_prefix("missing field `")?.strip_suffix('`')? {
+        "name" => " (add a line such as `name = \"orders\"`)",
+        "workload" => " (add the table `[workload]`, with a line such as `payload = \"256B\"`)",
+        "payload" => " (add a line such as `payload = \"256B\"`)",
+        "phase" => " (add a table `[[phase]]`; `queuebench profiles show standard` has examples)",
+        "model" => {
+            " (add `model = \"open\"` to send at a rate, or `model = \"closed\"` to send as fast as possible)"
+        }
+        "duration" => " (add a line such as `duration = \"10s\"`)",
+        "at" => " (add the time from the start of the load, such as `at = \"5s\"`)",
+        _ => return None,
+    })
 }
 
 /// Appends a spelling suggestion to a TOML or JSON deserializer's error message.
