@@ -153,7 +153,7 @@ impl fmt::Display for GateResult {
                 "? {gate}: not decided for {subject}.{phase}, as the run cannot show an outage of {limit}"
             );
         }
-        write!(f, "{sign} {gate}: {subject}.{phase}.{metric} is {value}, held against {limit}")?;
+        write!(f, "{sign} {gate}: {subject}.{phase}.{metric} is {value}")?;
         if let Some(baseline) = &self.baseline {
             write!(f, " ({} the baseline", ratio::compared_to(baseline.ratio))?;
             if let Some(ci95) = baseline.ci95 {
@@ -161,6 +161,7 @@ impl fmt::Display for GateResult {
             }
             f.write_str(")")?;
         }
+        write!(f, ", and the limit is {limit}")?;
         match self.outcome() {
             GateOutcome::NotEnoughData => f.write_str("; not enough data: both runs need three trials"),
             _ if self.is_undecided() => f.write_str("; not decided: the interval includes the limit"),

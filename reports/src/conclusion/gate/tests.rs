@@ -22,7 +22,7 @@ fn a_gate_compares_a_median_in_any_unit() {
     assert!(!failed.holds);
     assert_eq!(
         failed.to_string(),
-        "✗ kafka.steady-2k.response_p95_us < 4ms: kafka.steady-2k.response_p95_us is 4.10 ms, held against 4.00 ms"
+        "✗ kafka.steady-2k.response_p95_us < 4ms: kafka.steady-2k.response_p95_us is 4.10 ms, and the limit is 4.00 ms"
     );
 }
 
