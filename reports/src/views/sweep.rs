@@ -63,7 +63,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
         crumbs => format!("queuebench · {}", sweep.name()),
         meta,
         summary => sweep.summary(),
-        delivery => sweep.delivery_table().map(|table| plain_table("Delivery".to_owned(), table)),
+        verdicts => Vec::from_iter(sweep.verdict_tables().map(|(title, table)| plain_table(title, table))),
         curves => curve_charts(sweep),
         leading => charts(sweep, &sweep.leading(), "sweep"),
         secondary => charts(sweep, &sweep.secondary(), "more"),

@@ -75,6 +75,30 @@ fn every_summary_names_the_settings_behind_a_lead() {
 }
 
 #[test]
+fn a_table_has_the_verdict_on_the_objective_at_each_point() {
+    let plain = sweep(&[("consumers", "1,2")], &[[100.0; 2]; 2]);
+    assert_eq!(plain.verdict_tables().count(), 0);
+    let sweep = changed(&plain, |index, run| {
+        *run = crate::sample::raw(3).0;
+        run.subjects.retain(|subject| subject.name == "nats");
+        let conditions = vec![["response_p99_us < 1us", "response_p99_us < 1s"][index].parse().unwrap()];
+        let objective = Objective {
+            conditions,
+            phase: "steady-2k".to_owned(),
+            rate_per_s: 2e3,
+            worker_limit_per_s: None,
+        };
+        run.subjects[0].edit(|subject| objective.describe(subject));
+        summarize(run);
+    });
+    let terminal = sweep.terminal("index.html".as_ref(), 200);
+    let rows = Vec::from_iter(terminal.lines().map(|line| Vec::from_iter(line.split_whitespace()).join(" ")));
+    assert!(rows.windows(2).any(|rows| rows == ["1 ✗ missed", "2 ✓ met"]), "{terminal}");
+    let page = sweep.export(Format::Html).unwrap().unwrap();
+    assert!(page.split_once("Point by point").unwrap().0.contains("✗ missed"));
+}
+
+#[test]
 fn lines_that_cross_within_the_noise_change_no_winner() {
     let text = text(&sweep(&[("consumers", "1,2")], &[[500.0, 505.0], [505.0, 500.0]]));
     assert!(text.contains("there is a tie at consumers = 1 and 2") && !text.contains("winner"), "{text}");

@@ -6,6 +6,7 @@ use crate::{
     conclusion::{
         Caveat, DeliveryState, Subject,
         sweep::{Measure, Point, Sweep},
+        verdict_label,
     },
     run::WarningCode,
     text::{Scale, capitalized, or_dash},
@@ -21,7 +22,7 @@ impl Sweep {
         let (lines, findings) = self.sentences();
         let of_measure =
             |measure: &Measure| (Some(capitalized(&self.title(measure))), self.table(measure, &self.points));
-        let delivery = self.delivery_table().map(|table| (Some("Delivery".to_owned()), table));
+        let verdicts = self.verdict_tables().map(|(title, table)| (Some(title), table));
         let note = |Caveat { title, text }| Note { title, code: None, text, weight: Weight::Routine };
         Summary {
             title: self.name(),
@@ -29,7 +30,7 @@ impl Sweep {
             lines,
             logs: logs([&self.whole].into_iter().chain(self.each())),
             is_partial: self.whole.partial,
-            tables: delivery.into_iter().chain(self.leading().iter().map(of_measure)).collect(),
+            tables: verdicts.chain(self.leading().iter().map(of_measure)).collect(),
             details: [findings.clone(), self.settings(|_| None)].concat(),
             findings,
             settings: self.settings(many_changed_defaults),
@@ -39,8 +40,22 @@ impl Sweep {
         }
     }
 
+    /// The tables that stand before the figures, each with its title.
+    pub(crate) fn verdict_tables(&self) -> impl Iterator<Item = (String, SummaryTable)> {
+        let all = [("Delivery", self.delivery_table()), ("Objective", self.objective_table())];
+        all.into_iter().filter_map(|(title, table)| Some((title.to_owned(), table?)))
+    }
+
+    fn objective_table(&self) -> Option<SummaryTable> {
+        self.objective()?;
+        Some(self.by_point(&self.points, &|point, name| {
+            let verdict = point.about(name).and_then(|subject| subject.verdict);
+            (or_dash(verdict.map(|verdict| verdict_label(verdict).to_owned())), String::new())
+        }))
+    }
+
     /// What became of the messages at each point; `None` if none was lost at any.
-    pub(crate) fn delivery_table(&self) -> Option<SummaryTable> {
+    fn delivery_table(&self) -> Option<SummaryTable> {
         let mut subjects = self.conclusion().points.iter().flat_map(|point| &point.subjects);
         subjects
             .find(|subject| !matches!(subject.state, DeliveryState::NoneLost | DeliveryState::NotMeasured))?;
