@@ -84,6 +84,41 @@ fn why_behind(figures: &ConsumerFigures, about_idling: Option<String>) -> Option
     })
 }
 
+/// A backlog that follows from the load and the work alone, so that no queue could avoid it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WorkersBacklog {
+    /// The most messages that the workers of one consumer group can finish.
+    pub(crate) limit_per_s: f64,
+    /// At its largest, as a sum over the groups.
+    pub(crate) messages: f64,
+}
+
+/// Replays the subject's first trial on a queue that takes no time. `None` if work takes no time, or if events change
+/// the workers.
+pub(super) fn workers_backlog(run: &Run, subject: &Subject) -> Option<WorkersBacklog> {
+    let trial = subject.trials.first().filter(|_| run.profile.work.events.is_empty())?;
+    let mut waiting = 0.0_f64;
+    let largest_in = |phase: &Phase| {
+        let (figures, timeline) = (phase.consumers.as_ref()?, phase.timeline.as_ref()?);
+        let track = timeline.deliveries.as_ref()?;
+        let workers = figures.busy.iter().flatten().count() as f64 * f64::from(figures.concurrency);
+        let all_per_s = workers * (figures.done + figures.dead_lettered) as f64 / figures.planned_work_s;
+        if !all_per_s.is_normal() {
+            return None;
+        }
+        // The load may have waited for the subject before this phase.
+        waiting = waiting.min(track.inherited as f64);
+        let mut messages = waiting;
+        for (index, slice) in timeline.slices.iter().enumerate() {
+            let finished = all_per_s * (slice.end_s - timeline.start_s(index));
+            waiting = (waiting + (slice.due * track.copies) as f64 - finished).max(0.0);
+            messages = messages.max(waiting);
+        }
+        Some(WorkersBacklog { limit_per_s: all_per_s / track.copies.max(1) as f64, messages })
+    };
+    trial.phases.iter().filter_map(largest_in).max_by(|a, b| a.messages.total_cmp(&b.messages))
+}
+
 /// Why messages waited for workers that kept up with the load as a whole.
 pub(super) fn why_waiting(subject: &Subject, phase: &str) -> Option<String> {
     let (mut mean, mut most, mut has_partitions, mut reached) = (Vec::new(), Vec::new(), false, None);

@@ -4,6 +4,7 @@ use queuebench_model::{KeepingUp, KeptUp};
 
 use super::{
     Concluded, FindingKind, Subject,
+    consumers::{WorkersBacklog, workers_backlog},
     statistics::{open_load, peak_per_s, peak_phase, slowest_us},
 };
 use crate::{run::Run, sort::sort_by};
@@ -12,6 +13,8 @@ use crate::{run::Run, sort::sort_by};
 const COLUMNS_MAX: usize = 4;
 /// A phase that inherits a backlog has about the same largest one as the phase before.
 const FAR_LARGER: f64 = 1.1;
+/// The workers are named as a cause if they explain this share of a backlog.
+const WORKERS_SHARE: f64 = 0.5;
 
 /// The phases of an open load that changes or meets a fault.
 #[derive(Debug)]
@@ -81,6 +84,16 @@ impl Concluded {
         phases.extend(unrun);
         let subjects = self.groups().into_iter().flat_map(|group| group.subjects);
         subjects.filter_map(|subject| self.carried_by(subject, &phases)).collect()
+    }
+
+    /// The backlog that any queue would have, if it explains most of that of a subject that fell behind.
+    pub(crate) fn unavoidable_backlog(&self, all: &[Carried<'_>]) -> Option<WorkersBacklog> {
+        let mut behind =
+            all.iter().filter(|carried| matches!(carried.outcome, LoadOutcome::FellBehind { .. }));
+        behind.find_map(|carried| {
+            let least = WORKERS_SHARE * carried.backlog?.messages as f64;
+            workers_backlog(&self.run, carried.subject.measured()).filter(|backlog| backlog.messages > least)
+        })
     }
 
     fn carried_by<'r>(&self, subject: &'r Subject, phases: &[String]) -> Option<Carried<'r>> {

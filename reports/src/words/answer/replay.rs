@@ -3,7 +3,7 @@
 use super::Line;
 use crate::{
     conclusion::{Backlog, Carried, Concluded, LoadOutcome},
-    text::{and, count, span},
+    text::{and, count, rate, span, whole},
 };
 
 /// So many subjects that fell behind get a sentence each. The table has the others.
@@ -41,6 +41,14 @@ pub(super) fn line(run: &Concluded) -> Option<Line> {
             keeps_up(&unexplained)
         ));
     }
+    rest.extend(run.unavoidable_backlog(&all).map(|backlog| {
+        format!(
+            "The workers finish at most {}/s, so about {} {} would wait with any queue.",
+            rate(backlog.limit_per_s),
+            whole(backlog.messages),
+            run.counted.many()
+        )
+    }));
     let load = if run.replay.is_some() { "the whole load" } else { "the load" };
     let result = match (&kept[..], all.len()) {
         ([], 1) => format!("{} does not keep up with {load}", behind[0]),

@@ -2,7 +2,7 @@
 
 #![expect(clippy::cast_possible_truncation, reason = "small invented counts")]
 
-use queuebench_model::{Bottleneck, Slice, Timeline, Track, Waits};
+use queuebench_model::{Bottleneck, ConsumerFigures, Slice, Timeline, Track, Waits};
 use serde_json::json;
 
 use crate::{
@@ -101,6 +101,28 @@ fn the_answer_names_who_carries_the_whole_load_and_then_who_is_fastest_at_the_pe
          up. nats falls 3,600 messages behind in sale, and needs 4.5 s to catch up. Lowest p95 at 2,500/s: kafka, 18.0 ms \
          (composite 291 ms, nats 2,770 ms)."
     );
+}
+
+#[test]
+fn the_workers_are_named_only_if_no_queue_could_have_avoided_most_of_the_backlog() {
+    // The sale brings 7,500 messages in 3 s. Each worker finishes 100 a second.
+    let named = "The workers finish at most 1,300/s, so about 3,600 messages would wait with any queue.";
+    for (workers, wanted) in [(13, Some(named)), (24, None), (30, None)] {
+        let mut run = replayed(&SHOP, &[(1_300.0, 5.0)]);
+        let figures = ConsumerFigures {
+            busy: vec![Some(0.5)],
+            concurrency: workers,
+            done: 100,
+            planned_work_s: 1.0,
+            ..ConsumerFigures::default()
+        };
+        for phase in run.subjects[0].trials.iter_mut().flat_map(|trial| &mut trial.phases) {
+            phase.edit(|phase| phase.consumers = Some(figures.clone()));
+        }
+        summarize(&mut run);
+        let headline = answer(&run).headline;
+        assert_eq!(headline.contains(wanted.unwrap_or("The workers")), wanted.is_some(), "{headline}");
+    }
 }
 
 #[test]
