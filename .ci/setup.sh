@@ -38,6 +38,19 @@ needed_step() { # TITLE COMMAND...
     ! $failed || finish
 }
 
+# Runs two commands at once, and fails if one does. The output of the first follows that of the second.
+together() { # 'SCRIPT FLAGS' COMMAND...
+    local log first status=0
+    log=$(mktemp)
+    $1 &>"$log" &
+    first=$!
+    "${@:2}" || status=1
+    wait $first || status=1
+    cat "$log"
+    rm "$log"
+    return $status
+}
+
 # Starts a script on the CPU time that the next steps leave idle. `await_beside` prints its output, and fails if it does.
 start_beside() { # SCRIPT
     beside_log=$(mktemp)
