@@ -59,7 +59,7 @@ pub use catalog::Release;
 pub use cluster::{Cluster, start_cluster, start_cluster_with};
 pub use install::Availability;
 #[doc(hidden)]
-pub use machine::{Cgroup, Cores, show_logs_if_panicking};
+pub use machine::{Cgroup, Cores, show_logs, show_logs_if_panicking};
 pub use machine::{Port, Service, ServiceError, ServiceSpec, Storage};
 #[doc(hidden)]
 pub use queuebench_faults::descendants;

@@ -18,7 +18,7 @@ pub use cgroup::Cgroup;
 pub use cores::Cores;
 pub(crate) use http::ask;
 pub(crate) use invocation::{Invocation, is_executable, on_path};
-pub use log::show_logs_if_panicking;
+pub use log::{show_logs, show_logs_if_panicking};
 pub(crate) use memory::{MemoryGroup, MemoryKills, at_limit};
 pub use ports::Port;
 pub(crate) use ports::Ports;

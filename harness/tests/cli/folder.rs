@@ -4,7 +4,10 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-/// A temporary folder. If the test fails, it prints the last lines of its servers' logs before it removes them.
+/// A temporary folder. It prints the last lines of its servers' logs before it removes them.
+///
+/// It always prints them, because a test may fail on the run's record after the folder is gone. The test runner shows only
+/// the output of a test that failed.
 pub(crate) struct Folder(TempDir);
 
 impl Folder {
@@ -19,6 +22,6 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        queuebench_testcontainers::show_logs_if_panicking(self.path());
+        queuebench_testcontainers::show_logs(self.path());
     }
 }

@@ -51,14 +51,18 @@ pub(crate) fn tail(path: &Path, kept: bool) -> LogTail {
     LogTail { lines: tail_of(&end_of(path).unwrap_or_default()), path: kept.then(|| path.to_owned()) }
 }
 
-/// While a test fails, prints the last lines of the log at `path`, or of the logs below that folder.
-///
-/// Call it from a `Drop`, before the logs are removed.
+/// Prints the last lines of the log at `path`, or of the logs below that folder.
 #[doc(hidden)]
 #[expect(clippy::print_stderr, reason = "the test harness captures this with the test's other output")]
+pub fn show_logs(path: &Path) {
+    eprint!("{}", last_lines_below(path));
+}
+
+/// The same, but only while a test fails. Call it from a `Drop`, before the logs are removed.
+#[doc(hidden)]
 pub fn show_logs_if_panicking(path: &Path) {
     if std::thread::panicking() {
-        eprint!("{}", last_lines_below(path));
+        show_logs(path);
     }
 }
 
