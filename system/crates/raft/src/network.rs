@@ -36,6 +36,7 @@ use super::{
     types::{NodeId, Peer, Types, Vote},
 };
 use commit_notify::CommitNotify;
+use heartbeats::Heartbeats;
 use link::PeerLink;
 use quorum_acks::{BootInstant, QuorumAcks};
 use wire::{Connection, FrameKind, WireError};
@@ -44,6 +45,7 @@ mod commit_notify;
 pub mod connector;
 #[cfg(any(fuzzing, test))]
 pub mod fuzz;
+mod heartbeats;
 pub mod link;
 pub(crate) mod quorum_acks;
 pub mod server;
@@ -66,8 +68,7 @@ pub const PATH: &str = "/raft/stream";
 pub(crate) struct Network {
     identity: Arc<Identity>,
     connector: connector::PeerConnector,
-    /// A peer that answers nothing for this long is treated as unreachable.
-    progress_timeout: Duration,
+    election_timeout: Duration,
     links: Arc<Mutex<BTreeMap<NodeId, Arc<PeerLink>>>>,
     /// Peers that announced a new address: the URL in the membership at that time, and the new URL.
     moved: Arc<Mutex<BTreeMap<NodeId, (String, String)>>>,
@@ -79,12 +80,12 @@ impl Network {
     pub(crate) fn new(
         identity: Arc<Identity>,
         connector: connector::PeerConnector,
-        progress_timeout: Duration,
+        election_timeout: Duration,
     ) -> Self {
         Self {
             identity,
             connector,
-            progress_timeout,
+            election_timeout,
             links: Arc::default(),
             moved: Arc::default(),
             commit_notify: Arc::default(),
@@ -141,6 +142,7 @@ impl Network {
 pub(crate) struct PeerClient {
     target: NodeId,
     link: Arc<PeerLink>,
+    heartbeats: Heartbeats,
     network: Network,
 }
 
@@ -148,7 +150,9 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: NodeId, node: &Peer) -> PeerClient {
-        PeerClient { target, link: self.link(target, &node.url), network: self.clone() }
+        let link = self.link(target, &node.url);
+        let heartbeats = Heartbeats::new(self, target, link.clone());
+        PeerClient { target, link, heartbeats, network: self.clone() }
     }
 }
 
@@ -178,16 +182,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let mut request = Vec::new();
-        codec::put_append(&mut request, &rpc).map_err(|e| Unreachable::new(&e))?;
-        let sent = BootInstant::now();
-        let answer = self.link.call(FrameKind::Heartbeat, request.into(), option.hard_ttl()).await;
-        let answer =
-            decode_heartbeat_answer(&answer.map_err(|e| unreachable(&e))?).map_err(|e| unreachable(&e))?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.network.quorum_acks.note(self.target, rpc.vote.leader_id.term, sent);
-        }
-        Ok(answer)
+        self.heartbeats.send(&rpc, option.soft_ttl()).await.map_err(|e| unreachable(&e).into())
     }
 
     fn stream_append<'s, S>(
@@ -201,7 +196,8 @@ impl RaftNetworkV2<Types> for PeerClient {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let silence = self.network.progress_timeout;
+        // A peer that answers nothing for this long is treated as unreachable.
+        let silence = self.network.election_timeout * 4;
         Box::pin(async move {
             let mut input = input.fuse();
             let Some(first) = input.next().await else { return Ok(futures_util::stream::empty().boxed()) };

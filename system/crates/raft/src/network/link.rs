@@ -4,8 +4,8 @@
 //! while a timeout fails only that request. The next request replaces a connection that has failed or gone silent.
 //!
 //! A late response does not replace the connection. A thousand closed-loop clients delay everything at the leader by
-//! about 100 ms, which is a heartbeat's whole timeout, and reconnecting takes even longer. Reconnecting after a late
-//! heartbeat makes the following ones late too, for up to four seconds.
+//! about 100 ms, and reconnecting takes even longer. Reconnecting after a late response makes the following ones late
+//! too, for up to four seconds.
 //!
 //! Opening a connection takes three round trips, which may be longer than a heartbeat or a vote waits. So it goes on
 //! after the request that began it has timed out, and serves the next one.

@@ -106,7 +106,7 @@ impl<M: Machine> Node<M> {
         }
         let log_state = log.get_log_state().await.map_err(|error| StartError::Raft(error.to_string()))?;
         let began_at = log_state.last_log_id.max(snapshot).map_or(0, |last| last.index + 1);
-        let network = Network::new(identity.clone(), config.dial.clone(), config.election_timeout * 4);
+        let network = Network::new(identity.clone(), config.dial.clone(), config.election_timeout);
         let raft = start_core(identity.node(), raft_config, network.clone(), log, replica).await?;
 
         let stop = CancellationToken::new();

@@ -1,0 +1,97 @@
+//! Heartbeats to one peer, whose responses count even if they come late.
+//!
+//! openraft gives up on a heartbeat after one heartbeat interval, and a leader without responses refuses writes. Its
+//! followers still hear it, so they elect nobody else. A longer round trip would thus stop the cluster for good.
+//!
+//! So a late heartbeat stays in flight, and its response serves a later one that asks the same. openraft then takes the
+//! response for newer than it is. That only lets the leader accept writes, which still need a majority to commit. Reads
+//! rely on [`QuorumAcks`], which gets the true send time.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use tokio::task::JoinSet;
+
+use super::{
+    Network, decode_heartbeat_answer,
+    link::PeerLink,
+    quorum_acks::{BootInstant, QuorumAcks},
+    wire::{FrameKind, WireError},
+};
+use crate::{
+    codec,
+    types::{LogId, NodeId, Types, Vote},
+};
+
+type Response = Result<AppendEntriesResponse<Types>, WireError>;
+
+/// What a response confirms: the peer follows this leader, and has these entries.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Question {
+    vote: Vote,
+    previous: Option<LogId>,
+    entries: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Heartbeats {
+    target: NodeId,
+    link: Arc<PeerLink>,
+    quorum_acks: Arc<QuorumAcks>,
+    /// How long a heartbeat stays in flight. This also bounds the number of late ones.
+    timeout: Duration,
+    late: JoinSet<(Question, Response)>,
+}
+
+impl Heartbeats {
+    pub(super) fn new(network: &Network, target: NodeId, link: Arc<PeerLink>) -> Self {
+        let quorum_acks = network.quorum_acks.clone();
+        Self { target, link, quorum_acks, timeout: network.election_timeout, late: JoinSet::new() }
+    }
+
+    /// Sends a heartbeat. If its own response takes longer than `patience`, that to an earlier one may stand in.
+    pub(super) async fn send(&mut self, rpc: &AppendEntriesRequest<Types>, patience: Duration) -> Response {
+        let question = Question { vote: rpc.vote, previous: rpc.prev_log_id, entries: rpc.entries.len() };
+        let mut request = Vec::new();
+        codec::put_append(&mut request, rpc).map_err(std::io::Error::from)?;
+        let mut exchange = Box::pin(self.exchange(request.into(), rpc.vote.leader_id.term));
+        let own = tokio::time::timeout(patience, &mut exchange).await;
+        // Taken in any case, so that no response grows old here.
+        let earlier = self.take_arrived(question);
+        if let Ok(response) = own {
+            return response;
+        }
+        self.late.spawn(async move { (question, exchange.await) });
+        if let Some(response) = earlier {
+            return response;
+        }
+        while let Some(Ok((asked, response))) = self.late.join_next().await {
+            if asked == question {
+                return response;
+            }
+        }
+        Err(WireError::Closed)
+    }
+
+    /// Removes the late heartbeats that have ended, and returns the last response to `question` among them.
+    fn take_arrived(&mut self, question: Question) -> Option<Response> {
+        let ended = std::iter::from_fn(|| self.late.try_join_next()).flatten();
+        ended.filter(|(asked, _)| *asked == question).last().map(|(_, response)| response)
+    }
+
+    fn exchange(&self, request: Bytes, term: u64) -> impl Future<Output = Response> + use<> {
+        let Self { target, timeout, .. } = *self;
+        let link = self.link.clone();
+        let quorum_acks = self.quorum_acks.clone();
+        async move {
+            let sent = BootInstant::now();
+            let response =
+                decode_heartbeat_answer(&link.call(FrameKind::Heartbeat, request, timeout).await?)?;
+            if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                quorum_acks.note(target, term, sent);
+            }
+            Ok(response)
+        }
+    }
+}
