@@ -3,9 +3,9 @@
 //! openraft gives up on a heartbeat after one heartbeat interval, and a leader without responses refuses writes. Its
 //! followers still hear it, so they elect nobody else. A longer round trip would thus stop the cluster for good.
 //!
-//! So a late heartbeat stays in flight, and its response serves a later one that asks the same. openraft then takes the
-//! response for newer than it is. That only lets the leader accept writes, which still need a majority to commit. Reads
-//! rely on [`QuorumAcks`], which gets the true send time.
+//! So a late heartbeat stays in flight, and its response serves a later one. openraft then takes the response for newer
+//! than it is. That only lets the leader accept writes, which still need a majority to commit. Reads rely on
+//! [`QuorumAcks`], which gets the true send time.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,6 +32,20 @@ struct Question {
     vote: Vote,
     previous: Option<LogId>,
     entries: usize,
+}
+
+impl Question {
+    /// What the response to another question says about this one.
+    fn answered_by(self, asked: Self, response: Response) -> Option<Response> {
+        match response {
+            _ if asked == self => Some(response),
+            // The log has grown since, and the peer has confirmed only the older entry.
+            Ok(AppendEntriesResponse::Success) if asked.vote == self.vote => {
+                Some(Ok(AppendEntriesResponse::PartialSuccess(asked.previous)))
+            }
+            _ => None,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -67,7 +81,7 @@ impl Heartbeats {
             return response;
         }
         while let Some(Ok((asked, response))) = self.late.join_next().await {
-            if asked == question {
+            if let Some(response) = question.answered_by(asked, response) {
                 return response;
             }
         }
@@ -77,7 +91,7 @@ impl Heartbeats {
     /// Removes the late heartbeats that have ended, and returns the last response to `question` among them.
     fn take_arrived(&mut self, question: Question) -> Option<Response> {
         let ended = std::iter::from_fn(|| self.late.try_join_next()).flatten();
-        ended.filter(|(asked, _)| *asked == question).last().map(|(_, response)| response)
+        ended.filter_map(|(asked, response)| question.answered_by(asked, response)).last()
     }
 
     fn exchange(&self, request: Bytes, term: u64) -> impl Future<Output = Response> + use<> {
@@ -92,6 +106,31 @@ impl Heartbeats {
                 quorum_acks.note(target, term, sent);
             }
             Ok(response)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use AppendEntriesResponse::{Conflict, PartialSuccess, Success};
+
+    use super::*;
+
+    #[test]
+    fn an_earlier_response_confirms_only_its_own_leader_and_entry() {
+        let question = |term, index| {
+            let vote = Vote::new_committed(term, 1);
+            Question { vote, previous: Some(LogId::new(vote.leader_id, index)), entries: 0 }
+        };
+        let now = question(2, 9);
+        for (asked, response, wanted) in [
+            (now, Success, Some(Success)),
+            (now, Conflict, Some(Conflict)),
+            (question(2, 8), Success, Some(PartialSuccess(question(2, 8).previous))),
+            (question(2, 8), Conflict, None),
+            (question(1, 9), Success, None),
+        ] {
+            assert_eq!(now.answered_by(asked, Ok(response)).map(Result::unwrap), wanted, "{asked:?}");
         }
     }
 }
