@@ -89,7 +89,7 @@ fn why_behind(figures: &ConsumerFigures, about_idling: Option<String>) -> Option
 pub(crate) struct WorkersBacklog {
     /// The most messages that the workers of one consumer group can finish.
     pub(crate) limit_per_s: f64,
-    /// At its largest, as a sum over the groups.
+    /// At its largest, for one group.
     pub(crate) messages: f64,
 }
 
@@ -114,7 +114,8 @@ pub(super) fn workers_backlog(run: &Run, subject: &Subject) -> Option<WorkersBac
             waiting = (waiting + (slice.due * track.copies) as f64 - finished).max(0.0);
             messages = messages.max(waiting);
         }
-        Some(WorkersBacklog { limit_per_s: all_per_s / track.copies.max(1) as f64, messages })
+        let groups = track.copies.max(1) as f64;
+        Some(WorkersBacklog { limit_per_s: all_per_s / groups, messages: messages / groups })
     };
     trial.phases.iter().filter_map(largest_in).max_by(|a, b| a.messages.total_cmp(&b.messages))
 }

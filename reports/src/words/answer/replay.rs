@@ -41,14 +41,14 @@ pub(super) fn line(run: &Concluded) -> Option<Line> {
             keeps_up(&unexplained)
         ));
     }
-    rest.extend(run.unavoidable_backlog(&all).map(|backlog| {
-        format!(
+    if let Some(backlog) = run.unavoidable_backlog(&all) {
+        rest.push(format!(
             "The workers finish at most {}/s, so about {} {} would wait with any queue.",
             rate(backlog.limit_per_s),
             whole(backlog.messages),
             run.counted.many()
-        )
-    }));
+        ));
+    }
     let load = if run.replay.is_some() { "the whole load" } else { "the load" };
     let result = match (&kept[..], all.len()) {
         ([], 1) => format!("{} does not keep up with {load}", behind[0]),

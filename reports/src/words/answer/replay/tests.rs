@@ -46,6 +46,18 @@ fn track(per_s: f64, slices: &[Slice], capacity_per_s: f64, wait_us: f64, backlo
     }
 }
 
+/// A track counts the messages of all consumer groups together.
+fn copy_to_groups(track: &mut Track, groups: u64) {
+    track.copies = groups;
+    track.inherited *= groups;
+    track.done *= groups;
+    for waits in &mut track.slices {
+        for count in [&mut waits.count, &mut waits.done, &mut waits.backlog, &mut waits.peak] {
+            *count *= groups;
+        }
+    }
+}
+
 /// `load` has each phase's name, rate and length. `queues` has the capacity and the usual p95 in ms of each subject.
 fn replayed(load: &[(&str, f64, f64)], queues: &[(f64, f64)]) -> Run {
     let (mut run, _) = sample::raw(3);
@@ -107,17 +119,21 @@ fn the_answer_names_who_carries_the_whole_load_and_then_who_is_fastest_at_the_pe
 fn the_workers_are_named_only_if_no_queue_could_have_avoided_most_of_the_backlog() {
     // The sale brings 7,500 messages in 3 s. Each worker finishes 100 a second.
     let named = "The workers finish at most 1,300/s, so about 3,600 messages would wait with any queue.";
-    for (workers, wanted) in [(13, Some(named)), (24, None), (30, None)] {
+    let cases = [(1, 13, Some(named)), (1, 24, None), (1, 30, None), (3, 13, Some(named)), (3, 22, None)];
+    for (groups, workers, wanted) in cases {
         let mut run = replayed(&SHOP, &[(1_300.0, 5.0)]);
         let figures = ConsumerFigures {
-            busy: vec![Some(0.5)],
+            busy: vec![Some(0.5); groups as usize],
             concurrency: workers,
             done: 100,
             planned_work_s: 1.0,
             ..ConsumerFigures::default()
         };
         for phase in run.subjects[0].trials.iter_mut().flat_map(|trial| &mut trial.phases) {
-            phase.edit(|phase| phase.consumers = Some(figures.clone()));
+            phase.edit(|phase| {
+                phase.consumers = Some(figures.clone());
+                copy_to_groups(phase.timeline.as_mut().unwrap().deliveries.as_mut().unwrap(), groups);
+            });
         }
         summarize(&mut run);
         let headline = answer(&run).headline;
