@@ -145,7 +145,12 @@ impl Sweep {
         let met = met.iter().map(|(at, names)| format!("by {} {at}", and(names)));
         let open = open.iter().map(|(at, names)| format!("{} could not be judged {at}", and(names)));
         let cut = cut.iter().map(|(at, names)| format!("the load of {} was cut short {at}", and(names)));
-        let clauses: Vec<_> = met.chain(open).chain(cut).collect();
+        let mut clauses: Vec<_> = met.chain(open).chain(cut).collect();
+        let all = self.conclusion().points.iter().flat_map(|point| &point.subjects);
+        let meeting: Vec<_> = all.filter(|subject| subject.verdict == Some(Verdict::Met)).collect();
+        if !meeting.is_empty() && meeting.iter().all(|subject| subject.is_yardstick) {
+            clauses.push("a queue in the harness's own process does not count".to_owned());
+        }
         vec![(
             Topic::Objective,
             format!("{} is met {}.", capitalized(&objective.words()), clauses.join("; ")),

@@ -74,28 +74,45 @@ fn every_summary_names_the_settings_behind_a_lead() {
     assert!(page.split_once("Point by point").unwrap().0.contains("not default: linger.ms=1"));
 }
 
+/// A sample run of these subjects, which must meet `condition`.
+fn with_objective(names: &[&str], condition: &str) -> crate::record::Run {
+    let mut run = crate::sample::raw(3).0;
+    run.subjects.retain(|subject| names.contains(&subject.name.as_str()));
+    let objective = Objective {
+        conditions: vec![condition.parse().unwrap()],
+        phase: "steady-2k".to_owned(),
+        rate_per_s: 2e3,
+        worker_limit_per_s: None,
+    };
+    for subject in &mut run.subjects {
+        subject.edit(|subject| objective.describe(subject));
+    }
+    summarize(&mut run);
+    run
+}
+
 #[test]
 fn a_table_has_the_verdict_on_the_objective_at_each_point() {
     let plain = sweep(&[("consumers", "1,2")], &[[100.0; 2]; 2]);
     assert_eq!(plain.verdict_tables().count(), 0);
     let sweep = changed(&plain, |index, run| {
-        *run = crate::sample::raw(3).0;
-        run.subjects.retain(|subject| subject.name == "nats");
-        let conditions = vec![["response_p99_us < 1us", "response_p99_us < 1s"][index].parse().unwrap()];
-        let objective = Objective {
-            conditions,
-            phase: "steady-2k".to_owned(),
-            rate_per_s: 2e3,
-            worker_limit_per_s: None,
-        };
-        run.subjects[0].edit(|subject| objective.describe(subject));
-        summarize(run);
+        *run = with_objective(&["nats"], ["response_p99_us < 1us", "response_p99_us < 1s"][index]);
     });
     let terminal = sweep.terminal("index.html".as_ref(), 200);
     let rows = Vec::from_iter(terminal.lines().map(|line| Vec::from_iter(line.split_whitespace()).join(" ")));
     assert!(rows.windows(2).any(|rows| rows == ["1 ✗ missed", "2 ✓ met"]), "{terminal}");
     let page = sweep.export(Format::Html).unwrap().unwrap();
     assert!(page.split_once("Point by point").unwrap().0.contains("✗ missed"));
+}
+
+#[test]
+fn the_answer_says_so_if_only_the_in_process_queue_meets_the_objective() {
+    for (limit, is_said) in [("response_p50_us < 100us", true), ("response_p50_us < 1s", false)] {
+        let sweep = changed(&sweep(&[("consumers", "1,2")], &[[100.0; 2]; 2]), |_, run| {
+            *run = with_objective(&["memory", "kafka"], limit);
+        });
+        assert_eq!(text(&sweep).contains("own process does not count"), is_said, "{}", text(&sweep));
+    }
 }
 
 #[test]
