@@ -112,6 +112,7 @@ fn a_key_is_found_wherever_it_is() {
         ("replicas=1,3 --backends memory,nats", "sweeping subjects.nats.replicas over"),
         ("kafka.properties.'fetch.min.bytes'=1,100", "subjects.kafka.properties.fetch.min.bytes"),
         ("consumers=1,16 --rate 500/s --work 20ms", "at consumers = 1, no queue could carry 500/s"),
+        ("fail=0%,20% --rate 90/s --work 20ms --backends memory", "20ms of work and 1.25 attempts"),
     ] {
         assert_fails(&compare(dir.path(), &format!("--dry-run --sweep {flags}")), 0, wanted);
     }

@@ -185,9 +185,12 @@ fn impossibility(options: &RunOptions, profile: &Profile, names: &Names) -> Opti
     if load > 1.0 {
         let needed = (f64::from(consumers) * load).ceil();
         let shown = |per_s: f64| (per_s * 100.0).round() / 100.0;
+        let attempts = profile.consumer()?.mean_attempts();
+        let retries =
+            if attempts > 1.0 { format!(" and {attempts:.2} attempts for a message") } else { String::new() };
         return Some(format!(
-            "no queue could carry {}/s in phase {}: with {mean} of work it takes at least {needed} consumers, and {consumers} can \
-             finish only {}/s; raise {} or --concurrency, with some to spare",
+            "no queue could carry {}/s in phase {}: with {mean} of work{retries} it takes at least {needed} consumers, and \
+             {consumers} can finish only {}/s; raise {} or --concurrency, with some to spare",
             shown(rate),
             phase.name,
             shown(limit),
