@@ -369,7 +369,13 @@ impl Sweep {
         let runs = self.each().filter(|run| run.measured_phases().contains(phase));
         let loads: Vec<String> = runs.map(|run| run.load_of(phase)).collect();
         let noun = noun(*metric).replace(Counted::Messages.one(), self.whole.counted.one());
+        let is_shared = |load: &str| {
+            self.each().any(|run| {
+                run.measured_phases().iter().any(|other| other != phase && run.load_of(other) == load)
+            })
+        };
         match distinct(&loads)[..] {
+            [load] if is_shared(load) => format!("{noun} {load} in {phase}"),
             [load] => format!("{noun} {load}"),
             _ if self.each().all(|run| run.measured_phases().len() < 2) => noun,
             _ => format!("{noun} in {phase}"),

@@ -75,7 +75,7 @@ fn every_summary_names_the_settings_behind_a_lead() {
 }
 
 /// A sample run of these subjects, which must meet `condition`.
-fn with_objective(names: &[&str], condition: &str) -> crate::record::Run {
+fn with_objective(names: &[&str], condition: &str) -> Run {
     let mut run = crate::sample::raw(3).0;
     run.subjects.retain(|subject| names.contains(&subject.name.as_str()));
     let objective = Objective {
@@ -113,6 +113,19 @@ fn the_answer_says_so_if_only_the_in_process_queue_meets_the_objective() {
         });
         assert_eq!(text(&sweep).contains("own process does not count"), is_said, "{}", text(&sweep));
     }
+}
+
+#[test]
+fn a_title_names_its_phase_if_another_has_the_same_load() {
+    let sweep = changed(&crossing(), |_, run| {
+        for trial in run.subjects.iter_mut().flat_map(|subject| &mut subject.trials) {
+            trial.phases.push(trial.phases[0].clone());
+            trial.phases[1].name = "again".to_owned();
+        }
+        summarize(run);
+    });
+    let measure = Measure { metric: crossing().leading()[0].metric, phase: "again".to_owned() };
+    assert_eq!(sweep.title(&measure), "delivered throughput with 256 in flight in again");
 }
 
 #[test]
