@@ -25,7 +25,7 @@ pub(super) struct Report {
     /// A run's folder, or up to four to compare, each against the first
     #[arg(required = true, num_args = 1..=render::RUNS_MAX, value_name = "RUN")]
     runs: Vec<PathBuf>,
-    /// Print in this format instead of writing the report's files
+    /// Print one run in this format instead of writing the report's files; several runs always make an HTML page
     #[arg(long, value_name = "FORMAT", value_parser = formats())]
     format: Option<String>,
     #[command(flatten)]
