@@ -3,6 +3,22 @@
 
 use std::process::Command;
 
+/// A release build names the newest commit.
+const COMMITS: [&str; 2] = ["../.git/HEAD", "../.git/refs/heads"];
+/// Each commit would rebuild this crate and all its tests. So a debug build keeps its commit until the code changes, which
+/// rebuilds this crate anyway.
+const SOURCES: [&str; 9] = [
+    "src",
+    "crates",
+    "../Cargo.lock",
+    "../reports/src",
+    "../reports/crates",
+    "../system/src",
+    "../system/crates",
+    "../testcontainers/src",
+    "../testcontainers/crates",
+];
+
 fn main() {
     if std::env::var("CARGO_CFG_TARGET_OS").is_ok_and(|system| system != "linux") {
         println!(
@@ -25,11 +41,10 @@ fn main() {
         println!("cargo::rustc-env=QUEUEBENCH_COMMIT={commit}{}", if changed { "-dirty" } else { "" });
     }
     println!("cargo::rerun-if-changed=build.rs");
+    let watched: &[&str] = if is("PROFILE", "release") { &COMMITS } else { &SOURCES };
     // A path that is not there would make every build a rebuild.
-    for path in ["../.git/HEAD", "../.git/refs/heads"] {
-        if std::path::Path::new(path).exists() {
-            println!("cargo::rerun-if-changed={path}");
-        }
+    for path in watched.iter().filter(|path| std::path::Path::new(path).exists()) {
+        println!("cargo::rerun-if-changed={path}");
     }
 }
 
