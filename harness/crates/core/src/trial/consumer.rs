@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use queuebench_queue::{Acknowledge, Delivery, Queue, SubscribeError, SubscribeOptions, Subscriber};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -16,10 +17,11 @@ use super::jobs::{Jobs, program, worker};
 use super::phase::ReplySender;
 use super::resubscribe::Resubscriber;
 use super::{Topic, TrialConfig, TrialError};
-use crate::envelope::{Envelope, Received};
+use crate::clock::{self, Nanos};
+use crate::envelope::{Envelope, Received, Stamp};
 use crate::ledger::{ConsumerLedger, Unusual};
 use crate::recorder::{Progress, ReceiveRecorder, RouteRecorder};
-use crate::{clock, runtime};
+use crate::runtime;
 
 /// The most deliveries taken at once; a consumer does not wait for a batch to fill.
 const BATCH: usize = 512;
@@ -29,6 +31,25 @@ const BATCH: usize = 512;
 pub(super) const PREFETCH: usize = 4_096;
 
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// A consumer's ledger while it receives. Only the drain reads it too, and only when the consumer is idle.
+#[derive(Clone)]
+pub(super) struct SharedLedger(Arc<Mutex<ConsumerLedger>>);
+
+impl SharedLedger {
+    pub(super) fn new(ledger: ConsumerLedger) -> Self {
+        Self(Arc::new(Mutex::new(ledger)))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, ConsumerLedger> {
+        self.0.lock()
+    }
+
+    /// Leaves a ledger without receipts.
+    pub(super) fn take(&self) -> ConsumerLedger {
+        std::mem::replace(&mut self.lock(), ConsumerLedger::new(0, 0, 0))
+    }
+}
 
 /// A consumer's results.
 #[derive(Debug)]
@@ -44,6 +65,7 @@ pub(super) struct ConsumerHandle {
     pub(super) group: u16,
     /// `done` counts distinct intact messages.
     pub(super) received: Arc<Progress>,
+    pub(super) ledger: SharedLedger,
     pub(super) thread: JoinHandle<Result<ConsumerResult, TrialError>>,
 }
 
@@ -52,7 +74,7 @@ pub(super) struct ConsumerSpec {
     pub(super) topic: u16,
     pub(super) group: u16,
     pub(super) index: u16,
-    pub(super) ledger: ConsumerLedger,
+    pub(super) ledger: SharedLedger,
     pub(super) recorder: ReceiveRecorder,
     /// Present in a trial with faults.
     pub(super) route: Option<RouteRecorder>,
@@ -79,6 +101,7 @@ pub(super) fn start(
     ready: ReplySender,
 ) -> std::io::Result<ConsumerHandle> {
     let group = spec.group;
+    let ledger = spec.ledger.clone();
     let received = Arc::new(Progress::default());
     let name = format!("consumer-{group}-{}", spec.index);
     let task = ConsumerTask { trial, spec, received: Arc::clone(&received), ready };
@@ -93,7 +116,7 @@ pub(super) fn start(
         runtime::block_on(&driver, consuming)
     };
     let thread = runtime::spawn_thread(name, Box::new(work))?;
-    Ok(ConsumerHandle { group, received, thread })
+    Ok(ConsumerHandle { group, received, ledger, thread })
 }
 
 /// The subscription of a group, with a name unique to the trial and topic. Kafka identifies groups by name alone, so
@@ -118,11 +141,11 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
     let ConsumerSpec {
         group,
         index,
-        mut ledger,
-        mut recorder,
+        ledger,
+        recorder,
         route,
         first_receipts,
-        mut clock,
+        clock,
         mut paused,
         absent,
         stop,
@@ -135,7 +158,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         let declared = queue.declare_group(&options.group).await;
         let _ = ready.take().map(|ready| ready.send(declared.map_err(Into::into)));
         tokio::select! {
-            () = stop.cancelled() => return Ok(ConsumerResult { ledger, recorder, failed_acks: 0 }),
+            () = stop.cancelled() => return Ok(ConsumerResult { ledger: ledger.take(), recorder, failed_acks: 0 }),
             _ = paused.wait_for(|paused| !paused) => {}
         }
     }
@@ -143,7 +166,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
     let subscribed = if absent && trial.profile.has_faults() {
         match stop.run_until_cancelled(Box::pin(resubscriber.subscribe(subscribe))).await {
             Some(subscribed) => subscribed,
-            None => return Ok(ConsumerResult { ledger, recorder, failed_acks: 0 }),
+            None => return Ok(ConsumerResult { ledger: ledger.take(), recorder, failed_acks: 0 }),
         }
     } else {
         subscribe().await
@@ -158,9 +181,16 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
     };
     let _ = ready.map(|ready| ready.send(Ok(())));
     let mut batch = Vec::with_capacity(BATCH);
-    // Tracking positions costs time and memory, and a log should change only after a fault.
-    let follows_log = trial.profile.has_faults();
-    let stamp = trial.profile.stamp();
+    let mut receipts = Receipts {
+        ledger,
+        recorder,
+        route,
+        first_receipts,
+        clock,
+        stamp: trial.profile.stamp(),
+        trial_id: trial.trial_id,
+        follows_log: trial.profile.has_faults(),
+    };
     let mut failed_acks = 0;
     let mut since_yield = 0;
     let mut stopped = pin!(stop.cancelled());
@@ -210,49 +240,75 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
             // Read the clock once for the whole batch.
             let now = clock::now();
             last_received.store(now, Ordering::Relaxed);
-            let mut fresh = 0;
-            for delivery in &batch {
-                let stamped = stamp.find(delivery.message());
-                match stamped.open(trial.trial_id) {
-                    Received::Whole(envelope) => {
-                        let Envelope { producer, key, sequence, .. } = envelope;
-                        if follows_log && let Some(position) = delivery.position() {
-                            ledger.read_at(position, &envelope, delivery.redelivered());
-                        }
-                        if ledger.receive(producer, key, sequence, || delivery.redelivered()) {
-                            if first_receipts.as_ref().is_none_or(|group| group.note(producer, sequence)) {
-                                fresh += 1;
-                                let due = clock
-                                    .as_mut()
-                                    .map_or(envelope.due, |clock| clock.receive(&envelope, now));
-                                recorder.receive(usize::from(envelope.phase), due, now);
-                                if let Some(route) = &route {
-                                    route.serve(delivery.partition(), due, now);
-                                }
-                            }
-                            if follows_log && delivery.redelivered() {
-                                ledger.trail.note(&envelope, Unusual::Redelivered, now, delivery.position());
-                            }
-                        } else {
-                            ledger.trail.note(&envelope, Unusual::Repeated, now, delivery.position());
-                        }
-                    }
-                    Received::Corrupted => {
-                        ledger.corrupted_one();
-                        ledger.trail.note_altered(stamped.head(), trial.trial_id, now, delivery.position());
-                    }
-                    Received::Stray if Envelope::is_of_same_plan(stamped.head(), trial.trial_id) => {
-                        ledger.stray_of_same_plan()
-                    }
-                    Received::Stray => ledger.stray_one(),
-                }
-            }
+            let fresh = receipts.record(&batch, now);
             failed_acks += Delivery::ack_all(&mut batch).await as u64;
             Progress::add(&received.done, fresh);
         }
     }
-    if let Some(clock) = clock {
+    if let Some(clock) = receipts.clock {
         clock.finish();
     }
-    Ok(ConsumerResult { ledger, recorder, failed_acks })
+    Ok(ConsumerResult { ledger: receipts.ledger.take(), recorder: receipts.recorder, failed_acks })
+}
+
+/// Where a consumer records what it receives.
+struct Receipts {
+    ledger: SharedLedger,
+    recorder: ReceiveRecorder,
+    route: Option<RouteRecorder>,
+    first_receipts: Option<Arc<FirstReceipts>>,
+    clock: Option<ConsumerClock>,
+    stamp: Stamp,
+    trial_id: u64,
+    /// Tracking positions costs time and memory, and a log should change only after a fault.
+    follows_log: bool,
+}
+
+impl Receipts {
+    /// Returns how many messages of the batch no consumer of the group had before.
+    #[inline]
+    fn record(&mut self, batch: &[impl Delivery], now: Nanos) -> u64 {
+        let mut ledger = self.ledger.lock();
+        let mut fresh = 0;
+        for delivery in batch {
+            let stamped = self.stamp.find(delivery.message());
+            match stamped.open(self.trial_id) {
+                Received::Whole(envelope) => {
+                    let Envelope { producer, key, sequence, .. } = envelope;
+                    if self.follows_log
+                        && let Some(position) = delivery.position()
+                    {
+                        ledger.read_at(position, &envelope, delivery.redelivered());
+                    }
+                    if ledger.receive(producer, key, sequence, || delivery.redelivered()) {
+                        if self.first_receipts.as_ref().is_none_or(|group| group.note(producer, sequence)) {
+                            fresh += 1;
+                            let due = self
+                                .clock
+                                .as_mut()
+                                .map_or(envelope.due, |clock| clock.receive(&envelope, now));
+                            self.recorder.receive(usize::from(envelope.phase), due, now);
+                            if let Some(route) = &self.route {
+                                route.serve(delivery.partition(), due, now);
+                            }
+                        }
+                        if self.follows_log && delivery.redelivered() {
+                            ledger.trail.note(&envelope, Unusual::Redelivered, now, delivery.position());
+                        }
+                    } else {
+                        ledger.trail.note(&envelope, Unusual::Repeated, now, delivery.position());
+                    }
+                }
+                Received::Corrupted => {
+                    ledger.corrupted_one();
+                    ledger.trail.note_altered(stamped.head(), self.trial_id, now, delivery.position());
+                }
+                Received::Stray if Envelope::is_of_same_plan(stamped.head(), self.trial_id) => {
+                    ledger.stray_of_same_plan()
+                }
+                Received::Stray => ledger.stray_one(),
+            }
+        }
+        fresh
+    }
 }

@@ -195,7 +195,9 @@ impl Coordinator<'_> {
             (passed && doubt.is_some(), doubt)
         };
         let cut_short = self.stop.child_token();
-        if has_failed {
+        // Without an acknowledged message, no wait can verify the trial. A shard does not know those of the others.
+        let is_nothing_owed = pool.acknowledged() == 0 && !barrier.is_coordinated();
+        if has_failed || is_nothing_owed {
             cut_short.cancel();
         }
         let ended = cut_short.run_until_cancelled(ending).await;

@@ -28,6 +28,7 @@ pub(super) struct Drain<'a> {
     empty_since: Option<(Instant, u64)>,
     /// Whether the latest look found that nothing more will arrive.
     is_exhausted: bool,
+    has_faults: bool,
     /// Without a fault of a server, somebody else may have deleted a queue that is gone.
     had_server_fault: bool,
     gone: Option<Gone>,
@@ -44,7 +45,15 @@ struct Gone {
 impl<'a> Drain<'a> {
     pub(super) fn new(topics: &'a [Arc<dyn Topic>], pool: &'a WorkerPool, profile: &Profile) -> Self {
         let had_server_fault = profile.timeline().into_iter().any(|fault| !fault.hits_client());
-        Self { topics, pool, empty_since: None, is_exhausted: false, had_server_fault, gone: None }
+        Self {
+            topics,
+            pool,
+            empty_since: None,
+            is_exhausted: false,
+            has_faults: profile.has_faults(),
+            had_server_fault,
+            gone: None,
+        }
     }
 
     /// What the server answered, if the drain ended because the queue was gone.
@@ -170,10 +179,20 @@ impl<'a> Drain<'a> {
             }
             found => {
                 let depth = found.map(|(depth, _)| depth);
-                self.observe(arrival, depth == Ok(Some(0)));
+                let is_empty = match depth {
+                    Ok(Some(held)) => held == 0,
+                    Ok(None) => self.is_empty_by_ledgers(arrival),
+                    Err(_) => false,
+                };
+                self.observe(arrival, is_empty);
                 depth
             }
         }
+    }
+
+    /// Answers for a queue that does not tell its depth. After a fault, it may still deliver messages a second time.
+    fn is_empty_by_ledgers(&self, arrival: Arrival) -> bool {
+        !self.has_faults && arrival.outstanding == 0 && self.pool.has_received_all_acknowledged()
     }
 
     fn observe(&mut self, arrival: Arrival, is_empty: bool) {

@@ -29,6 +29,7 @@ pub(crate) struct ProducerResult {
 
 /// The coordinator's end of a producer.
 pub(super) struct ProducerHandle {
+    pub(super) id: u16,
     pub(super) orders: Orders,
     pub(super) settlement: Arc<Settlement>,
     pub(super) sent: Arc<Progress>,
@@ -62,7 +63,8 @@ pub(super) fn start(
     let settlement = Arc::new(Settlement::new(spec.capacity, &plan, recorder, route));
     let sent = Arc::new(Progress::default());
     let (orders, inbox) = mpsc::channel(1);
-    let name = format!("producer-{}", spec.id);
+    let id = spec.id;
+    let name = format!("producer-{id}");
     let task = ProducerTask {
         plan,
         trial,
@@ -77,7 +79,7 @@ pub(super) fn start(
         runtime::block_on(&driver, topic.produce(ProducerTask { ready, ..task }))
     };
     let thread = runtime::spawn_thread(name, Box::new(work))?;
-    Ok(ProducerHandle { orders, settlement, sent, thread })
+    Ok(ProducerHandle { id, orders, settlement, sent, thread })
 }
 
 /// All that a producer's thread needs beside its queue.

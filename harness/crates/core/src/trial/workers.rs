@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::arrival::Arrival;
 use super::clocks::{ConsumerClock, ShardClocks};
-use super::consumer::{self, ConsumerHandle, ConsumerResult, ConsumerSpec};
+use super::consumer::{self, ConsumerHandle, ConsumerResult, ConsumerSpec, SharedLedger};
 use super::first_receipts::FirstReceipts;
 use super::jobs::Jobs;
 use super::phase::{Halt, Orders, ReplyReceiver, all_answered};
@@ -23,7 +23,7 @@ use super::resubscribe::Resubscriber;
 use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
 use crate::event::Snapshot;
-use crate::ledger::ConsumerLedger;
+use crate::ledger::{ConsumerLedger, SeqSet};
 use crate::plan::Plan;
 use crate::profile::Consumers;
 use crate::recorder::{Progress, ReceiveRecorder, WindowClock, Windows};
@@ -99,13 +99,14 @@ impl WorkerPool {
                 let (group, index) = (number / group_size, number % group_size);
                 let (answer, answered) = oneshot::channel();
                 let sends = |producer: u16| has_dead_letters || producer % here / workload.producers == topic;
+                let ledger = ConsumerLedger::of_topic(topic, group, all_producers, keys, sends)
+                    .with_keyless(keyless)
+                    .with_name(consumer_name(trial, topic, group, index));
                 let spec = ConsumerSpec {
                     topic,
                     group,
                     index,
-                    ledger: ConsumerLedger::of_topic(topic, group, all_producers, keys, sends)
-                        .with_keyless(keyless)
-                        .with_name(consumer_name(trial, topic, group, index)),
+                    ledger: SharedLedger::new(ledger),
                     recorder: ReceiveRecorder::new(phases, Windows::new(windows.clone())),
                     route: windows.route(Route::Delivering { topic: trial.first_topic + topic, group }),
                     first_receipts: first_receipts[usize::from(group)].clone(),
@@ -197,7 +198,7 @@ impl WorkerPool {
         self.sum(|p| &p.sent.done)
     }
 
-    fn acknowledged(&self) -> u64 {
+    pub(super) fn acknowledged(&self) -> u64 {
         self.sum(|p| &p.settlement.progress.done)
     }
 
@@ -219,6 +220,22 @@ impl WorkerPool {
                 acknowledged.saturating_sub(received)
             })
             .sum()
+    }
+
+    /// Whether every group has received every acknowledged message. It compares the ledgers, so a message with an unknown
+    /// outcome cannot stand in for a missing one, as it can in [`outstanding`](Self::outstanding).
+    pub(super) fn has_received_all_acknowledged(&self) -> bool {
+        self.producers.iter().all(|producer| {
+            (0..self.groups).all(|group| {
+                let mut received = SeqSet::default();
+                for consumer in self.consumers.iter().filter(|consumer| u64::from(consumer.group) == group) {
+                    if let Some(seen) = consumer.ledger.lock().seen_of(producer.id) {
+                        received.absorb(seen);
+                    }
+                }
+                producer.settlement.records.lock().ledger.acknowledged().len_without(&received) == 0
+            })
+        })
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a latency far below 2^53 ns")]

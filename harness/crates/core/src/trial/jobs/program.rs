@@ -87,7 +87,7 @@ pub(in crate::trial) async fn run(program: &Program, jobs: &Jobs, task: Consumer
     supervisor.spec.stop.cancelled().await;
     program.end_consumer().await;
     let ConsumerSpec { ledger, recorder, .. } = supervisor.spec;
-    ConsumerResult { ledger, recorder, failed_acks: 0 }
+    ConsumerResult { ledger: ledger.take(), recorder, failed_acks: 0 }
 }
 
 impl Supervisor<'_> {
@@ -257,13 +257,13 @@ impl Supervisor<'_> {
     /// The envelope and CRC of a job of this trial.
     fn open(&self, id: &JobId) -> Result<Option<(Envelope, u32)>, String> {
         Ok(id.open(self.trial.trial_id)?.filter(|(job, _)| {
-            self.spec.ledger.expects(job) && usize::from(job.phase) < self.trial.profile.phases.len()
+            self.spec.ledger.lock().expects(job) && usize::from(job.phase) < self.trial.profile.phases.len()
         }))
     }
 
     fn start(&mut self, connection: usize, id: &JobId, crc: u32, at_us: Option<u64>) -> Result<(), String> {
         let Some((message, sent_crc)) = self.open(id)? else {
-            self.spec.ledger.stray_one();
+            self.spec.ledger.lock().stray_one();
             return Ok(());
         };
         if self.in_work.len() >= IN_WORK_MAX {
@@ -285,8 +285,8 @@ impl Supervisor<'_> {
         }
         let (work, is_altered) = (clock::nanos(work), crc != sent_crc);
         if is_altered {
-            self.spec.ledger.corrupted_one();
-            self.spec.ledger.trail.note(&message, Unusual::Altered, began, None);
+            self.spec.ledger.lock().corrupted_one();
+            self.spec.ledger.lock().trail.note(&message, Unusual::Altered, began, None);
         }
         // The drain must not take work for silence.
         self.spec.last_received.fetch_max(began + work, Relaxed);
@@ -403,11 +403,11 @@ impl Supervisor<'_> {
         let is_first = tally.end(attempt, at, at) == Ending::Done;
         if is_first {
             self.spec.recorder.receive(message.phase.into(), message.due, at);
-            self.spec.ledger.finish(message);
+            self.spec.ledger.lock().finish(message);
             self.program.history.lock().retire(message);
             Progress::add(&self.finished.done, 1);
         } else {
-            self.spec.ledger.duplicate(message);
+            self.spec.ledger.lock().duplicate(message);
         }
         is_first
     }

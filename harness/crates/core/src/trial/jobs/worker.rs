@@ -114,7 +114,7 @@ pub(in crate::trial) async fn run(
     if let Some(clock) = clock {
         clock.finish();
     }
-    Ok(ConsumerResult { ledger, recorder, failed_acks })
+    Ok(ConsumerResult { ledger: ledger.take(), recorder, failed_acks })
 }
 
 impl<'a> Workers<'a> {
@@ -243,7 +243,7 @@ impl<'a> Workers<'a> {
         };
         let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
         if is_first {
-            self.spec.ledger.check_order(&message, job.redelivered());
+            self.spec.ledger.lock().check_order(&message, job.redelivered());
             self.note_delivery(&message, job.partition(), began);
         }
         if let Some(handler) = self.jobs.handler.as_ref().filter(|_| !is_cleared) {
@@ -269,8 +269,9 @@ impl<'a> Workers<'a> {
     }
 
     /// The envelope of an intact message of this trial. The ledger counts any other.
-    fn open(&mut self, job: &dyn Job) -> Option<Envelope> {
-        let (ledger, profile) = (&mut self.spec.ledger, &self.trial.profile);
+    fn open(&self, job: &dyn Job) -> Option<Envelope> {
+        let mut ledger = self.spec.ledger.lock();
+        let profile = &self.trial.profile;
         let stamped = profile.stamp().find(job.message());
         let payload = stamped.head();
         match stamped.open(self.trial.trial_id) {
@@ -349,7 +350,7 @@ impl<'a> Workers<'a> {
         }
         let (jobs, spec) = (self.jobs, &mut self.spec);
         if matches!(ending, Ending::Duplicate | Ending::DeadLetterAgain) {
-            spec.ledger.duplicate(&message);
+            spec.ledger.lock().duplicate(&message);
         }
         let unusual = match ending {
             Ending::Done | Ending::Cleared => None,
@@ -358,7 +359,7 @@ impl<'a> Workers<'a> {
             Ending::Duplicate | Ending::DeadLetterAgain => Some(Unusual::Repeated),
         };
         if let Some(what) = unusual {
-            spec.ledger.trail.note(&message, what, now, job.position());
+            spec.ledger.lock().trail.note(&message, what, now, job.position());
         }
         self.answering.push(match ending {
             Ending::Done | Ending::Cleared => {
@@ -368,7 +369,7 @@ impl<'a> Workers<'a> {
                 } else {
                     spec.recorder.count_over_time(message.phase.into(), message.due, now);
                 }
-                spec.ledger.finish(&message);
+                spec.ledger.lock().finish(&message);
                 Progress::add(&self.finished.done, 1);
                 job.ack()
             }

@@ -1,13 +1,16 @@
 //! A queue is blamed or cleared only with evidence.
 
+use std::time::{Duration, Instant};
+
 use queuebench_model::Fate;
 use queuebench_reports::record::{Outcome, Trial};
 
-use crate::common::trial;
+use super::PROFILE;
 use crate::liar::Lie;
+use crate::trial::trial;
 
 fn hundred_messages(lie: Lie, drain_deadline: &str) -> Trial {
-    trial(lie, &crate::PROFILE.replace("20k/s", "100/s").replace("20s", drain_deadline)).0.trial
+    trial(lie, &PROFILE.replace("20k/s", "100/s").replace("20s", drain_deadline)).0.trial
 }
 
 #[track_caller]
@@ -18,7 +21,9 @@ fn assert_not_verified(trial: &Trial, not_received: u64, cause: &str) {
 
 #[test]
 fn what_the_queue_still_holds_is_not_lost() {
-    assert_not_verified(&hundred_messages(Lie::Withhold { every: 30 }, "2s"), 3, "the queue still held 3");
+    let trial = hundred_messages(Lie::Withhold { every: 30 }, "1s");
+    assert_not_verified(&trial, 3, "the queue still held 3");
+    assert_evidence(&trial, Fate::Held, &[]);
 }
 
 #[test]
@@ -40,6 +45,7 @@ fn a_server_that_is_gone_at_the_end_is_not_cleared() {
 fn a_short_drain_deadline_hides_no_loss() {
     let trial = hundred_messages(Lie::Lose { every: 30 }, "1s");
     assert_eq!((trial.delivery.lost, trial.outcome()), (3, Outcome::Broken));
+    assert_evidence(&trial, Fate::Lost, &[]);
 }
 
 #[test]
@@ -50,24 +56,54 @@ fn without_a_depth_only_the_last_message_shows_the_end() {
     assert_not_verified(&hundred_messages(Lie::LoseUncounted { every: 50 }, "6s"), 2, "does not tell");
 }
 
+/// A trial that must end before its drain deadline of a minute.
+fn without_the_deadline(lie: Lie) -> Trial {
+    let began = Instant::now();
+    let trial = hundred_messages(lie, "60s");
+    assert!(began.elapsed() < Duration::from_secs(60), "it waited for the drain_deadline");
+    trial
+}
+
 #[test]
-fn the_evidence_names_each_message_and_its_times() {
-    for (lie, deadline, fate, outcomes) in [
-        (Lie::Lose { every: 30 }, "1s", Fate::Lost, &[][..]),
-        (Lie::Withhold { every: 30 }, "1s", Fate::Held, &[]),
-        (Lie::Duplicate { every: 30 }, "20s", Fate::Repeated, &["received", "received again"]),
-    ] {
-        let evidence = hundred_messages(lie, deadline).decode().evidence.unwrap();
-        let found: Vec<_> = evidence.messages.iter().map(|it| (it.fate, it.sequence.unwrap())).collect();
-        assert_eq!(found, [29, 59, 89].map(|sequence| (fate, sequence)));
-        assert_eq!(evidence.stretches.iter().map(|it| it.count).sum::<u64>(), 3);
-        let first = &evidence.messages[0];
-        assert_eq!(first.id.as_deref(), Some("0000000000000063-0000-0000000000001d"));
-        let ([from, to], [_, acknowledged]) = (first.sent_s.unwrap(), first.acknowledged_s.unwrap());
-        assert!((0.29..3.0).contains(&to) && to - from < 0.002 && from <= acknowledged, "{first:?}");
-        assert_eq!(first.deliveries.iter().map(|it| &it.outcome).collect::<Vec<_>>(), outcomes);
-    }
+fn failed_sends_are_not_waited_for_once_every_acknowledged_message_has_arrived() {
+    let trial = without_the_deadline(Lie::FailUncounted { after: 10 });
+    assert_eq!((trial.delivery.received, trial.delivery.unknown, trial.delivery.lost), (10, 90, 0));
+}
+
+#[test]
+fn nothing_is_waited_for_if_nothing_was_acknowledged() {
+    assert_not_verified(&without_the_deadline(Lie::Unreachable), 0, "nothing was acknowledged");
+}
+
+#[test]
+fn a_message_with_an_unknown_outcome_does_not_end_the_wait_for_an_acknowledged_one() {
+    let trial = without_the_deadline(Lie::DelayBehindUnknown);
+    assert_eq!((trial.delivery.acknowledged, trial.delivery.received), (99, 100));
+}
+
+#[test]
+fn a_sound_queue_leaves_no_evidence() {
     assert_eq!(hundred_messages(Lie::Honest, "20s").decode().evidence, None);
+}
+
+#[test]
+fn the_evidence_names_a_repeated_message() {
+    let trial = hundred_messages(Lie::Duplicate { every: 30 }, "20s");
+    assert_evidence(&trial, Fate::Repeated, &["received", "received again"]);
+}
+
+/// The evidence names every thirtieth message, and its times.
+#[track_caller]
+fn assert_evidence(trial: &Trial, fate: Fate, outcomes: &[&str]) {
+    let evidence = trial.decode().evidence.unwrap();
+    let found: Vec<_> = evidence.messages.iter().map(|it| (it.fate, it.sequence.unwrap())).collect();
+    assert_eq!(found, [29, 59, 89].map(|sequence| (fate, sequence)));
+    assert_eq!(evidence.stretches.iter().map(|it| it.count).sum::<u64>(), 3);
+    let first = &evidence.messages[0];
+    assert_eq!(first.id.as_deref(), Some("0000000000000063-0000-0000000000001d"));
+    let ([from, to], [_, acknowledged]) = (first.sent_s.unwrap(), first.acknowledged_s.unwrap());
+    assert!((0.29..3.0).contains(&to) && to - from < 0.002 && from <= acknowledged, "{first:?}");
+    assert_eq!(first.deliveries.iter().map(|it| &it.outcome).collect::<Vec<_>>(), outcomes);
 }
 
 #[test]
@@ -81,7 +117,7 @@ fn every_altered_message_is_listed() {
 #[test]
 #[ignore = "needs more than ten seconds"]
 fn the_evidence_is_bounded_and_has_the_key_whichever_producer_sent_it() {
-    let profile = crate::PROFILE.replace("producers = 1", "producers = 3").replace("count = 1", "count = 4")
+    let profile = PROFILE.replace("producers = 1", "producers = 3").replace("count = 1", "count = 4")
         + "[[phase]]\nname = 'rush'\nmodel = 'closed'\nin_flight = 3\nduration = '100ms'\n";
     let (outcome, told) = trial(Lie::LoseKey("key-000002"), &profile);
     let evidence = outcome.trial.decode().evidence.unwrap();

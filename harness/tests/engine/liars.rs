@@ -1,14 +1,13 @@
 //! The harness against faulty queues: it counts every injected fault ("lie") exactly, and none for a correct queue.
 
-mod common;
 mod evidence;
-mod liar;
 
 use std::time::Duration;
 
-use common::trial;
-use liar::Lie;
 use queuebench_reports::record::{Delivery, DeliveryVerdict};
+
+use crate::liar::Lie;
+use crate::trial::{trial, trial_as};
 
 const PROFILE: &str = r#"
 name = "lies"
@@ -76,7 +75,7 @@ fn every_duplicate_is_counted() {
 #[test]
 fn a_message_that_reaches_two_consumers_counts_once_in_the_figures() {
     let profile = PROFILE.replace("consumers = 1", "consumers = 4").replace("20k/s", "2k/s");
-    let (outcome, _) = common::trial_as(Lie::DuplicateLate { every: 2 }, &profile, false);
+    let (outcome, _) = trial_as(Lie::DuplicateLate { every: 2 }, &profile, false);
     let phase = &outcome.trial.phases[0];
     assert_eq!((outcome.trial.delivery.duplicated, phase.end_to_end_us.count), (1_000, 2_000));
     assert!(phase.received_per_s < 2_001.0, "{}", phase.received_per_s);

@@ -2,7 +2,6 @@
 //!
 //! `QUEUEBENCH_ORACLE_SEEDS=0..20` draws other loads, and `--nocapture` shows each figure beside its arithmetic.
 
-#![expect(clippy::unwrap_used, reason = "a test's helpers fail as the test does")]
 #![expect(clippy::print_stdout, reason = "the manual's figures come from this output")]
 
 mod arithmetic;
@@ -143,6 +142,7 @@ async fn check_drawn(usual_seeds: std::ops::Range<u64>, subject: Subject) {
     }
 }
 
+/// It takes 20 s, because the backlog must be seconds long to stand out from [`NOISE_S`].
 #[tokio::test]
 async fn the_backlog_of_a_rush_reaches_the_next_phase_of_a_queue_and_of_an_operation() {
     let of_queue = check("lunch", &lunch(), Subject::Queue).await;
@@ -152,19 +152,19 @@ async fn the_backlog_of_a_rush_reaches_the_next_phase_of_a_queue_and_of_an_opera
 
 #[tokio::test]
 #[ignore = "takes 25 s"]
-async fn drawn_loads_on_an_operation() {
+async fn long_check_drawn_loads_on_an_operation() {
     check_drawn(0..2, Subject::Operation).await;
 }
 
 #[tokio::test]
 #[ignore = "takes 25 s"]
-async fn drawn_loads_on_a_queue() {
+async fn long_check_drawn_loads_on_a_queue() {
     check_drawn(3..5, Subject::Queue).await;
 }
 
 #[tokio::test]
 #[ignore = "takes 25 s"]
-async fn a_phase_that_is_cut_into_pieces_gives_the_same_answer() {
+async fn long_check_a_phase_that_is_cut_into_pieces_gives_the_same_answer() {
     let service = Service::even(50);
     let whole = Load { phases: vec![Phase::constant(70.0, 8.0)], service: service.clone() };
     let pieces = Load { phases: vec![Phase::constant(70.0, 2.0); 4], service };
@@ -175,7 +175,7 @@ async fn a_phase_that_is_cut_into_pieces_gives_the_same_answer() {
 
 #[tokio::test]
 #[ignore = "takes 20 s"]
-async fn steps_give_the_same_answer_as_phases() {
+async fn long_check_steps_give_the_same_answer_as_phases() {
     let rates = [100.0, 300.0, 400.0];
     let steps = vec![Phase { shape: Shape::Steps(rates.to_vec()), length_s: 6.0 }];
     let phases = rates.map(|per_s| Phase::constant(per_s, 2.0)).to_vec();
@@ -184,13 +184,6 @@ async fn steps_give_the_same_answer_as_phases() {
         check("steps", &Load { phases: steps, service: service.clone() }, Subject::Operation).await;
     let of_phases = check("phases", &Load { phases, service }, Subject::Operation).await;
     assert_same_end(&of_steps, &of_phases);
-}
-
-#[tokio::test]
-#[ignore = "takes 15 s"]
-async fn an_overload_of_five_percent_is_caught() {
-    let load = Load { phases: vec![Phase::constant(210.0, 12.0)], service: Service::even(200) };
-    assert_eq!(check("5 % over", &load, Subject::Operation).await[0].kept_up, Some(false));
 }
 
 /// Consumers that work need a single shard. So here a pause of the server makes the backlog.

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use crate::load::Load;
-use crate::service::Call;
+use super::load::Load;
+use super::service::Call;
 
 /// A subject has clearly kept up if no wait was so much longer than an earlier one.
 const LEVEL_S: f64 = 0.1;
@@ -72,7 +72,7 @@ fn kept_up(load: &Load, calls: &[Call]) -> Option<bool> {
 /// The figures that one can work out on paper.
 #[test]
 fn the_arithmetic_of_a_lunch_hour() {
-    let [morning, rush, afternoon] = figures(&crate::lunch())[..] else { panic!("three phases") };
+    let [morning, rush, afternoon] = figures(&super::lunch())[..] else { panic!("three phases") };
     assert!((morning.p95_s - 0.02).abs() < 1e-6);
     // The rush adds 200 calls a second to the backlog. Its last call waits for 600, which takes 3 s.
     assert!((rush.p95_s - 0.95 * 3.0).abs() < 0.03 && (rush.largest_backlog - 600.0).abs() < 6.0, "{rush:?}");

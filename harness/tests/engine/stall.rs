@@ -1,19 +1,14 @@
-//! A subject that stalls: the percentiles must match the calculated ones. This is a separate test binary,
-//! because other load on the same cores would be measured too.
+//! A subject that stalls: the percentiles must match the calculated ones.
 
-#[path = "../liars/common.rs"]
-mod common;
-#[path = "../liars/liar.rs"]
-#[expect(dead_code, reason = "this test injects only one kind of fault")]
-mod liar;
 mod search;
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use common::trial;
-use liar::Lie;
 use queuebench_reports::record::LoadVerdict;
+
+use crate::liar::Lie;
+use crate::trial::trial;
 
 const PROFILE: &str = r#"
 name = "stall"

@@ -12,7 +12,7 @@ use queuebench_system::message::Message;
 use queuebench_system::queue::{
     AckError, Assignment, ClientErrors, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome,
     Position, Promise, PublishError, Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError,
-    SubscribeOptions, Subscriber, Token,
+    SubscribeOptions, Subscriber, Token, UnknownReason,
 };
 use tokio::sync::Mutex;
 
@@ -57,6 +57,13 @@ pub(crate) enum Lie {
     Withhold { every: u64 },
     /// Acknowledges and drops, and has no count of its depth.
     LoseUncounted { every: u64 },
+    /// Has no count of its depth. It answers `after` messages, and the outcome of all later ones is unknown.
+    FailUncounted { after: u64 },
+    /// Has no count of its depth. It delivers the first message although its outcome is unknown, and the second only after
+    /// the consumers have been idle for seconds.
+    DelayBehindUnknown,
+    /// Neither a message nor a query of its depth gets an answer.
+    Unreachable,
     /// Its client skips every message with an error.
     Undecodable,
     /// Delivers `after` messages, and then refuses everything.
@@ -99,6 +106,7 @@ pub(crate) struct LiarPublisher {
     /// Accepted and not yet answered.
     open: Arc<AtomicU64>,
     answers: Option<std::sync::mpsc::Sender<Token>>,
+    completions: Arc<dyn Completions>,
 }
 
 impl Queue for Liar {
@@ -127,7 +135,7 @@ impl Queue for Liar {
             _ => None,
         };
         Ok(LiarPublisher {
-            inner: self.inner.publisher(completions).await?,
+            inner: self.inner.publisher(Arc::clone(&completions)).await?,
             lie: self.lie,
             told: Arc::clone(&self.told),
             seen: Arc::default(),
@@ -135,6 +143,7 @@ impl Queue for Liar {
             held: Arc::default(),
             open,
             answers,
+            completions,
         })
     }
 
@@ -149,8 +158,12 @@ impl Queue for Liar {
     async fn depth(&self) -> Result<Depth, QueueError> {
         match self.lie {
             Lie::Withhold { .. } => Ok(Depth { ready: Some(0), unacknowledged: Some(self.told()) }),
-            Lie::LoseUncounted { .. } => Ok(Depth::default()),
-            Lie::Die { .. } => Err(QueueError::Failed { backend: "liar", reason: "gone".to_owned() }),
+            Lie::LoseUncounted { .. } | Lie::FailUncounted { .. } | Lie::DelayBehindUnknown => {
+                Ok(Depth::default())
+            }
+            Lie::Die { .. } | Lie::Unreachable => {
+                Err(QueueError::Failed { backend: "liar", reason: "gone".to_owned() })
+            }
             _ => self.inner.depth().await,
         }
     }
@@ -227,6 +240,11 @@ impl LiarPublisher {
         });
     }
 
+    fn leave_unknown(&self, token: Token) -> Submitted {
+        self.completions.complete(token, Outcome::Unknown(UnknownReason::Disconnected));
+        Submitted::Pending
+    }
+
     /// Counts a message, and returns whether the fault hits it.
     fn lies(&self, every: u64) -> bool {
         let lies = self.seen.fetch_add(1, Ordering::SeqCst) % every == every - 1;
@@ -248,6 +266,18 @@ impl Publisher for LiarPublisher {
             Lie::Die { after } if self.seen.fetch_add(1, Ordering::SeqCst) >= after => {
                 return Err(PublishError::Full);
             }
+            Lie::FailUncounted { after } if self.seen.fetch_add(1, Ordering::SeqCst) >= after => {
+                return Ok(self.leave_unknown(token));
+            }
+            Lie::Unreachable => return Ok(self.leave_unknown(token)),
+            Lie::DelayBehindUnknown => match self.seen.fetch_add(1, Ordering::SeqCst) {
+                0 => {
+                    self.forward(message).await?;
+                    return Ok(self.leave_unknown(token));
+                }
+                1 => self.forward_after(Duration::from_secs(4), message),
+                _ => self.forward(message).await?,
+            },
             Lie::Duplicate { every } if self.lies(every) => {
                 self.forward(message.clone()).await?;
                 self.forward(message).await?;

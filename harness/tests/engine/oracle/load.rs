@@ -6,7 +6,7 @@ use std::path::Path;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
-use crate::service::Service;
+use super::service::Service;
 
 /// The due times come from adding up the rate in steps of this length.
 const STEP_S: f64 = 1e-5;
