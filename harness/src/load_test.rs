@@ -20,7 +20,7 @@ use crate::run::experiment::options::parse_trials;
 use crate::run::experiment::servers::data_dir_of_environment;
 use crate::run::experiment::{Kind, Request};
 use crate::subject::Backend;
-use crate::subject::custom::CustomBackend;
+use crate::subject::custom::{CustomBackend, Scope};
 use crate::units::Span;
 
 mod bench;
@@ -31,12 +31,14 @@ mod own_subjects;
 mod report;
 mod runner;
 mod subject_report;
+mod turn;
 
 pub(crate) use bench::run as run_benches;
 pub use broker::{Broker, BrokerBuilder};
 pub use error::{Error, ErrorKind};
 pub use report::Report;
 pub use subject_report::{PhaseReport, SubjectReport};
+use turn::Turn;
 
 /// Well below the 30 s after which most brokers give an unacknowledged job to another worker.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -63,6 +65,7 @@ pub struct LoadTest {
     stores: Vec<(String, Arc<dyn AnyStore>)>,
     /// By their name, in the order of the calls.
     faults: Vec<(String, FaultFunction)>,
+    turn: Turn,
 }
 
 /// Writes a method's value into a request, or says what is wrong with the value.
@@ -87,6 +90,7 @@ impl LoadTest {
             operations: Vec::new(),
             stores: Vec::new(),
             faults: Vec::new(),
+            turn: Turn::Alone,
         }
     }
 
@@ -421,10 +425,20 @@ impl LoadTest {
         self
     }
 
+    /// Lets this test run at the same time as the others that call this. Use it where a test judges only counts, such as
+    /// lost or repeated messages.
+    ///
+    /// Its latencies and rates then depend on those other tests. Its report says so, and is refused as a baseline. A test
+    /// without this call still runs alone. Two [clients](Self::with) of different types with one name take turns too.
+    pub fn side_by_side(mut self) -> Self {
+        self.turn = Turn::SideBySide;
+        self
+    }
+
     /// Starts the servers, runs the load, stops the servers and writes the report.
     ///
-    /// Load tests take turns, so this first waits for any other that has the same `target` folder. Dropping the future
-    /// ends the run, and blocks until its servers have stopped.
+    /// It checks the values first. Then it waits for any other load test that has the same `target` folder, unless both run
+    /// [side by side](Self::side_by_side). Dropping the future ends the run, and blocks until its servers have stopped.
     ///
     /// # Errors
     /// When a value is wrong, a backend cannot start, or the report cannot be written. A test that ran and failed is no
@@ -465,6 +479,15 @@ impl LoadTest {
         let plain = |c: char| if c.is_alphanumeric() || c == '_' { c } else { '-' };
         let name: String = self.name.chars().take(50).map(plain).collect();
         if name.is_empty() { "load-test".to_owned() } else { name }
+    }
+
+    /// Makes its own clients backends of this thread, until the scope is dropped.
+    fn add_clients(&self) -> Result<Scope, Error> {
+        let scope = Scope::begin();
+        for client in &self.clients {
+            client.register().map_err(|reason| Error::of_method("with", &reason))?;
+        }
+        Ok(scope)
     }
 
     /// Fills a request with the calls. Its runs go below `root`.

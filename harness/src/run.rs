@@ -91,18 +91,25 @@ pub async fn run(mut spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow
     Box::pin(run_on(experiment, None, ui, stop)).await
 }
 
+/// Refuses a program that the user has not allowed, and a server that this build lacks.
+pub(crate) fn refuse_what_cannot_start(resolved: &Resolved) -> anyhow::Result<()> {
+    if !resolved.options.allow_programs {
+        programs::refuse(&resolved.experiment)?;
+    }
+    crate::own_servers::require(resolved.experiment.spec.subjects.iter().map(|subject| subject.backend))?;
+    Ok(())
+}
+
 /// Runs a command, on this machine or on those that it names. `None` if it was stopped before it had a folder.
 pub(crate) async fn run_resolved(
-    Resolved { experiment, placement, options }: Resolved,
+    resolved: Resolved,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<RunReport>> {
-    if !options.allow_programs {
-        programs::refuse(&experiment)?;
-    }
+    refuse_what_cannot_start(&resolved)?;
+    let Resolved { experiment, placement, options } = resolved;
     programs::of_servers(&experiment).iter().for_each(|line| ui.say(line));
     let RunSpec { subjects, profile, .. } = &experiment.spec;
-    crate::own_servers::require(subjects.iter().map(|subject| subject.backend))?;
     let mut of_environment = given_servers(&options, subjects);
     of_environment.retain(|(server, _)| options.place.servers.iter().all(|(named, _)| named != server));
     // The last point of a sweep usually has its heaviest load.

@@ -11,7 +11,7 @@ use queuebench_reports::record::Run;
 use queuebench_reports::sweep::{Axis, POINTS_FOLDER};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use super::runner::{self, Registered, target_folder};
+use super::runner::{self, target_folder};
 use super::{Error, LoadTest, Report, caller};
 use crate::cli::{BenchFlags, print};
 use crate::program;
@@ -106,7 +106,7 @@ async fn measure(test: LoadTest, caller: &Handle) -> Result<Report> {
 
 impl Load {
     fn select(test: LoadTest, flags: &BenchFlags) -> Result<Self> {
-        let _clients = test.clients.iter().copied().map(Registered::new).collect::<Result<Vec<_>>>()?;
+        let _clients = test.add_clients()?;
         let mut request = test.request(&target_folder())?;
         // These need the handler, which only the run gives to the request. They change no subject.
         caller(&mut request).max_attempts = None;

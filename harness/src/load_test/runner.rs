@@ -1,6 +1,5 @@
 //! Runs a load test in the caller's process: on threads of its own, and in turn with other load tests.
 
-use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -14,15 +13,12 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use super::turn::{self, Turn};
 use super::{Error, ErrorKind, LoadTest, Report, clock, own_subjects};
-use crate::program;
 use crate::run::experiment::{Isolation, Remarks, Resolved, Usage};
-use crate::run::run_resolved;
-use crate::subject::custom::CustomBackend;
 use crate::ui::{Ui, say};
+use crate::{program, run};
 
-/// How often a load test that waits for its turn asks again.
-const TURN_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the end of a run waits for a handler that blocks its thread.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(1);
 
@@ -77,8 +73,7 @@ fn run_blocking(
     stop: &CancellationToken,
 ) -> anyhow::Result<Report> {
     let root = target_folder().join("queuebench");
-    let _turn = wait_for_turn(&root, stop).with_context(|| format!("cannot use {}", root.display()))?;
-    let _clients = test.clients.iter().copied().map(Registered::new).collect::<Result<Vec<_>, _>>()?;
+    let clients = test.add_clients()?;
     let mut request = test.request(&root)?;
     ensure!(
         test.handler.is_some() || !test.allows_dead_letters,
@@ -116,11 +111,19 @@ fn run_blocking(
         clock::refuse(latency_condition.as_deref())?;
         resolved.experiment.notes.push(clock::note());
     }
+    if test.turn == Turn::SideBySide {
+        resolved.experiment.notes.push(turn::side_by_side_note());
+    }
     let required = resolved.experiment.spec.require.clone();
+    run::refuse_what_cannot_start(&resolved)?;
+    let out = &resolved.experiment.spec.out;
+    std::fs::create_dir_all(out).with_context(|| format!("cannot make {}", out.display()))?;
 
+    // Every value has been checked, so no wrong one waits for another test.
+    let _turn = test.turn.wait(&root, &clients, stop)?;
     // The test harness captures lines, but it would not capture progress bars.
     let ui = if program::is_host() { Ui::detect() } else { Ui::plain() };
-    let report = program::runtime()?.block_on(Box::pin(run_resolved(resolved, &ui, stop)))?;
+    let report = program::runtime()?.block_on(Box::pin(run::run_resolved(resolved, &ui, stop)))?;
     let report = report.context("the load test was dropped")?;
     let missing =
         report.run.skipped.iter().filter(|it| required.contains(&it.subject) || report.missing.contains(it));
@@ -222,38 +225,6 @@ pub(super) fn target_folder() -> PathBuf {
         |folder: &&Path| ["CACHEDIR.TAG", ".rustc_info.json"].iter().any(|it| folder.join(it).exists());
     let named = || PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
     program.ancestors().find(is_target).map_or_else(named, Path::to_owned)
-}
-
-/// Two loads at once would measure each other. The lock is a file, since nextest gives each test its own process.
-fn wait_for_turn(root: &Path, stop: &CancellationToken) -> anyhow::Result<File> {
-    fs::create_dir_all(root)?;
-    let (file, mut has_said) = (File::create(root.join(".turn"))?, false);
-    while !stop.is_cancelled() {
-        match file.try_lock() {
-            Ok(()) => return Ok(file),
-            Err(TryLockError::WouldBlock) => std::thread::sleep(TURN_INTERVAL),
-            Err(TryLockError::Error(error)) => return Err(error.into()),
-        }
-        if !std::mem::replace(&mut has_said, true) {
-            say("waiting for another load test to end");
-        }
-    }
-    bail!("the load test was dropped")
-}
-
-/// A test's own client, which is a backend until this is dropped.
-pub(super) struct Registered(CustomBackend);
-
-impl Registered {
-    pub(super) fn new(client: CustomBackend) -> anyhow::Result<Self> {
-        client.register().map(|()| Self(client)).map_err(|reason| Error::of_method("with", &reason).into())
-    }
-}
-
-impl Drop for Registered {
-    fn drop(&mut self) {
-        self.0.unregister();
-    }
 }
 
 /// A runtime whose end does not wait for a thread that a handler blocks.

@@ -13,7 +13,7 @@ use queuebench_reports::folder::RunFolder;
 use queuebench_reports::record::Provisioner;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::{PAYLOAD, short};
+use super::{PAYLOAD, beside, short};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Bug {
@@ -148,7 +148,7 @@ impl Driver for Channel {
     }
 }
 
-fn over_channel(test: LoadTest) -> LoadTest {
+pub(super) fn over_channel(test: LoadTest) -> LoadTest {
     test.with::<Driven<Channel>>().backends(["channel"])
 }
 
@@ -160,7 +160,7 @@ async fn check(function: &'static str, bug: Bug, wanted: Option<&str>) {
     let test = match function {
         "handler" => test.handler(|_| strike(bug_in("handler"))),
         "messages" => test.messages(|_| format!("{:?}", bug_in("messages"))),
-        "operation" => LoadTest::new("broken")
+        "operation" => beside("broken")
             .profile(folder.path().join("short.toml"))
             .operation("mine", |_| strike(bug_in("operation"))),
         _ => over_channel(test),
@@ -178,7 +178,15 @@ async fn check(function: &'static str, bug: Bug, wanted: Option<&str>) {
     );
 }
 
+/// Its three dozen loads share the statics, so they run one after the other. As several tests, they would keep every thread of
+/// the test harness waiting.
 #[tokio::test]
+async fn each_bug_in_each_function_has_its_outcome() {
+    a_panic_fails_the_test_and_names_the_function().await;
+    a_function_that_stays_broken_fails_the_test().await;
+    one_error_is_allowed_only_where_a_queue_recovers_from_it().await;
+}
+
 async fn a_panic_fails_the_test_and_names_the_function() {
     for method in ["fresh", "open", "promise", "producer", "consumer", "send", "receive", "ack", "remove"] {
         check(method, Bug::Panics, Some(&format!("`Driver::{method}` panicked: a planted bug"))).await;
@@ -188,7 +196,6 @@ async fn a_panic_fails_the_test_and_names_the_function() {
     check("operation", Bug::Panics, Some("the operation `mine` panicked in call 10")).await;
 }
 
-#[tokio::test]
 async fn a_function_that_stays_broken_fails_the_test() {
     for function in ["open", "producer", "consumer", "send", "receive", "ack", "handler", "operation"] {
         check(function, Bug::Fails, Some("a planted bug")).await;
@@ -200,7 +207,6 @@ async fn a_function_that_stays_broken_fails_the_test() {
         .await;
 }
 
-#[tokio::test]
 async fn one_error_is_allowed_only_where_a_queue_recovers_from_it() {
     for function in ["send", "receive", "ack", "handler"] {
         check(function, Bug::FailsOnce, None).await;
@@ -229,7 +235,7 @@ async fn long_check_a_function_that_blocks_its_thread_fails_the_test() {
 async fn a_warm_up_phase_does_not_stand_in_for_the_measured_load() {
     let _turn = TURN.lock().await;
     plant("send", Bug::Fails);
-    let test = over_channel(LoadTest::new("broken")).rate("10/s").duration("500ms").trials(1);
+    let test = over_channel(beside("broken")).rate("10/s").duration("500ms").trials(1);
     let report = test.run().await.unwrap();
     assert!(!report.passed() && report.subjects()[0].p95.is_none(), "{report}");
 }

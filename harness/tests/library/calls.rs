@@ -6,7 +6,7 @@ use std::time::Duration;
 use queuebench::{ErrorKind, Job, LoadTest};
 use queuebench_reports::folder::RunFolder;
 
-use super::{PAYLOAD, short};
+use super::{PAYLOAD, beside, short};
 
 #[tokio::test]
 async fn a_later_call_overrides_an_earlier_one() {
@@ -64,7 +64,7 @@ async fn a_handler_on_a_paused_clock_meets_no_condition_on_latency() {
         tokio::time::sleep(Duration::from_millis(80)).await;
         Ok::<_, String>(())
     };
-    let other = || LoadTest::new("paused").backends(["memory"]).profile(folder.path().join("short.toml"));
+    let other = || beside("paused").backends(["memory"]).profile(folder.path().join("short.toml"));
     for test in [other().slo("p50 < 30ms"), other().gate("*.*.end_to_end_p50_us < 30ms")] {
         let error = test.handler(sleep).run().await.unwrap_err();
         assert!(error.to_string().contains("paused clock"), "{error}");
@@ -78,10 +78,19 @@ async fn a_handler_on_a_paused_clock_meets_no_condition_on_latency() {
 async fn an_undecided_gate_is_printed_past_the_capture() {
     const INNER: &str = "IS_THE_CAPTURED_TEST";
     if std::env::var_os(INNER).is_some() {
-        let (test, folder) = short("undecided", PAYLOAD);
-        let baseline = test.run().await.unwrap();
-        let test = LoadTest::new("undecided").backends(["memory"]).profile(folder.path().join("short.toml"));
-        let test = test.baseline(baseline.folder()).gate("*.*.end_to_end_p50_us <= 1.1x baseline");
+        // With one trial on each side, a ratio from about 0.3 to 4 decides nothing. Each call takes a second, so a busy
+        // machine cannot move the ratio that far.
+        let (_, folder) = short("undecided", PAYLOAD);
+        let call = async |_| {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            Ok::<_, String>(())
+        };
+        let test = || beside("undecided").profile(folder.path().join("short.toml")).operation("mine", call);
+        let baseline = test().run().await.unwrap();
+        let test = test()
+            .baseline(baseline.folder())
+            .flags(["--any-baseline"])
+            .gate("*.*.response_p50_us <= 1.1x baseline");
         return test.run().await.unwrap().assert_passed();
     }
     let mut command = Command::new(std::env::current_exe().unwrap());

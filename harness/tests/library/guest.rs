@@ -1,7 +1,5 @@
 //! A load test leaves the caller's process as it found it.
 
-use std::sync::Mutex;
-
 use procfs::process::{Process, all_processes};
 use rustix::process::Signal;
 use tokio_util::sync::CancellationToken;
@@ -29,17 +27,4 @@ async fn a_dropped_future_leaves_no_server_and_no_signal_handler() {
         assert_eq!(own.status().unwrap().sigcgt & 1 << (signal.as_raw() - 1), 0, "{signal:?}");
     }
     assert!(!tracing::dispatcher::has_been_set());
-}
-
-#[tokio::test]
-async fn two_tests_take_turns() {
-    static JOBS: Mutex<Vec<&str>> = Mutex::new(Vec::new());
-    let run = async |name: &'static str| {
-        let (test, _folder) = short(name, PAYLOAD);
-        let note =
-            move |_| async move { JOBS.lock().map(|mut jobs| jobs.push(name)).map_err(|_| "poisoned") };
-        test.handler(note).run().await.unwrap().assert_passed();
-    };
-    tokio::join!(run("one"), run("other"));
-    assert_eq!(Vec::from_iter(JOBS.lock().unwrap().chunk_by(|a, b| a == b).map(<[_]>::len)), [50, 50]);
 }

@@ -8,6 +8,8 @@ use queuebench::{LoadTest, Report};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::beside;
+
 fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
@@ -58,7 +60,7 @@ async fn a_call_that_times_out_counts_in_the_latency_and_once_among_the_errors()
         sleep(ms(if number % 25 == 0 { 60_000 } else { 1 })).await;
         Ok::<_, String>(())
     };
-    let test = LoadTest::new("hangs").operation("service", hangs).trials(1);
+    let test = beside("hangs").operation("service", hangs).trials(1);
     let test = test.handler_timeout(ms(1_500)).rate("100/s").duration("1s");
     let test = test.gate("*.steady.error_share == 4%").gate("*.steady.response_max_us >= 1.5s");
     test.run().await.unwrap().assert_passed();

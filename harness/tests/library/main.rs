@@ -24,6 +24,7 @@ mod own_client;
 mod own_fault;
 mod stamp;
 mod store;
+mod turns;
 
 /// 50 messages.
 const LOAD: &str = "name = 'short'\ntrials = 1\n\
@@ -33,12 +34,17 @@ const PAYLOAD: &str = "workload.payload = '128B'\n";
 /// A broker does not wait for load tests, so it would confuse the test that looks for the one Redis of this process.
 static ONLY_REDIS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
+/// A test that judges no speed.
+fn beside(name: &str) -> LoadTest {
+    LoadTest::new(name).side_by_side()
+}
+
 /// A test of `memory` with [`LOAD`] and further `keys`, and the folder of its profile.
 fn short(name: &str, keys: &str) -> (LoadTest, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("short.toml");
     std::fs::write(&path, [LOAD, keys].concat()).unwrap();
-    (LoadTest::new(name).backends(["memory"]).profile(path).flags(["--via", "native"]), folder)
+    (beside(name).backends(["memory"]).profile(path).flags(["--via", "native"]), folder)
 }
 
 #[tokio::test]
@@ -67,7 +73,7 @@ async fn a_report_has_typed_figures_and_serves_as_a_baseline() {
 
     let (test, _folder) = short("figures", PAYLOAD);
     let gate = "memory.steady.throughput_per_s > 100x baseline";
-    let report = test.baseline(report.folder()).gate(gate).run().await.unwrap();
+    let report = test.baseline(report.folder()).flags(["--any-baseline"]).gate(gate).run().await.unwrap();
     let panic = std::panic::catch_unwind(|| report.assert_passed()).unwrap_err();
     let message = panic.downcast_ref::<String>().unwrap();
     assert!(

@@ -10,12 +10,12 @@ use queuebench_reports::record::LoadVerdict;
 use tempfile::TempDir;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{PAYLOAD, short};
+use super::{PAYLOAD, beside, short};
 
 /// 50 calls in each trial.
 fn calls(name: &str) -> (LoadTest, TempDir) {
     let (_, folder) = short(name, PAYLOAD);
-    (LoadTest::new(name).profile(folder.path().join("short.toml")), folder)
+    (beside(name).profile(folder.path().join("short.toml")), folder)
 }
 
 async fn succeeds(_: u64) -> Result<(), String> {
@@ -83,7 +83,7 @@ async fn a_limit_on_errors_holds_for_the_warm_up_and_for_the_worst_trial() {
     // Calls 0 to 19 warm up, and the next 10 are measured.
     let test = |failing: std::ops::Range<u64>| {
         let fails = move |number| ready(if failing.contains(&number) { Err("busy") } else { Ok(()) });
-        LoadTest::new("limits").operation("mine", fails).rate("20/s").duration("500ms").trials(1)
+        beside("limits").operation("mine", fails).rate("20/s").duration("500ms").trials(1)
     };
     for (test, passes) in [
         (test(0..3).gate("*.*.errors == 0"), false),
@@ -117,7 +117,8 @@ async fn a_call_that_blocks_delays_the_later_ones_and_is_not_blamed_on_the_harne
         std::thread::sleep(Duration::from_millis(if number == 10 { 200 } else { 0 }));
         Ok::<_, String>(())
     };
-    let (test, _folder) = calls("stall");
+    let (_, folder) = calls("stall");
+    let test = LoadTest::new("stall").profile(folder.path().join("short.toml"));
     let report = test.operation("mine", stalls).run().await.unwrap();
     assert!(report.subjects()[0].p95 >= Some(Duration::from_millis(150)), "{report}");
     let run = RunFolder::open(report.folder()).unwrap().record().unwrap();
@@ -155,16 +156,18 @@ async fn objectives_searches_and_baselines_apply() {
     baseline.assert_passed();
     assert_eq!(baseline.subjects()[0].meets_objective, Some(true));
 
-    let test = || LoadTest::new("objective").profile(folder.path().join("short.toml"));
+    let test = || beside("objective").profile(folder.path().join("short.toml"));
     let slow = async |_| {
         tokio::time::sleep(Duration::from_millis(500)).await;
         Ok::<_, String>(())
     };
-    let slower = test().operation("mine", slow).baseline(baseline.folder());
+    let slower = test().operation("mine", slow).baseline(baseline.folder()).flags(["--any-baseline"]);
     let report = slower.gate("*.*.response_p50_us <= 1.1x baseline").run().await.unwrap();
     assert!(!report.passed(), "{report}");
 
     let search = test().operation("mine", succeeds).capacity("100/s", "200/s").duration("200ms");
+    // Without a limit, the search would go on halving its rate.
+    let search = search.flags(["--limit", "1s"]);
     let report = search.slo("p50 < 1ns").run().await.unwrap();
     assert!(!report.passed() && report.subjects()[0].acknowledged > 0, "{report}");
 }

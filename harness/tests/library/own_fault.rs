@@ -7,7 +7,7 @@ use std::time::Duration;
 use queuebench::{ErrorKind, LoadTest};
 use queuebench_reports::folder::RunFolder;
 
-use super::{PAYLOAD, short};
+use super::{PAYLOAD, beside, short};
 
 async fn returns() -> Result<(), String> {
     Ok(())
@@ -28,7 +28,7 @@ async fn it_comes_in_every_trial_after_the_warm_up_and_lasts_until_it_returns() 
         }
     };
     // A trial has 100 calls to warm up, and 150 that are measured.
-    let test = LoadTest::new("own-fault").operation("mine", count).rate("100/s").duration("1500ms").trials(2);
+    let test = beside("own-fault").operation("mine", count).rate("100/s").duration("1500ms").trials(2);
     let report = test.fault_with("power-cut", "300ms", fault).run().await.unwrap();
     report.assert_passed();
     let calls_before = calls_before.lock().unwrap().clone();
@@ -48,7 +48,7 @@ async fn a_queue_gets_it_too_and_the_runs_profile_stays_usable() {
     report.assert_passed();
     let text = report.to_string();
     assert!(text.contains("memory: drop the cache") && text.contains("memory: drop the index"), "{text}");
-    let again = LoadTest::new("own-fault-queue").profile(report.folder().join("profile.toml"));
+    let again = beside("own-fault-queue").profile(report.folder().join("profile.toml"));
     again.duration("200ms").run().await.unwrap().assert_passed();
 }
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 use queuebench::consistency::{self, Verdict, history};
 use queuebench::{ErrorKind, LoadTest, Report, Store, StoreError};
 
+use super::beside;
+
 /// The first three strike once in a trial, at the third write of one key.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum Bug {
@@ -131,7 +133,7 @@ impl Store for Plain {
 
 /// The default load with 450 operations in a trial.
 fn load(name: &str) -> LoadTest {
-    LoadTest::new(name).rate("300/s").duration("500ms").trials(1)
+    beside(name).rate("300/s").duration("500ms").trials(1)
 }
 
 /// 200 compare-and-swaps.
@@ -284,18 +286,18 @@ async fn a_damaged_value_and_writes_that_end_with_the_warm_up_do_not_pass() {
 
 #[tokio::test]
 async fn a_swap_that_never_compares_is_caught_although_no_two_overlap() {
-    let test = LoadTest::new("blind").rate("10/s").duration("500ms").trials(1).sweep("operation=cas");
+    let test = beside("blind").rate("10/s").duration("500ms").trials(1).sweep("operation=cas");
     let report = test.store("mine", Memory::with(Bug::SwapIgnoresValue)).run().await.unwrap();
     assert!(!report.passed(), "{report}");
 }
 
 #[tokio::test]
 async fn compare_and_swap_is_checked_where_a_store_has_it() {
-    swap(LoadTest::new("swaps").store("mine", Memory::default())).await.assert_passed();
-    let report = swap(LoadTest::new("swaps").store("mine", Memory::with(Bug::SwapIgnoresValue))).await;
+    swap(beside("swaps").store("mine", Memory::default())).await.assert_passed();
+    let report = swap(beside("swaps").store("mine", Memory::with(Bug::SwapIgnoresValue))).await;
     assert!(!report.passed() && report.to_string().contains("mine"), "{report}");
     assert!(std::fs::read_to_string(report.page()).unwrap().contains("swap from A"), "{report}");
-    let report = swap(LoadTest::new("swaps").store("mine", Plain(Memory::default()))).await;
+    let report = swap(beside("swaps").store("mine", Plain(Memory::default()))).await;
     assert!(!report.passed() && report.to_string().contains("has no `compare_and_swap`"), "{report}");
 }
 

@@ -189,7 +189,10 @@ impl<'r> Question<'r> {
         let is_metered = run.subjects.iter().any(Subject::is_metered);
         let advice = match warning.code? {
             // These texts end with their own advice.
-            WarningCode::DataInMemory | WarningCode::TooFewCores | WarningCode::UnoptimisedBuild => "",
+            WarningCode::DataInMemory
+            | WarningCode::SideBySide
+            | WarningCode::TooFewCores
+            | WarningCode::UnoptimisedBuild => "",
             WarningCode::NotWarm if self.gains_when_warm(subject?) => "",
             WarningCode::GeneratorLimited
                 if self.phases().any(|it| is_about(it) && self.is_held_back(subject, it)) =>

@@ -367,7 +367,8 @@ pub(crate) fn write_whole(target: &Path, content: &[u8]) -> Result<(), FolderErr
 
 /// Replaces `latest` with one rename, so it always points at a complete folder.
 fn point_latest(root: &Path, id: &str) -> Result<(), FolderError> {
-    let temporary = root.join(format!(".latest.{}.tmp", std::process::id()));
+    // Two runs of one process may end at once.
+    let temporary = root.join(format!(".latest.{id}.tmp"));
     let _ = fs::remove_file(&temporary);
     std::os::unix::fs::symlink(id, &temporary).map_err(io_error("cannot link", &temporary))?;
     let latest = root.join("latest");

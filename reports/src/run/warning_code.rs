@@ -161,6 +161,8 @@ warning_codes! {
     ShortCalibration: "short-calibration", "Short calibration";
     /// The load paused for over a second between two phases, so the later phase inherited less backlog, or none.
     LoadWaited: "load-waited", "The load waited";
+    /// Your test ran side by side with other load tests, so its latencies and rates depend on them.
+    SideBySide: "side-by-side", "Side by side";
 }
 
 impl WarningCode {

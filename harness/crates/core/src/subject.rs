@@ -34,6 +34,7 @@ pub mod program {
 
 #[doc(hidden)]
 pub mod custom {
+    pub use crate::added_backends::Scope;
     pub use crate::description::custom::all;
     pub use crate::queue_trial::CustomBackend;
 }

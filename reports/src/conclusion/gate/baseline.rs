@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::Operator;
 use crate::{
     record::{self, AgainstBaseline, Environment},
-    run::{Run, durability},
+    run::{Run, WarningCode, durability},
     text::plural,
 };
 
@@ -92,6 +92,9 @@ pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
             baseline.profile.name,
             run.profile.name
         ));
+    }
+    if baseline.warnings.iter().any(|warning| warning.is(WarningCode::SideBySide)) {
+        found.push("it ran side by side with other load tests, which may have slowed it".to_owned());
     }
     let (here, there) = (&run.environment, &baseline.environment);
     let machine = |environment: &Environment| {

@@ -1,5 +1,7 @@
 //! What the run knows of a backend that a user's program adds through `Harness::with` or `LoadTest::with`.
 
+use std::any::TypeId;
+
 use queuebench_queue::client::{Client, QueueSpec};
 use queuebench_queue::{Abilities, Options, fields};
 use queuebench_testcontainers::Server;
@@ -15,6 +17,7 @@ use crate::added_backends;
 pub struct Custom {
     pub name: &'static str,
     pub knows_ids: bool,
+    pub(crate) client: TypeId,
     pub(super) server: Option<&'static str>,
     pub(super) is_in_process: bool,
     pub(super) configure: fn(Source<'_>, &QueueSpec<'_>) -> Result<Value, SettingsError>,
@@ -28,6 +31,7 @@ impl Custom {
         Self {
             name: C::NAME,
             knows_ids: C::KNOWS_IDS,
+            client: TypeId::of::<C>(),
             server: C::SERVER,
             is_in_process: C::IN_PROCESS,
             configure: |source, spec| {
@@ -59,7 +63,7 @@ impl Custom {
         if self.is_in_process && self.server.is_some() {
             return Err(format!("{} has both `IN_PROCESS` and a `SERVER`; want one of them", self.name));
         }
-        added_backends::add(self.name, self);
+        added_backends::add(self.name, self.client, self);
         Ok(())
     }
 }

@@ -29,13 +29,8 @@ impl CustomBackend {
     /// Adds the backend to the list. Fails if its name is taken or its server is unknown.
     pub fn register(self) -> Result<(), String> {
         self.description.register()?;
-        added_backends::add(self.description.name, self);
+        added_backends::add(self.description.name, self.description.client, self);
         Ok(())
-    }
-
-    /// Takes it off the list again.
-    pub fn unregister(self) {
-        added_backends::remove(self.description.name);
     }
 
     pub(super) fn find(name: &str) -> Option<Self> {
