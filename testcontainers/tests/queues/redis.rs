@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use queuebench_queue::message::Message;
 use queuebench_queue::redis::Redis;
-use queuebench_queue::{Delivery, Durability, Outcome, Producer, Queue, QueueError, Subscriber};
+use queuebench_queue::{
+    Delivery, Durability, Outcome, Producer, Queue, QueueError, RejectReason, Subscriber,
+};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
@@ -35,6 +37,17 @@ async fn command(address: &str, line: &str) -> String {
     let mut reply = String::new();
     stream.read_line(&mut reply).await.unwrap();
     reply
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
+async fn a_server_at_its_memory_limit_rejects_the_message() {
+    let server = server("redis", Durability::ProcessCrash).await;
+    let queue = open::<Redis>(server.address(), &json!({})).await.unwrap();
+    let producer = Producer::open(&queue, 1).await.unwrap();
+    assert_eq!(command(server.address(), "CONFIG SET maxmemory 1").await, "+OK\r\n");
+    let outcome = producer.publish(Message::new("x")).await.unwrap().await;
+    assert_eq!(outcome, Outcome::Rejected(RejectReason::Full));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

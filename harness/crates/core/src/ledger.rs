@@ -327,6 +327,11 @@ mod tests {
     }
 
     #[test]
+    fn a_message_without_an_answer_does_not_stand_in_for_a_lost_one() {
+        assert_eq!(ledger(&[0, 1], &[&[0, 2]]).judge(PROMISE, 1).lost, 1);
+    }
+
+    #[test]
     fn a_message_without_an_answer_is_not_lost() {
         let delivery = ledger(&[0], &[&[0]]).judge(PROMISE, 1);
         assert_eq!((delivery.attempted, delivery.acknowledged, delivery.lost), (10, 1, 0));

@@ -216,3 +216,26 @@ impl ReadRounds {
         serde_json::from_slice(&answer).map_err(|error| ReadError::NoLeader(error.to_string()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A barrier whose read index is 5, on a node that has applied the entries before `next`.
+    async fn barrier_with_applied(next: u64) -> Result<(), ReadError> {
+        let (waiting, mut queued) = mpsc::channel(1);
+        let (_machine, applied) = watch::channel(next);
+        let reads = ReadIndexes { waiting, applied, timeout: Duration::from_secs(1) };
+        let confirm = async {
+            let read = queued.recv().await.unwrap();
+            read.answer.send(Ok(ReadIndex { index: 5, term: None, leased: false })).unwrap();
+        };
+        tokio::join!(reads.barrier(ReadPolicy::ReadIndex), confirm).0
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_waits_for_the_entry_at_its_read_index() {
+        assert!(matches!(barrier_with_applied(5).await, Err(ReadError::Behind)));
+        barrier_with_applied(6).await.unwrap();
+    }
+}
