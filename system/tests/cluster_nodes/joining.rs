@@ -56,11 +56,8 @@ async fn a_known_member_that_is_late_is_waited_for() {
 
 /// `:port` is every address of the machine, of both families.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs IPv6"]
 async fn a_node_without_a_host_listens_on_ipv6_too() {
-    if TcpListener::bind("[::1]:0").await.is_err() {
-        println!("there is no IPv6 here");
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let open = Options { http_addr: ":0".to_owned(), ..options(1, directory.path(), &[]) };
     let kit = ClusterKit::start(open).await.unwrap();

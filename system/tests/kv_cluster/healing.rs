@@ -1,4 +1,6 @@
 //! How soon a cluster is whole again after each kind of fault. The tests beside each fault check what it must not lose.
+//!
+//! These check that too, so they are no `timed_` tests: a second try would hide a write that was lost once.
 
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ const WHOLE: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs a calm machine"]
-async fn timed_a_cluster_heals_soon_after_a_kill_or_a_pause() {
+async fn long_check_a_cluster_heals_soon_after_a_kill_or_a_pause() {
     faults::kill_one_at_a_time(WHOLE).await;
     faults::kill_all_at_once(WHOLE).await;
     faults::pause_the_leader(WHOLE).await;
@@ -18,7 +20,7 @@ async fn timed_a_cluster_heals_soon_after_a_kill_or_a_pause() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs a calm machine"]
-async fn timed_a_cluster_heals_soon_after_a_cut_or_a_change_of_members() {
+async fn long_check_a_cluster_heals_soon_after_a_cut_or_a_change_of_members() {
     partitions::cut_off_the_leader(WHOLE).await;
     partitions::cut_off_a_follower(WHOLE).await;
     faults::change_the_members(WHOLE).await;
@@ -26,7 +28,7 @@ async fn timed_a_cluster_heals_soon_after_a_cut_or_a_change_of_members() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs a calm machine"]
-async fn timed_a_cluster_heals_soon_after_a_fault_of_its_disks() {
+async fn long_check_a_cluster_heals_soon_after_a_fault_of_its_disks() {
     disks::cut_the_power(WHOLE).await;
     disks::stall_the_leaders_disk(WHOLE).await;
     disks::fill_the_leaders_disk(WHOLE).await;

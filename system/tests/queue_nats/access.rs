@@ -10,7 +10,7 @@ use queuebench_system::queue::{Publisher, Queue};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
 use crate::server::Server;
-use crate::{open_publisher, publish};
+use crate::{LONG_TIMEOUT, open_publisher, patient, publish};
 
 /// A key pair made for this test.
 const NKEY: &str = "UDZ76EEIFMZMJW62OJEXZC5Z4W3IFDVDKKUCLTTNYNG4IAD46IX3E6SP";
@@ -33,10 +33,10 @@ async fn a_password_is_needed_and_a_wrong_one_is_named_without_being_shown() {
     };
     works(with("right")).await;
     let begin = Instant::now();
-    let error = Nats::open(with("wr0ng")).await.unwrap_err().to_string();
+    let error = Nats::open(patient(with("wr0ng"))).await.unwrap_err().to_string();
     assert!(error.contains("refused the log-in as user `bench`"), "{error}");
     assert!(!error.contains("wr0ng"), "{error}");
-    assert!(begin.elapsed() < Duration::from_secs(3), "a wrong password must not be tried again");
+    assert!(begin.elapsed() < LONG_TIMEOUT, "a wrong password must not be tried again");
     let error = Nats::open(server.config("AUTH")).await.unwrap_err().to_string();
     assert!(error.contains("refused the log-in as nobody"), "{error}");
     let shown = format!("{:?} {}", with("right"), serde_json::to_string(&with("right")).unwrap());

@@ -16,7 +16,7 @@ use queuebench_system::queue::{
 
 use crate::server::Server;
 use crate::sink::Sink;
-use crate::{numbered, open_publisher, options, publish, take};
+use crate::{LONG_TIMEOUT, numbered, open_publisher, options, patient, publish, take};
 
 fn quick(server: &Server, stream: &str) -> NatsConfig {
     NatsConfig {
@@ -199,13 +199,13 @@ async fn a_long_outage_does_not_make_the_client_slow_to_return() {
 #[ignore = "needs NATS"]
 async fn closing_keeps_its_deadline() {
     let server = Server::start("");
-    let (queue, sink, publisher) = open_publisher(server.config("DEADLINE")).await;
+    let (queue, sink, publisher) = open_publisher(patient(server.config("DEADLINE"))).await;
     server.signal("-STOP");
     publish(&publisher, 0..10).await;
     let begin = std::time::Instant::now();
     let closed = queue.close(Duration::from_millis(300)).await;
     assert_eq!(closed, Err(QueueError::CloseDeadline { backend: "nats", outstanding: 10 }));
-    assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < LONG_TIMEOUT, "closing waited for a timeout");
     assert!(sink.all().values().all(|outcome| matches!(outcome, Outcome::Unknown(_))));
     assert_eq!(sink.all().len(), 10);
     server.signal("-CONT");
@@ -216,14 +216,14 @@ async fn closing_keeps_its_deadline() {
 #[ignore = "needs NATS"]
 async fn closing_gives_up_what_is_still_connecting() {
     let server = Server::start("");
-    let queue = Nats::open(server.config("CONNECTING")).await.unwrap();
+    let queue = Nats::open(patient(server.config("CONNECTING"))).await.unwrap();
     server.signal("-STOP");
     let begin = std::time::Instant::now();
     let (publisher, closed) =
         tokio::join!(queue.publisher(Sink::new()), queue.close(Duration::from_millis(300)));
     assert_eq!(publisher.unwrap_err(), QueueError::Closed("nats"));
     closed.unwrap();
-    assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < LONG_TIMEOUT, "closing waited for a timeout");
     server.signal("-CONT");
 }
 

@@ -89,3 +89,17 @@ async fn what_is_acknowledged_arrives_in_order_with_all_its_parts() {
     assert_eq!((statistics.delivered, statistics.acked, statistics.nacked), (2_000, 2_000, 0));
     assert_eq!(statistics.reconnects, 0);
 }
+
+/// No busy machine takes this long. So a call that does has waited for one of the timeouts of [`patient`].
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+
+fn patient(config: NatsConfig) -> NatsConfig {
+    let ms = 2 * 1_000 * LONG_TIMEOUT.as_secs();
+    NatsConfig {
+        ack_timeout_ms: ms,
+        connect_timeout_ms: ms,
+        request_timeout_ms: ms,
+        ping_interval_ms: ms,
+        ..config
+    }
+}

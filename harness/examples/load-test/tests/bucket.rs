@@ -3,7 +3,6 @@
 #![cfg(target_os = "linux")]
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
@@ -18,20 +17,17 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 const STREAM: &str = "KV_orders";
 const SUBJECTS: &str = "$KV.orders";
 
-/// Uses one connection to each server in turn, as the instances of a service would.
+/// Writes at the leader and reads at another server, as two instances of a service may.
+///
+/// The leader acknowledges a write when it learns that a majority has it. The other server learns that one delay of the
+/// link later. Each key is read at least once within that delay, so the stale reads depend on no race.
 struct Bucket {
-    connections: Vec<(Context, Stream<()>)>,
-    calls: AtomicUsize,
+    at_leader: Context,
+    at_replica: Stream<()>,
 }
 
 impl Bucket {
     async fn create(urls: &[String]) -> Result<Self, Error> {
-        let mut connections = Vec::new();
-        for url in urls {
-            let jetstream = jetstream::new(async_nats::connect(url).await?);
-            let stream = jetstream.get_stream_no_info(STREAM).await?;
-            connections.push((jetstream, stream));
-        }
         let config = Config {
             name: STREAM.to_owned(),
             subjects: vec![format!("{SUBJECTS}.>")],
@@ -40,20 +36,28 @@ impl Bucket {
             allow_direct: true,
             ..Config::default()
         };
-        connections[0].0.create_stream(config).await?;
-        Ok(Self { connections, calls: AtomicUsize::new(0) })
-    }
+        let stream = jetstream::new(async_nats::connect(urls).await?).create_stream(config).await?;
+        let leader = stream.cached_info().cluster.clone().and_then(|cluster| cluster.leader);
 
-    fn connection(&self) -> &(Context, Stream<()>) {
-        &self.connections[self.calls.fetch_add(1, Ordering::Relaxed) % self.connections.len()]
+        let mut at_leader = None;
+        let mut at_replica = None;
+        for url in urls {
+            let client = async_nats::connect(url).await?;
+            if Some(client.server_info().server_name) == leader {
+                at_leader = Some(jetstream::new(client));
+            } else {
+                at_replica = Some(jetstream::new(client).get_stream_no_info(STREAM).await?);
+            }
+        }
+        let (at_leader, at_replica) = at_leader.zip(at_replica).ok_or("the bucket has no leader")?;
+        Ok(Self { at_leader, at_replica })
     }
 }
 
 impl Store for Bucket {
     /// A direct get, as the key-value clients send it. Any replica may answer.
     async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        let (_, stream) = self.connection();
-        match stream.direct_get_last_for_subject(format!("{SUBJECTS}.{key}")).await {
+        match self.at_replica.direct_get_last_for_subject(format!("{SUBJECTS}.{key}")).await {
             Ok(message) => Ok(Some(message.payload.into())),
             Err(error) if error.kind() == DirectGetErrorKind::NotFound => Ok(None),
             Err(error) => Err(StoreError::unknown(error)),
@@ -61,8 +65,7 @@ impl Store for Bucket {
     }
 
     async fn put(&self, key: &str, value: &[u8]) -> Result<(), StoreError> {
-        let (jetstream, _) = self.connection();
-        let stored = jetstream.publish(format!("{SUBJECTS}.{key}"), value.to_vec().into());
+        let stored = self.at_leader.publish(format!("{SUBJECTS}.{key}"), value.to_vec().into());
         let failed = |error: PublishError| match error.kind() {
             // No server was listening, so none has the write.
             PublishErrorKind::StreamNotFound => StoreError::refused(error),
@@ -86,7 +89,7 @@ async fn a_direct_get_may_be_stale() -> Result<(), Error> {
             async move { nats.fault_for("slow-link", Duration::from_secs(5)).await }
         })
         .rate("300/s")
-        .duration("10s")
+        .duration("8s")
         .trials(1)
         .run()
         .await?;

@@ -98,37 +98,44 @@ mod tests {
 
     use super::*;
 
-    fn connections_to(remote: SocketAddrV4) -> Vec<TcpStream> {
-        let mut streams = vec![TcpStream::connect(remote).unwrap()];
-        // As Java connects. A machine may lack IPv6.
-        streams.extend(TcpStream::connect((remote.ip().to_ipv6_mapped(), remote.port())));
-        streams
+    /// Java connects to an IPv4 address through an IPv6 socket.
+    fn as_java(remote: SocketAddrV4) -> io::Result<TcpStream> {
+        TcpStream::connect((remote.ip().to_ipv6_mapped(), remote.port()))
+    }
+
+    fn is_found_until_it_is_closed(connect: fn(SocketAddrV4) -> io::Result<TcpStream>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let remote = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
+        let stream = connect(remote).unwrap();
+        let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
+        let inode = u32::try_from(rustix::fs::fstat(&stream).unwrap().st_ino).unwrap();
+        assert_eq!(Sockets::new().inode(local.into(), remote.into()), Some(inode));
+        drop(stream);
+        // A child that another test starts has the socket too, until it runs its program.
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while Sockets::new().inode(local.into(), remote.into()).is_some() {
+            assert!(Instant::now() < deadline, "the closed socket is still found");
+        }
     }
 
     #[test]
     fn a_socket_is_found_until_it_is_closed() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let remote = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
-        for stream in connections_to(remote) {
-            let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
-            let inode = u32::try_from(rustix::fs::fstat(&stream).unwrap().st_ino).unwrap();
-            assert_eq!(Sockets::new().inode(local.into(), remote.into()), Some(inode));
-            drop(stream);
-            // A child that another test starts has the socket too, until it runs its program.
-            let deadline = Instant::now() + Duration::from_secs(60);
-            while Sockets::new().inode(local.into(), remote.into()).is_some() {
-                assert!(Instant::now() < deadline, "the closed socket is still found");
-            }
-        }
+        is_found_until_it_is_closed(TcpStream::connect);
     }
 
-    /// The test above would pass by the table alone.
     #[test]
-    #[ignore = "needs a kernel with sock_diag"]
+    #[ignore = "needs IPv6"]
+    fn so_is_an_ipv6_socket_to_an_ipv4_address() {
+        is_found_until_it_is_closed(as_java);
+    }
+
+    /// The tests above would pass by the table alone.
+    #[test]
+    #[ignore = "needs IPv6, and a kernel with sock_diag"]
     fn the_kernel_finds_a_socket_without_the_table() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let remote = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
-        for stream in connections_to(remote) {
+        for stream in [TcpStream::connect(remote).unwrap(), as_java(remote).unwrap()] {
             let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
             let inode = rustix::fs::fstat(&stream).unwrap().st_ino;
             assert_eq!(u64::from(ask_kernel(local, remote).unwrap()), inode);
