@@ -137,6 +137,12 @@ fn a_dual_write_with_a_kill() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
+fn a_kill_with_several_topics() {
+    assert_nothing_is_gone("7638a8b5", "20270101T140050Z-steady-8eef4f-658375");
+}
+
+#[test]
 #[ignore = "needs two versions of Redis"]
 fn long_check_an_upgrade() {
     assert_nothing_is_gone("c4f2e321", "20261230T130936Z-steady-baf894-39df2c");

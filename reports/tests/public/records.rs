@@ -1,8 +1,5 @@
 //! Tests the external view of a record: stored records of every format version, summaries and exports.
 
-#[path = "support/sample.rs"]
-mod sample;
-
 use std::{fs, path::Path, process::Command};
 
 use pretty_assertions::assert_eq;
@@ -13,6 +10,8 @@ use queuebench_reports::{
     render::write_all,
     terminal,
 };
+
+use crate::sample;
 
 fn stored() -> RunFolder {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/queuebench.run-1");
@@ -113,7 +112,7 @@ fn a_stored_run_draws_into_its_folder() {
     assert!(fs::read_dir(target.join("charts")).unwrap().count() > 5);
 }
 
-/// See `data/README.md`.
+/// See `tests/data/README.md`.
 #[test]
 fn the_folders_of_the_releases_draw_with_their_findings() {
     for (commit, findings) in [
@@ -121,6 +120,7 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
         ("09d36436", ["valkey lost none of the load's 899 messages and 600 of", "nats meets end to end p50"]),
         ("c4f2e321", ["from 7.2.11 to 8.8.0", "1 message is only in nats"]),
         ("8d28b7da", ["the load waited", "unavailable for"]),
+        ("7638a8b5", ["nats was unavailable for 2.6 s", "kv and etcd compared"]),
     ] {
         let root = tempfile::TempDir::new().unwrap();
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/{commit}.tar.gz"));
@@ -133,7 +133,7 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
             let page = write_all(&RunFolder::open(summary.parent().unwrap()).unwrap()).unwrap();
             assert!(page.is_file());
             let id = summary.parent().unwrap().file_name().unwrap().to_str().unwrap();
-            let released = include_str!("data/charts.txt").lines().find_map(|line| line.strip_prefix(id));
+            let released = include_str!("../data/charts.txt").lines().find_map(|line| line.strip_prefix(id));
             for name in released.unwrap_or_default().split_whitespace() {
                 let file = page.with_file_name(format!("charts/chart-{name}.svg"));
                 assert!(file.is_file(), "{commit} wrote {}", file.display());

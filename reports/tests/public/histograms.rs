@@ -9,8 +9,7 @@ use pretty_assertions::assert_eq;
 use proptest::prelude::*;
 use queuebench_reports::histograms::*;
 
-#[path = "support/sample.rs"]
-mod sample;
+use crate::sample;
 
 fn base() -> Timestamp {
     "2023-11-14T22:13:20Z".parse().unwrap()

@@ -1,0 +1,7 @@
+//! The crate as its users see it: histograms, records and their exports, and its shape.
+
+mod histograms;
+mod records;
+#[path = "../support/sample.rs"]
+mod sample;
+mod structure;
