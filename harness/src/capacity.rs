@@ -322,7 +322,7 @@ mod tests {
     /// The server has a known limit, but each trial sees it a little higher or lower, and some are disturbed.
     #[test]
     #[ignore = "needs more than ten seconds"]
-    fn a_known_limit_is_found_within_three_percent() {
+    fn long_check_a_known_limit_is_found_within_three_percent() {
         use rand::{RngExt as _, SeedableRng as _};
         let (mut near, mut covered, mut trials) = (0, 0, 0);
         for seed in 0..u64::from(SERVERS) {

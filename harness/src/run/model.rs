@@ -4,7 +4,7 @@
 //! resolves and runs the command on a simulated testbed, whose trials return at once. [`expect`] derives the right answer
 //! from the truth, [`outputs`] holds every output against the conclusion, and [`numbers`] reads the counts back from them.
 //!
-//! `QUEUEBENCH_MODEL_SEEDS=17..18 cargo test -p queuebench --lib model` repeats one experiment.
+//! `QUEUEBENCH_MODEL_SEEDS=17..18 cargo test --workspace --lib model` repeats one experiment.
 
 #![expect(clippy::cast_possible_truncation, reason = "small invented figures")]
 
@@ -39,7 +39,9 @@ use queuebench_reports::run;
 use case::Case;
 use testbed::{SimulatedTestbed, Tried};
 
-const SEEDS: Range<u64> = 0..600;
+/// Each seed takes about a fifth of a second of CPU.
+const SEEDS: Range<u64> = 0..100;
+const FURTHER_SEEDS: Range<u64> = 100..1_000;
 /// Drawing pages takes far longer than the rest, so only one experiment in so many does it.
 const DRAWN_EVERY: u64 = 50;
 
@@ -124,10 +126,19 @@ fn findings(seed: u64) -> Findings {
 
 #[test]
 fn every_conclusion_agrees_with_the_truth_and_every_output_with_the_conclusion() {
-    let seeds = std::env::var("QUEUEBENCH_MODEL_SEEDS").map_or(SEEDS, |text| {
+    check(std::env::var("QUEUEBENCH_MODEL_SEEDS").map_or(SEEDS, |text| {
         let (from, to) = text.split_once("..").expect("a range like 0..100");
         from.parse().unwrap()..to.parse().unwrap()
-    });
+    }));
+}
+
+#[test]
+#[ignore = "needs minutes"]
+fn long_check_the_same_holds_for_further_seeds() {
+    check(FURTHER_SEEDS);
+}
+
+fn check(seeds: Range<u64>) {
     let (seeds, by_kind) =
         (parking_lot::Mutex::new(seeds), parking_lot::Mutex::new(BTreeMap::<_, Vec<_>>::new()));
     let work = || {

@@ -87,13 +87,13 @@ fn a_death_among_three_child_processes_is_measured_and_nothing_acknowledged_is_l
 
 #[test]
 #[ignore = "needs a container engine"]
-fn a_death_among_seven_containers_is_measured_and_nothing_acknowledged_is_lost() {
+fn long_check_a_death_among_seven_containers_is_measured_and_nothing_acknowledged_is_lost() {
     a_death_is_measured(7, "docker");
 }
 
 #[test]
 #[ignore = "needs a calm machine"]
-fn seven_child_processes_agree_again_after_the_leader_and_a_follower_were_cut_off() {
+fn long_check_seven_child_processes_agree_again_after_the_leader_and_a_follower_were_cut_off() {
     let fault = |at, kind, target, duration| {
         format!(
             "[[fault]]\nat = \"{at}s\"\nkind = \"{kind}\"\ntarget = \"{target}\"\nduration = \"{duration}s\"\n"

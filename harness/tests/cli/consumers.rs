@@ -105,7 +105,7 @@ fn a_consumer_to_kill_gets_a_message_although_the_others_poll_first() {
 
 #[test]
 #[ignore = "needs Redis and RabbitMQ"]
-fn stock_clients_and_classic_queues_retry_beyond_twenty_attempts() {
+fn long_check_stock_clients_and_classic_queues_retry_beyond_twenty_attempts() {
     let consumer = "always_fail = '10%'; max_attempts = 25; [subjects]; redis.client = 'stock'; \
                     rabbitmq.client = 'stock'; classic = { backend = 'rabbitmq', kind = 'classic' }";
     let dir = with_profile(&profile("consumers = 2", "100/s", "1s", consumer));

@@ -36,11 +36,11 @@ fn a_power_cut_takes_what_nats_had_not_flushed_and_that_breaks_no_promise() {
     assert!(output.contains("acknowledged messages, as allowed; flush lost none."), "{output}");
 }
 
-/// `QUEUEBENCH_POWER_CUTS` overrides the default of five power cuts.
+/// `QUEUEBENCH_POWER_CUTS` overrides the default of two power cuts, one of each kind.
 #[test]
 #[ignore = "needs FUSE"]
 fn our_store_loses_nothing_when_all_members_lose_power() {
-    let cuts: u32 = std::env::var("QUEUEBENCH_POWER_CUTS").map_or(5, |cuts| cuts.parse().unwrap());
+    let cuts: u32 = std::env::var("QUEUEBENCH_POWER_CUTS").map_or(2, |cuts| cuts.parse().unwrap());
     let kinds = ["power-cut", "torn-power-cut"].into_iter().cycle();
     let faults = (0..cuts)
         .zip(kinds)

@@ -55,7 +55,7 @@ fn long_check_a_leader_that_is_cut_off_loses_only_what_it_acknowledged_alone() {
 
 #[test]
 #[ignore = "needs Kafka"]
-fn a_share_group_has_more_workers_than_partitions_and_retries_by_release() {
+fn long_check_a_share_group_has_more_workers_than_partitions_and_retries_by_release() {
     let (run, page) = run(2, "workload = { payload = '128B', consumers = 4, partitions = 1 }
         consumer = { work = '100ms', prefetch = 2, fail = '30%', max_attempts = 3, backoff = '20ms' }
         [subjects]

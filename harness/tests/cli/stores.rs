@@ -214,6 +214,6 @@ fn our_store_as_child_processes_stays_linearizable_while_members_fail() {
 
 #[test]
 #[ignore = "needs a container engine"]
-fn stores_in_containers_stay_linearizable_while_members_fail() {
+fn long_check_stores_in_containers_stay_linearizable_while_members_fail() {
     holds_while_members_fail("kv,etcd", "docker");
 }

@@ -92,7 +92,7 @@ fn a_rollback_meets_the_files_that_the_new_release_wrote() {
 
 #[test]
 #[ignore = "needs Redis from conda-forge"]
-fn a_step_can_drop_a_setting_that_the_next_release_refuses() {
+fn long_check_a_step_can_drop_a_setting_that_the_next_release_refuses() {
     // Redis 7.2 lacks the first key. The second makes Redis 8 answer before it writes.
     let subject = "[subjects.'redis@7.2.4']";
     let upgrade = "{ at = '500ms', kind = 'upgrade', version = '8.8', server_settings = { max-new-connections-per-cycle = 5, io-threads = 2 } }";
@@ -126,7 +126,7 @@ fn a_subject_is_not_called_flushed_if_a_step_turns_that_off() {
 
 #[test]
 #[ignore = "needs NATS and Go"]
-fn three_replicas_of_nats_are_upgraded_while_the_load_goes_on() {
+fn long_check_three_replicas_of_nats_are_upgraded_while_the_load_goes_on() {
     let subject = "[subjects.nats]\nversion = '2.15.1'\nreplicas = 3\nack_wait_ms = 3000\n\
                    server_settings.lame_duck_grace_period = '100ms'";
     let dir = load("{ at = '1500ms', kind = 'upgrade', version = '2.15.2' }", 50, 2, subject);
@@ -180,7 +180,7 @@ fn a_wrong_setting_of_a_step_is_quoted() {
 
 #[test]
 #[ignore = "needs NATS and Go"]
-fn a_limit_that_a_step_sets_is_not_a_full_disk() {
+fn long_check_a_limit_that_a_step_sets_is_not_a_full_disk() {
     let step = "{ at = '500ms', kind = 'upgrade', version = '2.15.2', server_settings.jetstream.max_file_store = 100000 }";
     let dir =
         load(step, 200, 4, "[subjects.'nats@2.15.1']\nserver_settings.lame_duck_grace_period = '100ms'");

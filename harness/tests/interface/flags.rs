@@ -9,7 +9,7 @@ use queuebench::cli::Cli;
 
 const HEAD: &str = "# Flags and exit codes
 
-<!-- Made by: QUEUEBENCH_GENERATE=1 cargo test -p queuebench --test interface flags -->
+<!-- Made by: QUEUEBENCH_GENERATE=1 cargo test --workspace --test interface flags -->
 
 | exit code | meaning |
 |---|---|

@@ -10,7 +10,7 @@ use queuebench::subject::{Addresses, SubjectRequest, configure};
 use serde_json::Value;
 
 const MADE_BY: &str =
-    "<!-- Made by: QUEUEBENCH_GENERATE=1 cargo test -p queuebench --test interface generated -->";
+    "<!-- Made by: QUEUEBENCH_GENERATE=1 cargo test --workspace --test interface generated -->";
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")

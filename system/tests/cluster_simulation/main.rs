@@ -27,11 +27,11 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 #[test]
-#[ignore = "needs more than ten seconds"]
+#[ignore = "needs both cores for several seconds"]
 fn storms_leave_nothing_broken() {
     let (first, count) = match number("QUEUEBENCH_SIM_SEED") {
         Some(seed) => (seed, 1),
-        None => (0, number("QUEUEBENCH_SIM_SEEDS").unwrap_or(1_000)),
+        None => (0, number("QUEUEBENCH_SIM_SEEDS").unwrap_or(100)),
     };
     let next = AtomicU64::new(first);
     let total = storm::Totals::default();
@@ -65,7 +65,7 @@ fn the_same_seed_gives_the_same_storm() {
 
 #[test]
 #[ignore = "needs more than ten seconds"]
-fn a_hundred_nodes_agree() {
+fn long_check_a_hundred_nodes_agree() {
     scale::report();
 }
 

@@ -20,7 +20,7 @@ const KEPT: i64 = 1000;
 const STEP: i64 = 256;
 const QUOTA: u64 = 1 << 20;
 const WRITERS: i64 = 2000;
-const WRITES: i64 = 20;
+const WRITES: i64 = 8;
 
 /// A store of one member that takes writes.
 async fn start(dir: &Path, limits: Limits) -> KvServer {

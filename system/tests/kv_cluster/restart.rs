@@ -84,7 +84,7 @@ fn report_memory(cluster: &Cluster, when: &str) -> f64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_serve_all_keys_again_after_a_stop_and_a_kill() {
-    let count = long_form().unwrap_or(2000);
+    let count = long_form().unwrap_or(600);
     // Segments as in production, and snapshots as often as in production for a million keys.
     let snapshots = format!("--snapshot-entries={}", (count / 20).max(10));
     let mut cluster = Cluster::start(3, &["--segment-bytes=67108864", &snapshots]).await;

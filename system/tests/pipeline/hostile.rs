@@ -112,7 +112,7 @@ async fn heads_over_the_limit_are_431() {
 #[tokio::test]
 async fn clients_that_stall_are_cut_off_at_each_stage() {
     let pipeline = with_short_timeouts().await;
-    for (stage, sent, wanted) in [
+    let stages = [
         ("nothing", &b""[..], ""),
         ("half a head", b"POST /ingest HTTP/1.1\r\nhost:", ""),
         ("half a body", b"POST /ingest HTTP/1.1\r\nhost: x\r\ncontent-length: 10\r\n\r\n{", "HTTP/1.1 408"),
@@ -121,13 +121,15 @@ async fn clients_that_stall_are_cut_off_at_each_stage() {
             b"POST /ingest HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n5\r\nab",
             "HTTP/1.1 408",
         ),
-    ] {
+    ];
+    let stall = async |(stage, sent, wanted): (&str, &[u8], &str)| {
         let begun = Instant::now();
         let (answer, ended) = raw(pipeline.address(), sent, LIMIT).await;
         assert!(ended, "{stage}: still open after {LIMIT:?}");
         assert!(begun.elapsed() >= Duration::from_millis(500), "{stage}: cut off too early");
         assert!(answer.starts_with(wanted), "{stage}: {answer}");
-    }
+    };
+    futures_util::future::join_all(stages.map(&stall)).await;
     serves_others(&pipeline).await;
 }
 

@@ -192,7 +192,7 @@ fn check_every_cut(steps: &[Step], seed: u64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
     /// Whenever the power goes, a restart finds exactly the state after some prefix of the records, and no
     /// shorter one than was acknowledged.

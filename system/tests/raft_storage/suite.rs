@@ -142,12 +142,13 @@ impl StoreBuilder<Types, Reopening, Machine> for WithReopening {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+// The suite sleeps after each purge, although ours is done when it returns.
+#[tokio::test(start_paused = true)]
 async fn openraft_finds_no_fault() {
     Suite::<Types, LogStore, Machine, Plain, LogHandle>::test_all(Plain).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[tokio::test(start_paused = true)]
 async fn openraft_finds_no_fault_when_the_log_is_reopened_after_every_change() {
     Suite::<Types, Reopening, Machine, WithReopening, ()>::test_all(WithReopening).await.unwrap();
 }

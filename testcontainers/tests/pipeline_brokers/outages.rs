@@ -158,7 +158,7 @@ async fn processors_come_back_from_outages() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs NATS and Kafka"]
-async fn processors_come_back_from_an_empty_kafka() {
+async fn long_check_processors_come_back_from_an_empty_kafka() {
     suffer(1, &[QUEUES[1]], &[Outage::DeleteUnseen, Outage::Delete, Outage::EmptyUnseen], 0).await;
 }
 

@@ -24,7 +24,7 @@ const DETECTION: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs NATS"]
-async fn our_client_works_again_if_a_fresh_one_does() {
+async fn long_check_our_client_works_again_if_a_fresh_one_does() {
     let named = std::env::var("QUEUEBENCH_OUTAGES").ok();
     let allowed = if named.is_some() { DETECTION } else { PATIENCE };
     let mut late = Vec::new();

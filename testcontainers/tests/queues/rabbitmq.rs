@@ -35,7 +35,7 @@ async fn quorum_queues_and_streams_conform_and_keep_what_they_confirmed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs RabbitMQ"]
-async fn classic_queues_and_streams_conform_with_the_stock_client() {
+async fn long_check_classic_queues_and_streams_conform_with_the_stock_client() {
     let server = server("rabbitmq", Durability::ProcessCrash).await;
     for kind in ["classic", "stream"] {
         let settings = json!({ "kind": kind, "client": "stock", "max_payload_bytes": 1 << 20 });

@@ -176,19 +176,19 @@ async fn our_store_as_child_processes_keeps_its_data_whatever_happens_to_a_membe
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a container engine"]
-async fn our_store_in_containers_keeps_its_data_whatever_happens_to_a_member() {
+async fn long_check_our_store_in_containers_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Kv, Via::Docker).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd"]
-async fn etcd_as_child_processes_keeps_its_data_whatever_happens_to_a_member() {
+async fn long_check_etcd_as_child_processes_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Etcd, Via::Native).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a container engine"]
-async fn etcd_in_containers_keeps_its_data_whatever_happens_to_a_member() {
+async fn long_check_etcd_in_containers_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Etcd, Via::Docker).await;
 }
 
@@ -199,7 +199,7 @@ async fn our_coordination_library_as_child_processes_keeps_its_data_whatever_hap
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a container engine"]
-async fn our_coordination_library_in_containers_keeps_its_data_whatever_happens_to_a_member() {
+async fn long_check_our_coordination_library_in_containers_keeps_its_data_whatever_happens_to_a_member() {
     keeps_its_data(Server::Cluster, Via::Docker).await;
 }
 

@@ -21,7 +21,7 @@ async fn nats_in_a_container_survives_its_faults_with_its_data() {
 
 #[tokio::test]
 #[ignore = "needs a container engine"]
-async fn kafka_in_a_container_survives_its_faults_with_its_data() {
+async fn long_check_kafka_in_a_container_survives_its_faults_with_its_data() {
     let kafka = common::open(Server::Kafka, common::options(Via::Docker)).await;
     assert!(kafka.version().starts_with("4."), "{}", kafka.version());
     common::survives_its_faults(&kafka).await;

@@ -96,7 +96,7 @@ fn assert_gone_queue_lost_all(setting: &str) {
 
 #[test]
 #[ignore = "needs NATS"]
-fn a_pipeline_passes_on_that_its_queue_is_gone() {
+fn long_check_a_pipeline_passes_on_that_its_queue_is_gone() {
     let (tools, program) = nats_after(REMOVE_STREAMS);
     let subject = format!("[subjects.pipeline-nats]\nprogram = {program:?}");
     let dir = profile("", "{ at = '1s', kind = 'kill', duration = '100ms' }", 2, &subject);

@@ -48,7 +48,7 @@ fn a_killed_consumer_uses_up_a_delivery_and_the_server_is_not_blamed() {
 
 #[test]
 #[ignore = "needs Kafka"]
-fn kafka_takes_its_settings_in_every_client_and_a_queue_that_never_empties_is_not_kept() {
+fn long_check_kafka_takes_its_settings_in_every_client_and_a_queue_that_never_empties_is_not_kept() {
     let host = Host::start("kafka", Durability::ProcessCrash, "");
     let at = format!("--at kafka={}", host.address);
     let transactions = "shards = 2

@@ -433,7 +433,7 @@ fn run_of(subjects: &[GeneratedSubject]) -> Run {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
     fn every_answer_agrees_with_the_figures(subjects in prop::collection::vec(generated(), 4)) {

@@ -1,5 +1,5 @@
 //! The code that is generated from `system/proto` is part of the sources, so that builds need no protobuf compiler. This
-//! test holds it against the files; `QUEUEBENCH_GENERATE=1 cargo test -p queuebench-service --test protocols`
+//! test holds it against the files; `QUEUEBENCH_GENERATE=1 cargo test --workspace --test protocols`
 //! writes it anew.
 
 use std::path::Path;

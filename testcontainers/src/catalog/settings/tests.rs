@@ -83,8 +83,12 @@ fn a_production_file_gives_its_tuning_and_nothing_else() {
 fn no_part_of_a_file_causes_a_panic_or_shows_a_secret() {
     for (server, file, _) in FILES {
         let (team, _folder) = setup(Some(""), &[]);
-        for (at, _) in file.char_indices() {
-            fs::write(team.file.as_ref().unwrap(), &file[..at]).unwrap();
+        let path = team.file.as_ref().unwrap();
+        fs::write(path, file).unwrap();
+        // Writing each part anew would make the file system flush it.
+        let whole = fs::File::options().write(true).open(path).unwrap();
+        for (at, _) in file.char_indices().rev() {
+            whole.set_len(at as u64).unwrap();
             let (Ok(text) | Err(text)) = written(server, &team);
             assert!(!text.contains("31337"), "{text}");
         }

@@ -172,11 +172,9 @@ fn a_stall_in_one_calm_trial_of_six_is_a_caveat() {
     assert!(caveats(&run).starts_with("nats was far slower") && !caveats(&run).contains("kafka"));
 }
 
-const RUNS: u64 = 1_000;
-
 /// How many runs of at most 16 rounds end with a difference. Calm trials vary by 20 %. A neighbour is there for a share
 /// `busy` of the trials, in bursts, and makes them about ten times slower. The meter sees a share `seen` of those.
-fn differences(ratio: f64, busy: f64, seen: f64) -> u64 {
+fn differences(runs: u64, ratio: f64, busy: f64, seen: f64) -> u64 {
     let (empty, _) = blank();
     let empty = crate::run::Run::decode(&empty);
     // A calm trial, and a disturbed one.
@@ -206,18 +204,28 @@ fn differences(ratio: f64, busy: f64, seen: f64) -> u64 {
         }
         matches!(verdict, Some(ComparisonVerdict::Better | ComparisonVerdict::Worse))
     };
-    let found = (0..RUNS).filter(differs).count() as u64;
-    println!("ratio {ratio}, busy {busy:.2}, seen {seen}: {found} of {RUNS} differ");
+    let found = (0..runs).filter(differs).count() as u64;
+    println!("ratio {ratio}, busy {busy:.2}, seen {seen}: {found} of {runs} differ");
     found
+}
+
+fn check_beside_a_neighbour(runs: u64) {
+    let third = 1.0 / 3.0;
+    for (busy, seen) in [(0.0, 1.0), (third, 1.0), (third, 0.0), (2.0 * third, 1.0), (1.0, 1.0)] {
+        assert!(differences(runs, 1.0, busy, seen) * 20 < runs);
+        let found = differences(runs, 2.0, busy, seen);
+        assert_eq!(found * 5 >= runs * 4, busy < 0.5 && seen > 0.5, "{found}");
+    }
+}
+
+#[test]
+fn beside_a_neighbour_equals_rarely_differ_and_a_factor_of_two_is_found() {
+    check_beside_a_neighbour(200);
 }
 
 /// The figures of `docs/method/figures.md`.
 #[test]
-fn beside_a_neighbour_equals_rarely_differ_and_a_factor_of_two_is_found() {
-    let third = 1.0 / 3.0;
-    for (busy, seen) in [(0.0, 1.0), (third, 1.0), (third, 0.0), (2.0 * third, 1.0), (1.0, 1.0)] {
-        assert!(differences(1.0, busy, seen) * 20 < RUNS);
-        let found = differences(2.0, busy, seen);
-        assert_eq!(found * 5 >= RUNS * 4, busy < 0.5 && seen > 0.5, "{found}");
-    }
+#[ignore = "needs more than ten seconds"]
+fn long_check_a_thousand_runs_beside_a_neighbour() {
+    check_beside_a_neighbour(1_000);
 }

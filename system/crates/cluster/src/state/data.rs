@@ -114,6 +114,13 @@ mod tests {
         data.set("0", &value(MAX_VALUE_BYTES)).unwrap();
         data.delete("0").unwrap();
         data.set("more", &value(MAX_VALUE_BYTES)).unwrap();
+    }
+
+    #[test]
+    fn the_total_is_the_same_after_a_snapshot() {
+        let mut data = CustomData::default();
+        data.set("one", &value(100)).unwrap();
+        data.set("other", &value(7)).unwrap();
         let read: CustomData = serde_json::from_str(&serde_json::to_string(&data).unwrap()).unwrap();
         assert_eq!(read, data);
     }
