@@ -1,4 +1,4 @@
-"""Runs generated scenarios. Exits with 1 if any has a finding."""
+"""Runs generated scenarios. Exits with 1 if any has a finding, or does not end as `--expect` says."""
 
 import argparse
 import os
@@ -32,6 +32,7 @@ def main() -> int:
     parser.add_argument("--program", type=Path, default=Path("target/debug/queuebench"), help="default: %(default)s")
     parser.add_argument("--jobs", type=_count, default=2, help="scenarios side by side; default: %(default)s")
     parser.add_argument("--list", action="store_true", help="name the scenarios, and run none")
+    parser.add_argument("--expect", choices=["passed", "refused"], help="fail unless every scenario ends so")
     options = parser.parse_args()
     seeds = chain.from_iterable(range(first, first + options.count) for first in options.seed)
     if options.list:
@@ -52,6 +53,9 @@ def main() -> int:
                 counts[outcome.word] += 1
                 print(outcome.text, flush=True)
     print(", ".join(f"{count} {word}" for word, count in counts.most_common()))
+    if options.expect and set(counts) != {options.expect}:
+        print(f"error: every scenario must end as {options.expect}", file=sys.stderr)
+        return Exit.FAILED
     return Exit.FAILED if counts["FAILED"] else Exit.DONE
 
 

@@ -27,7 +27,7 @@ def sound(scenario: Scenario, result: Result) -> Iterator[str]:
         yield f"a sound server is not verified: {unexcused[0]}"
     elif result.code not in allowed:
         yield f"a sound server ends with exit code {result.code}: {result.last_words()}"
-    elif not causes and not result.trials(scenario.subject) and not result.is_skipped(scenario.subject):
+    elif not causes and not result.trials(scenario.subject) and not result.is_refused(scenario.subject):
         yield f"{scenario.subject} has no trial: {result.last_words()}"
 
 

@@ -16,21 +16,35 @@ from .scenario import PROFILE_FILE, Scenario
 
 # The servers' data is in the scenario's folder. `/tmp` may be in memory, where nothing survives a loss of power.
 _DISK = "/var/tmp"
+_PLAYS_MAX = 3
 
 
 @dataclass
 class Outcome:
     findings: list[str] = field(default_factory=list)
-    # The run left out the subject, or ended before the planted harm.
+    # The run left out a subject that cannot run the profile, and said so.
+    is_refused: bool = False
+    # The run ended before the planted harm, so it has proved nothing.
     is_skipped: bool = False
     text: str = ""
 
     @property
     def word(self) -> str:
-        return "FAILED" if self.findings else "skipped" if self.is_skipped else "passed"
+        if self.findings:
+            return "FAILED"
+        return "refused" if self.is_refused else "skipped" if self.is_skipped else "passed"
 
 
 def play(path: Path, seed: int) -> Outcome:
+    """A busy machine can end a run before the planted harm. Only such a scenario is played again."""
+    for _ in range(_PLAYS_MAX - 1):
+        outcome = _play_once(path, seed)
+        if outcome.word != "skipped":
+            return outcome
+    return _play_once(path, seed)
+
+
+def _play_once(path: Path, seed: int) -> Outcome:
     """The folder of a scenario stays only if it has findings."""
     scenario, outcome, started = draw(seed), Outcome(), time.monotonic()
     folder = Path(tempfile.mkdtemp(prefix=f"scenario-{seed}-", dir=_DISK))
@@ -66,10 +80,10 @@ def _run(scenario: Scenario, program: Program, shared: list[str], outcome: Outco
                 outcome.findings += twins.compare(scenario, program, relay, shared)
                 return
         result = program.measure(scenario.arguments + scenario.objective_flags() + shared, scenario.interrupt)
-    outcome.is_skipped = result.is_skipped(scenario.subject)
-    if outcome.is_skipped and not result.summary:
+    outcome.is_refused = result.is_refused(scenario.subject)
+    if outcome.is_refused and not result.summary:
         return
-    if not outcome.is_skipped and not result.was_interrupted and (reason := result.why_absent(scenario.subject)):
+    if not outcome.is_refused and not result.was_interrupted and (reason := result.why_absent(scenario.subject)):
         raise Finding(f"{scenario.subject} did not start: {reason}")
     if relay and tampering and tampering.kind not in ("watch", "disconnect"):
         harm = relay.harm_done

@@ -66,7 +66,7 @@ class Result:
             if subject["name"] == judgement["subject"]
         ]
 
-    def is_skipped(self, subject: str) -> bool:
+    def is_refused(self, subject: str) -> bool:
         """Whether the subject was left out beforehand, because it cannot do what the profile asks."""
         if self.code == Exit.USAGE:
             return "no subject can run" in self.stderr
