@@ -15,6 +15,7 @@ test *ARGS:
 # Every test, also with brokers, containers, mounts and Kubernetes; needs root and cargo-nextest.
 test-all $FEATURES="queuebench/journeys,queuebench/kafka-tls":
     cargo test --workspace --features "$FEATURES"
+    .ci/test-servers
     .ci/test-servers --long
     .ci/test-servers --kafka
     .ci/test-servers --timed
@@ -34,20 +35,20 @@ growth *ARGS:
 # The long kill test of key-value nodes: 200 kills.
 [group('longer checks')]
 test-faults *ARGS:
-    QUEUEBENCH_KV_KILLS=200 cargo test -p queuebench-system --test kv_cluster "$@" -- --include-ignored --skip ::timed_ --nocapture
+    QUEUEBENCH_KV_KILLS=200 cargo test --workspace --test kv_cluster "$@" -- --include-ignored --skip ::timed_ --nocapture
 
 # Every named fault on three replicas of each broker, Kafka with acks = 1, then 50 power cuts of our store; about an hour.
 [group('longer checks')]
 test-production *ARGS:
     for fault in kill-leader kill-follower pause-leader cut-leader slow-link slow-disk full-disk power-cut rolling-restart; do cargo compare-queues --backends nats,kafka,rabbitmq,postgres --replicas 3 --profile failover --trials 1 --require all --faults $fault "$@" || exit; done
-    cargo test -p queuebench --test cli kafka:: -- --ignored
-    cargo test -p queuebench-testcontainers --test servers settings:: -- --ignored
-    QUEUEBENCH_POWER_CUTS=50 cargo test -p queuebench --test cli all_members_lose_power -- --ignored
+    cargo test --workspace --test cli kafka:: -- --ignored
+    cargo test --workspace --test servers settings:: -- --ignored
+    QUEUEBENCH_POWER_CUTS=50 cargo test --workspace --test cli all_members_lose_power -- --ignored
 
 # Pauses and kills each of three replicas, and holds our client's outage against a fresh client's; ten minutes.
 [group('longer checks')]
 test-outages BACKENDS="nats,kafka,rabbitmq,postgres":
-    QUEUEBENCH_OUTAGES={{quote(BACKENDS)}} cargo test -p queuebench-testcontainers --test queues outages:: -- --ignored --nocapture
+    QUEUEBENCH_OUTAGES={{quote(BACKENDS)}} cargo test --workspace --test queues outages:: -- --ignored --nocapture
 
 # Overhead of the link proxies and the FUSE disk without faults; three minutes.
 [group('measurements')]
@@ -109,9 +110,10 @@ verify:
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
     INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
 
-# All of `.ci/run`, and the checks of what seldom breaks.
-verify-long:
-    .ci/run --long
+# The checks of what seldom breaks: `just verify-long raft`. Without a part, `.ci/run` and then all of them.
+verify-long *PARTS:
+    [ $# -gt 0 ] || .ci/run
+    .ci/run --long "$@"
 
 # Package every crate, and run the main job and the README's load test from the packages.
 packages:

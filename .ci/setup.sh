@@ -1,8 +1,10 @@
-# The variables and functions of `.ci/run`.
+# The variables and functions of `.ci/run` and `.ci/long`.
 # shellcheck shell=bash
 
 # Everything is built once, and a panic names its line without debug information.
 export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
+# The bundled librdkafka ignores cargo's profile. Unoptimised, it compiles three times as fast.
+export CFLAGS="-g0 -O0"
 # Every step builds with the same features, or cargo would build anew.
 export FEATURES=queuebench/journeys,queuebench/kafka-tls
 
@@ -11,8 +13,6 @@ export PATH=$PATH:$tools/bin QUEUEBENCH_NATS_SERVER=${QUEUEBENCH_NATS_SERVER:-$t
 
 # A server that cannot start fails its run instead of being skipped.
 export QUEUEBENCH_REQUIRE=all
-# Kills of nodes of the key-value store under load.
-export QUEUEBENCH_KV_KILLS=20
 # The tests start dozens of Kafka brokers for some seconds each. That is too short to repay Java's optimising compiler or
 # its concurrent collector, and the same classes need no verifying each time.
 export QUEUEBENCH_KAFKA_JAVA_OPTIONS="-XX:TieredStopAtLevel=1 -XX:-UseG1GC -XX:+UseSerialGC \
@@ -37,6 +37,17 @@ needed_step() { # TITLE COMMAND...
     step "$@"
     ! $failed || finish
 }
+
+# Much of `.ci/tools` waits for downloads, so it runs beside the build.
+install_and_build() {
+    needed_step "Debian's packages" .ci/debian
+    needed_step "container engine" start_engine
+    needed_step "the build, other tools, and the servers' images" together install_tools build_tests
+}
+
+install_tools() { .ci/tools "$tools"; }
+
+build_tests() (time cargo test --workspace --locked --features "$FEATURES" --no-run)
 
 # Runs two commands at once, and fails if one does. The output of the first follows that of the second.
 together() { # 'SCRIPT FLAGS' COMMAND...

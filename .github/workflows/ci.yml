@@ -3,15 +3,39 @@ on:
   push:
     branches: [main]
   pull_request:
+  # Each night, the parts of `.ci/long` run too.
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 permissions:
   contents: read
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 jobs:
-  test:
+  commands:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 5
+    outputs:
+      list: ${{ steps.list.outputs.list }}
+    steps:
+      - uses: actions/checkout@v6
+      - id: list
+        run: |
+          commands=.ci/run
+          if [[ $GITHUB_EVENT_NAME == schedule || $GITHUB_EVENT_NAME == workflow_dispatch ]]; then
+            commands+=$'\n'$(.ci/long --list | sed 's|^|.ci/run --long |')
+          fi
+          echo "list=$(jq --raw-input --null-input --compact-output '[inputs]' <<<"$commands")" >>"$GITHUB_OUTPUT"
+  test:
+    needs: commands
+    strategy:
+      fail-fast: false
+      matrix:
+        command: ${{ fromJSON(needs.commands.outputs.list) }}
+    # `.ci/kubernetes` needs cgroup v1, which GitHub's own runners lack. The variable names a runner that has it.
+    runs-on: ${{ endsWith(matrix.command, 'kubernetes') && vars.CGROUP_V1_RUNNER || 'ubuntu-24.04' }}
+    timeout-minutes: 75
     # `.ci/run` wants Debian and root. It starts a container engine, FUSE and network namespaces of its own.
     container:
       image: rust:1.95.0-bookworm
@@ -21,6 +45,9 @@ jobs:
       DOCKER_HOST: unix:///run/queuebench-docker.sock
     steps:
       - uses: actions/checkout@v6
+        with:
+          # The part `api` reads the last release from the history.
+          fetch-depth: 0
       # The runner's user owns the clone, and git runs as root in the container.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       # Ubuntu keeps user namespaces from ordinary users. PostgreSQL and the tests of mounts need them.
@@ -30,7 +57,7 @@ jobs:
           go-version: stable
           cache: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run
+      - run: ${{ matrix.command }}
   semver:
     runs-on: ubuntu-24.04
     timeout-minutes: 45

@@ -51,7 +51,7 @@ integration-test *ARGS:
 # Test the services' clients against a lost, slow or misbehaving upstream.
 [group('pipeline')]
 test-network:
-    cargo test -p queuebench-system --test pipeline faults
+    cargo test --workspace --test pipeline faults
 
 # Line coverage of the tests (needs cargo-llvm-cov).
 [group('upkeep')]

@@ -33,7 +33,7 @@ chmod +x "$work/bin/cargo"
 rest="--skip ::timed_ --skip long_check_"
 while IFS='|' read -r given wanted; do
     # shellcheck disable=SC2086 # The arguments are split on purpose.
-    calls=$(PATH=$work/bin:$PATH just integration-test $given 2>/dev/null | cut -d ' ' -f 6- | uniq)
+    calls=$(PATH=$work/bin:$PATH just integration-test $given 2>/dev/null | cut -d ' ' -f 5- | uniq)
     [[ $calls == "$wanted" ]] || fail "just integration-test $given gives cargo: $calls"
 done <<END
 |-- --include-ignored $rest

@@ -14,5 +14,5 @@ for argument in "${@:2}"; do
 done
 for_tests=("${ignored[@]}" --skip ::timed_ --skip long_check_ "${@:2}")
 
-cargo test -p queuebench-system --test pipeline "${for_cargo[@]}" -- "${for_tests[@]}"
-cargo test -p queuebench-testcontainers --test pipeline_brokers "${for_cargo[@]}" -- "${for_tests[@]}"
+cargo test --workspace --test pipeline "${for_cargo[@]}" -- "${for_tests[@]}"
+cargo test --workspace --test pipeline_brokers "${for_cargo[@]}" -- "${for_tests[@]}"
