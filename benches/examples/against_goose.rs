@@ -1,6 +1,8 @@
 //! What goose and `LoadTest::operation` report for one HTTP server with a known stall, and what a request costs each.
 //!
-//!     cargo run --release --features goose --example against_goose -- [SECONDS [ROUNDS]]
+//! ```text
+//! cargo run --release --features goose --example against_goose -- [SECONDS [ROUNDS]]
+//! ```
 //!
 //! The server answers nothing during the first 200 ms of every second. Of requests that arrive evenly, a share of
 //! (200 ms - x) / 1 s waits longer than x. So the p95 is 150 ms and the p99 is 190 ms.

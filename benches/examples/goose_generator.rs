@@ -1,6 +1,8 @@
 //! goose as a plain load generator. `benches/generators.sh` compares it with ours on the same server:
 //!
-//!     goose_generator 127.0.0.1:18082 64 10          64 users without a pause for 10 s
+//! ```text
+//! goose_generator 127.0.0.1:18082 64 10          64 users without a pause for 10 s
+//! ```
 //!
 //! Counts responses once all users have started, with goose's own metrics reduced to the minimum.
 #![expect(clippy::print_stdout, reason = "a program for a terminal")]

@@ -1,11 +1,13 @@
 //! Our HTTP load generator as a program, for comparison with wrk and oha on the same server:
 //!
-//!     three_hops 18082 &
-//!     http_generator 127.0.0.1:18082 64 10          closed: 64 connections for 10 s
-//!     http_generator 127.0.0.1:18082 2x32 10        the same with two producers, each a thread
-//!     http_generator 127.0.0.1:18082 64 10 5000     open: 5,000/s, latency from the due time
-//!     wrk -t2 -c64 -d10s -s benches/post.lua http://127.0.0.1:18082/ingest
-//!     oha -z 10s -c 64 -q 5000 --latency-correction -m POST -d … http://127.0.0.1:18082/ingest
+//! ```text
+//! three_hops 18082 &
+//! http_generator 127.0.0.1:18082 64 10          closed: 64 connections for 10 s
+//! http_generator 127.0.0.1:18082 2x32 10        the same with two producers, each a thread
+//! http_generator 127.0.0.1:18082 64 10 5000     open: 5,000/s, latency from the due time
+//! wrk -t2 -c64 -d10s -s benches/post.lua http://127.0.0.1:18082/ingest
+//! oha -z 10s -c 64 -q 5000 --latency-correction -m POST -d … http://127.0.0.1:18082/ingest
+//! ```
 //!
 //! `benches/generators.sh` alternates these runs and compares the results.
 //!

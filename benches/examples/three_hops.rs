@@ -4,8 +4,10 @@
 //! id. The chain does none of the work of a gateway, an ingest service or a processor, so it shows the minimum cost of
 //! plain HTTP between three services:
 //!
-//!     three_hops 18082 & three_hops 18081 18082 & three_hops 18080 18081 &
-//!     wrk -t1 -c16 -d10s -s benches/post.lua http://127.0.0.1:18080/ingest
+//! ```text
+//! three_hops 18082 & three_hops 18081 18082 & three_hops 18080 18081 &
+//! wrk -t1 -c16 -d10s -s benches/post.lua http://127.0.0.1:18080/ingest
+//! ```
 //!
 //! `benches/three_hops.sh` alternates that with our own three programs. The third argument sets the threads (default
 //! 2). With `NEXT_HOP_HTTP2` set, a hop calls the next one over a single HTTP/2 connection (prior knowledge). Every hop
