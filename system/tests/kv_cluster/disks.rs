@@ -237,8 +237,13 @@ async fn a_lease_read_that_a_new_leader_overtakes_is_repeated() {
                 // Simulates what the other members do while this process is suspended.
                 tokio::task::block_in_place(|| {
                     tokio::runtime::Handle::current().block_on(async {
+                        let before = node.status().leader;
                         node.transfer(next).await.unwrap();
                         client.put(b"k", "new".into()).await.unwrap();
+                        // The third member may have confirmed that write before this one has heard of its leader.
+                        let successor =
+                            async || node.status().leader.filter(|now| Some(now) != before.as_ref());
+                        until("the old leader knows the new one", successor).await;
                     });
                 });
             }
