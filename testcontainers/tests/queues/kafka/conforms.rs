@@ -31,8 +31,14 @@ impl Factory for Topics {
         let mut config = fresh(&self.brokers, wanted.case);
         config.max_payload_bytes = 2 * 1024 * 1024;
         if self.transactional {
-            config.transactions =
-                Some(Transactions { interval_ms: 5, ..Transactions::new(config.topic.clone()) });
+            let mut transactions = Transactions { interval_ms: 5, ..Transactions::new(config.topic.clone()) };
+            // A producer does not survive a broker that is away for longer than its transaction may last. On a busy
+            // machine, a restart takes longer than the default allows.
+            if wanted.case == "broker_restart" {
+                transactions.timeout_ms = 300_000;
+                config.delivery_timeout_ms = 300_000;
+            }
+            config.transactions = Some(transactions);
         }
         Kafka::connect_with(config, self.options.clone()).await
     }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rdkafka::ClientContext;
 use rdkafka::admin::{
     AdminClient, AdminOptions, ConfigResource, NewTopic, ResourceSpecifier, TopicReplication,
 };
@@ -14,7 +15,6 @@ use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::types::RDKafkaErrorCode;
-use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 use super::config::builtin_features;
 use super::identity::TopicId;
@@ -25,6 +25,7 @@ use crate::guest::RUN_PREFIX;
 
 mod assignment;
 mod examine;
+mod offsets;
 mod pinned;
 mod share_groups;
 
@@ -406,51 +407,6 @@ impl Admin {
         Ok(evidence)
     }
 
-    /// For each partition, the log's first and end offsets and the committed offset of `group`.
-    pub(super) fn lag(&self, group: Option<&str>) -> Result<Vec<Lag>, QueueError> {
-        let limit = self.config.connect_timeout();
-        let mut all = Vec::new();
-        for partition in 0..i32::try_from(self.config.partitions).unwrap_or(i32::MAX) {
-            let (begin, end) = self
-                .probe
-                .fetch_watermarks(&self.config.topic, partition, limit)
-                .map_err(|_| self.unreachable())?;
-            all.push(Lag { begin, end, committed: None });
-        }
-        self.serve_events();
-        let Some(group) = group else { return Ok(all) };
-        let reader = self.reader(group)?;
-        let mut positions = TopicPartitionList::new();
-        positions.add_partition_range(&self.config.topic, 0, i32::try_from(all.len()).unwrap_or(1) - 1);
-        let positions = reader
-            .committed_offsets(positions, limit)
-            .map_err(|error| failed("asking for offsets", &error))?;
-        for element in positions.elements() {
-            if let (Ok(index), Offset::Offset(offset)) =
-                (usize::try_from(element.partition()), element.offset())
-                && let Some(lag) = all.get_mut(index)
-                && !self.pinned().is_some_and(|id| id.disowns(&element))
-            {
-                lag.committed = Some(offset);
-            }
-        }
-        Ok(all)
-    }
-
-    fn reader(&self, group: &str) -> Result<Arc<BaseConsumer<NoStatistics>>, QueueError> {
-        let mut readers = self.readers.lock();
-        if let Some(reader) = readers.get(group) {
-            return Ok(Arc::clone(reader));
-        }
-        let mut config = self.config.observer();
-        // Nothing reads this client's log queue, and it never subscribes, so it is no member of the group.
-        config.set("group.id", group).set_log_level(RDKafkaLogLevel::Emerg);
-        let reader = config.create_with_context(NoStatistics).map_err(|error| failed("client", &error))?;
-        let reader = Arc::new(reader);
-        readers.insert(group.to_owned(), Arc::clone(&reader));
-        Ok(reader)
-    }
-
     /// Deletes the topic if `open` created it, and those of `groups` that belong to a run. Other groups stay, because
     /// they may hold offsets of other topics.
     pub(super) fn remove(&self, groups: &[String]) -> Result<(), QueueError> {
@@ -489,17 +445,10 @@ impl Admin {
             Some(Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))) | Some(Ok(_)) | None => {}
             Some(Err((name, error))) => return Err(failed(&format!("deleting topic `{name}`"), &error)),
         }
+        // The controller answers before the brokers know. Until then, `open` would take the old topic for its own.
+        while matches!(self.find_topic(until), Ok(Some(_))) && Instant::now() < until {
+            std::thread::sleep(STEP);
+        }
         Ok(())
     }
-}
-
-/// The offsets of one partition.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Lag {
-    /// The first offset that the log retains.
-    pub(super) begin: i64,
-    /// The offset after the last message.
-    pub(super) end: i64,
-    /// The group's committed position.
-    pub(super) committed: Option<i64>,
 }
