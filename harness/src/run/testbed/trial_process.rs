@@ -94,7 +94,7 @@ async fn run(
     let mut spec = ShardSpec {
         index: pass.index,
         position: pass.position,
-        ..ShardSpec::new(request, config, pass.profile.clone(), testbed.seed, trial_id)
+        ..ShardSpec::new(request, config, pass.profile.clone(), load_seed(testbed.seed, pass.index), trial_id)
     };
     if testbed.machines.is_none() {
         spec.profile.fix_pacing_slack();
@@ -251,10 +251,22 @@ fn short_name(request: &SubjectRequest) -> String {
     format!("{}-{:06x}", &name[..LONGEST - 7], xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> 40)
 }
 
+/// Each round draws its load anew, alike for all subjects. Otherwise an interval would show none of the load's chance.
+fn load_seed(of_run: u64, round: u32) -> u64 {
+    if round == 0 { of_run } else { mix(!of_run, round.into()) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::subject::Endpoints;
+
+    #[test]
+    fn the_first_round_has_the_seed_of_the_run_and_each_later_one_its_own() {
+        let seeds = [0, 1, 2].map(|round| load_seed(7, round));
+        assert_eq!(seeds[0], 7);
+        assert!(seeds[1] != seeds[0] && seeds[2] != seeds[0] && seeds[2] != seeds[1], "{seeds:?}");
+    }
 
     #[test]
     fn long_subject_names_give_distinct_tables_that_postgres_takes() {

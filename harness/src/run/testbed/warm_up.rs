@@ -21,7 +21,7 @@ use super::trial_process::{self, TrialParams};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
 use crate::run::trial::shards::Finished;
 use crate::subject::SubjectRequest;
-use crate::units::Span;
+use crate::units::{Rate, Span};
 
 /// Time that the phases of a pass share. In a shorter pass, the new topic's start-up would dominate the p95.
 const PASS_DURATION: Duration = Duration::from_secs(3);
@@ -187,6 +187,8 @@ fn figures(trial: &Trial) -> [f64; 2] {
 fn warm_up_profile(base: &Profile) -> Option<Profile> {
     let measured = base.phases.iter().filter(|phase| phase.measured).count();
     let longest = PASS_DURATION.checked_div(u32::try_from(measured).ok()?)?.max(PHASE_SHARE_MIN);
+    // A backlog of jobs warms no server up, and each pass would wait for it.
+    let most_per_s = base.worker_limit_per_s().unwrap_or(f64::INFINITY);
     let steady = |phase: &Phase| -> Option<Phase> {
         let rate = match &phase.rate {
             None if phase.model == Model::Closed => None,
@@ -197,7 +199,7 @@ fn warm_up_profile(base: &Profile) -> Option<Profile> {
             Some(RateShape::Spike { base, .. }) => Some(*base),
         };
         Some(Phase {
-            rate: rate.map(RateShape::Constant),
+            rate: rate.map(|rate| RateShape::Constant(Rate::per_second(rate.get().min(most_per_s)))),
             duration: Span(phase.duration.0.min(longest)),
             consumers: Consumers::Running,
             ..phase.clone()
@@ -247,6 +249,14 @@ mod tests {
             ["nats", "composite", "kafka"].map(|name| SubjectRequest::new(name, &standard, None).unwrap());
         assert_eq!(all.each_ref().map(|it| fewest_stable_passes(it, &all)), [1, 0, 3]);
         assert_eq!(fewest_stable_passes(&all[1], &all[..2]), 3);
+    }
+
+    #[test]
+    fn a_pass_has_no_more_jobs_than_the_workers_finish() {
+        let text = "name = 'jobs'\nworkload = { payload = '128B', consumers = 4 }\nconsumer.work = '40ms'\n\
+                    phase = [{ name = 'load', model = 'open', rate = '10k/s', duration = '5s' }]";
+        let pass = warm_up_profile(&Profile::parse(text, "test").unwrap()).unwrap();
+        assert_eq!(pass.phases[0].rate, Some(RateShape::Constant(Rate::per_second(100.0))));
     }
 
     #[test]
