@@ -51,7 +51,7 @@ pub(crate) use ranking::{
     leaders::Lead,
     standing::{Ranking, Rivals, Standing},
 };
-pub(crate) use replay::{Backlog, Carried, LoadOutcome, Replay};
+pub(crate) use replay::{Backlog, Carried, CatchUp, LoadOutcome, Replay};
 pub(crate) use statistics::{
     FailoverFigure, LONG_S, PhaseMetric, Point as ScalingPoint, Rule, Scaling, Trends, changes,
 };

@@ -1,11 +1,11 @@
 //! How a figure changed from one subject to another under the same load, and how far the trials show that.
 
-use queuebench_model::{Metric, NOISE_THRESHOLD};
+use queuebench_model::Metric;
 
 use super::{
     Concluded, Subject,
     gate::counterpart,
-    statistics::{compare, fault_set, is_decided, ratio_across, verdict},
+    statistics::{Compared, Figure, Pairing, Proves, compare, fault_set, is_decided},
 };
 use crate::record::ComparisonVerdict;
 
@@ -54,44 +54,32 @@ impl Difference {
         let [from, to] = pair.map(Subject::measured);
         let found = compare(run.rule, to, from, phase, metric)
             .filter(|_| fault_set(from, phase) == fault_set(to, phase))?;
-        Some(Self::judge(pair, phase, metric, (found.ratio, found.ci95), found.verdict))
+        let figures = [from, to].map(|subject| Figure::of(subject, phase, metric));
+        Some(Self::new(&figures, Compared { ratio: found.ratio, ci95: found.ci95, verdict: found.verdict }))
     }
 
     /// Rounds of two runs share no disturbances, so they are not paired.
     pub(crate) fn across_runs(pair: [&Subject; 2], phase: &str, metric: Metric) -> Option<Self> {
-        let [from, to] = pair.map(Subject::measured);
-        let (ratio, ci95) = ratio_across(from, to, phase, metric)?;
-        let found = ci95
-            .map_or(ComparisonVerdict::NotEnoughData, |ci95| verdict(ci95, metric.better(), NOISE_THRESHOLD));
-        Some(Self::judge(pair, phase, metric, (ratio, ci95), found))
+        let figures = pair.map(|subject| Figure::of(subject.measured(), phase, metric));
+        Some(Self::new(&figures, figures[1].compare(&figures[0], Pairing::AcrossRuns)?))
     }
 
-    fn judge(
-        pair: [&Subject; 2],
-        phase: &str,
-        metric: Metric,
-        (ratio, ci95): (f64, Option<[f64; 2]>),
-        verdict: ComparisonVerdict,
-    ) -> Self {
-        let limited = pair.map(|subject| subject.is_limited(phase));
-        let is_partial = matches!(metric, Metric::EndToEndP95 | Metric::ResponseP95)
-            && pair
-                .iter()
-                .any(|subject| subject.has_high_error_share(phase) || subject.unsent_share(phase).is_some());
-        let shown = match (ci95, verdict, limited) {
+    fn new(figures: &[Figure; 2], Compared { ratio, ci95, verdict }: Compared) -> Self {
+        let is_partial = figures.iter().any(|figure| figure.omission.is_some());
+        let are_bounds =
+            figures.each_ref().map(|figure| !is_partial && figure.proves() == Proves::AtLeastAsGood);
+        let differs = matches!(verdict, ComparisonVerdict::Better | ComparisonVerdict::Worse);
+        let shown = match (ci95, are_bounds.contains(&true)) {
             _ if is_partial => Shown::PartialLoad,
-            (None, ..) => Shown::TooFewTrials,
-            (Some(ci95), ComparisonVerdict::Better | ComparisonVerdict::Worse, [false, false]) => {
-                Shown::Change(ci95)
+            (None, _) => Shown::TooFewTrials,
+            (Some([low, high]), true) if differs => Shown::AtLeast(if ratio > 1.0 { low } else { high }),
+            (Some(_), true) => Shown::HarnessLimited,
+            (Some(ci95), false) if differs => Shown::Change(ci95),
+            (Some([low, high]), false) if is_decided(ci95, verdict) => {
+                Shown::Same((high - 1.0).max(1.0 - low))
             }
-            (Some([low, high]), ComparisonVerdict::Better, [false, true])
-            | (Some([low, high]), ComparisonVerdict::Worse, [true, false]) => {
-                Shown::AtLeast(if ratio > 1.0 { low } else { high })
-            }
-            (_, _, [true, _] | [_, true]) => Shown::HarnessLimited,
-            (Some([low, high]), ..) if is_decided(ci95, verdict) => Shown::Same((high - 1.0).max(1.0 - low)),
-            (Some(ci95), ..) => Shown::Open(ci95),
+            (Some(ci95), false) => Shown::Open(ci95),
         };
-        Self { ratio, ci95, shown, are_bounds: limited.map(|is_limited| is_limited && !is_partial) }
+        Self { ratio, ci95, shown, are_bounds }
     }
 }

@@ -52,6 +52,8 @@ pub(crate) struct Price<'c> {
     pub(crate) fastest: (&'c str, f64),
     /// The child that carries the least, and the composite's throughput as a share of it.
     pub(crate) weakest: (&'c str, f64),
+    /// Whether the composite and that child may each carry more, because no step above their throughput was decided.
+    pub(crate) may_carry_more: [bool; 2],
 }
 
 /// Subjects that may be ranked against each other.
@@ -191,11 +193,14 @@ impl SubjectCurve {
             let (name, least) = of_children.min_by(|a, b| a.1.total_cmp(&b.1))?;
             Some((name, figure(self)? / least))
         };
+        let weakest = against_least(&|subject| Some(subject.curve.last_kept()?.offered_per_s))?;
+        let weakest_child = children.iter().find(|child| child.name == weakest.0)?;
         Some(Price {
             composite: &self.name,
             rate_per_s,
             fastest: against_least(&|subject| p95_us(subject, rate_per_s))?,
-            weakest: against_least(&|subject| Some(subject.curve.last_kept()?.offered_per_s))?,
+            weakest,
+            may_carry_more: [self, weakest_child].map(|subject| subject.curve.first_behind().is_none()),
         })
     }
 }

@@ -9,7 +9,7 @@ use queuebench_model::{
 use serde::Serialize;
 
 use crate::{
-    conclusion::statistics::{drained_s, median, p95s, recovered_s, windows},
+    conclusion::statistics::{Vote, drained_s, median, p95s, recovered_s, windows},
     run::Run,
     sort::sort_by,
 };
@@ -65,10 +65,10 @@ pub(super) fn results(subject: &Subject) -> Vec<FaultResult> {
 fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
     let in_most = |figure: &dyn Fn(&Trial, &FaultCost) -> Option<f64>| {
         let values: Vec<f64> = trials.iter().filter_map(|(trial, cost)| figure(trial, cost)).collect();
-        median(&values).filter(|_| values.len() * 2 > trials.len())
+        median_of_most(&values, trials.len())
     };
     let in_half = |holds: fn(&Trial, &FaultCost) -> bool| {
-        trials.iter().filter(|(trial, cost)| holds(trial, cost)).count() * 2 >= trials.len()
+        Vote::of(trials, |(trial, cost)| holds(trial, cost)).is_half()
     };
     #[expect(clippy::cast_possible_truncation, reason = "a median of counts")]
     let hit = |count: fn(MessagesHit) -> u64| {
@@ -263,8 +263,7 @@ impl super::Subject {
         let trials = recoveries(self.measured());
         let over = |of: &dyn Fn(&[FaultRecovery]) -> Option<f64>| {
             let values: Vec<f64> = trials.iter().filter_map(|found| of(found)).collect();
-            // Report a time only if most trials have one.
-            (values.len() * 2 > trials.len()).then(|| median(&values)).flatten()
+            median_of_most(&values, trials.len())
         };
         let worst = |found: &[FaultRecovery], of: fn(&FaultRecovery) -> Option<f64>| {
             found.iter().map(of).collect::<Option<Vec<f64>>>()?.into_iter().reduce(f64::max)
@@ -291,14 +290,14 @@ impl super::Subject {
         let hit = || trials.iter().filter_map(|trial| Some((trial, trial.faults.get(index)?)));
         let in_most = |figure: fn(&Trial, &Fault) -> Option<f64>| {
             let values: Vec<f64> = hit().filter_map(|(trial, fault)| figure(trial, fault)).collect();
-            median(&values).filter(|_| values.len() * 2 > trials.len())
+            median_of_most(&values, trials.len())
         };
         let outlasting = hit()
             .filter_map(|(trial, fault)| recovery_after(trial, fault))
             .filter(|after| after.outlasts_phase);
         FaultEstimate {
             unavailable_s: in_most(|trial, fault| Some(recovery_after(trial, fault)?.unavailable_s)),
-            outlasts_phase: outlasting.count() * 2 >= trials.len(),
+            outlasts_phase: Vote::new(outlasting.count(), trials.len()).is_half(),
             rate_back_s: in_most(|trial, fault| recovery_after(trial, fault)?.rate_back_s),
             p95_back_s: in_most(|trial, fault| recovery_after(trial, fault)?.p95_back_s),
             p95_before_us: in_most(|trial, fault| {
@@ -325,7 +324,12 @@ impl super::Subject {
 
 /// Whether a condition holds for some fault in at least half of the trials.
 fn in_half(trials: &[Vec<FaultRecovery>], holds: fn(&FaultRecovery) -> bool) -> bool {
-    trials.iter().filter(|found| found.iter().any(holds)).count() * 2 >= trials.len().max(1)
+    Vote::of(trials, |found| found.iter().any(holds)).is_half()
+}
+
+/// `None` unless most of the trials have a value.
+fn median_of_most(values: &[f64], trials: usize) -> Option<f64> {
+    median(values).filter(|_| Vote::new(values.len(), trials).is_most())
 }
 
 /// The recovery from each fault, for each trial in which it could be measured.

@@ -21,7 +21,7 @@ use queuebench_model::{
 };
 
 use crate::{
-    conclusion::statistics::ratio_across,
+    conclusion::statistics::{Compared, Figure, Pairing},
     record,
     run::Run,
     text::{Scale, ratio, significant, whole},
@@ -341,7 +341,8 @@ impl Gate {
         let is_exact = read(subject, phase, metric).is_some_and(|it| !it.is_lower_bound);
         if let (Limit::Baseline(times), Some(other), false) = (self.limit, before, is_error_metric)
             && is_exact
-            && let Some((ratio, ci95)) = ratio_across(other, subject, phase, metric)
+            && let Some(Compared { ratio, ci95, .. }) = Figure::of(subject, phase, metric)
+                .compare(&Figure::of(other, phase, metric), Pairing::AcrossRuns)
         {
             let (holds, found) = AgainstBaseline::judge(self.operator, times, ratio, ci95);
             (result.holds, result.baseline) = (holds, Some(found));

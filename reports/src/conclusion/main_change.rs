@@ -1,10 +1,10 @@
 //! Compares two runs by what a user gets: each subject's p95 and its throughput.
 
-use queuebench_model::{Direction, Interval, Metric, NOISE_THRESHOLD, TRIALS_MIN};
+use queuebench_model::{Interval, Metric, TRIALS_MIN};
 
 use super::{
     Curves, RunComparison, SubjectCurve,
-    statistics::{CurvePoint, compare_across, load_of, ranking_metrics, ratio_of, verdict},
+    statistics::{Compared, CurvePoint, Figure, Pairing, compare_across, load_of, ranking_metrics},
 };
 use crate::{
     record::ComparisonVerdict,
@@ -72,8 +72,8 @@ fn p95_at(
 ) -> Option<RunComparison> {
     let first = before.curve.at(rate_per_s).filter(|point| point.kept_up())?;
     let second = after.curve.at(rate_per_s).filter(|point| point.kept_up())?;
-    let trials = |point: &CurvePoint| Vec::from_iter(point.steps.iter().map(|step| step.p95_us));
-    let (ratio, ci95) = ratio_of(&trials(first), &trials(second))?;
+    let figure = |point: &CurvePoint| Figure::of_values(metric, point.steps.iter().map(|step| step.p95_us));
+    let Compared { ratio, ci95, verdict } = figure(second).compare(&figure(first), Pairing::AcrossRuns)?;
     Some(RunComparison {
         subject: before.name.clone(),
         phase: String::new(),
@@ -82,9 +82,7 @@ fn p95_at(
         second: second.p95_us()?,
         ratio,
         ci95,
-        verdict: ci95.map_or(ComparisonVerdict::NotEnoughData, |ci95| {
-            verdict(ci95, Direction::Lower, NOISE_THRESHOLD)
-        }),
+        verdict,
     })
 }
 

@@ -10,7 +10,7 @@ use queuebench_model::{Direction, Interval, Metric, Subject};
 use crate::{
     conclusion::{
         Conditions,
-        statistics::{failed_shares, is_decided, is_limited, is_lower_bound, unsent_share},
+        statistics::{Figure, Omission, Proves, gains_by_failures, is_decided, unsent_share},
     },
     record::{Comparison, ComparisonVerdict},
     run::Run,
@@ -27,6 +27,7 @@ pub(crate) struct Entry<'r> {
     pub(super) index: usize,
     subject: &'r Subject,
     pub(crate) interval: Interval,
+    proves: Proves,
     pub(crate) is_limited: bool,
     /// The load ended first, so the true figure may be any amount higher.
     pub(crate) is_lower_bound: bool,
@@ -69,13 +70,15 @@ impl<'r> Ranker<'r> {
             };
             let unsent = unsent_share(subject, phase)
                 .filter(|_| matches!(metric, Metric::EndToEndP95 | Metric::ResponseP95));
+            let figure = Figure::of(subject, phase, metric);
             let entry = Entry {
                 index,
                 subject,
                 interval,
                 unsent,
-                is_limited: is_limited(subject, phase),
-                is_lower_bound: is_lower_bound(subject, phase, metric),
+                proves: figure.proves(),
+                is_limited: figure.is_limited,
+                is_lower_bound: figure.omission == Some(Omission::AfterLoad),
             };
             if self.refuses(subject) {
                 unranked.push(Unranked::Refuses(entry));
@@ -114,20 +117,17 @@ impl<'r> Ranker<'r> {
         is_decided(comparison.ci95, comparison.verdict)
     }
 
-    /// Whether rejections may have improved the figure. They cannot improve a rate or a recovery.
     fn refuses(&self, subject: &Subject) -> bool {
-        self.metric.better() == Direction::Lower
-            && self.metric != Metric::Recovery
-            && has_high_error_share(subject, self.phase)
+        gains_by_failures(subject, self.phase, self.metric)
     }
 
+    /// The stored verdict of an earlier release may claim more than its figures prove.
     fn beats(&self, a: &Entry<'_>, b: &Entry<'_>) -> bool {
-        let is_better = |it: &Comparison| {
-            it.verdict == if it.a == a.name() { ComparisonVerdict::Better } else { ComparisonVerdict::Worse }
+        let better = ComparisonVerdict::Better;
+        let is_better = |stored: &Comparison| {
+            stored.verdict == if stored.a == a.name() { better } else { ComparisonVerdict::Worse }
         };
-        a.unsent.is_none()
-            && !a.is_lower_bound
-            && !b.is_limited
+        a.proves.against(b.proves, better) == better
             && self.comparison(a.name(), b.name()).is_some_and(is_better)
     }
 
@@ -137,12 +137,4 @@ impl<'r> Ranker<'r> {
             is_pair && c.metric == self.metric.key() && c.phase == self.phase
         })
     }
-}
-
-/// The error share above which a subject's response times are not ranked.
-const MAX_ERROR_SHARE: f64 = 0.01;
-
-/// Whether more than 1 % of the requests have no response time. A full queue must not win by rejecting quickly.
-pub(super) fn has_high_error_share(subject: &Subject, phase: &str) -> bool {
-    failed_shares(subject, phase).all > MAX_ERROR_SHARE
 }

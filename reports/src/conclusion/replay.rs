@@ -1,6 +1,6 @@
 //! What an open load shows as a whole: who carried all of it, and how far the others fell behind.
 
-use queuebench_model::{KeepingUp, KeptUp};
+use queuebench_model::{BacklogPeak, KeepingUp, KeptUp};
 
 use super::{
     Concluded, FindingKind, Subject,
@@ -47,7 +47,9 @@ pub(crate) struct Carried<'r> {
     pub(crate) outcome: LoadOutcome,
     /// Its largest one. `None` if no more waited than were in work.
     pub(crate) backlog: Option<Backlog>,
-    /// The phase of that backlog, if it is far larger than any of the phase in which the subject fell behind.
+    /// The largest of those that put it behind. A fault that is over may have left a larger one.
+    pub(crate) behind_by: Option<Backlog>,
+    /// The phase of that backlog, if it is far larger than that of the phase in which the subject first fell behind.
     pub(crate) largest_in: Option<String>,
 }
 
@@ -69,8 +71,16 @@ pub(crate) enum LoadOutcome {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Backlog {
     pub(crate) messages: u64,
-    /// `None` if the load ended first.
-    pub(crate) catch_up_s: Option<f64>,
+    pub(crate) catch_up: CatchUp,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum CatchUp {
+    AfterSeconds(f64),
+    /// The load ended first.
+    NotYet,
+    /// The load waited for it after the phase, where an old record has nothing to count.
+    NotKnown,
 }
 
 impl Concluded {
@@ -91,7 +101,7 @@ impl Concluded {
         let mut behind =
             all.iter().filter(|carried| matches!(carried.outcome, LoadOutcome::FellBehind { .. }));
         behind.find_map(|carried| {
-            let least = WORKERS_SHARE * carried.backlog?.messages as f64;
+            let least = WORKERS_SHARE * carried.behind_by?.messages as f64;
             workers_backlog(&self.run, carried.subject.measured()).filter(|backlog| backlog.messages > least)
         })
     }
@@ -124,17 +134,30 @@ impl Concluded {
         } else {
             LoadOutcome::NotDecided
         };
+        let backlog_of = |phase: &String, peak: BacklogPeak| Backlog {
+            messages: peak.messages,
+            catch_up: match peak.catch_up_s {
+                Some(seconds) => CatchUp::AfterSeconds(seconds),
+                None if self.run.waited_before_each_phase()
+                    && planned.last().is_some_and(|last| last.name != *phase) =>
+                {
+                    CatchUp::NotKnown
+                }
+                None => CatchUp::NotYet,
+            },
+        };
         let waited = judged.iter().filter(|(_, found)| found.fell_behind() || found.catch_up_s != Some(0.0));
-        // On a tie, this takes the first.
-        let peak = waited.rev().max_by_key(|(_, found)| found.largest_backlog);
-        let backlog =
-            peak.map(|(_, found)| Backlog { messages: found.largest_backlog, catch_up_s: found.catch_up_s });
-        let largest_in = peak
-            .zip(behind)
-            .filter(|((_, peak), (_, behind))| {
-                peak.largest_backlog as f64 > FAR_LARGER * behind.largest_backlog as f64
-            })
-            .map(|((phase, _), _)| (*phase).clone());
-        Some(Carried { subject, outcome, backlog, largest_in })
+        // On a tie, these take the first.
+        let backlog = waited.rev().max_by_key(|(_, found)| found.largest_backlog).map(|(phase, found)| {
+            backlog_of(phase, BacklogPeak { messages: found.largest_backlog, catch_up_s: found.catch_up_s })
+        });
+        let peaks_behind = || judged.iter().filter_map(|(phase, found)| Some((*phase, found.behind_by?)));
+        let worst = peaks_behind().rev().max_by_key(|(_, peak)| peak.messages);
+        let largest_in = worst
+            .zip(peaks_behind().next())
+            .filter(|((_, worst), (_, first))| worst.messages as f64 > FAR_LARGER * first.messages as f64)
+            .map(|((phase, _), _)| phase.clone());
+        let behind_by = worst.map(|(phase, peak)| backlog_of(phase, peak));
+        Some(Carried { subject, outcome, backlog, behind_by, largest_in })
     }
 }

@@ -12,11 +12,13 @@ mod changes;
 mod comparison;
 mod curve;
 mod difference;
+mod doubt;
 pub(crate) mod drift;
 mod failed_requests;
 mod failover;
 pub(crate) mod fault_cost;
 mod fault_set;
+mod figure;
 mod hold;
 mod keeping_up;
 mod leading;
@@ -28,22 +30,28 @@ mod recovery_tests;
 mod run_comparison;
 mod scaling;
 mod stalls;
+mod vote;
 
 pub(crate) use around_fault::{drained_s, p95s, recovered_s, windows};
 pub(crate) use calm::{describe_disturbance, is_busy};
 pub(crate) use changes::changes;
-pub(crate) use comparison::{Rule, compare, is_decided, judge, verdict};
+pub(crate) use comparison::{Rule, compare, is_decided, judge};
+pub(crate) use doubt::own_delay_us;
 pub(crate) use drift::{LONG_S, Levels, Trends, step_ranges, trends};
 pub(crate) use failed_requests::failed_shares;
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
+pub(crate) use figure::{
+    Compared, Figure, Omission, Pairing, Proves, gains_by_failures, has_high_error_share,
+};
 pub(crate) use keeping_up::{consumers_fell_behind, fell_behind, keeping_up, keeping_up_in, reading_groups};
 pub(crate) use leading::{PhaseMetric, latency_metric, ranking_metrics, rate_metric};
 pub(crate) use load::{headline_phase, latency_phase, load_of, throughput_phase};
 pub(crate) use peak::{open_load, peak_per_s, peak_phase, slowest_us};
-pub(crate) use run_comparison::{compare_across, comparisons_across, ratio_across, ratio_of};
+pub(crate) use run_comparison::{compare_across, comparisons_across};
 pub(crate) use scaling::{Point, Scaling, scalings};
 pub(crate) use stalls::pooled;
+pub(crate) use vote::Vote;
 
 pub use calm::{behind_in_calm_trials, short_of_calm_trials};
 pub use changes::Change;
@@ -85,7 +93,9 @@ pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeM
         .filter(|(_, value)| value.is_finite())
         .collect();
     // A subject that did not recover in most trials has no median time to recover. The other trials would flatter it.
-    if metric == Metric::Recovery && values.len() * 2 <= by_round(subject, phase, Metric::Unavailable).len() {
+    if metric == Metric::Recovery
+        && !Vote::new(values.len(), by_round(subject, phase, Metric::Unavailable).len()).is_most()
+    {
         return BTreeMap::new();
     }
     values
@@ -101,10 +111,9 @@ pub(crate) fn skips_limited_trials(subject: &Subject, phase: &str) -> bool {
 
 /// Whether the harness was the bottleneck in most of the trials that count, so the figures may understate the subject.
 pub(crate) fn is_limited(subject: &Subject, phase: &str) -> bool {
-    let is_of_harness = |phase: &Phase| phase.load_verdict == LoadVerdict::GeneratorLimited;
-    let (limited, others): (Vec<_>, Vec<_>) =
-        subject.counted(phase).partition(|(_, phase)| is_of_harness(phase));
-    !skips_limited_trials(subject, phase) && limited.len() > others.len()
+    let limited =
+        Vote::in_phase(subject, phase, |_, phase| phase.load_verdict == LoadVerdict::GeneratorLimited);
+    limited.is_most() && !skips_limited_trials(subject, phase)
 }
 
 /// The median share of a phase's messages that were never sent, if there are any. They would have been the slowest.
@@ -117,8 +126,7 @@ pub(crate) fn unsent_share(subject: &Subject, phase: &str) -> Option<f64> {
 /// Whether a figure is only a lower bound, because the outage outlasted the phase in half of the trials. It then proves no
 /// limit.
 pub(crate) fn is_lower_bound(subject: &Subject, phase: &str, metric: Metric) -> bool {
-    let outlasts = |&(trial, phase): &(&Trial, &Phase)| metric.outlasts_load(trial, phase);
-    subject.counted(phase).filter(outlasts).count() * 2 >= subject.counted(phase).count().max(1)
+    Vote::in_phase(subject, phase, |trial, phase| metric.outlasts_load(trial, phase)).is_half()
 }
 
 /// The measured phases of that name, with their trials.

@@ -1,6 +1,7 @@
 //! The profile of a run, as far as a report needs it: its phases, its workload and the table `[consumer]`.
 
-use queuebench_model::{AUTO, Phase, spelling};
+use queuebench_model::segments::{self, PhaseKind};
+use queuebench_model::{AUTO, Model, Phase, spelling};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -151,7 +152,28 @@ impl From<Value> for Profile {
     }
 }
 
+impl Profile {
+    /// Whether the load waits for the subject before a phase, by today's rule.
+    pub(crate) fn waits_before(&self, phase: &str) -> bool {
+        let kind = |phase: &PlannedPhase| PhaseKind {
+            is_open: phase.is_open,
+            is_measured: phase.is_measured,
+            drains_first: phase.as_written["drain_first"] == true
+                || self.as_written["stop_when_behind"] == true,
+        };
+        let index = self.phases.iter().position(|planned| planned.name == phase);
+        index
+            .is_some_and(|index| segments::waits_before(&Vec::from_iter(self.phases.iter().map(kind)), index))
+    }
+}
+
 impl Run {
+    /// Whether a release before 0.1.6 made it. Those waited before every phase, and recorded no timeline.
+    pub(crate) fn waited_before_each_phase(&self) -> bool {
+        let mut open = self.phases().filter(|phase| phase.model == Model::Open).peekable();
+        open.peek().is_some() && open.all(|phase| phase.timeline.is_none())
+    }
+
     pub(crate) fn planned(&self, phase: &str) -> Option<&PlannedPhase> {
         self.profile.phases.iter().find(|planned| planned.name == phase)
     }

@@ -179,6 +179,13 @@ fn headline(letter: &str, changes: &[MainChange], all: &[RunComparison], counted
     if !sentences.is_empty() {
         return sentences.join(" ");
     }
+    if let Some(change) = changes.iter().find(|change| is_bound(&change.comparison)) {
+        return format!(
+            "The {} of {} is not compared: in one run, a part of the load failed or the harness was the limit.",
+            figure_name(change, counted),
+            change.comparison.subject
+        );
+    }
     let is_judged = changes.iter().any(|change| change.comparison.verdict == ComparisonVerdict::Same);
     let has_other_changes =
         all.iter().any(|other| DIRECTIONS.iter().any(|(verdict, _)| other.verdict == *verdict));
@@ -190,6 +197,11 @@ fn headline(letter: &str, changes: &[MainChange], all: &[RunComparison], counted
         (true, false) => format!("No difference between A and {letter} could be shown."),
         (false, _) => other_changes(letter, all),
     }
+}
+
+/// Whether the trials are enough, but a figure is only a bound.
+fn is_bound(comparison: &RunComparison) -> bool {
+    comparison.verdict == ComparisonVerdict::NotEnoughData && comparison.ci95.is_some()
 }
 
 /// Like `B is worse in a, b and c, and in 2 more below.` `None` without names.

@@ -83,14 +83,21 @@ fn times(factor: f64) -> String {
 /// What each composite costs beside its children.
 fn prices(curves: &Curves) -> impl Iterator<Item = String> {
     curves.prices().map(|price| {
+        let (weakest, share) = price.weakest;
+        let carries =
+            |bound: &str| format!(", and carries {bound}{:.0} % of what {weakest} does", share * 100.0);
+        let throughput = match price.may_carry_more {
+            [false, false] => carries(""),
+            [true, false] => carries("at least "),
+            [false, true] => carries("at most "),
+            [true, true] => String::new(),
+        };
         format!(
-            "Writing to both has its price: {} has {} times the p95 of {} at {}/s, and carries {:.0} % of what {} does.",
+            "Writing to both has its price: {} has {} times the p95 of {} at {}/s{throughput}.",
             price.composite,
             times(price.fastest.1),
             price.fastest.0,
-            rate(price.rate_per_s),
-            price.weakest.1 * 100.0,
-            price.weakest.0
+            rate(price.rate_per_s)
         )
     })
 }

@@ -168,7 +168,12 @@ impl ReceiveRecorder {
         self.count_over_time(phase, due, now);
     }
 
-    /// The same for a message that belongs into no phase's latencies.
+    /// A worker begins the first attempt at a job of `phase` at `now`. The job then leaves the backlog.
+    pub(crate) fn take(&mut self, phase: usize, due: Nanos, now: Nanos) {
+        self.windows.note_taken(phase, due, now);
+    }
+
+    /// As [`receive`](Self::receive), for a message that belongs into no phase's latencies.
     #[inline]
     pub(crate) fn count_over_time(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.windows.count(now, now.saturating_sub(due));

@@ -380,6 +380,7 @@ fn strike(truth: &Truth, harm: Harm, trial: &mut Trial) {
         Harm::Neighbour => {
             for phase in &mut trial.phases {
                 phase.end_to_end_us = level(phase.end_to_end_us.count, 5e6);
+                phase.schedule_lag_us.max = 5e6;
                 phase.disturbance = Some(Metered { disturbed: true, ..Metered::default() });
             }
         }

@@ -1,22 +1,25 @@
 //! The one rule for whether a subject kept up with an open phase, and the figures beneath it.
 //!
-//! A subject falls behind when its backlog keeps growing, so that messages which are due later wait longer. A subject
-//! that is only slow does not: its messages wait long, but all alike. Nor does one that works off an inherited backlog.
+//! The backlog is what is due and not yet taken. A subject falls behind when that keeps growing, so that messages which are
+//! due later wait longer. A subject that is only slow does not: its messages wait long, but all alike. Nor does one that
+//! works off an inherited backlog.
 //!
 //! A phase, a curve, an objective, a hold, a gate and a warning all ask [`keeping_up`]. Its evidence is the phase's
 //! [`Timeline`]. A record before 0.1.6 has none, so one is estimated from its windows.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use serde::Serialize;
 
-use crate::{Phase, Series, Timeline, Trial};
+use crate::{Phase, Series, Timeline, Track, Trial};
 
 mod estimate;
 mod flow;
 mod rule;
 #[cfg(test)]
 mod tests;
+mod trend;
 
 use flow::Flow;
 use rule::Growth;
@@ -55,10 +58,21 @@ pub struct KeepingUp {
     pub is_only_at_peak: bool,
     /// Acknowledged, where nothing consumes.
     pub delivered_per_s: f64,
-    /// The most messages that were due and not done, those in work included.
+    /// The most messages that were due and not taken. Nobody sees when an operation's work begins, so it counts until its end.
     pub largest_backlog: u64,
     /// From the largest backlog until it was gone, which may be in a later phase. It is 0 if there was no backlog beyond
-    /// the messages in work, and `None` if the load ended or paused first.
+    /// the messages on their way, and `None` if the load ended or paused first.
+    pub catch_up_s: Option<f64>,
+    /// The same two figures for the backlog that put it behind; `None` unless it fell behind.
+    #[serde(skip)]
+    pub behind_by: Option<BacklogPeak>,
+}
+
+/// A backlog at its largest.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct BacklogPeak {
+    pub messages: u64,
+    /// `None` if the load ended or paused first.
     pub catch_up_s: Option<f64>,
 }
 
@@ -90,7 +104,7 @@ impl KeepingUp {
 pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<KeepingUp> {
     let evidence = Evidence::of(trial, phase, groups)?;
     let responses = evidence.responses();
-    let deliveries = evidence.deliveries(trial);
+    let deliveries = evidence.until_taken(trial);
     let is_read = !evidence.timeline.is_unread;
 
     let of_producers = evidence.growth_of_responses();
@@ -113,6 +127,14 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
         None if growth == Growth::None && is_about_speed => KeptUp::Yes,
         None => KeptUp::NotDecided,
     };
+    let peak_of = |stretch: Range<usize>| BacklogPeak {
+        messages: last.largest_backlog(&stretch).0.round() as u64,
+        // Where every message met a pause of the consumers, their backlog passes for messages on their way.
+        catch_up_s: last
+            .catch_up_s(&stretch, later_flows(trial, phase))
+            .filter(|catch_up_s| is_read || *catch_up_s > 0.0),
+    };
+    let largest = peak_of(last.whole());
     Some(KeepingUp {
         kept_up,
         shortfall,
@@ -121,12 +143,43 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
             Some(track) => phase.received_per_s / track.copies as f64,
             None => phase.achieved_per_s,
         },
-        largest_backlog: last.largest_backlog().0.round() as u64,
-        // Where every message met a pause of the consumers, their backlog passes for messages in work.
-        catch_up_s: last
-            .catch_up_s(later_flows(trial, phase))
-            .filter(|catch_up_s| is_read || *catch_up_s > 0.0),
+        largest_backlog: largest.messages,
+        catch_up_s: largest.catch_up_s,
+        behind_by: (growth.is_behind() && is_about_speed)
+            .then(|| peak_of(rule::backlog_behind(last, growth))),
     })
+}
+
+/// Whether a backlog lasted through a period, in seconds of the trial. False where the record has no timeline.
+pub fn had_backlog(trial: &Trial, period_s: Range<f64>) -> bool {
+    let mut are_calm = Vec::new();
+    for phase in trial.phases.iter().filter(|phase| phase.start_s < period_s.end) {
+        let Some(evidence) = Evidence::recorded(phase).filter(|evidence| !evidence.timeline.is_unread) else {
+            are_calm.clear();
+            continue;
+        };
+        let flow = evidence.last_flow(trial);
+        for (index, step) in
+            flow.steps.iter().enumerate().filter(|(_, step)| phase.start_s + step.end_s <= period_s.end)
+        {
+            if phase.start_s + step.end_s <= period_s.start {
+                are_calm.clear();
+            }
+            are_calm.push(flow.is_calm(index));
+        }
+    }
+    !are_calm.is_empty() && !are_calm.contains(&true)
+}
+
+/// When the backlog of the moment `at_s` was worked off, in seconds of the trial. It is infinite if the load ended or paused
+/// first. `None` if there was none, or if the record has no timeline.
+pub fn caught_up_at_s(trial: &Trial, at_s: f64) -> Option<f64> {
+    let phase = trial.phases.iter().rfind(|phase| phase.start_s <= at_s)?;
+    let evidence = Evidence::recorded(phase).filter(|evidence| !evidence.timeline.is_unread)?;
+    let flow = evidence.last_flow(trial);
+    let index = flow.steps.iter().position(|step| phase.start_s + step.end_s >= at_s)?;
+    flow.backlog_around(index)?;
+    Some(flow.gone_at_s(index, later_flows(trial, phase)).unwrap_or(f64::INFINITY))
 }
 
 /// Whether the consumers fell behind in a closed phase, whose load is whatever the subject acknowledges.
@@ -138,7 +191,15 @@ pub fn consumers_fell_behind_closed_loop(trial: &Trial, phase: &Phase, groups: u
 
 /// An open phase over time. Empty for a closed one. `groups` is that of [`keeping_up`].
 pub fn moments(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Vec<Moment> {
-    Evidence::of(trial, phase, groups).map_or(Vec::new(), |evidence| evidence.last_flow(trial).moments())
+    let Some(evidence) = Evidence::of(trial, phase, groups) else { return Vec::new() };
+    let until_taken = evidence.last_flow(trial).moments();
+    let Some(deliveries) = &evidence.timeline.deliveries else { return until_taken };
+    let until_done = Flow::new(&evidence, deliveries, None).moments();
+    until_done
+        .into_iter()
+        .zip(until_taken)
+        .map(|(done, taken)| Moment { backlog: taken.backlog, ..done })
+        .collect()
 }
 
 /// The phases that follow without a pause in the load.
@@ -181,18 +242,18 @@ impl<'p> Evidence<'p> {
     }
 
     /// Lost messages wait for nobody. Those that the subject may still hold at the end of the trial are a backlog.
-    fn deliveries(&self, trial: &Trial) -> Option<Flow> {
+    fn until_taken(&self, trial: &Trial) -> Option<Flow> {
         let may_hold = trial.lacks_messages() || trial.delivery.drain_deadline_passed;
         let held_before = (may_hold && !self.is_estimate()).then(|| {
             let earlier = trial.phases.iter().filter(|earlier| earlier.start_s < self.phase.start_s);
             earlier.filter_map(Phase::whole_timeline).flat_map(flow::undelivered).sum()
         });
-        Some(Flow::new(self, self.timeline.deliveries.as_ref()?, held_before))
+        Some(Flow::new(self, self.timeline.until_taken()?, held_before))
     }
 
-    /// The whole way of a message.
+    /// The backlog's own curve.
     fn last_flow(&self, trial: &Trial) -> Flow {
-        self.deliveries(trial).unwrap_or_else(|| self.responses())
+        self.until_taken(trial).unwrap_or_else(|| self.responses())
     }
 
     fn growth_of_responses(&self) -> Growth {
@@ -229,24 +290,48 @@ impl Phase {
         self.fell_short() && !is_behind
     }
 
+    /// Raises the usual waits of the timeline if the subject has become slower, and nothing waits for that.
+    ///
+    /// Nobody sees when a server begins its work, so only the shape of the waits tells that from a backlog. A phase
+    /// `may_stall` if a fault stops the subject in it.
+    pub fn allow_for_slower_work(&mut self, before: Option<&Self>, may_stall: bool) {
+        let Some(evidence) = Evidence::recorded(self) else { return };
+        let usual_us = |track_of: fn(&Timeline) -> Option<&Track>| {
+            let before_us = before
+                .and_then(Self::whole_timeline)
+                .and_then(track_of)
+                .map_or(0.0, |track| track.usual_wait_us);
+            let flow = Flow::new(&evidence, track_of(&evidence.timeline)?, None);
+            Some(flow.own_usual_wait_s(before_us / 1e6, may_stall) * 1e6)
+        };
+        let of_responses_us = usual_us(|timeline| Some(&timeline.responses));
+        let of_deliveries_us =
+            usual_us(|timeline| timeline.deliveries.as_ref().filter(|_| !timeline.is_unread));
+        let Some(timeline) = &mut self.timeline else { return };
+        let tracks = [Some(&mut timeline.responses), timeline.deliveries.as_mut()];
+        for (track, usual_us) in tracks.into_iter().flatten().zip([of_responses_us, of_deliveries_us]) {
+            track.usual_wait_us = usual_us.map_or(track.usual_wait_us, f64::round);
+        }
+    }
+
     /// Takes the two rates of an open phase from its timeline, if it has one.
     pub fn take_rates_from_timeline(&mut self) {
         let Some(evidence) = Evidence::recorded(self) else { return };
         let timeline = &evidence.timeline;
-        let per_s = |track: &crate::Track| {
-            let flow = Flow::new(&evidence, track, None);
+        let per_s = |track: &Track, backlog: &Track| {
+            let flow = Flow::new(&evidence, backlog, None);
             // Messages that are in work at the end are not late, however long the work takes.
             let is_level = flow.has_calm_ends() && !rule::growth(&flow).is_behind();
             let own: u64 = track.slices.iter().map(|waits| waits.count).sum();
             (if is_level { own } else { track.done }) as f64 / timeline.length_s()
         };
-        let achieved_per_s = per_s(&timeline.responses);
+        let achieved_per_s = per_s(&timeline.responses, &timeline.responses);
         let received_per_s = match &timeline.deliveries {
             // `track.done` is shifted by the shortest wait, which here may be the pause itself.
             Some(track) if timeline.is_unread => {
                 track.slices.iter().map(|waits| waits.done).sum::<u64>() as f64 / timeline.length_s()
             }
-            Some(track) => per_s(track),
+            Some(track) => per_s(track, timeline.taken.as_ref().unwrap_or(track)),
             None => 0.0,
         };
         self.achieved_per_s = achieved_per_s;

@@ -14,13 +14,15 @@ mod keeping_up;
 mod metric;
 mod phase;
 pub mod recovery;
+pub mod segments;
 pub mod spelling;
 mod subject;
 pub mod text;
 mod trial;
 
 pub use keeping_up::{
-    KeepingUp, KeptUp, Moment, Shortfall, consumers_fell_behind_closed_loop, keeping_up, moments,
+    BacklogPeak, KeepingUp, KeptUp, Moment, Shortfall, caught_up_at_s, consumers_fell_behind_closed_loop,
+    had_backlog, keeping_up, moments,
 };
 pub use metric::{Direction, Metric, Unit};
 pub use phase::*;

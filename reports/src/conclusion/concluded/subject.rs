@@ -14,7 +14,6 @@ use super::TrialSeries;
 use crate::{
     conclusion::{
         consumers,
-        ranking::has_high_error_share,
         statistics::{self, FailoverFigure, median},
     },
     histograms::{Histograms, Kind},
@@ -154,7 +153,7 @@ impl Subject {
     }
 
     pub(crate) fn has_high_error_share(&self, phase: &str) -> bool {
-        has_high_error_share(self.measured(), phase)
+        statistics::has_high_error_share(self.measured(), phase)
     }
 
     pub(crate) fn pooled(&self, histograms: &Histograms, phase: &str, kind: Kind) -> Option<Histogram<u64>> {

@@ -1,11 +1,11 @@
 //! Finds the speeds that do not last: a subject that falls behind its load, and a figure that drifts.
 
-use queuebench_model::{Metric, Quantity, Stage};
+use queuebench_model::{Metric, Quantity, Shortfall, Stage};
 
 use crate::{
     conclusion::{
         finding::{Detail, Finding, FindingKind},
-        statistics::{self, trends},
+        statistics::{keeping_up, trends},
     },
     run::Run,
 };
@@ -18,12 +18,17 @@ pub(super) fn fell_behind(run: &Run) -> Vec<Finding> {
     }
     let mut all = Vec::new();
     for phase in run.measured_phases() {
-        for subject in run.subjects.iter().filter(|subject| statistics::fell_behind(run, subject, &phase)) {
+        for subject in &run.subjects {
+            let (metric, what) = match keeping_up(run, subject, &phase).and_then(|found| found.shortfall) {
+                Some(Shortfall::Producers) => (Metric::Throughput, "it acknowledged"),
+                Some(Shortfall::Consumers) => (Metric::Received, "its consumers took"),
+                Some(Shortfall::Failures) | None => continue,
+            };
             all.push(Finding {
                 stage: Some(Stage::Rounds),
-                metric: Some(Metric::Throughput.key().to_owned()),
-                value: subject.median(&phase, Metric::Throughput),
-                cause: Some(format!("it acknowledged less than was offered in {phase}")),
+                metric: Some(metric.key().to_owned()),
+                value: subject.median(&phase, metric),
+                cause: Some(format!("{what} less than was offered in {phase}")),
                 ..Finding::new(FindingKind::FellBehind, run, Some(subject))
             });
         }

@@ -92,6 +92,8 @@ pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
             baseline.profile.name,
             run.profile.name
         ));
+    } else {
+        found.extend(other_wait(run, baseline));
     }
     if baseline.warnings.iter().any(|warning| warning.is(WarningCode::SideBySide)) {
         found.push("it ran side by side with other load tests, which may have slowed it".to_owned());
@@ -118,6 +120,25 @@ pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
         }
     }
     found
+}
+
+/// The first phase before which only one of two equal loads waited. Only the other inherits a backlog there.
+fn other_wait(run: &Run, baseline: &Run) -> Option<String> {
+    // Only its trials tell which release made it.
+    baseline.phases().next()?;
+    let waits = |run: &Run, phase: &str| run.waited_before_each_phase() || run.profile.waits_before(phase);
+    let mut shared =
+        run.profile.phases.iter().map(|phase| &phase.name).filter(|name| baseline.planned(name).is_some());
+    let phase = shared.find(|phase| waits(run, phase) != waits(baseline, phase))?;
+    Some(if baseline.waited_before_each_phase() {
+        format!(
+            "its load waited before {phase}, as every load did up to 0.1.5, and this one needs `drain_first` for that"
+        )
+    } else if waits(baseline, phase) {
+        format!("its load waited before {phase} (`drain_first`), and this one does not")
+    } else {
+        format!("its load did not wait before {phase} (`drain_first`), and this one does")
+    })
 }
 
 /// Up to 0.1.1 a record named the class that was asked for, although a given server may have kept a stronger one. So
@@ -195,7 +216,7 @@ fn remove_defaults(value: &mut Value, table: &str) {
             remove_defaults(value, key);
             let is_load = match table {
                 "" => !NON_LOAD_KEYS.contains(&key.as_str()),
-                // Up to 0.1.5 every phase waited, and no profile said so.
+                // Up to 0.1.5 every phase waited, and no profile said so. `other_wait` compares the waits.
                 "phase" => key != "drain_first",
                 _ => true,
             };

@@ -4,7 +4,7 @@ use queuebench_model::{KeptUp, Metric, Stage, Subject, condition::LedgerCount};
 
 use super::total;
 use crate::{
-    conclusion::statistics::{by_round, is_lower_bound, keeping_up, median, unsent_share},
+    conclusion::statistics::{Omission, Vote, by_round, keeping_up, median},
     run::Run,
 };
 
@@ -15,8 +15,7 @@ fn lacks_trials(subject: &Subject) -> bool {
 
 /// Whether half of the trials of a phase ended early.
 fn is_cut_short(subject: &Subject, phase: &str) -> bool {
-    let cut = subject.counted(phase).filter(|(trial, _)| trial.cut_short.is_some()).count();
-    cut * 2 >= subject.counted(phase).count().max(1)
+    Vote::in_phase(subject, phase, |trial, _| trial.cut_short.is_some()).is_half()
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -68,22 +67,15 @@ impl Reading {
 
     /// The median over the rounds; `None` unless most of them ran to their end.
     pub(super) fn of_phase(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
-        let trials = || subject.counted(phase).map(|(trial, _)| trial);
-        let is_half = |count: usize| count * 2 >= trials().count().max(1);
         if is_cut_short(subject, phase) {
             return None;
         }
-        // The messages that were never sent or never arrived would have been the slowest.
-        let ends_at_consumer =
-            metric.is_end_to_end() || matches!(metric, Metric::WaitingP50 | Metric::WaitingP99);
-        let lacks_unsent =
-            (ends_at_consumer || metric.is_response_time()) && unsent_share(subject, phase).is_some();
-        let lacks_undelivered =
-            ends_at_consumer && is_half(trials().filter(|trial| trial.lacks_messages()).count());
-        let lacks_slowest = lacks_unsent || lacks_undelivered;
         // The summary in a stored record lacks the metrics that came with later releases.
         let of_trials = || median(&Vec::from_iter(by_round(subject, phase, metric).into_values()));
         let value = subject.median(phase, metric).or_else(of_trials)?;
-        Some(Self { value, is_lower_bound: lacks_slowest || is_lower_bound(subject, phase, metric) })
+        // A limit on a latency is about the requests that were served. `error_share` limits the others.
+        let is_lower_bound =
+            Omission::of(subject, phase, metric).is_some_and(|omission| omission != Omission::Failures);
+        Some(Self { value, is_lower_bound })
     }
 }

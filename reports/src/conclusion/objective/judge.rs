@@ -13,16 +13,16 @@ use crate::{
         consumers,
         gate::Slo,
         how_cut,
-        statistics::{by_round, failed_shares, is_limited, is_lower_bound, keeping_up_in},
+        statistics::{
+            Vote, by_round, failed_shares, is_limited, is_lower_bound, keeping_up_in, own_delay_us,
+        },
     },
     run::{Run, WarningCode},
     text::{Scale, rate, span},
 };
 
-fn in_most_trials(subject: &Subject, phase: &str, applies: impl Fn(&Trial, &Phase) -> bool) -> bool {
-    subject.counted(phase).filter(|(trial, phase)| applies(trial, phase)).count() * 2
-        > subject.counted(phase).count()
-}
+/// Producers that send so late, with nothing in their way, have stood still.
+const PAUSE_US: f64 = 10_000.0;
 
 impl Assessment {
     fn of(verdict: Verdict, reason: String) -> Self {
@@ -93,7 +93,7 @@ impl Objective {
             let cause =
                 consumers::consumer_limit(run, subject).or_else(|| self.where_time_goes(subject, phase));
             misses.extend(cause.filter(|cause| !reasons.contains(cause)));
-            match self.excuse(subject, phase) {
+            match self.excuse(run, subject, phase) {
                 Some(excuse) => misses.push(excuse.to_owned()),
                 None => miss = miss.or(Some(here)),
             }
@@ -101,8 +101,7 @@ impl Objective {
         }
         if let Some(cause) = subject.cut_round() {
             // Whole trials show a miss, if they are enough to decide the median.
-            let whole = subject.trials.iter().filter(|trial| trial.cut_short.is_none()).count();
-            if miss.is_none() || whole * 2 <= subject.trials.len() {
+            if miss.is_none() || !Vote::of(&subject.trials, |trial| trial.cut_short.is_none()).is_most() {
                 reasons.insert(0, cause);
                 return Assessment { verdict: Verdict::CutShort, reasons, miss: Miss::default() };
             }
@@ -191,10 +190,11 @@ impl Objective {
         let may_queue = run.rate_varies(phase)
             && self.conditions.iter().any(|condition| condition.metric().is_end_to_end());
         let is_behind = |shortfalls: &[Shortfall]| {
-            in_most_trials(subject, phase, |trial, phase| {
+            Vote::in_phase(subject, phase, |trial, phase| {
                 let lasting = keeping_up_in(run, trial, phase).filter(|found| !found.is_only_at_peak);
                 lasting.and_then(|found| found.shortfall).is_some_and(|found| shortfalls.contains(&found))
             })
+            .is_most()
         };
         if is_behind(&[Shortfall::Producers]) {
             found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
@@ -206,17 +206,30 @@ impl Objective {
     }
 
     /// Why a miss may not be the subject's. Every latency includes the delays of harness and machine, so these can cause
-    /// a miss, but never a pass.
-    fn excuse(&self, subject: &Subject, phase: &str) -> Option<&'static str> {
+    /// a miss, but never a pass. They excuse no time that is missed by more than they may have added.
+    fn excuse(&self, run: &Run, subject: &Subject, phase: &str) -> Option<&'static str> {
+        let in_most_trials = |applies: &dyn Fn(&Phase) -> bool| {
+            Vote::in_phase(subject, phase, |_, phase| applies(phase)).is_most()
+        };
         let is_beyond_workers =
-            |it: &Phase| it.offered_per_s.zip(self.worker_limit_per_s).is_some_and(|(a, b)| a > b);
-        if in_most_trials(subject, phase, |_, it| is_beyond_workers(it)) {
+            |phase: &Phase| phase.offered_per_s.zip(self.worker_limit_per_s).is_some_and(|(a, b)| a > b);
+        let delay_us = own_delay_us(run, subject, phase);
+        let is_missed_by_more = |condition: &Slo| {
+            let metric = condition.metric();
+            let time_us = subject
+                .median(phase, metric)
+                .filter(|_| metric.unit() == Unit::Microseconds && !metric.is_cost());
+            time_us.is_some_and(|us| !condition.holds(us) && us > condition.limit() + delay_us)
+        };
+        if in_most_trials(&is_beyond_workers) || self.conditions.iter().any(is_missed_by_more) {
             None
         } else if is_limited(subject, phase) {
             Some("the harness was the limit")
+        } else if !in_most_trials(&|phase| !phase.is_disturbed()) {
+            Some("the machine was busy with other work")
         } else {
-            let was_calm = in_most_trials(subject, phase, |_, it| !it.is_disturbed());
-            (!was_calm).then_some("the machine was busy with other work")
+            let has_paused = |phase: &Phase| phase.blocked == 0 && phase.schedule_lag_us.p99 > PAUSE_US;
+            in_most_trials(&has_paused).then_some("the harness sent late")
         }
     }
 

@@ -153,11 +153,21 @@ fn a_limit_on_the_outage_that_is_finer_than_the_load_is_not_judged() {
 }
 
 #[test]
-fn a_subject_is_not_blamed_for_the_harness() {
-    assert_kafka(Verdict::NotJudged, "the harness was the limit", |trial| {
-        (trial.phases[1].end_to_end_us.p99, trial.phases[1].load_verdict) =
-            (2e5, LoadVerdict::GeneratorLimited);
-    });
+fn the_harness_excuses_no_more_than_its_own_delay() {
+    for (load_verdict, lag_us, wanted, reason) in [
+        (LoadVerdict::GeneratorLimited, 1.5e5, Verdict::NotJudged, "the harness was the limit"),
+        (LoadVerdict::GeneratorLimited, 7e3, Verdict::Missed, "p99 is 200 ms"),
+        (LoadVerdict::Ok, 1.5e5, Verdict::NotJudged, "the harness sent late"),
+        (LoadVerdict::Ok, 5e4, Verdict::Missed, "p99 is 200 ms"),
+    ] {
+        assert_kafka(wanted, reason, |trial| {
+            let phase = &mut trial.phases[1];
+            phase.end_to_end_us.p99 = 2e5;
+            phase.schedule_lag_us.p99 = lag_us;
+            phase.schedule_lag_us.max = lag_us;
+            phase.load_verdict = load_verdict;
+        });
+    }
 }
 
 #[test]
@@ -208,7 +218,10 @@ fn only_its_own_disturbed_trials_excuse_a_subject_and_never_from_arithmetic() {
     for (disturbed, workers, wanted) in
         [(0, 9e3, Verdict::Missed), (1, 9e3, Verdict::NotJudged), (1, 1e3, Verdict::Missed)]
     {
-        let mut run = run(|trial| trial.phases[1].end_to_end_us.p99 = 2e5);
+        let mut run = run(|trial| {
+            trial.phases[1].end_to_end_us.p99 = 2e5;
+            trial.phases[1].schedule_lag_us.max = 1.5e5;
+        });
         run.subjects[0].settings.insert("objective.worker_limit_per_s".to_owned(), workers.into());
         for trial in &mut run.subjects[disturbed].trials {
             trial.phases[1]

@@ -5,11 +5,10 @@
 //! a fixed number of trials, a verdict needs the whole interval to be more than [`NOISE_THRESHOLD`] away from 1. With
 //! sequential trials the interval accounts for the stopping rule, and excluding 1 is enough.
 
-use queuebench_model::{Direction, Metric, Model, NOISE_THRESHOLD, Subject, TRIALS_MIN, Unit};
+use queuebench_model::{Direction, Metric, NOISE_THRESHOLD, Subject, TRIALS_MIN};
 
-use super::{bootstrap, calm, difference};
+use super::{Compared, Figure, Pairing, bootstrap, difference};
 use crate::{
-    conclusion::statistics::{by_round, is_limited, measured_as},
     record::{Comparison, ComparisonVerdict},
     run::Run,
 };
@@ -42,7 +41,7 @@ impl Rule {
     }
 
     /// How far from 1 an interval must be for a verdict.
-    fn threshold(self) -> f64 {
+    pub(super) fn threshold(self) -> f64 {
         match self {
             Self::Fixed => NOISE_THRESHOLD,
             Self::Sequential => 0.0,
@@ -81,29 +80,14 @@ pub(crate) fn compare(
     metric: Metric,
 ) -> Option<Comparison> {
     // An embedded subject's CPU and memory contain the harness's, those of a server do not.
-
     if metric.is_cost() && a.is_embedded() != b.is_embedded() {
         return None;
     }
     if metric == Metric::RssPeak && (!a.shares_server_with.is_empty() || !b.shares_server_with.is_empty()) {
         return None;
     }
-    let log_ratios = log_ratios(a, b, phase, metric);
-    let (ratio, ci95, verdict) = judge(&log_ratios, metric.better(), rule)?;
-    // Subjects that keep up with an open rate deliver that rate. What is left between them is no difference.
-    let is_open_rate = metric.unit() == Unit::PerSecond
-        && measured_as(a, phase).all(|(_, phase)| phase.model == Model::Open);
-    let verdict = match ci95 {
-        Some(ci95) if is_open_rate => self::verdict(ci95, metric.better(), NOISE_THRESHOLD),
-        _ => verdict,
-    };
-    // A rate that the harness capped is a lower bound, so it cannot lose.
-    let is_capped = |subject| metric.better() == Direction::Higher && is_limited(subject, phase);
-    let verdict = match verdict {
-        ComparisonVerdict::Better if is_capped(b) => ComparisonVerdict::NotEnoughData,
-        ComparisonVerdict::Worse if is_capped(a) => ComparisonVerdict::NotEnoughData,
-        verdict => verdict,
-    };
+    let Compared { ratio, ci95, verdict } =
+        Figure::of(a, phase, metric).compare(&Figure::of(b, phase, metric), Pairing::InRounds(rule))?;
     Some(Comparison {
         metric: metric.key().to_owned(),
         phase: phase.to_owned(),
@@ -117,23 +101,6 @@ pub(crate) fn compare(
 
 /// Bound on log ratios, because JSON has no infinity.
 const BOUND: f64 = 20.0;
-/// Stands in for a ratio whose denominator is zero.
-const RATIO_TO_ZERO: f64 = 1_000.0;
-
-/// Skips rounds in which either value is missing or zero. The exception is zero throughput against non-zero throughput:
-/// skipping that round would favour the subject that failed.
-fn log_ratios(a: &Subject, b: &Subject, phase: &str, metric: Metric) -> Vec<f64> {
-    let repeats = [a, b].iter().any(|it| measured_as(it, phase).any(|(_, phase)| phase.is_left_out));
-    calm::paired(&by_round(a, phase, metric), &by_round(b, phase, metric), repeats)
-        .into_iter()
-        .filter_map(|(a, b)| match (a > 0.0, b > 0.0) {
-            (true, true) => Some((a / b).ln()),
-            (true, false) if metric.better() == Direction::Higher => Some(RATIO_TO_ZERO.ln()),
-            (false, true) if metric.better() == Direction::Higher => Some(-RATIO_TO_ZERO.ln()),
-            _ => None,
-        })
-        .collect()
-}
 
 /// Ratio, interval and verdict from the logarithms of paired ratios.
 pub(crate) fn judge(
@@ -160,7 +127,7 @@ const ALIKE: f64 = 1.1;
 pub(crate) fn is_decided(ci95: Option<[f64; 2]>, verdict: ComparisonVerdict) -> bool {
     match (verdict, ci95) {
         (ComparisonVerdict::Better | ComparisonVerdict::Worse, _) => true,
-        // The harness capped the lower rate, and would do so again.
+        // A figure is only a bound, and would be one again.
         (ComparisonVerdict::NotEnoughData, Some(_)) => true,
         (ComparisonVerdict::Same, Some([low, high])) => low >= 1.0 / ALIKE && high <= ALIKE,
         _ => false,

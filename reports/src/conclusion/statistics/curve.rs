@@ -2,7 +2,7 @@
 
 use queuebench_model::{CurveRecord, Interval, RateStep, StepLimit, TRIALS_MIN};
 
-use super::median;
+use super::{Vote, median};
 use crate::{sort::sort_by, text::bounds};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,13 +41,22 @@ impl Curve {
 
     /// A rate that did not last ends the curve, whatever short trials showed above it. Nor do they count between that rate
     /// and the one that lasted.
+    ///
+    /// A check that is not decided shows neither. If it lies next above the one that lasted, the curve has no end.
     fn with_checks(mut self, checks: &[RateStep]) -> Self {
-        for check in checks {
+        for check in checks.iter().filter(|check| !check.undecided) {
             let index = self.points.partition_point(|point| point.offered_per_s < check.offered_per_s);
             if self.at(check.offered_per_s).is_none() {
                 self.points.insert(index, CurvePoint::of(&[*check]));
             }
             self.points[index].check = Some(*check);
+        }
+        if let [.., above, lasted] = checks
+            && lasted.kept_up
+            && above.offered_per_s > lasted.offered_per_s
+            && self.at(above.offered_per_s).is_none_or(|point| point.check.is_none())
+        {
+            self.points.retain(|point| point.offered_per_s <= lasted.offered_per_s);
         }
         let has_failed = |point: &CurvePoint| point.check.is_some_and(|check| !check.kept_up);
         if let Some(end) = self.points.iter().position(has_failed) {
@@ -152,18 +161,18 @@ impl CurvePoint {
 
     /// Whether most of the trials did that are decided.
     pub fn kept_up(&self) -> bool {
-        self.kept_share() > 0.5
+        Vote::new(self.kept_trials(), self.decided_trials()).is_most()
     }
 
     /// Whether disturbed trials decide its medians.
     pub(crate) fn is_disturbed(&self) -> bool {
-        self.judged().iter().filter(|step| step.disturbed).count() * 2 > self.judged().len()
+        Vote::of(self.judged(), |step| step.disturbed).is_most()
     }
 
     /// The limit of most trials.
     pub(crate) fn limited_by(&self) -> Option<StepLimit> {
         let limits: Vec<StepLimit> = self.judged().iter().filter_map(|step| step.limited_by).collect();
-        if limits.len() * 2 <= self.judged().len() {
+        if !Vote::new(limits.len(), self.judged().len()).is_most() {
             return None;
         }
         limits.iter().copied().max_by_key(|limit| limits.iter().filter(|other| *other == limit).count())
@@ -206,6 +215,25 @@ mod tests {
         assert_eq!(curve.end_per_s(), Some([40.0, 50.0]));
         assert_eq!(curve.last_kept().unwrap().p95_us().unwrap().median, 60.0);
         assert_eq!(curve.points.len(), 3);
+    }
+
+    #[test]
+    fn a_check_that_is_not_decided_is_no_end() {
+        let step = |offered_per_s, kept_up| RateStep { offered_per_s, kept_up, ..RateStep::default() };
+        let undecided = |offered_per_s| RateStep { undecided: true, ..step(offered_per_s, false) };
+        let ends = |checks: &[RateStep]| {
+            let steps = [step(10.0, true), step(15.0, true), step(20.0, true), step(30.0, false)].repeat(3);
+            let curve =
+                Curve::reported(&CurveRecord { steps, checks: checks.to_vec(), ..CurveRecord::default() });
+            [curve.last_kept(), curve.first_behind()].map(|point| point.map(|point| point.offered_per_s))
+        };
+        assert_eq!(ends(&[undecided(20.0), undecided(15.0), step(10.0, true)]), [Some(10.0), None]);
+        assert_eq!(ends(&[undecided(20.0), step(15.0, false), step(10.0, true)]), [Some(10.0), Some(15.0)]);
+        assert_eq!(
+            ends(&[undecided(20.0)]),
+            [Some(20.0), Some(30.0)],
+            "the short trials are all that is known"
+        );
     }
 
     #[test]

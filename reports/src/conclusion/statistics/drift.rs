@@ -97,7 +97,7 @@ fn typical(run: &Run, subject: &Subject, phase: &str) -> Option<Trend> {
     let is_shared = |drift: &Drift| {
         let is_same =
             |other: &&Drift| other.quantity == drift.quantity && other.is_worse() == drift.is_worse();
-        all.iter().flat_map(Trend::drifts).filter(is_same).count() * 2 > all.len()
+        super::Vote::new(all.iter().flat_map(Trend::drifts).filter(is_same).count(), all.len()).is_most()
     };
     let agreement =
         |trend: &&Trend| trend.drifts().iter().map(|it| if is_shared(it) { 10 } else { -1 }).sum::<i32>();

@@ -2,10 +2,10 @@
 //!
 //! A message belongs to the moment at which it was due, whenever it arrived. Faults that overlap form one *episode* with
 //! one cost, and each moment and each message belongs to one episode at most. `usual` finds the delay threshold in the
-//! calm time before an episode, and `outage` finds the part of the load that was away longest.
+//! calm time before an episode, `outage` finds the part of the load that was away longest, and `recovery` the end of the trouble.
 
 use queuebench_model::{
-    Delays, DueBin, Fault, FaultCost, MessageTimes, MessagesHit, Outage, Phase, RecoveryDoubt, Trial,
+    Delays, DueBin, Fault, FaultCost, MessageTimes, MessagesHit, Model, Outage, Phase, Trial,
 };
 
 use super::bootstrap::median;
@@ -14,16 +14,19 @@ use outage::{Away, Gaps, Side};
 use usual::Usual;
 
 mod outage;
+mod recovery;
 mod usual;
 
 /// Trouble belongs to a fault if it begins within this time after the fault's end, or after earlier trouble.
 const CALM_S: f64 = 1.0;
-/// A gap or a relapse of this length always counts. Shorter ones may be slowness or chance, so only the longest does.
+/// Trouble of this length always counts. Shorter trouble may be slowness or chance.
 const LASTING_S: f64 = 0.5;
+/// A busy machine causes shorter pauses than this without any fault.
+const BRIEF_S: f64 = 0.1;
+/// Random arrivals all but never leave a lull of so many times their mean spacing.
+const LULL_SPACINGS: f64 = 10.0;
 /// Messages are served as before while no more than this share of them is hit, within [`LASTING_S`]. It stands for the p95.
 const HIT_SHARE_MAX: f64 = 0.05;
-/// Trouble that ends so close to the last message, or within the resolution, was not over.
-const ONGOING_S: f64 = 0.1;
 
 /// A start and an end, in seconds since the trial's start.
 type Period = [f64; 2];
@@ -39,14 +42,16 @@ pub fn measure_faults(trial: &mut Trial) {
     let mut unclaimed = &load.bins[..];
     let episodes = episodes(&trial.faults, load_end_s);
     for episode in &episodes {
-        let home = trial.phases.iter().rfind(|phase| phase.start_s <= episode.start_s);
-        let in_phase = home.map_or(&load.bins[..], |phase| load.due_within([phase.start_s, phase.end_s]));
-        before = Usual::before(episode.start_s, unclaimed, in_phase, load.groups).or(before);
-        let usual = before.unwrap_or_else(|| Usual::at_best(in_phase, load.groups));
+        let alike = load_around(trial, episode.start_s).map_or(&load.bins[..], |time| load.due_within(time));
+        before = Usual::before(episode.start_s, unclaimed, alike, load.groups).or(before);
+        let usual = before.unwrap_or_else(|| Usual::at_best(alike, load.groups));
 
         let effect = Effect::of(&load, episode, usual, unclaimed);
         unclaimed = effect.later;
-        let mut cost = effect.cost(before.is_some());
+        let mut cost = effect.cost();
+        if !cost.outlasts_load {
+            effect.judge_recovery(trial, &mut cost, before.is_some());
+        }
         let is_last_of = |phase: &&Phase| {
             (phase.start_s..phase.end_s).contains(&episode.start_s) && episode.next_s >= phase.end_s
         };
@@ -66,6 +71,16 @@ pub fn measure_faults(trial: &mut Trial) {
         }
     }
     trial.fault_costs = costs;
+}
+
+/// The time of the phase at `at_s`, with the open ones that led up to it. A rush has no calm time of its own.
+fn load_around(trial: &Trial, at_s: f64) -> Option<Period> {
+    let begun = &trial.phases[..trial.phases.partition_point(|phase| phase.start_s <= at_s)];
+    let home = begun.last()?;
+    let on_one_clock = |earlier: &Phase, later: &Phase| {
+        earlier.model == Model::Open && later.model == Model::Open && later.start_s < earlier.end_s + BRIEF_S
+    };
+    Some([begun.chunk_by(on_one_clock).next_back()?[0].start_s, home.end_s])
 }
 
 /// Faults that overlap.
@@ -181,6 +196,8 @@ struct Effect<'l> {
     load: &'l Load<'l>,
     episode: &'l Episode,
     usual: Usual,
+    /// The time between two messages of a typical part.
+    resolution_s: f64,
     /// When messages were not served as before, in order of time.
     troubles: Vec<Period>,
     /// What begins later has another cause.
@@ -204,7 +221,8 @@ impl<'l> Effect<'l> {
         let felt_until_s = last_trouble_s.max(episode.end_s + CALM_S);
         let is_own = |bin: &Bin<'_>| bin.first_s <= felt_until_s && bin.first_s < episode.next_s;
         let (own, later) = bins.split_at(bins.partition_point(is_own));
-        Self { load, episode, usual, troubles, felt_until_s, own, later }
+        let resolution_s = load.gaps.resolution_s(load.spacing_s(episode));
+        Self { load, episode, usual, resolution_s, troubles, felt_until_s, own, later }
     }
 
     fn covers(&self, at_s: f64) -> bool {
@@ -214,11 +232,24 @@ impl<'l> Effect<'l> {
     /// The worst part in publishing and that in delivering, within a period of the episode.
     fn worst_parts(&self, [from_s, to_s]: Period) -> [Away; 2] {
         let within = [from_s, to_s.min(self.episode.next_s)];
-        [Side::Publishing, Side::Delivering]
-            .map(|side| self.load.gaps.worst(side, self.usual, within, self.felt_until_s))
+        [Side::Publishing, Side::Delivering].map(|side| {
+            let has_break = |earlier, later| self.has_break(side, earlier, later);
+            self.load.gaps.worst(side, self.usual, within, self.felt_until_s, &has_break)
+        })
     }
 
-    fn cost(&self, had_calm_time: bool) -> FaultCost {
+    /// Whether the subject served for a while between two gaps, so that the later one is a new outage.
+    fn has_break(&self, side: Side, earlier: Period, later: Period) -> bool {
+        let lasts = |bins: &[Bin<'_>]| {
+            bins.first().zip(bins.last()).is_some_and(|(first, last)| last.last_s - first.first_s >= BRIEF_S)
+        };
+        let between = self.load.due_within([earlier[1], later[0]]);
+        // A slow subject has a gap after each lull in the load. With a backlog, late messages say nothing against a break.
+        let is_no_lull = length(&later) > LULL_SPACINGS * self.resolution_s;
+        is_no_lull && lasts(between) || between.split(|bin| self.usual.late(side, bin) > 0).any(lasts)
+    }
+
+    fn cost(&self) -> FaultCost {
         let [publishing, delivering] = self.worst_parts([self.episode.start_s, f64::INFINITY]);
         let worst = if delivering.length_s() > publishing.length_s() { &delivering } else { &publishing };
         let mut hit = MessagesHit::default();
@@ -229,22 +260,18 @@ impl<'l> Effect<'l> {
         }
         let delayed_after_s = self.usual.limit_s(Side::Delivering);
         let delays_s = self.own.iter().map(Bin::longest_delay_s).filter(|delay_s| *delay_s > 0.0);
-        let mut cost = FaultCost {
+        FaultCost {
             faults: self.episode.faults.clone(),
             outages_s: worst.periods.clone(),
             publishing: Some(self.outage(Side::Publishing, &publishing)),
             delivering: (self.load.groups > 0).then(|| self.outage(Side::Delivering, &delivering)),
             outlasts_load: publishing.outlasts_load || delivering.outlasts_load,
-            resolution_s: self.load.gaps.resolution_s(self.load.spacing_s(self.episode)).max(delayed_after_s),
+            resolution_s: self.resolution_s.max(delayed_after_s),
             hit,
             delayed_after_s,
             longest_delay_s: delays_s.reduce(f64::max),
             ..FaultCost::default()
-        };
-        if !cost.outlasts_load {
-            self.judge_recovery(&mut cost, had_calm_time);
         }
-        cost
     }
 
     fn outage(&self, side: Side, away: &Away) -> Outage {
@@ -254,29 +281,13 @@ impl<'l> Effect<'l> {
             // The messages that become due at the very end of a gap are not late.
             for bin in self.load.due_within([*start_s, end_s - self.usual.limit_s(side)]) {
                 sent += bin.counts.sent;
-                hit += match side {
-                    Side::Publishing => self.usual.not_acknowledged(bin),
-                    Side::Delivering => self.usual.not_served(bin),
-                };
+                hit += self.usual.missed(side, bin);
             }
         }
         // If nothing became due, the whole load waited.
         let load_share =
             if sent == 0 && away.length_s() > 0.0 { 1.0 } else { hit as f64 / sent.max(1) as f64 };
         Outage { length_s: away.length_s(), part: away.part, load_share }
-    }
-
-    fn judge_recovery(&self, cost: &mut FaultCost, had_calm_time: bool) {
-        let trouble_end_s = lasting_or_longest(self.troubles.clone()).last().map_or(0.0, |[_, end_s]| *end_s);
-        let end_s = trouble_end_s.max(self.episode.start_s + cost.outage_s());
-        let load_after_s = self.load.bins.last().map_or(0.0, |bin| bin.last_s) - end_s;
-        if !had_calm_time {
-            cost.recovery_doubt = Some(RecoveryDoubt::NoCalmTime);
-        } else if load_after_s >= LASTING_S {
-            cost.recovered_at_s = Some(end_s);
-        } else if load_after_s > cost.resolution_s.max(ONGOING_S) {
-            cost.recovery_doubt = Some(RecoveryDoubt::TooLittleLoad);
-        }
     }
 }
 
@@ -316,7 +327,7 @@ fn joined(mut periods: Vec<Period>, gap_s: f64) -> Vec<Period> {
     all
 }
 
-/// The periods that last, or else the longest. Short ones do not add up: a server that answers in bursts is slow, not down.
+/// The periods that last, or else the longest.
 fn lasting_or_longest(mut periods: Vec<Period>) -> Vec<Period> {
     let longest = periods.iter().copied().max_by(|a, b| length(a).total_cmp(&length(b)));
     periods.retain(|period| length(period) >= LASTING_S || Some(*period) == longest);

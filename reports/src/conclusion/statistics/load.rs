@@ -3,7 +3,7 @@
 use queuebench_model::{Model, Subject};
 
 use crate::{
-    conclusion::statistics::{fault_set, is_limited, keeping_up},
+    conclusion::statistics::{Vote, fault_set, is_limited, keeping_up},
     run::{Counted, Run},
     text::rate,
 };
@@ -84,8 +84,7 @@ fn is_overloaded(run: &Run, subject: &Subject, phase: &str) -> bool {
 
 /// Whether most trials left the machine room. Without it, a latency shows the wait for a core.
 fn had_room(subject: &Subject, phase: &str) -> bool {
-    let full = subject.counted(phase).filter(|(_, phase)| phase.filled_machine()).count();
-    full * 2 <= subject.counted(phase).count()
+    !Vote::in_phase(subject, phase, |_, phase| phase.filled_machine()).is_most()
 }
 
 fn offered(run: &Run, phase: &str) -> f64 {

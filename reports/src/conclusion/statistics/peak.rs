@@ -16,10 +16,8 @@ pub(crate) fn open_load(run: &Run) -> Option<Vec<String>> {
     let phases = run.measured_phases();
     let is_open = |name: &String| run.phases_named(name).all(|phase| phase.model == Model::Open);
     let operation = |name: &str| run.planned(name).and_then(|phase| phase.operation.as_ref());
-    let is_separate = |name: &String| {
-        operation(name) != operation(&phases[0])
-            || run.planned(name).is_some_and(|phase| phase.as_written["drain_first"] == true)
-    };
+    let is_separate =
+        |name: &String| operation(name) != operation(&phases[0]) || run.profile.waits_before(name);
     let is_one_load =
         !phases.is_empty() && phases.iter().all(is_open) && !phases[1..].iter().any(is_separate);
     let has_pause = run.trials().any(|trial| trial.backlog.is_some());

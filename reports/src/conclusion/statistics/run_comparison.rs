@@ -3,14 +3,10 @@
 //! Rounds of different runs share no disturbances, so they are not paired. The interval is that of the difference
 //! between the means of the logarithms.
 
-use queuebench_model::{Interval, Metric, NOISE_THRESHOLD, Subject, TRIALS_MIN};
+use queuebench_model::{Interval, Metric, Subject};
 
-use super::{bootstrap, comparison, difference};
-use crate::{
-    conclusion::statistics::{KEY_METRICS, by_round},
-    record::ComparisonVerdict,
-    run::Run,
-};
+use super::{Compared, Figure, KEY_METRICS, Pairing, bootstrap};
+use crate::{record::ComparisonVerdict, run::Run};
 
 /// A figure of one subject in two runs.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,7 +25,8 @@ pub struct RunComparison {
     pub ratio: f64,
     /// 95 % interval of the ratio (Welch); absent when either run has fewer than three trials.
     pub ci95: Option<[f64; 2]>,
-    /// How the second run compares with the first.
+    /// How the second run compares with the first. A figure that leaves out a part of the load cannot win, and one that
+    /// the harness held back cannot lose: the verdict is then `NotEnoughData`.
     pub verdict: ComparisonVerdict,
 }
 
@@ -56,9 +53,10 @@ pub(crate) fn compare_across(
     phase: &str,
     metric: Metric,
 ) -> Option<RunComparison> {
-    let (of_a, of_b) = (values(a, phase, metric), values(b, phase, metric));
+    let [of_a, of_b] = [a, b].map(|subject| Figure::of(subject, phase, metric));
     let seed = bootstrap::seed_of(seed, &["across runs", &a.name, phase, metric.key()]);
-    let (first, second) = (super::interval(&of_a, seed)?, super::interval(&of_b, seed ^ 1)?);
+    let first = super::interval(&of_a.values(), seed)?;
+    let second = super::interval(&of_b.values(), seed ^ 1)?;
     let comparison = |ratio, ci95, verdict| RunComparison {
         subject: a.name.clone(),
         phase: phase.to_owned(),
@@ -73,43 +71,6 @@ pub(crate) fn compare_across(
         // Throughput that fell to zero has no ratio, but must still be reported.
         return Some(comparison(0.0, None, ComparisonVerdict::Worse));
     }
-    let (ratio, ci95) = ratio_across(a, b, phase, metric)?;
-    let verdict = ci95.map_or(ComparisonVerdict::NotEnoughData, |ci95| {
-        comparison::verdict(ci95, metric.better(), NOISE_THRESHOLD)
-    });
+    let Compared { ratio, ci95, verdict } = of_b.compare(&of_a, Pairing::AcrossRuns)?;
     Some(comparison(ratio, ci95, verdict))
-}
-
-/// The ratio of a subject's figure to that in an earlier run, with its interval if both have enough trials. `None` if
-/// either median is missing or zero.
-pub(crate) fn ratio_across(
-    earlier: &Subject,
-    later: &Subject,
-    phase: &str,
-    metric: Metric,
-) -> Option<(f64, Option<[f64; 2]>)> {
-    ratio_of(&values(earlier, phase, metric), &values(later, phase, metric))
-}
-
-/// The same for the trials' values themselves.
-pub(crate) fn ratio_of(below: &[f64], above: &[f64]) -> Option<(f64, Option<[f64; 2]>)> {
-    let first = bootstrap::median(below)?;
-    let second = bootstrap::median(above)?;
-    if first <= 0.0 || second <= 0.0 {
-        return None;
-    }
-    let ratio = second / first;
-    // Zero has no logarithm, so a trial with the value zero counts as a very small value.
-    let logarithms =
-        |values: &[f64]| -> Vec<f64> { values.iter().map(|value| value.max(1e-3).ln()).collect() };
-    let enough = below.len().min(above.len()) >= TRIALS_MIN;
-    let ci95 = enough.then(|| {
-        let interval = difference::unpaired95(&logarithms(below), &logarithms(above));
-        difference::widened_to(interval, ratio.ln()).map(f64::exp)
-    });
-    Some((ratio, ci95))
-}
-
-fn values(subject: &Subject, phase: &str, metric: Metric) -> Vec<f64> {
-    by_round(subject, phase, metric).into_values().collect()
 }

@@ -88,6 +88,38 @@ fn a_verdict_needs_an_interval_beyond_the_noise() {
 }
 
 #[test]
+fn a_latency_that_leaves_out_rejected_messages_wins_in_no_comparison() {
+    let rejecting = |p95s: &[f64]| {
+        let mut run = with_p95(&[100.0; 3], p95s);
+        for trial in &mut run.subjects.iter_mut().find(|subject| subject.name == "kafka").unwrap().trials {
+            trial.phases.iter_mut().for_each(|phase| phase.errors = phase.response_us.count);
+        }
+        summarize(&mut run);
+        run
+    };
+    let sound = with_p95(&[100.0; 3], &[100.0; 3]);
+    for (p95, in_rounds, across_runs) in [
+        (10.0, ComparisonVerdict::NotEnoughData, ComparisonVerdict::NotEnoughData),
+        (1_000.0, ComparisonVerdict::Better, ComparisonVerdict::Worse),
+    ] {
+        let run = rejecting(&[p95; 3]);
+        let of_pair = p95_of_pair(&run);
+        assert_eq!(of_pair.verdict, in_rounds, "nats against kafka");
+        let changes = crate::statistics::compare_runs(&sound, &run);
+        let is_meant = |change: &&RunComparison| {
+            change.subject == "kafka"
+                && change.phase == of_pair.phase
+                && change.metric.key() == of_pair.metric
+        };
+        assert_eq!(
+            changes.iter().find(is_meant).unwrap().verdict,
+            across_runs,
+            "kafka against its sound run"
+        );
+    }
+}
+
+#[test]
 fn more_throughput_is_better() {
     let (run, _) = sample::run();
     let found = nats_against_kafka(&run, "throughput_per_s", "saturation");

@@ -8,7 +8,7 @@ use queuebench_outputs::{
 
 use super::Sections;
 use crate::{
-    conclusion::{LoadOutcome, Subject, TrialSeries},
+    conclusion::{CatchUp, LoadOutcome, Subject, TrialSeries},
     run::Counted,
     text::{bounds, capitalized, count, millis, or_dash, rate},
     views::chart::{Section, section},
@@ -135,7 +135,7 @@ impl Sections<'_> {
             Line::through(points.into_iter(), self.ink(subject), 1.8, 0.9)
         };
         let fell_behind = self.run.carried().iter().any(|carried| {
-            let never_cleared = carried.backlog.is_some_and(|backlog| backlog.catch_up_s.is_none());
+            let never_cleared = carried.backlog.is_some_and(|backlog| backlog.catch_up == CatchUp::NotYet);
             let is_behind = match carried.outcome {
                 LoadOutcome::FellBehind { .. } => true,
                 LoadOutcome::NotDecided => never_cleared,

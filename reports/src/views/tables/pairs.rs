@@ -82,7 +82,7 @@ pub(crate) fn comparison_state(verdict: ComparisonVerdict, ci95: Option<[f64; 2]
         ComparisonVerdict::Better => State::plain("▲", "better"),
         ComparisonVerdict::Worse => State::plain("▼", "worse"),
         ComparisonVerdict::Same => State::plain("≈", "no difference shown"),
-        ComparisonVerdict::NotEnoughData if ci95.is_some() => State::plain("?", "harness was the limit"),
+        ComparisonVerdict::NotEnoughData if ci95.is_some() => State::plain("?", "only a bound"),
         ComparisonVerdict::NotEnoughData => State::plain("?", "too few trials"),
     }
 }

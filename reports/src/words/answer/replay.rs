@@ -2,7 +2,7 @@
 
 use super::Line;
 use crate::{
-    conclusion::{Backlog, Carried, Concluded, LoadOutcome},
+    conclusion::{Backlog, Carried, CatchUp, Concluded, LoadOutcome},
     text::{and, count, rate, span, whole},
 };
 
@@ -77,7 +77,7 @@ fn excused_backlog(run: &Concluded, carried: &Carried<'_>) -> Option<String> {
         return None;
     };
     let is_limited = run.measured_phases().iter().any(|phase| subject.is_limited(phase));
-    (is_limited && backlog.catch_up_s.is_none()).then(|| {
+    (is_limited && backlog.catch_up == CatchUp::NotYet).then(|| {
         let messages = count(backlog.messages);
         format!(
             "{} fell {messages} {} behind, but the harness was the limit.",
@@ -89,22 +89,26 @@ fn excused_backlog(run: &Concluded, carried: &Carried<'_>) -> Option<String> {
 
 /// Like `redis falls 3,600 messages behind in sale, and needs 4.5 s to catch up.`
 fn shortfall(run: &Concluded, carried: &Carried<'_>) -> Option<String> {
-    let Carried { subject, outcome, backlog, largest_in } = carried;
+    let Carried { subject, outcome, behind_by, largest_in, .. } = carried;
     let name = if run.subjects.len() == 1 { "It" } else { &subject.name };
     let place =
         |phase: &str| if run.measured_phases().len() > 1 { format!(" in {phase}") } else { String::new() };
-    match (outcome, backlog) {
-        (LoadOutcome::FellBehind { phase }, Some(Backlog { messages, catch_up_s })) => {
-            let end = match catch_up_s {
-                Some(seconds) => format!("needs {} to catch up", span(*seconds)),
-                None => "has not caught up when the load ends".to_owned(),
+    match (outcome, behind_by) {
+        (LoadOutcome::FellBehind { phase }, Some(Backlog { messages, catch_up })) => {
+            let end = |actor: &str| match catch_up {
+                CatchUp::AfterSeconds(seconds) => {
+                    format!(", and {actor}needs {} to catch up", span(*seconds))
+                }
+                CatchUp::NotYet => format!(", and {actor}has not caught up when the load ends"),
+                CatchUp::NotKnown => String::new(),
             };
             let things = run.counted.many();
             let messages = count(*messages);
             Some(match largest_in {
-                None => format!("{name} falls {messages} {things} behind{}, and {end}.", place(phase)),
+                None => format!("{name} falls {messages} {things} behind{}{}.", place(phase), end("")),
                 Some(other) => format!(
-                    "{name} falls behind in {phase}. Its backlog reaches {messages} {things} in {other}, and it {end}."
+                    "{name} falls behind in {phase}. Its backlog reaches {messages} {things} in {other}{}.",
+                    end("it ")
                 ),
             })
         }

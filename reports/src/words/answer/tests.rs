@@ -476,8 +476,11 @@ proptest! {
             }
         }
         for comparison in run.comparisons.iter().filter(|c| c.verdict == ComparisonVerdict::NotEnoughData) {
-            let lower = run.subject(if comparison.ratio < 1.0 { &comparison.a } else { &comparison.b }).unwrap();
-            prop_assert!(comparison.ci95.is_none() || lower.is_limited(&comparison.phase));
+            let is_bound = |name: &String| {
+                let subject = run.subject(name).unwrap();
+                subject.is_limited(&comparison.phase) || subject.has_high_error_share(&comparison.phase)
+            };
+            prop_assert!(comparison.ci95.is_none() || is_bound(&comparison.a) || is_bound(&comparison.b));
         }
     }
 }

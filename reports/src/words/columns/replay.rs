@@ -3,7 +3,7 @@
 use queuebench_model::{KeepingUp, Metric};
 
 use crate::{
-    conclusion::{Concluded, Subject},
+    conclusion::{CatchUp, Concluded, Subject},
     text::{count, rate, span},
 };
 
@@ -33,10 +33,12 @@ impl BacklogColumn {
     pub(crate) fn cell(self, run: &Concluded, subject: &Subject) -> Option<String> {
         let backlog =
             run.carried().into_iter().find(|carried| carried.subject.name == subject.name)?.backlog?;
-        Some(match self {
-            Self::Largest => count(backlog.messages),
-            Self::CaughtUp => backlog.catch_up_s.map_or_else(|| "not yet".to_owned(), span),
-        })
+        match (self, backlog.catch_up) {
+            (Self::Largest, _) => Some(count(backlog.messages)),
+            (Self::CaughtUp, CatchUp::AfterSeconds(seconds)) => Some(span(seconds)),
+            (Self::CaughtUp, CatchUp::NotYet) => Some("not yet".to_owned()),
+            (Self::CaughtUp, CatchUp::NotKnown) => Some("not recorded".to_owned()),
+        }
     }
 }
 

@@ -6,7 +6,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{Model, Profile};
+use queuebench_model::segments::{self, PhaseKind};
+
+use super::{Model, Phase, Profile};
 
 /// How long consumers may catch up between two segments.
 #[doc(hidden)]
@@ -55,13 +57,12 @@ impl Profile {
     /// Whether the phase at `index` inherits no backlog.
     #[doc(hidden)]
     pub fn waits_before(&self, index: usize) -> bool {
-        let earlier = &self.phases[..index];
-        let Some(before) = earlier.last() else { return true };
-        let phase = &self.phases[index];
-        let is_beside_closed = before.model == Model::Closed || phase.model == Model::Closed;
-        let ends_warm_up = phase.measured && earlier.iter().all(|earlier| !earlier.measured);
-        // `stop_when_behind` goes by how long the subject takes to catch up.
-        is_beside_closed || ends_warm_up || self.drains_first(&phase.name) || self.stop_when_behind
+        let kind = |phase: &Phase| PhaseKind {
+            is_open: phase.model == Model::Open,
+            is_measured: phase.measured,
+            drains_first: self.drains_first(&phase.name) || self.stop_when_behind,
+        };
+        segments::waits_before(&Vec::from_iter(self.phases[..=index].iter().map(kind)), index)
     }
 }
 

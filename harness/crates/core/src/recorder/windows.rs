@@ -100,6 +100,8 @@ pub struct Windows {
     /// Present in a trial with faults.
     pub(crate) by_due_time: Option<Box<ByDueTime>>,
     pub(crate) waits: Option<WaitRecorder>,
+    /// Present once a worker of this thread has begun a job.
+    pub(crate) taken: Option<WaitRecorder>,
 }
 
 #[derive(Debug)]
@@ -132,6 +134,7 @@ impl Windows {
         Self {
             by_due_time: clock.by_due_time.map(|detail| Box::new(ByDueTime::new(clock.clone(), detail))),
             waits: clock.grid.as_ref().map(WaitRecorder::new),
+            taken: None,
             clock,
             index: 0,
             until: 0,
@@ -163,6 +166,14 @@ impl Windows {
     pub(super) fn note_wait(&mut self, phase: usize, due: Nanos, now: Nanos) {
         if let Some(waits) = &mut self.waits {
             waits.finish(phase, self.clock.since_origin(due), self.clock.since_origin(now));
+        }
+    }
+
+    /// Records for the timeline that a job of `phase` is begun.
+    pub(super) fn note_taken(&mut self, phase: usize, due: Nanos, now: Nanos) {
+        if let Some(grid) = &self.clock.grid {
+            let taken = self.taken.get_or_insert_with(|| WaitRecorder::new(grid));
+            taken.finish(phase, self.clock.since_origin(due), self.clock.since_origin(now));
         }
     }
 

@@ -17,7 +17,7 @@ use crate::clock::{self, Nanos, Pacing, seconds};
 use crate::event::Event;
 use crate::ledger::Ledger;
 use crate::plan::Plan;
-use crate::profile;
+use crate::profile::{self, FaultAction, FaultKind};
 use crate::recorder::{WindowSeries, Windows};
 
 /// The p99 schedule lag above which the harness, not the subject, may have limited a phase. The pacing
@@ -81,6 +81,7 @@ pub(crate) fn assemble(
     for (index, (mark, timeline)) in collected.marks.iter().zip(timelines).enumerate() {
         let merged = Merged::of(&collected, index);
         let mut phase = Phase { timeline, ..merged.phase(&collected, index, plan, spec) };
+        phase.allow_for_slower_work(phases.last(), may_stall(&spec.profile, index));
         phase.take_rates_from_timeline();
         phase.load_verdict = merged.load_verdict(&phase, mark, spec);
         phase.harness_cpu = Some(Duration::try_from_secs_f64(mark.own_cpu_s).unwrap_or_default());
@@ -148,6 +149,19 @@ pub(crate) fn assemble(
         trial.message_times = Some(by_due_time.times);
     }
     Ok(Measurement { trial, histograms, ledger, started_ns: collected.origin, partial: collected.partial })
+}
+
+/// Whether a fault that can stop the subject is planned within the phase at `index`.
+fn may_stall(profile: &profile::Profile, index: usize) -> bool {
+    let start = profile.planned_start(index);
+    let end = start + profile.phases[index].duration.0;
+    profile.timeline().iter().any(|fault| {
+        let only_slows =
+            matches!(fault.action, FaultAction::Basic(FaultKind::SlowLink(_) | FaultKind::SlowDisk(_)));
+        !only_slows
+            && fault.at.0 < end
+            && fault.at.0 + fault.duration.map_or(Duration::ZERO, |span| span.0) >= start
+    })
 }
 
 /// What all threads recorded by due time. It is empty in a trial without faults.

@@ -12,8 +12,23 @@ use crate::plan::{Plan, Schedule};
 use crate::profile::Consumers;
 use crate::recorder::{Bin, Grid, Slicing, WaitRecorder};
 
-/// The usual wait is the mean of at least so many messages, so that it has slow work as well as fast.
-const USUAL_MESSAGES_MIN: u64 = 50;
+/// A slice with so many times the messages of its phase's average is a batch.
+const BATCH_FACTOR: u64 = 4;
+
+/// Where the waits of a track end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Until {
+    Answered,
+    Delivered,
+    Taken,
+}
+
+impl Until {
+    /// The usual wait is the mean of at least so many messages. Where it includes work, it needs slow work as well as fast.
+    fn usual_messages_min(self) -> u64 {
+        if self == Self::Taken { 10 } else { 50 }
+    }
+}
 
 /// One for each phase that was begun; `None` for a closed one.
 pub(super) fn of_phases(
@@ -29,22 +44,25 @@ pub(super) fn of_phases(
             Cut::new(start..end, grid.slicing(index)?, phase.schedule.as_ref()?)
         })
         .collect();
-    let producers = collected.producers.iter().filter_map(|producer| producer.ack.windows.waits.as_ref());
-    let consumers =
-        collected.consumers.iter().filter_map(|consumer| consumer.recorder.windows.waits.as_ref());
-    let producers: Vec<&WaitRecorder> = producers.collect();
-    let responses = tracks(&producers, &cuts, &grid, 1);
-    let deliveries = tracks(&Vec::from_iter(consumers), &cuts, &grid, groups.into());
+    let of_consumers = || collected.consumers.iter().map(|consumer| &consumer.recorder.windows);
+    let producers =
+        Vec::from_iter(collected.producers.iter().flat_map(|producer| &producer.ack.windows.waits));
+    let consumers = Vec::from_iter(of_consumers().flat_map(|windows| &windows.waits));
+    let workers = Vec::from_iter(of_consumers().flat_map(|windows| &windows.taken));
+    let mut responses = tracks(&producers, &cuts, &grid, 1, Until::Answered);
+    let mut deliveries = tracks(&consumers, &cuts, &grid, groups.into(), Until::Delivered);
+    let mut taken = tracks(&workers, &cuts, &grid, groups.into(), Until::Taken);
 
-    let timeline = |(index, (responses, deliveries)): (usize, (Option<Track>, Option<Track>))| {
+    let timeline = |index: usize| {
         Some(Timeline {
             slices: cuts[index].as_ref()?.slices(),
-            responses: responses.filter(|_| !producers.is_empty())?,
-            deliveries: deliveries.filter(|_| groups > 0),
+            responses: responses[index].take().filter(|_| !producers.is_empty())?,
+            deliveries: deliveries[index].take().filter(|_| groups > 0),
+            taken: taken[index].take().filter(|_| !workers.is_empty()),
             is_unread: spec.profile.phases[index].consumers != Consumers::Running,
         })
     };
-    responses.into_iter().zip(deliveries).enumerate().map(timeline).collect()
+    (0..cuts.len()).map(timeline).collect()
 }
 
 /// An open phase in slices. Times are since the trial's start.
@@ -149,13 +167,14 @@ fn tracks(
     cuts: &[Option<Cut<'_>>],
     grid: &Grid,
     copies: u64,
+    until: Until,
 ) -> Vec<Option<Track>> {
     let done = Done::of(threads, grid.tick_ns);
     let bins_of = |(phase, cut): (usize, &Option<Cut<'_>>)| {
         cut.as_ref().map_or(Vec::new(), |cut| cut.bins(threads, phase))
     };
     let bins: Vec<Vec<Bin>> = cuts.iter().enumerate().map(bins_of).collect();
-    let usual_wait_us = usual_wait_us(&bins);
+    let usual_wait_us = usual_wait_us(&bins, until);
     let filled = bins.iter().flatten().filter(|bin| bin.count > 0);
     let shortest_ns = filled.map(|bin| bin.min_us * 1_000).min().unwrap_or(0);
 
@@ -209,15 +228,22 @@ fn waits(cut: &Cut<'_>, bins: &[Bin], done: &Done, mut due_earlier: u64) -> Vec<
 }
 
 /// The lowest mean wait of any run of slices with enough messages. A trial without one has the mean of all.
-fn usual_wait_us(phases: &[Vec<Bin>]) -> f64 {
+///
+/// The messages of a batch wait for each other, so only the first shows how long the way to a consumer takes. A batch of
+/// requests may as well be in work at once, and nobody sees that.
+fn usual_wait_us(phases: &[Vec<Bin>], until: Until) -> f64 {
     let mut means_us = Vec::new();
     let mut count = 0;
     let mut total_us: u64 = 0;
-    for bin in phases.iter().flatten() {
-        count += bin.count;
-        total_us = total_us.saturating_add(bin.total_us);
-        if count >= USUAL_MESSAGES_MIN {
-            means_us.push(std::mem::take(&mut total_us) / std::mem::take(&mut count));
+    for bins in phases {
+        let all: u64 = bins.iter().map(|bin| bin.count).sum();
+        for bin in bins {
+            let is_batch = until != Until::Answered && bin.count * bins.len() as u64 > BATCH_FACTOR * all;
+            count += bin.count;
+            total_us = total_us.saturating_add(if is_batch { bin.count * bin.min_us } else { bin.total_us });
+            if count >= until.usual_messages_min() {
+                means_us.push(std::mem::take(&mut total_us) / std::mem::take(&mut count));
+            }
         }
     }
     means_us.into_iter().min().unwrap_or(total_us / count.max(1)) as f64

@@ -63,5 +63,5 @@ pub(super) fn timeline(phase: &Phase, series: &Series, groups: Option<u64>, lost
         }
         deliveries
     });
-    Some(Timeline { slices, responses, deliveries, is_unread: false }).filter(Timeline::is_whole)
+    Some(Timeline { slices, responses, deliveries, taken: None, is_unread: false }).filter(Timeline::is_whole)
 }

@@ -2,10 +2,12 @@
 
 use std::ops::Range;
 
+use super::trend::Trend;
 use super::{Evidence, Moment};
 use crate::{Timeline, Track, Waits};
 
-/// The messages in work swing with the work. Up to so many times their usual number are no backlog.
+/// The messages that are on their way, or in work that nobody sees, swing in number. Up to so many times the usual
+/// number are no backlog.
 const IN_WORK_FACTOR: f64 = 2.0;
 /// Nor is what a short pause of the machine leaves behind, or a handful of messages.
 const CALM_LOAD_S: f64 = 0.05;
@@ -37,7 +39,7 @@ pub(super) struct Step {
 
 /// For each slice, the acknowledged messages that never arrived, summed over the groups.
 pub(super) fn undelivered(timeline: &Timeline) -> impl Iterator<Item = u64> {
-    timeline.deliveries.iter().flat_map(|deliveries| {
+    timeline.until_taken().into_iter().flat_map(|deliveries| {
         let pairs = timeline.responses.slices.iter().zip(&deliveries.slices);
         pairs.map(|(taken, delivered)| {
             taken.count.saturating_mul(deliveries.copies).saturating_sub(delivered.count)
@@ -83,6 +85,27 @@ impl Flow {
             inherited,
             is_estimate: evidence.is_estimate(),
         }
+    }
+
+    /// The usual wait of this phase, where work that nobody sees may have become slower than it was in the calmest stretch.
+    /// `before_s` is that of the phase before. After a stall, a subject without room has the same waits as a slow one.
+    pub(super) fn own_usual_wait_s(mut self, before_s: f64, may_stall: bool) -> f64 {
+        let lowest_s = Trend::of(&self.steps).map_or(0.0, |trend| trend.lowest_s);
+        self.usual_wait_s = self.usual_wait_s.max(before_s.min(lowest_s));
+        self.wait_after_jump_s().filter(|_| !may_stall).unwrap_or(self.usual_wait_s)
+    }
+
+    /// `None` unless the waits jumped within the phase and stayed there. Those of a backlog would rise or fall.
+    fn wait_after_jump_s(&self) -> Option<f64> {
+        let slow_s = IN_WORK_FACTOR * self.usual_wait_s + CALM_LOAD_S;
+        let is_usual = |step: &Step| step.waits.count > 0 && step.waits.mean_us / 1e6 <= slow_s;
+        let jump = self.steps.iter().rposition(is_usual).map_or(0, |index| index + 1);
+        let trend = Trend::of(self.steps.get(jump + 1..)?)?;
+        let is_level = !trend.tends_to_fall && trend.highest_s <= IN_WORK_FACTOR * trend.lowest_s;
+        let was_there_before =
+            jump == 0 && IN_WORK_FACTOR * self.inherited > trend.lowest_s * self.recent_per_s(0);
+        let has_left_over = self.steps.iter().any(|step| step.left_over > 0.0);
+        (is_level && !was_there_before && !has_left_over).then_some(trend.lowest_s)
     }
 
     pub(super) fn whole(&self) -> Range<usize> {
@@ -142,31 +165,48 @@ impl Flow {
 
     /// Whether the phase neither inherits nor leaves a backlog.
     pub(super) fn has_calm_ends(&self) -> bool {
-        let last = self.steps.len() - 1;
-        self.inherited <= self.calm_backlog(0) && self.steps[last].backlog <= self.calm_backlog(last)
+        self.inherited <= self.calm_backlog(0) && self.is_calm(self.steps.len() - 1)
     }
 
-    /// The largest backlog, and the slice that has it first.
-    pub(super) fn largest_backlog(&self) -> (f64, usize) {
-        let peaks = self.steps.iter().map(|step| step.peak).zip(0..);
-        peaks.fold((0.0, 0), |largest, peak| if peak.0 > largest.0 { peak } else { largest })
+    pub(super) fn is_calm(&self, index: usize) -> bool {
+        self.steps[index].backlog <= self.calm_backlog(index)
     }
 
-    /// From the largest backlog until it was gone. `later` are the phases that follow without a pause.
-    pub(super) fn catch_up_s(&self, later: impl Iterator<Item = Self>) -> Option<f64> {
-        let (largest, index) = self.largest_backlog();
+    /// The slices through which a backlog lasts, from its start until it is gone. `None` if the slice leaves none.
+    pub(super) fn backlog_around(&self, index: usize) -> Option<Range<usize>> {
+        let start = (0..index).rfind(|at| self.is_calm(*at)).map_or(0, |calm| calm + 1);
+        let end = (index..self.steps.len()).find(|at| self.is_calm(*at)).unwrap_or(self.steps.len());
+        (end > index).then_some(start..end)
+    }
+
+    /// The largest backlog of a stretch, and the slice that has it first.
+    pub(super) fn largest_backlog(&self, stretch: &Range<usize>) -> (f64, usize) {
+        let peaks = stretch.clone().map(|index| (self.steps[index].peak, index));
+        peaks.fold((0.0, stretch.start), |largest, peak| if peak.0 > largest.0 { peak } else { largest })
+    }
+
+    /// From the largest backlog of a stretch until it was gone. `later` are the phases that follow without a pause.
+    pub(super) fn catch_up_s(
+        &self,
+        stretch: &Range<usize>,
+        later: impl Iterator<Item = Self>,
+    ) -> Option<f64> {
+        let (largest, index) = self.largest_backlog(stretch);
         if largest <= self.calm_backlog(index) {
             return Some(0.0);
         }
         let peak_s = self.start_s + self.steps[index].peak_s;
-        let mut later = later;
-        let calm_s = self.calm_from_s(index).or_else(|| later.find_map(|flow| flow.calm_from_s(0)))?;
-        Some((calm_s - peak_s).max(0.0))
+        Some((self.gone_at_s(index, later)? - peak_s).max(0.0))
+    }
+
+    /// When the backlog of a slice was gone, in seconds of the trial.
+    pub(super) fn gone_at_s(&self, index: usize, mut later: impl Iterator<Item = Self>) -> Option<f64> {
+        self.calm_from_s(index).or_else(|| later.find_map(|flow| flow.calm_from_s(0)))
     }
 
     /// When the backlog was first gone, from a slice on, in seconds of the trial.
     fn calm_from_s(&self, first: usize) -> Option<f64> {
-        let index = (first..self.steps.len()).find(|at| self.steps[*at].backlog <= self.calm_backlog(*at))?;
+        let index = (first..self.steps.len()).find(|at| self.is_calm(*at))?;
         let step = &self.steps[index];
         // A backlog that ends within a slice goes on shrinking as it did in the slice before. One that was nearly gone at
         // the end of this slice needs a little longer.

@@ -6,18 +6,9 @@
 use std::ops::Range;
 
 use super::flow::Flow;
-use crate::Waits;
+use super::trend::Trend;
 
-/// A stretch is compared with itself in so many parts. Fewer than half of them show no trend.
-const PARTS: usize = 12;
 const MESSAGES_MIN: f64 = 20.0;
-/// Waits rise if they gain this share of the time that passes. A subject that is so much too slow does that.
-const RISE_SHARE: f64 = 0.01;
-/// A rise is clear at so many standard deviations of the Mann-Kendall test. Of 12 parts, that is 52 of the 66 pairs.
-/// Noise does it in one phase of 300, and a single pause never does.
-const CLEAR_DEVIATIONS: f64 = 2.6;
-/// If this share of the pairs rises, a rise is not ruled out.
-const DOUBTFUL_SHARE: f64 = 2.0 / 3.0;
 /// A rise must add up to so many waiting messages.
 const RISE_MESSAGES_MIN: f64 = 5.0;
 /// A stretch ends behind if its backlog has gained this share of its messages, or so many seconds of its load.
@@ -49,32 +40,51 @@ impl Growth {
 
 pub(super) fn growth(flow: &Flow) -> Growth {
     let whole = flow.whole();
-    let trend = Trend::of(flow, &whole);
-    let rise_min_s = RISE_MESSAGES_MIN / flow.offered_per_s(&whole);
-    let rises_in = |stretch: &Range<usize>| {
-        let least_s = PARTIAL_RISE_S.max(RISE_MESSAGES_MIN / flow.offered_per_s(stretch));
-        Trend::of(flow, stretch).is_some_and(|trend| trend.rise_s >= least_s)
-    };
+    let trend = Trend::of(&flow.steps);
     // A ramp, or a subject that tires, falls behind only towards the end.
-    let mut ends = [2, 4].into_iter().map(|part| whole.end - whole.end.div_ceil(part)..whole.end);
+    let ends = [2, 4].map(|part| whole.end - whole.end.div_ceil(part)..whole.end);
+    // A higher rate takes a little longer without any overload.
+    let rate_rises = flow.offered_per_s(&ends[0]) > (1.0 + GAIN_SHARE) * flow.offered_per_s(&whole);
+    let least_s = if rate_rises { PARTIAL_RISE_S } else { 0.0 };
+    let rise_min_s = least_s.max(RISE_MESSAGES_MIN / flow.offered_per_s(&whole));
     // A stall over the last tenth of a phase makes the messages of that time wait half as long on average.
     let stall_wait_s = (flow.length_s(&whole) * GAIN_SHARE / 4.0).min(PARTIAL_RISE_S);
 
     if trend.is_some_and(|trend| trend.rise_s >= rise_min_s)
         || ends_behind(flow, &whole, stall_wait_s)
-        || ends.any(|end| rises_in(&end))
+        || ends.iter().any(|end| rises_in(flow, end))
     {
         return Growth::Lasting;
     }
-    if peaks(flow).iter().any(|peak| rises_in(peak) || ends_behind(flow, peak, PARTIAL_RISE_S)) {
+    if !overloading_peaks(flow).is_empty() {
         return Growth::AtPeak;
     }
+    let tends_to_rise = |stretch: &Range<usize>| {
+        Trend::of(&flow.steps[stretch.clone()]).is_some_and(|trend| trend.tends_to_rise)
+    };
     let is_in_doubt = match trend {
-        Some(trend) => trend.rise_s > 0.0 || trend.is_doubtful,
+        Some(trend) => {
+            trend.rise_s > 0.0
+                || !flow.is_calm(whole.end - 1) && (trend.tends_to_rise || tends_to_rise(&ends[0]))
+        }
         None if flow.is_estimate => flow.gained() > DOUBTFUL_GAIN_SHARE * flow.due(&whole),
         None => flow.gained() > DOUBTFUL_GAIN_SHARE * flow.due(&whole) || done(flow) < MESSAGES_MIN,
     };
     if is_in_doubt || flow.due(&whole) < MESSAGES_MIN { Growth::NotDecided } else { Growth::None }
+}
+
+/// The slices of the backlog that puts a subject behind. A stall that is over may have left a larger one.
+pub(super) fn backlog_behind(flow: &Flow, growth: Growth) -> Range<usize> {
+    let stretches = if growth == Growth::AtPeak { overloading_peaks(flow) } else { vec![flow.whole()] };
+    let backlogs =
+        stretches.iter().map(|stretch| flow.backlog_around(stretch.end - 1).unwrap_or(stretch.clone()));
+    let size = |backlog: &Range<usize>| flow.largest_backlog(backlog).0;
+    backlogs.max_by(|a, b| size(a).total_cmp(&size(b))).unwrap_or(flow.whole())
+}
+
+fn rises_in(flow: &Flow, stretch: &Range<usize>) -> bool {
+    let least_s = PARTIAL_RISE_S.max(RISE_MESSAGES_MIN / flow.offered_per_s(stretch));
+    Trend::of(&flow.steps[stretch.clone()]).is_some_and(|trend| trend.rise_s >= least_s)
 }
 
 fn done(flow: &Flow) -> f64 {
@@ -92,8 +102,8 @@ fn ends_behind(flow: &Flow, stretch: &Range<usize>, wait_s: f64) -> bool {
     flow.gained_in(stretch) > large.max(GAIN_MESSAGES_MIN) && (has_waited || flow.is_estimate)
 }
 
-/// The stretches in which clearly more is due than on average.
-fn peaks(flow: &Flow) -> Vec<Range<usize>> {
+/// The stretches in which clearly more is due than on average, and in which the backlog grows.
+fn overloading_peaks(flow: &Flow) -> Vec<Range<usize>> {
     let mean_per_s = flow.offered_per_s(&flow.whole());
     let mut found: Vec<Range<usize>> = Vec::new();
     for index in flow.whole().filter(|index| flow.offered_per_s(&(*index..index + 1)) > mean_per_s) {
@@ -106,61 +116,15 @@ fn peaks(flow: &Flow) -> Vec<Range<usize>> {
         let usual = mean_per_s * flow.length_s(peak);
         flow.due(peak) > usual + PEAK_DEVIATIONS * usual.sqrt()
     });
+    found.retain(|peak| {
+        rises_in(flow, peak) || ends_behind(flow, peak, PARTIAL_RISE_S) && last_wait_longest(flow, peak)
+    });
     found
 }
 
-/// How the waits of a stretch change with the due time.
-#[derive(Clone, Copy)]
-struct Trend {
-    /// By how much they rise over the whole stretch; 0 unless that is clear.
-    rise_s: f64,
-    is_doubtful: bool,
-}
-
-impl Trend {
-    /// `None` if too few parts have messages.
-    ///
-    /// The shortest wait shows a queue that all share, however much the work varies. The mean shows one that only some
-    /// messages meet, such as that of one partition.
-    fn of(flow: &Flow, stretch: &Range<usize>) -> Option<Self> {
-        let parts = parts(flow, stretch);
-        if parts.len() < PARTS / 2 {
-            return None;
-        }
-        let count = parts.len() as f64;
-        let deviation = (count * (count - 1.0) * (2.0 * count + 5.0) / 18.0).sqrt();
-        let mut trend = Self { rise_s: 0.0, is_doubtful: true };
-        let figures: [fn(&Waits) -> f64; 2] = [|waits| waits.min_us, |waits| waits.mean_us];
-        for wait_us in figures {
-            let mut slopes = Vec::new();
-            for (index, (earlier_s, earlier)) in parts.iter().enumerate() {
-                for (later_s, later) in &parts[index + 1..] {
-                    slopes.push((wait_us(later) - wait_us(earlier)) / 1e6 / (later_s - earlier_s));
-                }
-            }
-            slopes.sort_by(f64::total_cmp);
-            let pairs = slopes.len() as f64;
-            let rising = slopes.iter().filter(|slope| **slope > RISE_SHARE).count() as f64;
-            if rising - (pairs - rising) >= CLEAR_DEVIATIONS * deviation {
-                trend.rise_s = trend.rise_s.max(slopes[slopes.len() / 2] * flow.length_s(stretch));
-            }
-            trend.is_doubtful &= rising >= DOUBTFUL_SHARE * pairs;
-        }
-        Some(trend)
-    }
-}
-
-/// The middle and the waits of each part of a stretch that has messages.
-fn parts(flow: &Flow, stretch: &Range<usize>) -> Vec<(f64, Waits)> {
-    let steps = &flow.steps[stretch.clone()];
-    let count = steps.len().min(PARTS);
-    let part = |number: usize| {
-        let steps = &steps[number * steps.len() / count..(number + 1) * steps.len() / count];
-        let mut waits = Waits::default();
-        for step in steps {
-            waits.absorb(&step.waits);
-        }
-        (f64::midpoint(steps[0].start_s, steps[steps.len() - 1].end_s), waits)
-    };
-    (0..count).map(part).filter(|(_, waits)| waits.count > 0).collect()
+/// In an overload, the last messages of a peak wait longest. In a stall, the first that meet it do.
+fn last_wait_longest(flow: &Flow, peak: &Range<usize>) -> bool {
+    let last = &flow.steps[peak.end - 1];
+    let longest_us = flow.steps[peak.clone()].iter().map(|step| step.waits.p95_us).fold(0.0, f64::max);
+    last.left_over > 0.0 || last.waits.p95_us >= (1.0 - GAIN_SHARE) * longest_us
 }

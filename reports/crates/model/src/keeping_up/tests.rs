@@ -3,7 +3,7 @@
 #![expect(clippy::cast_possible_truncation, reason = "small invented figures")]
 
 use super::*;
-use crate::{Delivery, DeliveryVerdict, Latency, Promise, Slice, Track, Waits, Window};
+use crate::{Delivery, DeliveryVerdict, Latency, Promise, Slice, Waits, Window};
 
 /// When a message was due and when it was done, in seconds.
 type Message = (f64, f64);
@@ -108,6 +108,7 @@ fn trial(messages: &[Message], lengths_s: &[f64]) -> Trial {
         let timeline = Timeline {
             responses: track(&acknowledged, start_s, &slices),
             deliveries: Some(track(&delivered, start_s, &slices)),
+            taken: None,
             slices,
             is_unread: false,
         };
@@ -120,6 +121,7 @@ fn trial(messages: &[Message], lengths_s: &[f64]) -> Trial {
             timeline: Some(timeline),
             ..Phase::default()
         };
+        phase.allow_for_slower_work(trial.phases.last(), false);
         phase.take_rates_from_timeline();
         trial.phases.push(phase);
         start_s += length_s;
@@ -147,7 +149,7 @@ fn draws(seed: u64) -> impl FnMut() -> f64 {
 }
 
 /// Work of a millisecond, on a server that stands still during a period.
-fn stalled(period_s: std::ops::Range<f64>) -> impl Fn(usize, f64) -> f64 {
+fn stalled(period_s: Range<f64>) -> impl Fn(usize, f64) -> f64 {
     move |_, at_s| 0.001 + if period_s.contains(&at_s) { period_s.end - at_s } else { 0.0 }
 }
 
@@ -184,6 +186,29 @@ fn slow_is_not_behind_and_lowers_no_rate() {
         KeptUp::Yes,
         "the work outlasts the phase"
     );
+}
+
+#[test]
+fn work_that_becomes_slower_is_no_backlog_and_a_stall_is_one() {
+    let due = due_times(&[(20.0, 15.0), (60.0, 5.0)]);
+    let slower = trial(&pool(&due, 1_000, |_, at_s| if at_s < 5.0 { 0.02 } else { 2.0 }), &[5.0, 10.0, 5.0]);
+    for (phase, per_s) in [(1, 20.0), (2, 60.0)] {
+        let found = judge(&slower, phase);
+        assert_eq!((found.kept_up, found.catch_up_s), (KeptUp::Yes, Some(0.0)), "{found:?}");
+        assert!((found.delivered_per_s - per_s).abs() < 0.1, "{found:?}");
+    }
+    let frozen = trial(&pool(&due, 1_000, stalled(5.0..30.0)), &[5.0, 10.0, 5.0]);
+    assert_eq!(judge(&frozen, 1).kept_up, KeptUp::No);
+}
+
+#[test]
+fn the_backlog_that_puts_a_subject_behind_is_not_that_of_a_stall_which_is_over() {
+    let found = one_phase(&[(30.0, 25.0), (115.0, 3.0)], 1, |_, at_s| {
+        0.01 + if (4.0..12.0).contains(&at_s) { 12.0 - at_s } else { 0.0 }
+    });
+    assert_eq!(found.largest_backlog, 240);
+    let behind_by = found.behind_by.unwrap();
+    assert!((44..=47).contains(&behind_by.messages) && behind_by.catch_up_s.is_none(), "{found:?}");
 }
 
 #[test]

@@ -42,6 +42,17 @@ pub enum Bottleneck {
 }
 
 impl Bottleneck {
+    /// Whether it can leave acknowledged messages waiting. Each kind can hold the producers back.
+    pub fn holds_consumers_back(&self) -> bool {
+        match self {
+            Self::ProducerThread { .. } | Self::Linger { .. } | Self::Window | Self::Requests { .. } => false,
+            Self::ConsumerThread { .. }
+            | Self::ClientThread { .. }
+            | Self::Bound { .. }
+            | Self::Machine { .. } => true,
+        }
+    }
+
     pub fn remedy(&self) -> String {
         let remedy = match self {
             Self::Bound { setting, .. } => return format!("raise `{setting}`"),

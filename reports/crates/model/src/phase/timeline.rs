@@ -14,6 +14,9 @@ pub struct Timeline {
     /// Until a consumer is done with the message. `None` for operations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliveries: Option<Track>,
+    /// Until a worker first begins the job. `None` unless consumers work, and in a record before 0.1.7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken: Option<Track>,
     /// Whether the profile keeps the consumers away, so that messages wait by design.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unread: bool,
@@ -31,7 +34,8 @@ pub struct Slice {
 pub struct Track {
     /// How often each message is counted: once for each consumer group.
     pub copies: u64,
-    /// The mean wait in the calmest stretch of the trial. It stands for the work and the way of a message.
+    /// The mean wait in the calmest stretch of the trial. It stands for the way of a message, and for work that nobody sees.
+    /// It is higher in a phase in which such work became slower.
     pub usual_wait_us: f64,
     /// The backlog at the start of the phase.
     pub inherited: u64,
@@ -74,7 +78,16 @@ impl Timeline {
     pub(crate) fn is_whole(&self) -> bool {
         let fits = |track: &Track| track.slices.len() == self.slices.len() && track.copies > 0;
         let rises = (0..self.slices.len()).all(|index| self.slices[index].end_s > self.start_s(index));
-        !self.slices.is_empty() && rises && fits(&self.responses) && self.deliveries.as_ref().is_none_or(fits)
+        let of_consumers = [&self.deliveries, &self.taken];
+        !self.slices.is_empty()
+            && rises
+            && fits(&self.responses)
+            && of_consumers.into_iter().flatten().all(fits)
+    }
+
+    /// Until a consumer has the message. A message without work is taken when it is delivered.
+    pub(crate) fn until_taken(&self) -> Option<&Track> {
+        self.taken.as_ref().or(self.deliveries.as_ref())
     }
 
     /// Adds the same phase of another shard. After a stop, one may have more slices than the other.
@@ -86,8 +99,10 @@ impl Timeline {
             slice.due += of_shard.due;
         }
         self.responses.absorb(shard.responses);
-        if let (Some(deliveries), Some(of_shard)) = (&mut self.deliveries, shard.deliveries) {
-            deliveries.absorb(of_shard);
+        for tracks in [(&mut self.deliveries, shard.deliveries), (&mut self.taken, shard.taken)] {
+            if let (Some(track), Some(of_shard)) = tracks {
+                track.absorb(of_shard);
+            }
         }
         self
     }

@@ -68,6 +68,8 @@ pub enum RecoveryDoubt {
     NoCalmTime,
     /// The load ended too soon after the fault, or after the last message that it hit.
     TooLittleLoad,
+    /// The load built a backlog of its own, and nobody can tell the fault's share of it.
+    OwnBacklog,
 }
 
 /// The messages that a fault hit.

@@ -1,6 +1,6 @@
 //! A server in simulated time, whose script gives the truth.
 
-use queuebench_model::{PartKind, PartRecorder, Route, Upgrade, UpgradeStep};
+use queuebench_model::{PartKind, PartRecorder, RecoveryDoubt, Route, Upgrade, UpgradeStep};
 
 use super::*;
 use crate::{record, sample};
@@ -303,7 +303,22 @@ fn a_server_that_answers_in_bursts_is_slow_and_not_away() {
 }
 
 #[test]
-fn lasting_gaps_add_up_and_short_or_much_later_ones_do_not() {
+fn short_outages_add_up_and_the_recovery_waits_for_the_last() {
+    let stalls = [4_000, 6_000, 8_000, 10_000, 12_000].map(|start| [start, start + 400]);
+    let cost = &costs(&[("slow-disk", [4_000, 14_000])], &frozen(&stalls))[0];
+    assert_near(cost.outage_s(), 2_000);
+    assert_near(cost.recovered_at_s, 12_400);
+}
+
+#[test]
+fn a_few_late_messages_when_a_follower_rejoins_do_not_prolong_the_recovery() {
+    let cost = &costs(&[("kill", [3_000, 11_000])], &frozen(&[[11_200, 11_290], [11_900, 11_950]]))[0];
+    assert_near(cost.outage_s(), 90);
+    assert_near(cost.recovered_at_s, 3_090);
+}
+
+#[test]
+fn lasting_gaps_add_up_and_brief_or_much_later_ones_do_not() {
     let stalls = [[4_000, 4_700], [6_000, 6_600], [8_000, 8_060], [15_000, 16_000]];
     let cost = &costs(&[("rolling-restart", [4_000, 9_000])], &frozen(&stalls))[0];
     assert_near(cost.outage_s(), 1_300);

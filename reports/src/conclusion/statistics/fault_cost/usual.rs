@@ -1,11 +1,12 @@
 //! How messages are served without a fault.
 //!
 //! A slow start must not set the standard. So the load is cut into slices, and only the *calm* ones count: those that
-//! are nearly as fast as the best slice of the fault's phase.
+//! are nearly as fast as the best slice of the load around the fault.
 
 use queuebench_model::{Delays, MessageTimes};
 
-use super::{Bin, Side, seconds};
+use super::{Bin, Period, Side, seconds};
+use crate::text::bounds;
 
 /// A slice lasts so long, and has so many bins, unless there are fewer in all.
 const SLICE_S: f64 = 0.25;
@@ -24,15 +25,17 @@ pub(super) struct Usual {
     delivery_limit_ns: u64,
     /// The share of the messages that is hit without a fault.
     pub(super) hit_share: f64,
+    /// From the first calm message to the last.
+    pub(super) calm: Period,
     groups: u16,
 }
 
 impl Usual {
     /// From the calm time among `bins` before `at_s`; `None` if there was none.
-    pub(super) fn before(at_s: f64, bins: &[Bin<'_>], in_phase: &[Bin<'_>], groups: u16) -> Option<Self> {
+    pub(super) fn before(at_s: f64, bins: &[Bin<'_>], alike: &[Bin<'_>], groups: u16) -> Option<Self> {
         let earlier = &bins[..bins.partition_point(|bin| bin.first_s < at_s)];
         let undisturbed: Vec<&Bin<'_>> = earlier.iter().filter(|bin| !bin.reaches(at_s)).collect();
-        let calm = calm_bins(&undisturbed, in_phase);
+        let calm = calm_bins(&undisturbed, alike);
         if calm.len() < CALM_BINS_MIN {
             return None;
         }
@@ -43,13 +46,15 @@ impl Usual {
     }
 
     /// From the calm time after a fault that had none before it. That shows an outage, but no return to an earlier state.
-    pub(super) fn at_best(in_phase: &[Bin<'_>], groups: u16) -> Self {
-        Self::of(&calm_bins(&Vec::from_iter(in_phase), in_phase), groups)
+    pub(super) fn at_best(alike: &[Bin<'_>], groups: u16) -> Self {
+        Self::of(&calm_bins(&Vec::from_iter(alike), alike), groups)
     }
 
     fn of(bins: &[&Bin<'_>], groups: u16) -> Self {
         let [response_ns, delivery_ns] = tails_ns(bins).map(Option::unwrap_or_default);
+        let (first_s, last_s) = bounds(bins.iter().map(|bin| bin.first_s));
         Self {
+            calm: [first_s, last_s],
             response_limit_ns: Delays::limit_from(2 * response_ns),
             delivery_limit_ns: Delays::limit_from(2 * delivery_ns.max(response_ns)),
             hit_share: 0.0,
@@ -73,9 +78,17 @@ impl Usual {
         responses.longer_than(self.response_limit_ns).max(delivered_late).min(responses.count)
     }
 
-    /// The messages that were not acknowledged in time.
-    pub(super) fn not_acknowledged(self, bin: &Bin<'_>) -> u64 {
-        bin.failed() + bin.counts.responses.longer_than(self.response_limit_ns)
+    /// The messages that were acknowledged late, or delivered late.
+    pub(super) fn late(self, side: Side, bin: &Bin<'_>) -> u64 {
+        self.missed(side, bin).saturating_sub(bin.failed())
+    }
+
+    /// The messages that were not acknowledged in time, or not delivered in time.
+    pub(super) fn missed(self, side: Side, bin: &Bin<'_>) -> u64 {
+        match side {
+            Side::Publishing => bin.failed() + bin.counts.responses.longer_than(self.response_limit_ns),
+            Side::Delivering => self.not_served(bin),
+        }
     }
 
     /// The messages that were not acknowledged and delivered in time.
@@ -85,8 +98,8 @@ impl Usual {
 }
 
 /// The bins of the last calm slices, in no order.
-fn calm_bins<'b>(bins: &[&'b Bin<'b>], in_phase: &[Bin<'_>]) -> Vec<&'b Bin<'b>> {
-    let best_ns = slices(&Vec::from_iter(in_phase)).into_iter().filter_map(tail_ns).min().unwrap_or(u64::MAX);
+fn calm_bins<'b>(bins: &[&'b Bin<'b>], alike: &[Bin<'_>]) -> Vec<&'b Bin<'b>> {
+    let best_ns = slices(&Vec::from_iter(alike)).into_iter().filter_map(tail_ns).min().unwrap_or(u64::MAX);
     let calm_ns = best_ns.max(MessageTimes::PRECISION_NS / 2).saturating_mul(CALM_FACTOR);
     let mut calm = slices(bins);
     calm.retain(|slice| tail_ns(slice).is_some_and(|tail_ns| tail_ns <= calm_ns));

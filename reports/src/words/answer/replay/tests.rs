@@ -7,6 +7,8 @@ use serde_json::json;
 
 use crate::{
     answer::answer,
+    conclusion::{Conclusion, FindingKind},
+    gate::differences,
     histograms::Histograms,
     record::{Phase, Run},
     render::{charts, html},
@@ -90,7 +92,13 @@ fn replayed(load: &[(&str, f64, f64)], queues: &[(f64, f64)]) -> Run {
                 phase.end_to_end_us.p95 =
                     deliveries.slices.iter().map(|waits| waits.p95_us).fold(0.0, f64::max);
                 let responses = track(per_s, &slices, 1e6, 100.0, &mut 0.0);
-                let timeline = Timeline { slices, responses, deliveries: Some(deliveries), is_unread: false };
+                let timeline = Timeline {
+                    slices,
+                    responses,
+                    deliveries: Some(deliveries),
+                    taken: None,
+                    is_unread: false,
+                };
                 phase.edit(|phase| phase.timeline = Some(timeline));
                 trial.phases.push(phase);
                 start_s += length_s;
@@ -298,4 +306,63 @@ fn at_an_open_rate_nobody_has_the_better_throughput_for_keeping_up() {
         json!(of_sale.find(|found| found.a == "nats" && found.b == other).unwrap().verdict)
     };
     assert_eq!([verdict("kafka"), verdict("composite")], ["same", "better"]);
+}
+
+#[test]
+fn a_backlog_is_ours_only_if_our_limit_can_hold_consumers_back() {
+    let findings = |bottleneck: Bottleneck| {
+        let mut run = replayed(&SHOP[..2], &[(1_300.0, 5.0)]);
+        for trial in &mut run.subjects[0].trials {
+            trial.phases[1].edit(|phase| phase.set_bottleneck(bottleneck.clone()));
+        }
+        summarize(&mut run);
+        let all = Conclusion::of(&run, &[]).findings;
+        Vec::from_iter(
+            all.iter().filter(|finding| finding.kind() == FindingKind::FellBehind).map(ToString::to_string),
+        )
+    };
+    assert_eq!(findings(Bottleneck::ConsumerThread { busy_share: 0.99 }), [""; 0]);
+    assert_eq!(
+        findings(Bottleneck::ProducerThread { busy_share: 0.99 }),
+        ["nats did not keep up: its consumers took less than was offered in sale."]
+    );
+}
+
+/// The run as a release before 0.1.6 recorded it.
+fn without_timelines(mut run: Run) -> Run {
+    for phase in
+        run.subjects.iter_mut().flat_map(|subject| &mut subject.trials).flat_map(|trial| &mut trial.phases)
+    {
+        phase.edit(|phase| phase.timeline = None);
+    }
+    summarize(&mut run);
+    run
+}
+
+#[test]
+fn an_old_record_does_not_say_what_happened_between_its_phases() {
+    let mut run = replayed(&SHOP, &[(1_300.0, 5.0)]);
+    // Those are the windows of another load.
+    run.subjects[0].trials.iter_mut().for_each(|trial| trial.series.windows.clear());
+    let headline = answer(&without_timelines(run)).headline;
+    assert!(headline.contains("behind in sale.") && !headline.contains("caught up"), "{headline}");
+}
+
+#[test]
+fn a_baseline_whose_load_waited_at_other_places_is_another_load() {
+    let on_one_clock = replayed(&SHOP, &[(1e4, 5.0)]);
+    let mut waiting = on_one_clock.clone();
+    for phase in [1, 2] {
+        waiting.profile["phase"][phase]["drain_first"] = true.into();
+    }
+    let old = without_timelines(on_one_clock.clone());
+    for (run, baseline, wanted) in [
+        (&on_one_clock, &waiting, "its load waited before sale (`drain_first`), and this one does not"),
+        (&waiting, &on_one_clock, "its load did not wait before sale (`drain_first`), and this one does"),
+        (&on_one_clock, &old, "its load waited before sale, as every load did up to 0.1.5"),
+    ] {
+        let found = differences(run, baseline).concat();
+        assert!(found.starts_with(wanted), "{found}");
+    }
+    assert_eq!(differences(&waiting, &old), [""; 0]);
 }

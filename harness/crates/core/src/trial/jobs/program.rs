@@ -280,8 +280,11 @@ impl Supervisor<'_> {
             has_failed: false,
         };
         let (is_first, work) = self.jobs.tally.lock().begin(&attempt);
-        if let Some(route) = self.spec.route.as_ref().filter(|_| is_first) {
-            route.serve(None, message.due.max(self.busy_until).min(began), began);
+        if is_first {
+            self.spec.recorder.take(message.phase.into(), message.due, began);
+            if let Some(route) = &self.spec.route {
+                route.serve(None, message.due.max(self.busy_until).min(began), began);
+            }
         }
         let (work, is_altered) = (clock::nanos(work), crc != sent_crc);
         if is_altered {

@@ -47,6 +47,9 @@ fn ten_thousand_workers_wait_on_two_threads() {
     let found = keeping_up(&trial, &trial.phases[0], None).unwrap();
     assert_eq!(found.delivered_per_s, figures.done as f64, "long work lowers no rate: {found:?}");
     assert!(!found.fell_behind(), "messages in work are no backlog: {found:?}");
+    let taken = trial.phases[0].timeline.as_ref().unwrap().taken.as_ref().unwrap();
+    assert_eq!(taken.slices.iter().map(|waits| waits.count).sum::<u64>(), figures.done);
+    assert!(taken.slices[0].min_us < 3.99e6, "a job leaves the backlog before its work: {taken:?}");
 }
 
 #[test]

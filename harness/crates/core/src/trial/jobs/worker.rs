@@ -259,10 +259,12 @@ impl<'a> Workers<'a> {
         self.working.insert((end, self.arrivals), (attempt, began + work, job));
     }
 
-    /// Ends a gap in delivering. The server is not charged with the work, nor with the wait for a worker of this partition.
-    fn note_delivery(&self, message: &Envelope, partition: Option<u32>, now: Nanos) {
-        let Some(route) = &self.spec.route else { return };
+    /// Takes a job from the backlog, and ends a gap in delivering. The server is not charged with the work, nor with the
+    /// wait for a worker of this partition.
+    fn note_delivery(&mut self, message: &Envelope, partition: Option<u32>, now: Nanos) {
         let due = self.spec.clock.as_ref().map_or(message.due, |clock| clock.due(message));
+        self.spec.recorder.take(message.phase.into(), due, now);
+        let Some(route) = &self.spec.route else { return };
         let busy_until =
             self.busy_until.filter(|(_, of_job)| *of_job == partition).map_or(0, |(until, _)| until);
         route.serve(partition, due.max(busy_until), now);

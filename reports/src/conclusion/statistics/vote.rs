@@ -1,0 +1,43 @@
+//! Counts the votes of a subject's trials.
+
+use queuebench_model::{Phase, Subject, Trial};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Vote {
+    yes: usize,
+    all: usize,
+}
+
+impl Vote {
+    pub(crate) fn new(yes: usize, all: usize) -> Self {
+        Self { yes, all }
+    }
+
+    pub(crate) fn of<T>(voters: impl IntoIterator<Item = T>, says_yes: impl Fn(T) -> bool) -> Self {
+        let mut vote = Self::new(0, 0);
+        for voter in voters {
+            vote.all += 1;
+            vote.yes += usize::from(says_yes(voter));
+        }
+        vote
+    }
+
+    /// Among the trials that count for a phase.
+    pub(crate) fn in_phase(
+        subject: &Subject,
+        phase: &str,
+        says_yes: impl Fn(&Trial, &Phase) -> bool,
+    ) -> Self {
+        Self::of(subject.counted(phase), |(trial, phase)| says_yes(trial, phase))
+    }
+
+    /// More than half. A verdict needs that.
+    pub(crate) fn is_most(self) -> bool {
+        self.yes * 2 > self.all
+    }
+
+    /// At least half, and at least one. That is enough to spoil a median.
+    pub(crate) fn is_half(self) -> bool {
+        self.yes * 2 >= self.all.max(1)
+    }
+}
