@@ -121,13 +121,14 @@ fn names(code: &str) -> impl Iterator<Item = &str> {
     code.split('"').step_by(2).flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && c != '_'))
 }
 
-/// Otherwise a changed caption would recompile the optimised crates.
+/// Otherwise a changed caption would recompile the optimised crates. Their tests may, as the simulation does.
 #[test]
 fn the_crates_that_measure_do_not_depend_on_this_one() {
     let crates = fs::read_dir(root().join("../harness/crates")).unwrap().flatten().map(|entry| entry.path());
     for folder in crates.chain([root().join("crates/model")]) {
         let manifest = fs::read_to_string(folder.join("Cargo.toml")).unwrap();
-        let (_, dependencies) = manifest.split_once("dependencies]").unwrap();
+        let (_, rest) = manifest.split_once("[dependencies]").unwrap();
+        let dependencies = rest.split("[dev-dependencies]").next().unwrap();
         assert!(!dependencies.contains("queuebench-reports"), "{}", folder.display());
     }
 }

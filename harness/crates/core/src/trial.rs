@@ -123,4 +123,6 @@ pub enum TrialError {
 const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
+mod simulation;
+#[cfg(test)]
 pub(crate) mod tests;
