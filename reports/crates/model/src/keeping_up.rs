@@ -248,7 +248,16 @@ impl<'p> Evidence<'p> {
             let earlier = trial.phases.iter().filter(|earlier| earlier.start_s < self.phase.start_s);
             earlier.filter_map(Phase::whole_timeline).flat_map(flow::undelivered).sum()
         });
-        Some(Flow::new(self, self.timeline.until_taken()?, held_before))
+        Some(Flow::new(self, self.backlog_track()?, held_before))
+    }
+
+    /// Jobs may also queue inside their workers, as for a database's connection. Their work then takes ever longer.
+    fn backlog_track(&self) -> Option<&Track> {
+        let deliveries = self.timeline.deliveries.as_ref()?;
+        let Some(taken) = &self.timeline.taken else { return Some(deliveries) };
+        let queue_in_workers = rule::keeps_rising(&Flow::new(self, deliveries, None))
+            && !rule::growth(&Flow::new(self, taken, None)).is_behind();
+        Some(if queue_in_workers { deliveries } else { taken })
     }
 
     /// The backlog's own curve.
@@ -331,7 +340,7 @@ impl Phase {
             Some(track) if timeline.is_unread => {
                 track.slices.iter().map(|waits| waits.done).sum::<u64>() as f64 / timeline.length_s()
             }
-            Some(track) => per_s(track, timeline.taken.as_ref().unwrap_or(track)),
+            Some(track) => per_s(track, evidence.backlog_track().unwrap_or(track)),
             None => 0.0,
         };
         self.achieved_per_s = achieved_per_s;

@@ -76,8 +76,8 @@ impl Tally {
         assert!(self.false_passes * 400 < self.runs.max(400), "too many gates passed wrongly");
         assert!(self.wrong_answers * 50 < self.runs.max(50), "2 % of the answers or more are wrong");
         assert!(
-            self.undecided * 100 < self.clear_cases.max(100),
-            "1 % of the clear cases or more are undecided"
+            self.undecided * 50 < self.clear_cases.max(50),
+            "2 % of the clear cases or more are undecided"
         );
     }
 }

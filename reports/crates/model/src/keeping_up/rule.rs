@@ -51,7 +51,7 @@ pub(super) fn growth(flow: &Flow) -> Growth {
     let stall_wait_s = (flow.length_s(&whole) * GAIN_SHARE / 4.0).min(PARTIAL_RISE_S);
 
     if trend.is_some_and(|trend| trend.rise_s >= rise_min_s)
-        || ends_behind(flow, &whole, stall_wait_s)
+        || ends_behind(flow, &whole, whole.end, stall_wait_s)
         || ends.iter().any(|end| rises_in(flow, end))
     {
         return Growth::Lasting;
@@ -82,6 +82,12 @@ pub(super) fn backlog_behind(flow: &Flow, growth: Growth) -> Range<usize> {
     backlogs.max_by(|a, b| size(a).total_cmp(&size(b))).unwrap_or(flow.whole())
 }
 
+/// Whether the waits rise through the whole phase and still do in its second half. A step to slower work does not.
+pub(super) fn keeps_rising(flow: &Flow) -> bool {
+    let whole = flow.whole();
+    rises_in(flow, &whole) && rises_in(flow, &(whole.end / 2..whole.end))
+}
+
 fn rises_in(flow: &Flow, stretch: &Range<usize>) -> bool {
     let least_s = PARTIAL_RISE_S.max(RISE_MESSAGES_MIN / flow.offered_per_s(stretch));
     Trend::of(&flow.steps[stretch.clone()]).is_some_and(|trend| trend.rise_s >= least_s)
@@ -91,15 +97,15 @@ fn done(flow: &Flow) -> f64 {
     flow.steps.iter().map(|step| step.waits.count as f64).sum()
 }
 
-/// Whether a stretch leaves a backlog that is large for it.
+/// Whether a stretch has gained a backlog that is large for it, before the slice `end`.
 ///
 /// A burst just before the end leaves one too. So the messages must also have waited `wait_s` longer than usual.
-fn ends_behind(flow: &Flow, stretch: &Range<usize>, wait_s: f64) -> bool {
+fn ends_behind(flow: &Flow, stretch: &Range<usize>, end: usize, wait_s: f64) -> bool {
     let large = (GAIN_SHARE * flow.due(stretch)).min(GAIN_LOAD_S * flow.offered_per_s(stretch));
     let has_waited = flow.steps[stretch.clone()]
         .iter()
         .any(|step| step.left_over > 0.0 || step.waits.mean_us / 1e6 > flow.usual_wait_s + wait_s);
-    flow.gained_in(stretch) > large.max(GAIN_MESSAGES_MIN) && (has_waited || flow.is_estimate)
+    flow.gained_in(&(stretch.start..end)) > large.max(GAIN_MESSAGES_MIN) && (has_waited || flow.is_estimate)
 }
 
 /// The stretches in which clearly more is due than on average, and in which the backlog grows.
@@ -117,14 +123,17 @@ fn overloading_peaks(flow: &Flow) -> Vec<Range<usize>> {
         flow.due(peak) > usual + PEAK_DEVIATIONS * usual.sqrt()
     });
     found.retain(|peak| {
-        rises_in(flow, peak) || ends_behind(flow, peak, PARTIAL_RISE_S) && last_wait_longest(flow, peak)
+        rises_in(flow, peak) || ends_behind(flow, peak, longest_wait(flow, peak) + 1, PARTIAL_RISE_S)
     });
     found
 }
 
-/// In an overload, the last messages of a peak wait longest. In a stall, the first that meet it do.
-fn last_wait_longest(flow: &Flow, peak: &Range<usize>) -> bool {
-    let last = &flow.steps[peak.end - 1];
-    let longest_us = flow.steps[peak.clone()].iter().map(|step| step.waits.p95_us).fold(0.0, f64::max);
-    last.left_over > 0.0 || last.waits.p95_us >= (1.0 - GAIN_SHARE) * longest_us
+/// The slice of a stretch whose messages waited longest. In an overload, they meet the largest backlog. In a stall, they
+/// are the first to wait, and meet none.
+fn longest_wait(flow: &Flow, stretch: &Range<usize>) -> usize {
+    let wait_us = |index: &usize| {
+        let step = &flow.steps[*index];
+        if step.left_over > 0.0 { f64::INFINITY } else { step.waits.p95_us }
+    };
+    stretch.clone().max_by(|a, b| wait_us(a).total_cmp(&wait_us(b))).unwrap_or(stretch.start)
 }

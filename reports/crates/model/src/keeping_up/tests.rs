@@ -212,6 +212,31 @@ fn the_backlog_that_puts_a_subject_behind_is_not_that_of_a_stall_which_is_over()
 }
 
 #[test]
+fn jobs_that_begin_at_once_fall_behind_only_if_they_queue_inside_their_workers() {
+    let due = due_times(&[(100.0, 10.0)]);
+    let with_jobs = |done: Vec<Message>| {
+        let mut trial = trial(&done, &[10.0]);
+        let timeline = trial.phases[0].timeline.as_mut().unwrap();
+        timeline.taken = Some(timeline.responses.clone());
+        trial.phases[0].take_rates_from_timeline();
+        judge(&trial, 0)
+    };
+    let slower = with_jobs(pool(&due, 1_000, |_, at_s| if at_s < 9.5 { 0.01 } else { 2.0 }));
+    assert_eq!((slower.kept_up, slower.largest_backlog), (KeptUp::Yes, 0));
+    let on_one_connection = with_jobs(pool(&due, 1, |_, _| 0.02));
+    assert_eq!(on_one_connection.shortfall, Some(Shortfall::Consumers));
+    assert!((on_one_connection.delivered_per_s - 50.0).abs() < 1.0, "{on_one_connection:?}");
+}
+
+#[test]
+fn a_rush_that_ebbs_is_an_overload_and_a_stall_within_a_rush_is_none() {
+    let ebbs = one_phase(&[(20.0, 5.0), (200.0, 1.0), (90.0, 4.0), (20.0, 10.0)], 1, |_, _| 0.01);
+    assert!(ebbs.fell_behind() && ebbs.is_only_at_peak, "{ebbs:?}");
+    let stall = one_phase(&[(100.0, 2.0), (400.0, 4.0), (100.0, 6.0)], 1, stalled(4.0..6.5));
+    assert_eq!(stall.kept_up, KeptUp::Yes);
+}
+
+#[test]
 fn work_of_random_length_seldom_passes_for_a_backlog_and_hides_none() {
     let behind = |per_s: f64, length_s: f64, workers: usize| {
         let is_behind = |seed: &u64| {

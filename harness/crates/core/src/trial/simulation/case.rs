@@ -67,10 +67,28 @@ pub(super) struct Phase {
 /// A load is a share of the capacity.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Shape {
-    Steady { load: f64, is_poisson: bool },
-    Ramp { from: f64, to: f64 },
-    Spike { base: f64, peak: f64, at_s: f64, lasts_s: f64 },
-    Batches { load: f64, every_s: f64 },
+    Steady {
+        load: f64,
+        is_poisson: bool,
+    },
+    Ramp {
+        from: f64,
+        to: f64,
+    },
+    Spike {
+        base: f64,
+        peak: f64,
+        at_s: f64,
+        lasts_s: f64,
+    },
+    /// It rises in steps, and ebbs more slowly.
+    Rush {
+        peak: f64,
+    },
+    Batches {
+        load: f64,
+        every_s: f64,
+    },
 }
 
 #[derive(Clone, Debug)]
@@ -154,6 +172,11 @@ impl Case {
                     span(at_s),
                     span(lasts_s)
                 ),
+                Shape::Rush { peak } => {
+                    let steps =
+                        [0.2, 0.3, 1.0, 1.0, 0.6, 0.5, 0.2, 0.1, 0.1, 0.1].map(|share| rate(share * peak));
+                    format!("{{ steps = [{}] }}", steps.join(", "))
+                }
                 Shape::Batches { load, every_s } => {
                     let path = folder.join("batches.jsonl");
                     let size = (load * self.capacity_per_s * every_s) as usize;
@@ -188,9 +211,10 @@ impl Shape {
     /// The highest load that lasts. Batches have none.
     pub(super) fn peak(self) -> Option<f64> {
         match self {
-            Self::Steady { load: peak, .. } | Self::Ramp { to: peak, .. } | Self::Spike { peak, .. } => {
-                Some(peak)
-            }
+            Self::Steady { load: peak, .. }
+            | Self::Ramp { to: peak, .. }
+            | Self::Spike { peak, .. }
+            | Self::Rush { peak } => Some(peak),
             Self::Batches { .. } => None,
         }
     }
@@ -219,7 +243,8 @@ fn draw_phases(random: &mut Pcg64) -> Vec<Phase> {
         let light = random.random_range(0.2..0.8);
         let loads = pick(random, &[[0.3, 0.8], [0.3, 0.8], [0.3, 0.8], [0.8, 1.1], [1.1, 2.5]]);
         let load = random.random_range(loads[0]..loads[1]);
-        let shape = match random.random_range(0..6) {
+        let shape = match random.random_range(0..7) {
+            6 => Shape::Rush { peak: load },
             0 => Shape::Ramp { from: 0.2, to: load },
             1 => {
                 let lasts_s = length_s * random.random_range(0.1..0.4);

@@ -77,7 +77,7 @@ impl<'c> Truth<'c> {
         let rise_s = self.largest_rise_s(index);
         let is_too_much = match phase.shape {
             Shape::Steady { load, .. } => load >= 1.1 && self.lasting_rise_share(phase, load) >= 0.1,
-            Shape::Ramp { to: peak, .. } | Shape::Spike { peak, .. } => peak >= 1.3,
+            Shape::Ramp { to: peak, .. } | Shape::Spike { peak, .. } | Shape::Rush { peak } => peak >= 1.3,
             Shape::Batches { .. } => {
                 rise_s >= 1.0 + 4.0 * self.unseen_s() && self.case.subject != Subject::Store
             }
