@@ -189,9 +189,11 @@ fn warm_up_profile(base: &Profile) -> Option<Profile> {
     let longest = PASS_DURATION.checked_div(u32::try_from(measured).ok()?)?.max(PHASE_SHARE_MIN);
     // A backlog of jobs warms no server up, and each pass would wait for it.
     let most_per_s = base.worker_limit_per_s().unwrap_or(f64::INFINITY);
+    let skips_closed = most_per_s.is_finite()
+        && base.phases.iter().any(|phase| phase.measured && phase.model == Model::Open);
     let steady = |phase: &Phase| -> Option<Phase> {
         let rate = match &phase.rate {
-            None if phase.model == Model::Closed => None,
+            None if phase.model == Model::Closed && !skips_closed => None,
             None | Some(RateShape::Trace(_)) => return None,
             Some(RateShape::Constant(rate)) => Some(*rate),
             Some(RateShape::Ramp { from, to }) => Some(if from > to { *from } else { *to }),
@@ -254,9 +256,11 @@ mod tests {
     #[test]
     fn a_pass_has_no_more_jobs_than_the_workers_finish() {
         let text = "name = 'jobs'\nworkload = { payload = '128B', consumers = 4 }\nconsumer.work = '40ms'\n\
-                    phase = [{ name = 'load', model = 'open', rate = '10k/s', duration = '5s' }]";
+                    phase = [{ name = 'load', model = 'open', rate = '10k/s', duration = '5s' },\
+                             { name = 'top', model = 'closed', in_flight = 500, duration = '1s' }]";
         let pass = warm_up_profile(&Profile::parse(text, "test").unwrap()).unwrap();
-        assert_eq!(pass.phases[0].rate, Some(RateShape::Constant(Rate::per_second(100.0))));
+        let rates = Vec::from_iter(pass.phases.into_iter().map(|phase| phase.rate));
+        assert_eq!(rates, [Some(RateShape::Constant(Rate::per_second(100.0)))]);
     }
 
     #[test]
