@@ -116,7 +116,7 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
     let is_about_speed = !trial.lost_server_or_queue();
     let shortfall = if growth.is_behind() && is_about_speed {
         // A message that waits for its acknowledgement is in both backlogs.
-        let is_mostly_unacknowledged = !is_read || responses.gained() * 2.0 >= last.gained();
+        let is_mostly_unacknowledged = of_consumers.is_none() || responses.gained() * 2.0 >= last.gained();
         let is_of_producers = of_producers.is_behind() && is_mostly_unacknowledged;
         Some(if is_of_producers { Shortfall::Producers } else { Shortfall::Consumers })
     } else {

@@ -101,7 +101,9 @@ impl Flow {
         let is_usual = |step: &Step| step.waits.count > 0 && step.waits.mean_us / 1e6 <= slow_s;
         let jump = self.steps.iter().rposition(is_usual).map_or(0, |index| index + 1);
         let trend = Trend::of(self.steps.get(jump + 1..)?)?;
-        let is_level = !trend.tends_to_fall && trend.highest_s <= IN_WORK_FACTOR * trend.lowest_s;
+        let is_level = !trend.tends_to_rise
+            && !trend.tends_to_fall
+            && trend.highest_s <= IN_WORK_FACTOR * trend.lowest_s;
         let was_there_before =
             jump == 0 && IN_WORK_FACTOR * self.inherited > trend.lowest_s * self.recent_per_s(0);
         let has_left_over = self.steps.iter().any(|step| step.left_over > 0.0);

@@ -165,6 +165,14 @@ fn an_overload_of_five_percent_is_caught_and_a_load_just_below_the_limit_is_kept
 }
 
 #[test]
+fn waits_that_rise_slowly_are_not_taken_for_slower_work() {
+    for length_s in [3.0, 4.0, 4.5, 5.0] {
+        let found = one_phase(&[(210.0, length_s)], 4, |_, _| 0.02);
+        assert_eq!((found.kept_up, found.catch_up_s), (KeptUp::No, None), "for {length_s} s");
+    }
+}
+
+#[test]
 fn half_a_percent_is_caught_once_it_has_added_up_to_a_second() {
     let after = |length_s| one_phase(&[(20.1, length_s)], 1, |_, _| 0.05).kept_up;
     assert_eq!([after(20.0), after(300.0)], [KeptUp::Yes, KeptUp::No]);
