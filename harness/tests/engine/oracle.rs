@@ -52,8 +52,7 @@ async fn measure(load: &Load, subject: Subject) -> Vec<Figures> {
             test.profile(load.write(folder.path(), "")).operation("service", move |_| call())
         }
         Subject::Queue => {
-            // Some more than the service has workers, so that none of them waits for the consumer.
-            let keys = format!("consumer.concurrency = {}", load.service.workers + 50);
+            let keys = format!("consumer.concurrency = {}", concurrency(load));
             test.profile(load.write(folder.path(), &keys)).backends(["memory"]).handler(move |_| call())
         }
     };
@@ -63,6 +62,11 @@ async fn measure(load: &Load, subject: Subject) -> Vec<Figures> {
         Subject::Queue => "end_to_end_us",
     };
     recorded(&record(report.folder()), latency)
+}
+
+/// Some more than the service has workers, so that none of them waits for the consumer.
+fn concurrency(load: &Load) -> usize {
+    load.service.workers + 50
 }
 
 fn record(folder: &Path) -> Value {
@@ -90,11 +94,13 @@ fn recorded(record: &Value, latency: &str) -> Vec<Figures> {
 /// Runs `load` on `subject`, and returns the figures after it has held them against the arithmetic.
 async fn check(name: &str, load: &Load, subject: Subject) -> Vec<Figures> {
     let measured = measure(load, subject).await;
-    assert_agree(&format!("{name}, {subject:?}"), load, &measured);
+    let taken_max = if matches!(subject, Subject::Queue) { concurrency(load) } else { 0 };
+    assert_agree(&format!("{name}, {subject:?}"), load, &measured, taken_max);
     measured
 }
 
-fn assert_agree(name: &str, load: &Load, measured: &[Figures]) {
+/// The consumer has taken up to `taken_max` of the unfinished calls, and those are no backlog.
+fn assert_agree(name: &str, load: &Load, measured: &[Figures], taken_max: usize) {
     let truth = arithmetic::figures(load);
     assert_eq!(measured.len(), truth.len());
     let mut wrong = Vec::new();
@@ -102,10 +108,12 @@ fn assert_agree(name: &str, load: &Load, measured: &[Figures]) {
         let phase = &load.phases[index];
         let offered_per_s = phase.due_times_s().len() as f64 / phase.length_s;
         let in_noise = offered_per_s.max(truth.delivered_per_s) * NOISE_S;
+        let backlog =
+            ours.largest_backlog.clamp(truth.largest_backlog - taken_max as f64, truth.largest_backlog);
         for (figure, ours, truth, noise) in [
             ("p95_s", ours.p95_s, truth.p95_s, NOISE_S),
             ("delivered_per_s", ours.delivered_per_s, truth.delivered_per_s, in_noise / phase.length_s),
-            ("largest_backlog", ours.largest_backlog, truth.largest_backlog, in_noise),
+            ("largest_backlog", ours.largest_backlog, backlog, in_noise),
         ] {
             let line = format!("{name}, phase {index}: {figure} is {ours:.3}, and {truth:.3} by arithmetic");
             println!("{line}");
@@ -219,7 +227,7 @@ fn a_pause_across_two_phases_gives_the_same_answer_with_one_shard_or_two() {
         let pause = &record["subjects"][0]["trials"][0]["faults"][0];
         let mut as_paused = load.clone();
         as_paused.service.stall_s = pause["start_s"].as_f64().unwrap()..pause["end_s"].as_f64().unwrap();
-        assert_agree(&format!("{shards} shards"), &as_paused, &measured);
+        assert_agree(&format!("{shards} shards"), &as_paused, &measured, 0);
         measured
     });
     assert_same_end(&one, &two);
