@@ -108,8 +108,10 @@ fn assert_agree(name: &str, load: &Load, measured: &[Figures], taken_max: usize)
         let phase = &load.phases[index];
         let offered_per_s = phase.due_times_s().len() as f64 / phase.length_s;
         let in_noise = offered_per_s.max(truth.delivered_per_s) * NOISE_S;
-        let backlog =
-            ours.largest_backlog.clamp(truth.largest_backlog - taken_max as f64, truth.largest_backlog);
+        let not_taken = truth.largest_backlog - taken_max as f64;
+        // While few wait outside the consumer, the backlog may also be that inside it.
+        let most = if not_taken > taken_max as f64 { not_taken } else { truth.largest_backlog };
+        let backlog = ours.largest_backlog.clamp(not_taken, most);
         for (figure, ours, truth, noise) in [
             ("p95_s", ours.p95_s, truth.p95_s, NOISE_S),
             ("delivered_per_s", ours.delivered_per_s, truth.delivered_per_s, in_noise / phase.length_s),
