@@ -106,10 +106,11 @@ fn a_phase_lasts_its_full_duration_after_its_last_message() {
     assert!((sparse.end_s - 0.5).abs() < 0.01, "{sparse:?}");
 }
 
+/// On a busy machine, the last messages are sent after their phase. So the load waits before the backlog is counted.
 #[test]
 fn a_backlog_is_built_and_drained() {
     for consumers in ["paused", "absent"] {
-        drained(consumers);
+        drained(consumers, true);
     }
 }
 
@@ -117,7 +118,7 @@ fn a_backlog_is_built_and_drained() {
 #[ignore = "needs a calm machine"]
 fn timed_a_backlog_drains_before_its_phase_ends() {
     for consumers in ["paused", "absent"] {
-        let backlog = drained(consumers);
+        let backlog = drained(consumers, false);
         assert!(backlog.time_to_parity_s < 0.3 && backlog.drain_per_s > 10_000.0, "{backlog:?}");
     }
 }
@@ -135,7 +136,7 @@ fn timed_a_small_backlog_drains_as_arithmetic_says() {
     assert!((0.28..0.42).contains(&backlog.time_to_parity_s), "{backlog:?}");
 }
 
-fn drained(consumers: &str) -> queuebench_model::Backlog {
+fn drained(consumers: &str, drain_first: bool) -> queuebench_model::Backlog {
     let profile = r#"
 name = "backlog"
 [workload]
@@ -151,8 +152,10 @@ name = "drain"
 model = "open"
 rate = "1k/s"
 duration = "300ms"
+drain_first = DRAIN_FIRST
 "#;
-    let outcome = run_null(&profile.replace("CONSUMERS", consumers));
+    let outcome =
+        run_null(&profile.replace("CONSUMERS", consumers).replace("DRAIN_FIRST", &drain_first.to_string()));
     let backlog = outcome.trial.backlog.unwrap();
     assert_eq!(backlog.messages, 3_000);
     assert!(backlog.build_s >= 0.29, "{backlog:?}");
