@@ -14,6 +14,7 @@ use crate::{
 mod calls;
 mod caveats;
 mod change;
+mod comparisons;
 mod concluded;
 mod consumers;
 mod curve;
@@ -29,10 +30,12 @@ pub mod merge;
 pub(crate) mod objective;
 mod ranking;
 mod replay;
+mod run_comparison;
 mod statistics;
 mod subject;
 mod summarize;
 pub(crate) mod sweep;
+mod table;
 pub mod undecided;
 mod upgrade;
 mod warnings;
@@ -52,19 +55,22 @@ pub(crate) use ranking::{
     standing::{Ranking, Rivals, Standing},
 };
 pub(crate) use replay::{Backlog, Carried, CatchUp, LoadOutcome, Replay};
-pub(crate) use statistics::{
-    FailoverFigure, LONG_S, PhaseMetric, Point as ScalingPoint, Rule, Scaling, Trends, changes,
-};
+pub(crate) use statistics::{FailoverFigure, LONG_S, Point as ScalingPoint, Rule, Scaling, Trends, changes};
 pub(crate) use subject::{DeliveryState, ReadCount};
+pub(crate) use table::PhaseMetric;
 pub(crate) use upgrade::UpgradeResult;
 
+pub use comparisons::KEY_METRICS;
 pub use finding::{Finding, FindingKind};
+pub use run_comparison::RunComparison;
 pub use statistics::{
-    Change, Curve, CurvePoint, KEY_METRICS, RunComparison, add_stall_warnings, attach, behind_in_calm_trials,
-    measure_faults, rate_step, short_of_calm_trials,
+    Change, Curve, CurvePoint, add_stall_warnings, attach, behind_in_calm_trials, measure_faults, rate_step,
+    short_of_calm_trials,
 };
 pub use subject::{Counts, StageCounts, SubjectConclusion};
 pub use summarize::summarize;
+
+use table::Table;
 
 /// The words of each verdict, the worst first.
 const CONSISTENCY: [&str; 3] = ["violated", "undecided", "linearizable"];
@@ -104,18 +110,19 @@ pub enum Ending {
 impl Conclusion {
     /// `points` are those of a sweep, and none for another run. The statistics must be filled in.
     pub fn of(whole: &record::Run, points: &[&record::Run]) -> Self {
-        Self::of_run(&Run::decode(whole), points.iter().map(|point| Self::of(point, &[])).collect())
+        let whole = Run::decode(whole);
+        Self::of_run(&whole, &Table::of(&whole), points.iter().map(|point| Self::of(point, &[])).collect())
     }
 
-    fn of_run(whole: &Run, points: Vec<Self>) -> Self {
+    fn of_run(whole: &Run, table: &Table, points: Vec<Self>) -> Self {
         let objective = Objective::of(whole);
         let subjects: Vec<_> = whole
             .subjects
             .iter()
-            .map(|subject| SubjectConclusion::of(whole, subject, objective.as_ref()))
+            .map(|subject| SubjectConclusion::of(whole, table, subject, objective.as_ref()))
             .collect();
 
-        let mut findings = findings::of_run(whole, &subjects);
+        let mut findings = findings::of_run(whole, table, &subjects);
         for (index, point) in points.iter().enumerate() {
             findings.extend(
                 point.findings.iter().map(|finding| Finding { point: Some(index), ..finding.clone() }),

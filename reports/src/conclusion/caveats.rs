@@ -12,10 +12,8 @@ use serde::Serialize;
 use super::warnings::bottleneck::what_to_raise;
 use crate::{
     conclusion::{
-        Concluded, Conditions,
-        statistics::{
-            Rule, by_round, fell_behind, headline_phase, is_busy, is_limited, median, ranking_metrics,
-        },
+        Concluded, Table,
+        statistics::{Rule, by_round, is_busy, median},
     },
     run::{Run, Warning, WarningCode},
     text::and,
@@ -113,9 +111,9 @@ fn is_method(run: &Concluded, warning: &Warning) -> bool {
             let subject = warning.subject.as_deref().and_then(|name| run.subject(name));
             // The table of a curve marks its limited figures.
             run.curves().is_some()
-                || subject
-                    .zip(warning.phase.as_deref())
-                    .is_some_and(|(subject, phase)| subject.is_embedded() || !subject.is_limited(phase))
+                || subject.zip(warning.phase.as_deref()).is_some_and(|(subject, phase)| {
+                    subject.is_embedded() || !subject.row(phase).doubt.is_limited
+                })
         }
         Some(WarningCode::OfferedRateNotReached | WarningCode::ConsumersFellBehind) => {
             run.curves().is_some() && run.measured_phases().iter().all(|phase| run.has_curve_for(phase))
@@ -143,6 +141,7 @@ pub(crate) fn is_routine(run: &Concluded, note: &Warning) -> bool {
 /// What a run was asked.
 struct Question<'r> {
     run: &'r Run,
+    table: &'r Table,
     concluded: &'r Concluded,
     /// The figures that the answer rests on, each with its phase.
     figures: Vec<(Metric, String)>,
@@ -153,7 +152,7 @@ struct Question<'r> {
 impl<'r> Question<'r> {
     fn of(concluded: &'r Concluded) -> Self {
         let (run, objective) = (&*concluded.run, concluded.objective());
-        let (events, mut usual) = ranking_metrics(run);
+        let (events, mut usual) = concluded.ranking_metrics();
         // A curve takes the place of that ranking, and marks its own points.
         if concluded.curves().is_some() && objective.is_none() {
             usual.clear();
@@ -169,6 +168,7 @@ impl<'r> Question<'r> {
         }
         Self {
             run,
+            table: &concluded.table,
             concluded,
             has_limit: objective.is_some() || run.capacity.is_some() || figures.len() > ranked,
             figures,
@@ -228,7 +228,9 @@ impl<'r> Question<'r> {
             WarningCode::RareStalls if self.has_limit && subject?.hold.as_ref().is_none() => {
                 "Add `--hold 2m` to measure across the stalls."
             }
-            WarningCode::OfferedRateNotReached if fell_behind(run, subject?, &self.steady_phase()?) => {
+            WarningCode::OfferedRateNotReached
+                if self.table.row(subject?, &self.steady_phase()?).producers_fell_behind() =>
+            {
                 LOWER_RATE
             }
             WarningCode::ConsumersFellBehind if is_about(&self.steady_phase()?) => LOWER_RATE,
@@ -260,23 +262,25 @@ impl<'r> Question<'r> {
             .filter(|_| warning.is(WarningCode::GeneratorLimited))?;
         what_to_raise(
             subject,
+            self.table,
             warning.phase.as_deref().filter(|phase| self.phases().any(|own| own == *phase))?,
         )
     }
 
     /// The phase whose latency is the answer. Under a limit, under a fault and in a replay, falling behind is a result.
     fn steady_phase(&self) -> Option<String> {
-        let has_events = !ranking_metrics(self.run).0.is_empty()
+        let has_events = !self.table.leading.events.is_empty()
             || self.concluded.replay.is_some()
             || self.run.trials().any(|trial| !trial.faults.is_empty());
-        headline_phase(self.run)
+        self.concluded
+            .headline_phase()
             .filter(|_| !self.has_limit && !has_events && self.concluded.curves().is_none())
     }
 
     fn rivals(&self, subject: &Subject, phase: &str) -> Vec<&'r Subject> {
-        let own = Conditions::of(subject, phase);
+        let own = &self.table.row(subject, phase).conditions;
         let others = self.run.subjects.iter().filter(|other| other.name != subject.name);
-        others.filter(|other| own.ranks_with(&Conditions::of(other, phase))).collect()
+        others.filter(|other| own.ranks_with(&self.table.row(other, phase).conditions)).collect()
     }
 
     /// An in-process queue runs on our own threads, so they are its usual limit.
@@ -284,7 +288,7 @@ impl<'r> Question<'r> {
         subject.is_some_and(|it| {
             let is_usual = it.is_embedded() && self.rivals(it, phase).is_empty();
             let is_compared = self.concluded.objective().is_none() && !is_usual;
-            is_limited(it, phase) && (is_compared || self.falls_short(it))
+            self.table.row(it, phase).doubt.is_limited && (is_compared || self.falls_short(it))
         })
     }
 

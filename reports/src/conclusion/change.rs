@@ -4,8 +4,10 @@ use queuebench_model::Metric;
 
 use super::{
     Concluded, Subject,
+    comparisons::are_comparable,
     gate::counterpart,
-    statistics::{Compared, Figure, Pairing, Proves, compare, fault_set, is_decided},
+    statistics::is_decided,
+    table::{Compared, Pairing, Proves},
 };
 use crate::record::ComparisonVerdict;
 
@@ -51,23 +53,24 @@ impl Difference {
         phase: &str,
         metric: Metric,
     ) -> Option<Self> {
-        let [from, to] = pair.map(Subject::measured);
-        let found = compare(run.rule, to, from, phase, metric)
-            .filter(|_| fault_set(from, phase) == fault_set(to, phase))?;
-        let figures = [from, to].map(|subject| Figure::of(subject, phase, metric));
-        Some(Self::new(&figures, Compared { ratio: found.ratio, ci95: found.ci95, verdict: found.verdict }))
+        let [from, to] = pair;
+        let has_same_faults = from.row(phase).conditions.faults == to.row(phase).conditions.faults;
+        if !has_same_faults || !are_comparable(from.measured(), to.measured(), metric) {
+            return None;
+        }
+        Self::new(pair, phase, metric, Pairing::InRounds(run.rule))
     }
 
     /// Rounds of two runs share no disturbances, so they are not paired.
     pub(crate) fn across_runs(pair: [&Subject; 2], phase: &str, metric: Metric) -> Option<Self> {
-        let figures = pair.map(|subject| Figure::of(subject.measured(), phase, metric));
-        Some(Self::new(&figures, figures[1].compare(&figures[0], Pairing::AcrossRuns)?))
+        Self::new(pair, phase, metric, Pairing::AcrossRuns)
     }
 
-    fn new(figures: &[Figure; 2], Compared { ratio, ci95, verdict }: Compared) -> Self {
-        let is_partial = figures.iter().any(|figure| figure.omission.is_some());
-        let are_bounds =
-            figures.each_ref().map(|figure| !is_partial && figure.proves() == Proves::AtLeastAsGood);
+    fn new(pair: [&Subject; 2], phase: &str, metric: Metric, pairing: Pairing) -> Option<Self> {
+        let [from, to] = pair.map(|subject| subject.judged(phase, metric));
+        let Compared { ratio, ci95, verdict } = to.compare(&from, pairing)?;
+        let is_partial = !from.proves.can_win() || !to.proves.can_win();
+        let are_bounds = [from, to].map(|figure| !is_partial && figure.proves == Proves::AtLeastAsGood);
         let differs = matches!(verdict, ComparisonVerdict::Better | ComparisonVerdict::Worse);
         let shown = match (ci95, are_bounds.contains(&true)) {
             _ if is_partial => Shown::PartialLoad,
@@ -80,6 +83,6 @@ impl Difference {
             }
             (Some(ci95), false) => Shown::Open(ci95),
         };
-        Self { ratio, ci95, shown, are_bounds }
+        Some(Self { ratio, ci95, shown, are_bounds })
     }
 }

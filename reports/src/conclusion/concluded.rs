@@ -7,14 +7,16 @@ use std::sync::Arc;
 use queuebench_model::{self as model, CapacitySearch, Metric, NOISE_THRESHOLD, PacingFacts, Phase};
 
 use super::{
-    Conclusion, Curves, Finding, FindingKind, Group, Replay, RunComparison, SubjectConclusion,
+    Conclusion, Curves, Finding, FindingKind, Group, PhaseMetric, Replay, RunComparison, SubjectConclusion,
+    Table,
     finding::Breach,
     gate::canonical_load,
     groups,
     main_change::{self, MainChange},
     objective::{Judgement, Objective},
     ranking::leaders::{Lead, leads},
-    statistics::{self, PhaseMetric, Rule, Scaling, Trends, bootstrap::seed_of},
+    run_comparison,
+    statistics::{self, Rule, Scaling, Trends, bootstrap::seed_of},
 };
 use crate::{
     record::{self, Calibration, Comparison, Environment, GateResult, Verdicts},
@@ -53,6 +55,7 @@ pub(crate) struct Concluded {
     /// `None` unless the load is open, and changes or meets a fault.
     pub(crate) replay: Option<Replay>,
     pub(super) run: Arc<Run>,
+    pub(super) table: Arc<Table>,
     conclusion: Conclusion,
 }
 
@@ -64,6 +67,7 @@ impl Concluded {
 
     pub(super) fn with_points(record: &record::Run, points: Vec<Conclusion>) -> Self {
         let run = Arc::new(Run::decode(record));
+        let table = Arc::new(Table::of(&run));
         Self {
             id: run.id.clone(),
             started_at: run.started_at.clone(),
@@ -81,13 +85,14 @@ impl Concluded {
             gates: run.gates.clone(),
             calibration: run.calibration,
             verdicts: run.verdicts.clone(),
-            subjects: (0..run.subjects.len()).map(|index| Subject::of(&run, index)).collect(),
+            subjects: (0..run.subjects.len()).map(|index| Subject::of(&run, &table, index)).collect(),
             counted: run.counted(),
             pacing: run.pacing(),
             rule: Rule::of(&run),
-            replay: Replay::of(&run),
-            conclusion: Conclusion::of_run(&run, points),
+            replay: Replay::of(&run, &table),
+            conclusion: Conclusion::of_run(&run, &table, points),
             run,
+            table,
         }
     }
 
@@ -129,7 +134,7 @@ impl Concluded {
         let is_closed = self.phases_named(phase).all(|phase| phase.offered_per_s.is_none());
         let kept = self.curves().and_then(|curves| curves.subject(&subject.name)?.curve.last_kept());
         let burst_per_s = subject.median(phase, Metric::Throughput).filter(|_| is_closed);
-        subject.is_limited(phase)
+        subject.row(phase).doubt.is_limited
             || kept.zip(burst_per_s).is_some_and(|(kept, per_s)| kept.offered_per_s > per_s)
     }
 
@@ -192,7 +197,7 @@ impl Concluded {
     }
 
     pub(crate) fn scalings(&self) -> Vec<Scaling> {
-        statistics::scalings(&self.run)
+        self.throughput_phase().map_or(Vec::new(), |phase| statistics::scalings(&self.run, &phase))
     }
 
     pub(crate) fn trends(&self) -> Vec<Trends<&Subject>> {
@@ -213,20 +218,20 @@ impl Concluded {
 
     /// Who leads by a metric, for each promise that has rivals.
     pub(crate) fn leads(&self, phase: &str, metric: Metric) -> Vec<(&'static str, Lead)> {
-        leads(&self.run, phase, metric)
+        leads(&self.run, &self.table, phase, metric)
     }
 
     /// The p95 and the throughput of a later run against those of this one.
     pub(crate) fn main_changes(&self, later: &Self) -> Vec<MainChange> {
         match self.curves().zip(later.curves()) {
             Some((before, after)) => main_change::on_curves(before, after),
-            None => main_change::in_rounds(&self.run, &later.run),
+            None => main_change::in_rounds(self, later),
         }
     }
 
     /// The figures of a later run against those of this one.
     pub(crate) fn compared_with(&self, later: &Self) -> Vec<RunComparison> {
-        statistics::comparisons_across(&self.run, &later.run)
+        run_comparison::comparisons_across(self, later)
     }
 }
 
@@ -263,22 +268,22 @@ impl Concluded {
     }
 }
 
-/// The phases and metrics that the conclusion leads with. The statistics explain each choice.
+/// The phases and metrics that the conclusion leads with. The table explains each choice.
 impl Concluded {
     pub(crate) fn measured_phases(&self) -> Vec<String> {
         self.run.measured_phases()
     }
 
     pub(crate) fn headline_phase(&self) -> Option<String> {
-        statistics::headline_phase(&self.run)
+        self.table.leading.headline_phase.clone()
     }
 
     pub(crate) fn latency_phase(&self) -> Option<String> {
-        statistics::latency_phase(&self.run)
+        self.table.leading.latency_phase()
     }
 
     pub(crate) fn throughput_phase(&self) -> Option<String> {
-        statistics::throughput_phase(&self.run)
+        self.table.leading.throughput_phase.clone()
     }
 
     pub(crate) fn latency_metric(&self, phase: &str) -> Metric {
@@ -290,7 +295,7 @@ impl Concluded {
     }
 
     pub(crate) fn ranking_metrics(&self) -> (Vec<PhaseMetric>, Vec<PhaseMetric>) {
-        statistics::ranking_metrics(&self.run)
+        (self.table.leading.events.clone(), self.table.leading.usual.clone())
     }
 
     /// CPU, disk, network and memory. They are those of the latency's phase, in which all subjects have one rate.

@@ -3,7 +3,7 @@
 use queuebench_model::{ConsumerFigures, Phase, Subject};
 
 use crate::{
-    conclusion::statistics::{consumers_fell_behind, median},
+    conclusion::{Table, statistics::median},
     run::Run,
     text::{count, in_millis, rounded},
 };
@@ -18,11 +18,11 @@ const OFTEN_BUSY: f64 = 0.5;
 const ROUND_TRIPS_PER_JOB: std::ops::Range<f64> = 0.5..3.0;
 
 /// What held a subject's consumers back, like `4 of 8 consumers had no partition`.
-pub(super) fn consumer_limit(run: &Run, subject: &Subject) -> Option<String> {
-    run.measured_phases().iter().find_map(|phase| consumer_limit_in(run, subject, phase))
+pub(super) fn consumer_limit(run: &Run, table: &Table, subject: &Subject) -> Option<String> {
+    run.measured_phases().iter().find_map(|phase| consumer_limit_in(run, table, subject, phase))
 }
 
-pub(super) fn consumer_limit_in(run: &Run, subject: &Subject, phase: &str) -> Option<String> {
+pub(super) fn consumer_limit_in(run: &Run, table: &Table, subject: &Subject, phase: &str) -> Option<String> {
     let trials = || subject.counted(phase).map(|(_, phase)| phase);
     // If nobody had a partition, the group had not formed. That is no lack of partitions.
     if let Some((idle @ 1.., all)) = trials().filter_map(|phase| phase.unassigned).min()
@@ -30,7 +30,7 @@ pub(super) fn consumer_limit_in(run: &Run, subject: &Subject, phase: &str) -> Op
     {
         return Some(format!("{idle} of {all} consumers had no partition"));
     }
-    let mut trials: Vec<_> = trials().filter(|_| consumers_fell_behind(run, subject, phase)).collect();
+    let mut trials: Vec<_> = trials().filter(|_| table.row(subject, phase).consumers_fell_behind).collect();
     trials.sort_by(|a, b| a.received_per_s.total_cmp(&b.received_per_s));
     let typical = trials.get(trials.len() / 2)?;
     // A program chooses its own prefetch, and an outage leaves workers idle at any prefetch.
@@ -158,7 +158,10 @@ mod tests {
         for (idle, wanted) in [(1, Some("1 of 2 consumers had no partition")), (2, None)] {
             run.subjects[2].trials[0].phases[1].edit(|phase| phase.unassigned = Some((idle, 2)));
             let run = Run::decode(&run);
-            assert_eq!(consumer_limit_in(&run, &run.subjects[2], "steady-2k").as_deref(), wanted);
+            assert_eq!(
+                consumer_limit_in(&run, &Table::of(&run), &run.subjects[2], "steady-2k").as_deref(),
+                wanted
+            );
         }
     }
 
@@ -173,7 +176,7 @@ mod tests {
             let figures = ConsumerFigures { busy: vec![Some(0.4)], ..ConsumerFigures::default() };
             trial.phases[1].edit(|phase| phase.consumers = Some(figures));
             let run = Run::decode(&run);
-            let limit = consumer_limit_in(&run, &run.subjects[1], "steady-2k").unwrap();
+            let limit = consumer_limit_in(&run, &Table::of(&run), &run.subjects[1], "steady-2k").unwrap();
             assert_eq!(limit.contains("busy at its peak"), is_doubted, "{limit}");
         }
     }

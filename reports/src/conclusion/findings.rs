@@ -10,10 +10,7 @@ use super::{
     upgrade::{self, UpgradeResult},
 };
 use crate::{
-    conclusion::{
-        Counts, DeliveryState, StageCounts, SubjectConclusion, ranking::leaders::leads,
-        statistics::ranking_metrics,
-    },
+    conclusion::{Counts, DeliveryState, StageCounts, SubjectConclusion, Table, ranking::leaders::leads},
     run::{Run, WarningCode},
     text::distinct,
 };
@@ -21,7 +18,7 @@ use crate::{
 mod speed;
 
 /// In no order. `subjects` are the conclusions about the subjects of the run.
-pub(super) fn of_run(run: &Run, subjects: &[SubjectConclusion]) -> Vec<Finding> {
+pub(super) fn of_run(run: &Run, table: &Table, subjects: &[SubjectConclusion]) -> Vec<Finding> {
     let mut all = Vec::new();
     for (subject, concluded) in run.subjects.iter().zip(subjects) {
         let finder = Finder { run, subject, concluded };
@@ -50,9 +47,9 @@ pub(super) fn of_run(run: &Run, subjects: &[SubjectConclusion]) -> Vec<Finding> 
         ..Finding::new(FindingKind::UnreadableValue, run, None)
     }));
     all.extend(gates(run));
-    all.extend(speed::fell_behind(run));
+    all.extend(speed::fell_behind(run, table));
     all.extend(speed::drifts(run));
-    all.extend(leaders(run));
+    all.extend(leaders(run, table));
     all
 }
 
@@ -367,16 +364,15 @@ fn gates(run: &Run) -> Vec<Finding> {
     all
 }
 
-fn leaders(run: &Run) -> Vec<Finding> {
+fn leaders(run: &Run, table: &Table) -> Vec<Finding> {
     // After a search each subject was measured at its own rate.
     if run.capacity.is_some() || run.subjects.len() < 2 {
         return Vec::new();
     }
     let mut all = Vec::new();
-    let (events, usual) = ranking_metrics(run);
-    for (metric, phase) in events.into_iter().chain(usual) {
+    for &(metric, ref phase) in table.leading.ranked() {
         let mut names = Vec::new();
-        for (_, lead) in leads(run, &phase, metric) {
+        for (_, lead) in leads(run, table, phase, metric) {
             if let Lead::Held(leaders) = lead {
                 names.extend(leaders);
             }
@@ -385,7 +381,7 @@ fn leaders(run: &Run) -> Vec<Finding> {
             all.push(Finding {
                 stage: Some(Stage::Rounds),
                 metric: Some(metric.key().to_owned()),
-                value: subject.median(&phase, metric),
+                value: subject.median(phase, metric),
                 ..Finding::new(FindingKind::Lead, run, Some(subject))
             });
         }

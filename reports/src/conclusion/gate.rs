@@ -21,7 +21,7 @@ use queuebench_model::{
 };
 
 use crate::{
-    conclusion::statistics::{Compared, Figure, Pairing},
+    conclusion::table::{Compared, Pairing, Table},
     record,
     run::Run,
     text::{Scale, ratio, significant, whole},
@@ -55,6 +55,13 @@ pub struct Gate {
     operator: Operator,
     limit: Limit,
     any_baseline: bool,
+}
+
+/// A subject with the table of its run.
+#[derive(Clone, Copy)]
+struct Judged<'r> {
+    subject: &'r Subject,
+    table: &'r Table,
 }
 
 /// Whether the pattern is `*` or equals the name.
@@ -275,10 +282,15 @@ impl Gate {
         run: &record::Run,
         baseline: Option<&record::Run>,
     ) -> Result<Vec<GateResult>, GateError> {
-        self.results(&Run::decode(run), baseline.map(Run::decode).as_ref())
+        results_of_all(std::slice::from_ref(self), &Run::decode(run), baseline.map(Run::decode).as_ref())
     }
 
-    fn results(&self, run: &Run, baseline: Option<&Run>) -> Result<Vec<GateResult>, GateError> {
+    fn results(
+        &self,
+        run: &Run,
+        table: &Table,
+        baseline: Option<&(&Run, Table)>,
+    ) -> Result<Vec<GateResult>, GateError> {
         if self.needs_baseline() && baseline.is_none() {
             return Err(GateError::NoBaseline { gate: self.text.clone() });
         }
@@ -287,11 +299,14 @@ impl Gate {
         self.check_names(&names, &phases.iter().map(String::as_str).collect::<Vec<_>>())?;
         let mut results = Vec::new();
         for subject in &run.subjects {
-            let before = baseline.and_then(|baseline| counterpart(run, subject, baseline));
+            let now = Judged { subject, table };
+            let before = baseline.and_then(|(baseline, table)| {
+                Some(Judged { subject: counterpart(run, subject, baseline)?, table })
+            });
             match &self.target {
                 Target::Delivery(pattern, count) if matches_name(pattern, &subject.name) => {
-                    let read = |one: &Subject| Reading::of_ledger(one, *count);
-                    results.push(self.judge(subject, "delivery", count.key(), before, read));
+                    let read = |one: Judged<'_>| Reading::of_ledger(one.subject, *count);
+                    results.push(self.judge(now, "delivery", count.key(), before, read));
                 }
                 Target::Delivery(..) => {}
                 Target::KeptUp(pattern) => {
@@ -302,16 +317,14 @@ impl Gate {
                         {
                             continue;
                         }
-                        let read = |one: &Subject| {
-                            let own_run = if std::ptr::eq(one, subject) { run } else { baseline? };
-                            Reading::of_keeping_up(own_run, one, phase)
-                        };
-                        results.push(self.judge(subject, phase, KEPT_UP, before, read));
+                        let read =
+                            |one: Judged<'_>| Reading::of_keeping_up(one.table.row(one.subject, phase));
+                        results.push(self.judge(now, phase, KEPT_UP, before, read));
                     }
                 }
                 Target::Phase(pattern, metric) => {
                     let named = phases.iter().filter(|phase| matches_pair(pattern, &subject.name, phase));
-                    results.extend(named.map(|phase| self.judge_phase(subject, phase, *metric, before)));
+                    results.extend(named.map(|phase| self.judge_phase(now, phase, *metric, before)));
                 }
             }
         }
@@ -328,21 +341,29 @@ impl Gate {
 
     fn judge_phase(
         &self,
-        subject: &Subject,
+        now: Judged<'_>,
         phase: &str,
         metric: Metric,
-        before: Option<&Subject>,
+        before: Option<Judged<'_>>,
     ) -> GateResult {
+        let Judged { subject, table } = now;
         let metric = if subject.takes_operations() { metric.for_operations() } else { metric };
         let is_error_metric = matches!(metric, Metric::Errors | Metric::ErrorShare);
-        let read = if is_error_metric { Reading::of_errors } else { Reading::of_phase };
-        let mut result = self.judge(subject, phase, metric.key(), before, |one| read(one, phase, metric));
+        let read = |Judged { subject, table }: Judged<'_>| {
+            if is_error_metric {
+                Reading::of_errors(subject, phase, metric)
+            } else {
+                Reading::of_phase(subject, table.row(subject, phase), phase, metric)
+            }
+        };
+        let mut result = self.judge(now, phase, metric.key(), before, read);
         // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
-        let is_exact = read(subject, phase, metric).is_some_and(|it| !it.is_lower_bound);
+        let is_exact = read(now).is_some_and(|it| !it.is_lower_bound);
         if let (Limit::Baseline(times), Some(other), false) = (self.limit, before, is_error_metric)
             && is_exact
-            && let Some(Compared { ratio, ci95, .. }) = Figure::of(subject, phase, metric)
-                .compare(&Figure::of(other, phase, metric), Pairing::AcrossRuns)
+            && let Some(Compared { ratio, ci95, .. }) = table
+                .figure(subject, phase, metric)
+                .compare(&other.table.figure(other.subject, phase, metric), Pairing::AcrossRuns)
         {
             let (holds, found) = AgainstBaseline::judge(self.operator, times, ratio, ci95);
             (result.holds, result.baseline) = (holds, Some(found));
@@ -356,11 +377,11 @@ impl Gate {
 
     fn judge(
         &self,
-        subject: &Subject,
+        now: Judged<'_>,
         phase: &str,
         metric: &str,
-        before: Option<&Subject>,
-        figure: impl Fn(&Subject) -> Option<Reading>,
+        before: Option<Judged<'_>>,
+        figure: impl Fn(Judged<'_>) -> Option<Reading>,
     ) -> GateResult {
         let limit = match self.limit {
             Limit::Value(limit) => Some(limit),
@@ -371,13 +392,13 @@ impl Gate {
             let possible = [bound, f64::MAX];
             self.operator.must_hold(possible, limit) || !self.operator.may_hold(possible, limit)
         };
-        let reading = figure(subject)
+        let reading = figure(now)
             .filter(|it| !it.is_lower_bound || limit.is_some_and(|limit| decides(it.value, limit)));
         let value = reading.map(|it| it.value);
         let holds = value.zip(limit).is_some_and(|(value, limit)| self.operator.holds(value, limit));
         GateResult {
             gate: self.text.clone(),
-            subject: subject.name.clone(),
+            subject: now.subject.name.clone(),
             phase: phase.to_owned(),
             metric: metric.to_owned(),
             value,
@@ -423,9 +444,11 @@ pub fn results_of_all(
     run: &Run,
     baseline: Option<&Run>,
 ) -> Result<Vec<GateResult>, GateError> {
+    let table = Table::of(run);
+    let baseline = baseline.map(|baseline| (baseline, Table::of(baseline)));
     let mut results = Vec::new();
     for gate in gates {
-        results.extend(gate.results(run, baseline)?);
+        results.extend(gate.results(run, &table, baseline.as_ref())?);
     }
     Ok(results)
 }

@@ -21,7 +21,7 @@ pub(crate) struct Conditions {
     /// An embedded queue uses no network, so it is never comparable with a server.
     pub(crate) is_embedded: bool,
     pub(crate) promise: AckPromise,
-    faults: FaultSet,
+    pub(super) faults: FaultSet,
     /// Why the subject is ranked against nobody.
     excluded: Option<&'static str>,
 }
@@ -38,6 +38,10 @@ impl Conditions {
                 subject.not_verified().map(|_| "not verified")
             },
         }
+    }
+
+    pub(crate) fn had_fault(&self) -> bool {
+        !self.faults.is_empty()
     }
 
     /// Whether a better figure is a win: both went through the same, and this one promises no less.
@@ -67,11 +71,11 @@ impl Conditions {
 
 /// Whether the verdict of a comparison of `a` with `b` is one between equals, or a win of the one that promises more.
 pub(crate) fn is_fair(comparison: &Comparison, a: &Subject, b: &Subject) -> bool {
-    let [first, second] = [a, b].map(|subject| Conditions::of(subject.measured(), &comparison.phase));
+    let [first, second] = [a, b].map(|subject| &subject.row(&comparison.phase).conditions);
     match comparison.verdict {
-        ComparisonVerdict::Better => first.may_beat(&second),
-        ComparisonVerdict::Worse => second.may_beat(&first),
-        _ => first.ranks_with(&second),
+        ComparisonVerdict::Better => first.may_beat(second),
+        ComparisonVerdict::Worse => second.may_beat(first),
+        _ => first.ranks_with(second),
     }
 }
 
@@ -90,9 +94,8 @@ pub(crate) struct Group<'r> {
 /// Every subject in its group: servers first, and of those the strongest promise.
 pub(super) fn groups(run: &Concluded) -> Vec<Group<'_>> {
     let mut subjects: Vec<_> = run.subjects.iter().collect();
-    let (events, usual) = run.ranking_metrics();
     // After a capacity search each subject was measured at its own rate.
-    if let (Some((metric, phase)), None) = (events.first().or(usual.first()), &run.capacity) {
+    if let (Some((metric, phase)), None) = (run.table.leading.ranked().next(), &run.capacity) {
         let sign = if metric.better() == Direction::Lower { 1.0 } else { -1.0 };
         let key =
             |subject: &Subject| subject.median(phase, *metric).map_or(f64::INFINITY, |median| sign * median);

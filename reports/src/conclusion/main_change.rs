@@ -3,14 +3,11 @@
 use queuebench_model::{Interval, Metric, TRIALS_MIN};
 
 use super::{
-    Curves, RunComparison, SubjectCurve,
-    statistics::{Compared, CurvePoint, Figure, Pairing, compare_across, load_of, ranking_metrics},
+    Concluded, CurvePoint, Curves, RunComparison, SubjectCurve,
+    run_comparison::compare_across,
+    table::{Compared, Figure, Pairing},
 };
-use crate::{
-    record::ComparisonVerdict,
-    run::{Counted, Run},
-    text::rate,
-};
+use crate::{record::ComparisonVerdict, run::Counted, text::rate};
 
 /// One of the figures that an answer leads with, in two runs.
 pub(crate) struct MainChange {
@@ -21,8 +18,8 @@ pub(crate) struct MainChange {
 }
 
 /// By the figures that the first run's answer ranks.
-pub(super) fn in_rounds(first: &Run, second: &Run) -> Vec<MainChange> {
-    let (events, usual) = ranking_metrics(first);
+pub(super) fn in_rounds(first: &Concluded, second: &Concluded) -> Vec<MainChange> {
+    let (events, usual) = first.ranking_metrics();
     let mut measures = [usual, events].concat();
     // After a capacity search each run was measured at its own rate, so only throughput is comparable.
     if first.capacity.is_some() || second.capacity.is_some() {
@@ -35,8 +32,8 @@ pub(super) fn in_rounds(first: &Run, second: &Run) -> Vec<MainChange> {
             let Some(comparison) = compare_across(first.seed, before, after, phase, *metric) else {
                 continue;
             };
-            let load = load_of(first, phase);
-            let load = if load == load_of(second, phase) { load } else { format!("in {phase}") };
+            let load = first.load_of(phase);
+            let load = if load == second.load_of(phase) { load } else { format!("in {phase}") };
             changes.push(MainChange { load, comparison });
         }
     }

@@ -3,10 +3,7 @@
 use queuebench_model::{Metric, Subject};
 
 use crate::{
-    conclusion::{
-        Objective,
-        statistics::{is_limited, latency_phase, throughput_phase},
-    },
+    conclusion::{Objective, Table},
     run::{Counted, Run},
 };
 
@@ -24,10 +21,13 @@ pub struct MainFigures {
 
 impl MainFigures {
     pub fn of(run: &Run, subject: &Subject) -> Self {
-        let of_latency = Objective::of(run).map(|objective| objective.phase).or_else(|| latency_phase(run));
-        let of_throughput = throughput_phase(run).or(of_latency.clone());
+        let table = Table::of(run);
+        let of_latency =
+            Objective::of(run).map(|objective| objective.phase).or(table.leading.latency_phase());
+        let of_throughput = table.leading.throughput_phase.clone().or(of_latency.clone());
         Self::in_phases(
             run,
+            &table,
             &subject.name,
             &of_latency.unwrap_or_default(),
             &of_throughput.unwrap_or_default(),
@@ -35,10 +35,10 @@ impl MainFigures {
     }
 
     pub fn of_phase(run: &Run, subject: &Subject, phase: &str) -> Self {
-        Self::in_phases(run, &subject.name, phase, phase)
+        Self::in_phases(run, &Table::of(run), &subject.name, phase, phase)
     }
 
-    fn in_phases(run: &Run, subject: &str, of_latency: &str, of_throughput: &str) -> Self {
+    fn in_phases(run: &Run, table: &Table, subject: &str, of_latency: &str, of_throughput: &str) -> Self {
         let figure = |phase, metric: Metric| {
             let metric = if run.counted() == Counted::Operations { metric.for_operations() } else { metric };
             run.subject(subject)?.figure(phase, metric)
@@ -51,7 +51,7 @@ impl MainFigures {
             throughput_per_s: median(of_throughput, Metric::Received),
             is_throughput_a_lower_bound: run
                 .subject(subject)
-                .is_some_and(|found| is_limited(found, of_throughput)),
+                .is_some_and(|found| table.row(found, of_throughput).doubt.is_limited),
         }
     }
 }

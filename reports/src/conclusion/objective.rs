@@ -3,7 +3,7 @@
 use queuebench_model::{Direction, Interval, StoredObjective, Subject, Verdict};
 
 use crate::{
-    conclusion::{gate::Slo, summarize},
+    conclusion::{Table, gate::Slo, summarize},
     run::Run,
     text::and,
 };
@@ -89,9 +89,9 @@ impl Objective {
     }
 
     /// The run's statistics must be filled in.
-    pub(super) fn judge(&self, run: &Run, subject: &Subject) -> Judgement {
+    pub(super) fn judge(&self, run: &Run, table: &Table, subject: &Subject) -> Judgement {
         let phases = self.phases(run);
-        let Assessment { verdict, reasons, miss } = self.verdict(run, subject, &phases);
+        let Assessment { verdict, reasons, miss } = self.verdict(run, table, subject, &phases);
         let highest_per_s = subject
             .headroom
             .and_then(|(highest, _)| highest)
@@ -109,12 +109,14 @@ impl Objective {
     /// Judges a probe or a hold by the rules of any run. `alone` has one subject with that one trial.
     pub fn judge_trial(&self, mut alone: Run) -> Assessment {
         summarize(&mut alone);
-        self.verdict_of_trials(&alone, &alone.subjects[0], &self.phases(&alone))
+        self.verdict_of_trials(&alone, &Table::of(&alone), &alone.subjects[0], &self.phases(&alone))
     }
 
     /// The names of the subjects that meet it.
     pub fn met_by<'r>(&self, run: &'r Run) -> Vec<&'r str> {
-        let met = run.subjects.iter().filter(|subject| self.judge(run, subject).verdict == Verdict::Met);
+        let table = Table::of(run);
+        let met =
+            run.subjects.iter().filter(|subject| self.judge(run, &table, subject).verdict == Verdict::Met);
         met.map(|subject| subject.name.as_str()).collect()
     }
 

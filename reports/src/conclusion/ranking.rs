@@ -10,7 +10,8 @@ use queuebench_model::{Direction, Interval, Metric, Subject};
 use crate::{
     conclusion::{
         Conditions,
-        statistics::{Figure, Omission, Proves, gains_by_failures, is_decided, unsent_share},
+        statistics::is_decided,
+        table::{Omission, Proves, Table},
     },
     record::{Comparison, ComparisonVerdict},
     run::Run,
@@ -44,6 +45,7 @@ impl<'r> Entry<'r> {
 /// Ranks a run's subjects by one metric in one phase.
 pub(super) struct Ranker<'r> {
     pub(super) run: &'r Run,
+    pub(super) table: &'r Table,
     pub(super) phase: &'r str,
     pub(super) metric: Metric,
 }
@@ -60,7 +62,7 @@ pub(super) type Group<'r> = (Conditions, Vec<Entry<'r>>);
 impl<'r> Ranker<'r> {
     /// Returns the groups, largest first, and each subject that is in no group.
     pub(super) fn groups(&self) -> (Vec<Group<'r>>, Vec<Unranked<'r>>) {
-        let Self { run, phase, metric } = *self;
+        let Self { run, table, phase, metric } = *self;
         let mut groups: Vec<Group<'r>> = Vec::new();
         let mut unranked = Vec::new();
         for (index, subject) in run.subjects.iter().enumerate() {
@@ -68,26 +70,25 @@ impl<'r> Ranker<'r> {
                 unranked.push(Unranked::NoFigure(&subject.name));
                 continue;
             };
-            let unsent = unsent_share(subject, phase)
-                .filter(|_| matches!(metric, Metric::EndToEndP95 | Metric::ResponseP95));
-            let figure = Figure::of(subject, phase, metric);
+            let row = table.row(subject, phase);
             let entry = Entry {
                 index,
                 subject,
                 interval,
-                unsent,
-                proves: figure.proves(),
-                is_limited: figure.is_limited,
-                is_lower_bound: figure.omission == Some(Omission::AfterLoad),
+                unsent: row
+                    .unsent_share
+                    .filter(|_| matches!(metric, Metric::EndToEndP95 | Metric::ResponseP95)),
+                proves: row.proves(metric),
+                is_limited: row.doubt.is_limited,
+                is_lower_bound: row.omission(metric) == Some(Omission::AfterLoad),
             };
             if self.refuses(subject) {
                 unranked.push(Unranked::Refuses(entry));
                 continue;
             }
-            let conditions = Conditions::of(subject, phase);
-            match groups.iter_mut().find(|(known, _)| known.ranks_with(&conditions)) {
+            match groups.iter_mut().find(|(known, _)| known.ranks_with(&row.conditions)) {
                 Some((_, group)) => group.push(entry),
-                None => groups.push((conditions, vec![entry])),
+                None => groups.push((row.conditions.clone(), vec![entry])),
             }
         }
         for (_, group) in &mut groups {
@@ -118,7 +119,7 @@ impl<'r> Ranker<'r> {
     }
 
     fn refuses(&self, subject: &Subject) -> bool {
-        gains_by_failures(subject, self.phase, self.metric)
+        self.table.row(subject, self.phase).gains_by_failures(self.metric)
     }
 
     /// The stored verdict of an earlier release may claim more than its figures prove.

@@ -3,9 +3,9 @@
 use queuebench_model::{BacklogPeak, KeepingUp, KeptUp};
 
 use super::{
-    Concluded, FindingKind, Subject,
+    Concluded, FindingKind, Subject, Table,
     consumers::{WorkersBacklog, workers_backlog},
-    statistics::{open_load, peak_per_s, peak_phase, slowest_us},
+    statistics::{open_load, peak_per_s, slowest_us},
 };
 use crate::{run::Run, sort::sort_by};
 
@@ -26,8 +26,8 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    pub(super) fn of(run: &Run) -> Option<Self> {
-        let peak = peak_phase(run)?;
+    pub(super) fn of(run: &Run, table: &Table) -> Option<Self> {
+        let peak = table.leading.peak_phase.clone()?;
         let mut shown = run.measured_phases();
         if shown.len() > COLUMNS_MAX {
             let mut by_rate = shown.clone();
@@ -108,7 +108,7 @@ impl Concluded {
 
     fn carried_by<'r>(&self, subject: &'r Subject, phases: &[String]) -> Option<Carried<'r>> {
         let mut judged: Vec<(&String, KeepingUp)> =
-            phases.iter().filter_map(|phase| Some((phase, subject.keeping_up(phase)?))).collect();
+            phases.iter().filter_map(|phase| Some((phase, subject.row(phase).keeping_up?))).collect();
         judged.first()?;
         let has_kept_all =
             judged.len() == phases.len() && judged.iter().all(|(_, found)| found.kept_up == KeptUp::Yes);
@@ -116,7 +116,7 @@ impl Concluded {
         let planned = &self.run.profile.phases;
         let after_warm_up = planned.iter().skip_while(|phase| !phase.is_measured);
         for phase in after_warm_up.filter(|phase| !phase.is_measured) {
-            if let Some(found) = subject.keeping_up(&phase.name).filter(KeepingUp::fell_behind) {
+            if let Some(found) = subject.row(&phase.name).keeping_up.filter(KeepingUp::fell_behind) {
                 judged.push((&phase.name, found));
             }
         }

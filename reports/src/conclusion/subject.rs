@@ -11,11 +11,10 @@ use serde::Serialize;
 
 use super::{
     jobs::{ConsumerJobs, LimitedJobs, ProgramJobs},
-    statistics::keeping_up,
     upgrade::messages_carried_over,
 };
 use crate::{
-    conclusion::{Judgement, Objective},
+    conclusion::{Judgement, Objective, Table},
     run::{Run, WarningCode, is_unfinished},
     text::distinct,
 };
@@ -178,7 +177,7 @@ impl SubjectConclusion {
         self.phases.iter().filter(|(_, carried)| carried.fell_behind())
     }
 
-    pub(super) fn of(run: &Run, subject: &Subject, objective: Option<&Objective>) -> Self {
+    pub(super) fn of(run: &Run, table: &Table, subject: &Subject, objective: Option<&Objective>) -> Self {
         let stages = subject
             .ledgers()
             .iter()
@@ -206,7 +205,7 @@ impl SubjectConclusion {
         {
             *errors.entry(text.clone()).or_default() += count;
         }
-        let carried = |phase: String| keeping_up(run, subject, &phase).map(|found| (phase, found));
+        let carried = |phase: String| table.row(subject, &phase).keeping_up.map(|found| (phase, found));
         let mut found = Self {
             errors,
             phases: run.measured_phases().into_iter().filter_map(carried).collect(),
@@ -237,7 +236,7 @@ impl SubjectConclusion {
         };
         let mut searched = run.capacity.iter().flat_map(|search| &search.subjects);
         if let Some(objective) = objective {
-            found.take_judgement(objective.judge(run, subject), objective.rate_per_s);
+            found.take_judgement(objective.judge(run, table, subject), objective.rate_per_s);
         } else if let Some((verdict, reason)) = subject.stages.open_search.clone() {
             found.verdict = Some(verdict);
             found.reasons = vec![reason];

@@ -4,9 +4,8 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::{Conclusion, warnings};
+use super::{Conclusion, Table, comparisons, statistics::fill_in_summaries, warnings};
 use crate::{
-    conclusion::statistics::fill_in,
     record::{
         self,
         folder::{FolderError, HOLD_FOLDER, RECORD_FILE, RunFolder, read_record},
@@ -60,9 +59,11 @@ impl RunFolder {
 
 /// Fills in summaries, comparisons and the delivery verdict, and renews the warnings that follow from the trials.
 pub fn summarize(run: &mut Run) {
-    fill_in(run);
+    fill_in_summaries(run);
+    let table = Table::of(run);
+    run.comparisons = comparisons::of_all(run, &table);
     super::curve::decide_by_curve(run);
-    let found = warnings::find(run);
+    let found = warnings::find(run, &table);
     run.warnings.retain(|known| !known.code.is_some_and(WarningCode::is_derived));
     run.warnings.splice(0..0, found);
     run.verdicts.delivery = super::delivery_verdict(run);

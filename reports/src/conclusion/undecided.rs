@@ -1,16 +1,13 @@
 //! Finds the comparisons that need more trials.
 
-use queuebench_model::Metric;
-
-use super::ranking::Ranker;
+use super::{PhaseMetric, Table, ranking::Ranker};
 use crate::{
-    conclusion::statistics::{is_decided, load_of, ranking_metrics},
+    conclusion::statistics::{is_decided, load_of},
     run::Run,
 };
 
 /// Lists the undecided pairs of a group's best subject and another member, as indices into the run's subjects.
-fn undecided_pairs(run: &Run, phase: &str, metric: Metric) -> Vec<[usize; 2]> {
-    let ranker = Ranker { run, phase, metric };
+fn undecided_pairs(ranker: &Ranker<'_>) -> Vec<[usize; 2]> {
     let (groups, _) = ranker.groups();
     let mut open = Vec::new();
     for (_, group) in &groups {
@@ -23,8 +20,7 @@ fn undecided_pairs(run: &Run, phase: &str, metric: Metric) -> Vec<[usize; 2]> {
 }
 
 /// Returns the headline's winner and runner-up if the interval of their ratio spans a factor of 2 or more.
-fn imprecise_pair(run: &Run, phase: &str, metric: Metric) -> Option<[usize; 2]> {
-    let ranker = Ranker { run, phase, metric };
+fn imprecise_pair(ranker: &Ranker<'_>) -> Option<[usize; 2]> {
     let (groups, _) = ranker.groups();
     let [best, next, ..] = &groups.first()?.1[..] else { return None };
     let [low, high] = ranker.comparison(best.name(), next.name())?.ci95?;
@@ -49,13 +45,13 @@ pub fn undecided(run: &Run) -> Vec<Undecided> {
 
 /// Lists the headline's ratios that are not yet known within a factor of 2.
 pub fn imprecise(run: &Run) -> Vec<Undecided> {
-    pairs(run, |run, phase, metric| imprecise_pair(run, phase, metric).into_iter().collect())
+    pairs(run, |ranker| imprecise_pair(ranker).into_iter().collect())
 }
 
 /// Lists the undecided pairs of any two subjects whose medians are far apart. More trials will soon decide them.
 pub fn far_apart(run: &Run) -> Vec<Undecided> {
     const FAR: f64 = 1.5;
-    pairs(run, |run, phase, metric| {
+    pairs(run, |&Ranker { run, phase, metric, .. }| {
         let at = |name: &str| run.subjects.iter().position(|subject| subject.name == name);
         run.comparisons
             .iter()
@@ -66,15 +62,15 @@ pub fn far_apart(run: &Run) -> Vec<Undecided> {
     })
 }
 
-fn pairs(run: &Run, find: fn(&Run, &str, Metric) -> Vec<[usize; 2]>) -> Vec<Undecided> {
-    let (events, usual) = ranking_metrics(run);
-    let open = |(metric, phase): &(Metric, String)| -> Vec<Undecided> {
+fn pairs(run: &Run, find: fn(&Ranker<'_>) -> Vec<[usize; 2]>) -> Vec<Undecided> {
+    let table = &Table::of(run);
+    let open = |(metric, phase): &PhaseMetric| -> Vec<Undecided> {
         let named = |[a, b]: [usize; 2]| {
             let (a_name, b_name) = (&run.subjects[a].name, &run.subjects[b].name);
             let what = format!("{a_name} and {b_name} in {} {}", metric.title(), load_of(run, phase));
             Undecided { subjects: [a, b], what }
         };
-        find(run, phase, *metric).into_iter().map(named).collect()
+        find(&Ranker { run, table, phase, metric: *metric }).into_iter().map(named).collect()
     };
-    events.iter().chain(&usual).flat_map(open).collect()
+    table.leading.ranked().flat_map(open).collect()
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use queuebench_model::{LoadVerdict, Metric, Model, Phase, Provisioner, Subject, TRIALS_MIN};
 
 use crate::{
-    conclusion::statistics::{
-        by_round, consumers_fell_behind, describe_disturbance, fell_behind, is_busy, keeping_up,
-        skips_limited_trials,
+    conclusion::{
+        Table,
+        statistics::{by_round, describe_disturbance, is_busy, skips_limited_trials},
     },
     run::{AckPromise, Counted, Run, Warning, WarningCode},
     sort::sort_by,
@@ -27,13 +27,13 @@ const STOLEN_SHARE: f64 = 0.05;
 const CORES_TO_SHARE: u32 = 4;
 
 /// All warnings of a run, the most serious first.
-pub(super) fn find(run: &Run) -> Vec<Warning> {
+pub(super) fn find(run: &Run, table: &Table) -> Vec<Warning> {
     let mut found = Warnings::default();
     found.about_run(run);
     for subject in &run.subjects {
         found.about_promises(subject, run.counted());
-        found.about_load(run, subject);
-        found.about_consumers(run, subject);
+        found.about_load(run, table, subject);
+        found.about_consumers(run, table, subject);
         found.about_cost(subject);
         if let Some(text) = waits::describe(run, subject) {
             found.push(WarningCode::LoadWaited, Some(subject), text);
@@ -214,7 +214,7 @@ impl Warnings {
         }
     }
 
-    fn about_load(&mut self, run: &Run, subject: &Subject) {
+    fn about_load(&mut self, run: &Run, table: &Table, subject: &Subject) {
         for phase in phases_of(subject, LoadVerdict::GeneratorLimited) {
             let trials: Vec<&Phase> = measured_of(subject).filter(|other| other.name == phase).collect();
             let limited =
@@ -228,13 +228,13 @@ impl Warnings {
             let text = format!(
                 "{} in {phase}: the harness itself was the limit in {limited} of {of}, {effect}.{}",
                 subject.name,
-                bottleneck::explain(subject, phase)
+                bottleneck::explain(subject, table, phase)
             );
             let code = WarningCode::GeneratorLimited;
             self.warnings.push((code, Warning::of_phase(code, subject, phase, text)));
         }
         let mut behind = run.measured_phases();
-        behind.retain(|phase| fell_behind(run, subject, phase));
+        behind.retain(|phase| table.row(subject, phase).producers_fell_behind());
         if !behind.is_empty() {
             let text = format!(
                 "{} fell behind the offered rate in {}, so its response times grow for as long as that load lasts.",
@@ -254,12 +254,12 @@ impl Warnings {
         }
     }
 
-    fn about_consumers(&mut self, run: &Run, subject: &Subject) {
-        for phase in subject.summary.keys().filter(|phase| consumers_fell_behind(run, subject, phase)) {
+    fn about_consumers(&mut self, run: &Run, table: &Table, subject: &Subject) {
+        for phase in subject.summary.keys().filter(|phase| table.row(subject, phase).consumers_fell_behind) {
             let median = |metric| subject.median(phase, metric).unwrap_or(0.0);
             let share =
                 median(Metric::Received) / run.profile.consumer_groups as f64 / median(Metric::Throughput);
-            let how_far = match keeping_up(run, subject, phase).filter(|found| found.is_only_at_peak) {
+            let how_far = match table.row(subject, phase).keeping_up.filter(|found| found.is_only_at_peak) {
                 Some(found) => format!("up to {} messages waited at its peak", count(found.largest_backlog)),
                 None => format!("they got {:.0} % of what it acknowledged", share * 100.0),
             };

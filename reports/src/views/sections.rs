@@ -271,7 +271,7 @@ impl Sections<'_> {
             .filter(|name| {
                 self.run.phases_named(name).any(|phase| phase.model == Model::Closed)
                     || self.run.subjects.iter().any(|subject| {
-                        subject.keeping_up(name).is_some_and(|found| found.shortfall.is_some())
+                        subject.row(name).keeping_up.is_some_and(|found| found.shortfall.is_some())
                     })
             })
             .cloned()

@@ -129,8 +129,8 @@ fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
     let palette = Palette::of(sweep.each());
     let line = |name: &str| {
         let figure = |point: &Point| {
-            let is_doubted =
-                point.run.subject(name)?.is_limited(&measure.phase) || !point.about(name)?.is_sound();
+            let is_doubted = point.run.subject(name)?.row(&measure.phase).doubt.is_limited
+                || !point.about(name)?.is_sound();
             Some((estimate(point.figure(name, measure)?), is_doubted))
         };
         SweepLine {

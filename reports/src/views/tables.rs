@@ -175,7 +175,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
                 href: row_id(run, subject, phase),
                 aside: rate.and_then(|rate| megabytes_per_s(run, Some(phase), rate.median)),
                 flag: behind_note(run, subject, phase, *metric)
-                    .filter(|_| subject.unsent_share(phase).is_none())
+                    .filter(|_| subject.row(phase).unsent_share.is_none())
                     .map(|note| format!("△ {note}"))
                     .or_else(|| flag(run, subject, phase, *metric).map(str::to_owned)),
             }
@@ -294,13 +294,13 @@ fn flag(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Opti
         subject.memory_note()
     } else if !is_leading(run, phase, metric) {
         None
-    } else if subject.unsent_share(phase).is_some() {
+    } else if subject.row(phase).unsent_share.is_some() {
         Some("△ not all were sent")
-    } else if subject.consumers_fell_behind(phase) {
+    } else if subject.row(phase).consumers_fell_behind {
         Some("△ consumer lag grew")
-    } else if subject.is_limited(phase) {
+    } else if subject.row(phase).doubt.is_limited {
         Some("△ harness was the limit")
-    } else if subject.fell_behind(phase) {
+    } else if subject.row(phase).producers_fell_behind() {
         Some("△ fell behind the plan")
     } else {
         None

@@ -248,12 +248,12 @@ fn fell_behind(run: &Concluded, phase: &str) -> Option<String> {
     if run.has_curve_for(phase) {
         return None;
     }
-    let names = names_where(run, &|subject| subject.fell_behind(phase))?;
+    let names = names_where(run, &|subject| subject.row(phase).producers_fell_behind())?;
     Some(format!("{names} did not keep up {}.", run.load_of(phase)))
 }
 
 fn refused(run: &Concluded, phase: &str) -> Option<String> {
-    let names = names_where(run, &|subject| subject.has_high_error_share(phase))?;
+    let names = names_where(run, &|subject| subject.row(phase).failed.are_many())?;
     Some(format!(
         "{names} did not accept all requests {}: the response times cover only accepted requests and are not ranked.",
         run.load_of(phase)

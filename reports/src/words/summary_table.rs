@@ -96,7 +96,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
             let note = subject.memory_note().filter(|_| *metric == Metric::RssPeak).map(str::to_owned);
             let note =
                 note.or_else(|| behind_note(run, subject, phase, *metric).map(|_| "fell behind".to_owned()));
-            let is_capped = metric.unit() == Unit::PerSecond && subject.is_limited(phase);
+            let is_capped = metric.unit() == Unit::PerSecond && subject.row(phase).doubt.is_limited;
             (format!("{}{}", if is_capped { "≥" } else { "" }, figure.value), note.or(figure.interval))
         }),
         Column::Held(metric, phase) => {

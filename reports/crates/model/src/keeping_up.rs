@@ -25,7 +25,7 @@ use flow::Flow;
 use rule::Growth;
 
 /// The share of the requests that may be rejected or unknown.
-const FAILED_SHARE_MAX: f64 = 0.01;
+pub const FAILED_SHARE_MAX: f64 = 0.01;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]

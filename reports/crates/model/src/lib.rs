@@ -21,8 +21,8 @@ pub mod text;
 mod trial;
 
 pub use keeping_up::{
-    BacklogPeak, KeepingUp, KeptUp, Moment, Shortfall, caught_up_at_s, consumers_fell_behind_closed_loop,
-    had_backlog, keeping_up, moments,
+    BacklogPeak, FAILED_SHARE_MAX, KeepingUp, KeptUp, Moment, Shortfall, caught_up_at_s,
+    consumers_fell_behind_closed_loop, had_backlog, keeping_up, moments,
 };
 pub use metric::{Direction, Metric, Unit};
 pub use phase::*;

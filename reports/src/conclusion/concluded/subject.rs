@@ -6,8 +6,7 @@ use hdrhistogram::Histogram;
 use indexmap::IndexMap;
 use queuebench_model::{
     self as model, CapacityLimit, ConsumerFigures, ConsumerPeriod, Deployment, Durability, Failover, Fate,
-    Fault, Hold, HoldResult, Interval, KeepingUp, Metric, PhaseSummary, Provisioner, Settings, Setup, Usage,
-    Verdict,
+    Fault, Hold, HoldResult, Interval, Metric, PhaseSummary, Provisioner, Settings, Setup, Usage, Verdict,
 };
 
 use super::TrialSeries;
@@ -15,6 +14,7 @@ use crate::{
     conclusion::{
         consumers,
         statistics::{self, FailoverFigure, median},
+        table::{Figure, Row, Table},
     },
     histograms::{Histograms, Kind},
     run::{AckPromise, Run, Tuning},
@@ -49,11 +49,12 @@ pub(crate) struct Subject {
     pub(crate) is_store: bool,
     pub(crate) trials: Vec<TrialSeries>,
     run: Arc<Run>,
+    table: Arc<Table>,
     index: usize,
 }
 
 impl Subject {
-    pub(super) fn of(run: &Arc<Run>, index: usize) -> Self {
+    pub(super) fn of(run: &Arc<Run>, table: &Arc<Table>, index: usize) -> Self {
         let subject = &run.subjects[index];
         Self {
             name: subject.name.clone(),
@@ -79,6 +80,7 @@ impl Subject {
             is_program: subject.trials.iter().any(|trial| trial.program.is_some()),
             trials: subject.trials.iter().map(|trial| TrialSeries::of(run, trial)).collect(),
             run: Arc::clone(run),
+            table: Arc::clone(table),
             index,
         }
     }
@@ -124,36 +126,16 @@ impl Subject {
         self.measured().median(phase, metric)
     }
 
-    pub(crate) fn is_limited(&self, phase: &str) -> bool {
-        statistics::is_limited(self.measured(), phase)
+    pub(crate) fn row(&self, phase: &str) -> &Row {
+        self.table.row(self.measured(), phase)
     }
 
-    pub(crate) fn keeping_up(&self, phase: &str) -> Option<KeepingUp> {
-        statistics::keeping_up(&self.run, self.measured(), phase)
-    }
-
-    pub(crate) fn fell_behind(&self, phase: &str) -> bool {
-        statistics::fell_behind(&self.run, self.measured(), phase)
-    }
-
-    pub(crate) fn consumers_fell_behind(&self, phase: &str) -> bool {
-        statistics::consumers_fell_behind(&self.run, self.measured(), phase)
+    pub(in crate::conclusion) fn judged(&self, phase: &str, metric: Metric) -> Figure {
+        self.table.figure(self.measured(), phase, metric)
     }
 
     pub(crate) fn consumer_limit_in(&self, phase: &str) -> Option<String> {
-        consumers::consumer_limit_in(&self.run, self.measured(), phase)
-    }
-
-    pub(crate) fn had_fault(&self, phase: &str) -> bool {
-        !statistics::fault_set(self.measured(), phase).is_empty()
-    }
-
-    pub(crate) fn unsent_share(&self, phase: &str) -> Option<f64> {
-        statistics::unsent_share(self.measured(), phase)
-    }
-
-    pub(crate) fn has_high_error_share(&self, phase: &str) -> bool {
-        statistics::has_high_error_share(self.measured(), phase)
+        consumers::consumer_limit_in(&self.run, &self.table, self.measured(), phase)
     }
 
     pub(crate) fn pooled(&self, histograms: &Histograms, phase: &str, kind: Kind) -> Option<Histogram<u64>> {
@@ -182,7 +164,7 @@ impl Subject {
 
     /// What held its consumers back in the first phase where something did.
     pub(crate) fn consumer_limit(&self) -> Option<String> {
-        consumers::consumer_limit(&self.run, self.measured())
+        consumers::consumer_limit(&self.run, &self.table, self.measured())
     }
 
     /// The CPU time of the harness and its client for one message.

@@ -4,14 +4,15 @@ use queuebench_model::{Metric, Quantity, Shortfall, Stage};
 
 use crate::{
     conclusion::{
+        Table,
         finding::{Detail, Finding, FindingKind},
-        statistics::{keeping_up, trends},
+        statistics::trends,
     },
     run::Run,
 };
 
 /// One for each subject and phase.
-pub(super) fn fell_behind(run: &Run) -> Vec<Finding> {
+pub(super) fn fell_behind(run: &Run, table: &Table) -> Vec<Finding> {
     // A search offers too much on purpose.
     if run.capacity.is_some() {
         return Vec::new();
@@ -19,7 +20,8 @@ pub(super) fn fell_behind(run: &Run) -> Vec<Finding> {
     let mut all = Vec::new();
     for phase in run.measured_phases() {
         for subject in &run.subjects {
-            let (metric, what) = match keeping_up(run, subject, &phase).and_then(|found| found.shortfall) {
+            let (metric, what) = match table.row(subject, &phase).keeping_up.and_then(|found| found.shortfall)
+            {
                 Some(Shortfall::Producers) => (Metric::Throughput, "it acknowledged"),
                 Some(Shortfall::Consumers) => (Metric::Received, "its consumers took"),
                 Some(Shortfall::Failures) | None => continue,

@@ -3,19 +3,14 @@
 use queuebench_model::{KeptUp, Metric, Stage, Subject, condition::LedgerCount};
 
 use super::total;
-use crate::{
-    conclusion::statistics::{Omission, Vote, by_round, keeping_up, median},
-    run::Run,
+use crate::conclusion::{
+    statistics::{by_round, median},
+    table::{Omission, Row},
 };
 
 /// Whether a trial failed or ended early, so that every count is only a lower bound.
 fn lacks_trials(subject: &Subject) -> bool {
     subject.stages.failed_trials > 0 || subject.cut_short().is_some()
-}
-
-/// Whether half of the trials of a phase ended early.
-fn is_cut_short(subject: &Subject, phase: &str) -> bool {
-    Vote::in_phase(subject, phase, |trial, _| trial.cut_short.is_some()).is_half()
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,9 +51,9 @@ impl Reading {
     }
 
     /// 1 or 0; `None` if it is not decided, or the phase is closed.
-    pub(super) fn of_keeping_up(run: &Run, subject: &Subject, phase: &str) -> Option<Self> {
-        let value = match keeping_up(run, subject, phase)?.kept_up {
-            KeptUp::Yes if !is_cut_short(subject, phase) => 1.0,
+    pub(super) fn of_keeping_up(row: &Row) -> Option<Self> {
+        let value = match row.keeping_up?.kept_up {
+            KeptUp::Yes if !row.is_cut_short => 1.0,
             KeptUp::No => 0.0,
             KeptUp::Yes | KeptUp::NotDecided => return None,
         };
@@ -66,16 +61,15 @@ impl Reading {
     }
 
     /// The median over the rounds; `None` unless most of them ran to their end.
-    pub(super) fn of_phase(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
-        if is_cut_short(subject, phase) {
+    pub(super) fn of_phase(subject: &Subject, row: &Row, phase: &str, metric: Metric) -> Option<Self> {
+        if row.is_cut_short {
             return None;
         }
         // The summary in a stored record lacks the metrics that came with later releases.
         let of_trials = || median(&Vec::from_iter(by_round(subject, phase, metric).into_values()));
         let value = subject.median(phase, metric).or_else(of_trials)?;
         // A limit on a latency is about the requests that were served. `error_share` limits the others.
-        let is_lower_bound =
-            Omission::of(subject, phase, metric).is_some_and(|omission| omission != Omission::Failures);
+        let is_lower_bound = row.omission(metric).is_some_and(|omission| omission != Omission::Failures);
         Some(Self { value, is_lower_bound })
     }
 }

@@ -13,16 +13,12 @@ use crate::{
         consumers,
         gate::Slo,
         how_cut,
-        statistics::{
-            Vote, by_round, failed_shares, is_limited, is_lower_bound, keeping_up_in, own_delay_us,
-        },
+        statistics::{Vote, by_round},
+        table::{Omission, Row, Table},
     },
     run::{Run, WarningCode},
     text::{Scale, rate, span},
 };
-
-/// Producers that send so late, with nothing in their way, have stood still.
-const PAUSE_US: f64 = 10_000.0;
 
 impl Assessment {
     fn of(verdict: Verdict, reason: String) -> Self {
@@ -40,8 +36,14 @@ impl Objective {
     }
 
     /// The verdict of the short trials. If they met the objective, the last hold decides.
-    pub(super) fn verdict(&self, run: &Run, subject: &Subject, phases: &[String]) -> Assessment {
-        let short = self.verdict_of_trials(run, subject, phases);
+    pub(super) fn verdict(
+        &self,
+        run: &Run,
+        table: &Table,
+        subject: &Subject,
+        phases: &[String],
+    ) -> Assessment {
+        let short = self.verdict_of_trials(run, table, subject, phases);
         // A hold that missed has shown enough, even if its delivery is not verified.
         let decides = |last: &HoldResult| {
             short.verdict == Verdict::Met
@@ -77,23 +79,30 @@ impl Objective {
         }
     }
 
-    pub(super) fn verdict_of_trials(&self, run: &Run, subject: &Subject, phases: &[String]) -> Assessment {
+    pub(super) fn verdict_of_trials(
+        &self,
+        run: &Run,
+        table: &Table,
+        subject: &Subject,
+        phases: &[String],
+    ) -> Assessment {
         if let Some((verdict, reason)) = self.verdict_before_figures(run, subject) {
             return Assessment::of(verdict, reason);
         }
         let (mut reasons, mut miss) = (Vec::new(), None);
         for phase in phases {
-            let (conditions, mut misses) = self.misses(run, subject, phase, phases);
+            let row = table.row(subject, phase);
+            let (conditions, mut misses) = self.misses(run, subject, row, phase, phases);
             let Some(first) = misses.first_mut() else { continue };
             let place = (phases.len() > 1).then(|| format!("in {phase}"));
             let here = Miss { place, conditions, reason: first.clone() };
             if phases.len() > 1 {
                 first.insert_str(0, &format!("in {phase}, "));
             }
-            let cause =
-                consumers::consumer_limit(run, subject).or_else(|| self.where_time_goes(subject, phase));
+            let cause = consumers::consumer_limit(run, table, subject)
+                .or_else(|| self.where_time_goes(subject, phase));
             misses.extend(cause.filter(|cause| !reasons.contains(cause)));
-            match self.excuse(run, subject, phase) {
+            match self.excuse(subject, row, phase) {
                 Some(excuse) => misses.push(excuse.to_owned()),
                 None => miss = miss.or(Some(here)),
             }
@@ -157,6 +166,7 @@ impl Objective {
         &self,
         run: &Run,
         subject: &Subject,
+        row: &Row,
         phase: &String,
         judged: &[String],
     ) -> (Vec<String>, Vec<String>) {
@@ -165,7 +175,7 @@ impl Objective {
             let metric = condition.metric();
             let value = subject.median(phase, metric).filter(|value| !condition.holds(*value));
             conditions.extend(value.map(|_| condition.words()));
-            if is_lower_bound(subject, phase, metric) {
+            if row.omission(metric) == Some(Omission::AfterLoad) {
                 let what = if metric == Metric::DrainTime { "backlog" } else { "outage" };
                 found.push(format!("its {what} outlasted the phase"));
             } else if let Some(value) = value {
@@ -174,7 +184,7 @@ impl Objective {
         }
         let median = |metric| subject.median(phase, metric).unwrap_or_default();
         let limits = |metrics: &[Metric]| self.conditions.iter().any(|it| metrics.contains(&it.metric()));
-        let failed = failed_shares(subject, phase);
+        let failed = row.failed;
         // `errors` counts only rejections, so a limit on it allows no request to go without an answer.
         let (rejected, others) = match (limits(&[Metric::ErrorShare]), limits(&[Metric::Errors])) {
             (true, _) => (0.0, 0.0),
@@ -189,16 +199,9 @@ impl Objective {
         // A burst may leave a backlog. A limit on the end-to-end latency says how much.
         let may_queue = run.rate_varies(phase)
             && self.conditions.iter().any(|condition| condition.metric().is_end_to_end());
-        let is_behind = |shortfalls: &[Shortfall]| {
-            Vote::in_phase(subject, phase, |trial, phase| {
-                let lasting = keeping_up_in(run, trial, phase).filter(|found| !found.is_only_at_peak);
-                lasting.and_then(|found| found.shortfall).is_some_and(|found| shortfalls.contains(&found))
-            })
-            .is_most()
-        };
-        if is_behind(&[Shortfall::Producers]) {
+        if row.lasting_backlog == Some(Shortfall::Producers) {
             found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
-        } else if !may_queue && is_behind(&[Shortfall::Producers, Shortfall::Consumers]) {
+        } else if !may_queue && row.lasting_backlog.is_some() {
             let each = median(Metric::Received) / run.profile.consumer_groups as f64;
             found.push(format!("its consumers got only {}/s, so the backlog grew", rate(each)));
         }
@@ -207,29 +210,27 @@ impl Objective {
 
     /// Why a miss may not be the subject's. Every latency includes the delays of harness and machine, so these can cause
     /// a miss, but never a pass. They excuse no time that is missed by more than they may have added.
-    fn excuse(&self, run: &Run, subject: &Subject, phase: &str) -> Option<&'static str> {
-        let in_most_trials = |applies: &dyn Fn(&Phase) -> bool| {
-            Vote::in_phase(subject, phase, |_, phase| applies(phase)).is_most()
+    fn excuse(&self, subject: &Subject, row: &Row, phase: &str) -> Option<&'static str> {
+        let is_beyond_workers = |_: &Trial, phase: &Phase| {
+            phase.offered_per_s.zip(self.worker_limit_per_s).is_some_and(|(offered, limit)| offered > limit)
         };
-        let is_beyond_workers =
-            |phase: &Phase| phase.offered_per_s.zip(self.worker_limit_per_s).is_some_and(|(a, b)| a > b);
-        let delay_us = own_delay_us(run, subject, phase);
         let is_missed_by_more = |condition: &Slo| {
             let metric = condition.metric();
             let time_us = subject
                 .median(phase, metric)
                 .filter(|_| metric.unit() == Unit::Microseconds && !metric.is_cost());
-            time_us.is_some_and(|us| !condition.holds(us) && us > condition.limit() + delay_us)
+            time_us.is_some_and(|us| !condition.holds(us) && us > condition.limit() + row.doubt.delay_us)
         };
-        if in_most_trials(&is_beyond_workers) || self.conditions.iter().any(is_missed_by_more) {
+        if Vote::in_phase(subject, phase, is_beyond_workers).is_most()
+            || self.conditions.iter().any(is_missed_by_more)
+        {
             None
-        } else if is_limited(subject, phase) {
+        } else if row.doubt.is_limited {
             Some("the harness was the limit")
-        } else if !in_most_trials(&|phase| !phase.is_disturbed()) {
+        } else if row.doubt.is_disturbed {
             Some("the machine was busy with other work")
         } else {
-            let has_paused = |phase: &Phase| phase.blocked == 0 && phase.schedule_lag_us.p99 > PAUSE_US;
-            in_most_trials(&has_paused).then_some("the harness sent late")
+            row.doubt.sent_late.then_some("the harness sent late")
         }
     }
 

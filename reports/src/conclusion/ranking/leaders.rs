@@ -3,7 +3,7 @@
 use queuebench_model::Metric;
 
 use super::{Entry, Group, Ranker, standing::Standing};
-use crate::run::Run;
+use crate::{conclusion::Table, run::Run};
 
 /// The result of one ranking.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,8 +23,13 @@ pub(crate) enum Lead {
 
 /// The lead for each promise that has rivals, with the words that name the promise. A subject that promises more and
 /// beats a whole group leads that group.
-pub(in crate::conclusion) fn leads(run: &Run, phase: &str, metric: Metric) -> Vec<(&'static str, Lead)> {
-    let ranker = Ranker { run, phase, metric };
+pub(in crate::conclusion) fn leads(
+    run: &Run,
+    table: &Table,
+    phase: &str,
+    metric: Metric,
+) -> Vec<(&'static str, Lead)> {
+    let ranker = Ranker { run, table, phase, metric };
     let (groups, _) = ranker.groups();
     let lead = |(conditions, group): &Group<'_>| {
         let stronger = groups.iter().filter(|(other, _)| other != conditions && other.may_beat(conditions));

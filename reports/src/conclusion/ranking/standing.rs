@@ -46,7 +46,7 @@ pub(crate) enum Standing {
 impl<'r> Ranking<'r> {
     pub(crate) fn of(concluded: &'r Concluded, phase: &'r str, metric: Metric) -> Self {
         let run = &*concluded.run;
-        let ranker = Ranker { run, phase, metric };
+        let ranker = Ranker { run, table: &concluded.table, phase, metric };
         let (groups, unranked) = ranker.groups();
         let refusing = run.subjects.iter().filter(|subject| ranker.refuses(subject));
         Self {
@@ -62,8 +62,12 @@ impl<'r> Ranker<'r> {
         let (best, beaten) = self.unbeaten_and_beaten(all);
         let weaker = groups.iter().filter(|(other, _)| other != conditions && conditions.may_beat(other));
         let also_beaten = weaker.flat_map(|(_, group)| group).filter(|other| self.beats(&all[0], other));
-        let of_all: Vec<_> =
-            self.run.subjects.iter().map(|subject| Conditions::of(subject, self.phase)).collect();
+        let of_all: Vec<_> = self
+            .run
+            .subjects
+            .iter()
+            .map(|subject| self.table.row(subject, self.phase).conditions.clone())
+            .collect();
         Rivals {
             conditions: conditions.clone(),
             distinction: conditions.among(&of_all),

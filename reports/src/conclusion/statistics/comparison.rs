@@ -5,26 +5,10 @@
 //! a fixed number of trials, a verdict needs the whole interval to be more than [`NOISE_THRESHOLD`] away from 1. With
 //! sequential trials the interval accounts for the stopping rule, and excluding 1 is enough.
 
-use queuebench_model::{Direction, Metric, NOISE_THRESHOLD, Subject, TRIALS_MIN};
+use queuebench_model::{Direction, NOISE_THRESHOLD, TRIALS_MIN};
 
-use super::{Compared, Figure, Pairing, bootstrap, difference};
-use crate::{
-    record::{Comparison, ComparisonVerdict},
-    run::Run,
-};
-
-/// The metrics on which subjects are compared.
-pub const KEY_METRICS: [Metric; 9] = [
-    Metric::Throughput,
-    Metric::ResponseP50,
-    Metric::ResponseP95,
-    Metric::ResponseP99,
-    Metric::EndToEndP95,
-    Metric::CpuPerMessage,
-    Metric::RssPeak,
-    Metric::DrainTime,
-    Metric::Recovery,
-];
+use super::{bootstrap, difference};
+use crate::{record::ComparisonVerdict, run::Run};
 
 /// The stopping rule for trials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,62 +25,12 @@ impl Rule {
     }
 
     /// How far from 1 an interval must be for a verdict.
-    pub(super) fn threshold(self) -> f64 {
+    pub(crate) fn threshold(self) -> f64 {
         match self {
             Self::Fixed => NOISE_THRESHOLD,
             Self::Sequential => 0.0,
         }
     }
-}
-
-/// Every pair of subjects, on every key metric, in every measured phase that both went through.
-pub(super) fn compare_all(run: &Run) -> Vec<Comparison> {
-    let mut comparisons = Vec::new();
-    let rule = Rule::of(run);
-    // After a capacity search each subject was measured at its own rate, so only throughput is comparable.
-    let metrics = if run.capacity.is_some() {
-        vec![Metric::Throughput]
-    } else {
-        [&KEY_METRICS[..], &[Metric::Received, Metric::PhaseCpuPerMessage]].concat()
-    };
-    for phase in run.measured_phases() {
-        for &metric in &metrics {
-            for (index, a) in run.subjects.iter().enumerate() {
-                for b in &run.subjects[index + 1..] {
-                    comparisons.extend(compare(rule, a, b, &phase, metric));
-                }
-            }
-        }
-    }
-    comparisons
-}
-
-/// Compares one pair; `None` if no round has both, or if their figures are not comparable.
-pub(crate) fn compare(
-    rule: Rule,
-    a: &Subject,
-    b: &Subject,
-    phase: &str,
-    metric: Metric,
-) -> Option<Comparison> {
-    // An embedded subject's CPU and memory contain the harness's, those of a server do not.
-    if metric.is_cost() && a.is_embedded() != b.is_embedded() {
-        return None;
-    }
-    if metric == Metric::RssPeak && (!a.shares_server_with.is_empty() || !b.shares_server_with.is_empty()) {
-        return None;
-    }
-    let Compared { ratio, ci95, verdict } =
-        Figure::of(a, phase, metric).compare(&Figure::of(b, phase, metric), Pairing::InRounds(rule))?;
-    Some(Comparison {
-        metric: metric.key().to_owned(),
-        phase: phase.to_owned(),
-        a: a.name.clone(),
-        b: b.name.clone(),
-        ratio,
-        ci95,
-        verdict,
-    })
 }
 
 /// Bound on log ratios, because JSON has no infinity.

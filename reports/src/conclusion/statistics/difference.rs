@@ -34,7 +34,7 @@ pub(super) fn sequential95(differences: &[f64]) -> Interval {
 }
 
 /// Welch's interval of the difference of two means, second minus first. Each slice has at least two values.
-pub(super) fn unpaired95(first: &[f64], second: &[f64]) -> Interval {
+pub(crate) fn unpaired95(first: &[f64], second: &[f64]) -> Interval {
     let ((n1, mean1, variance1), (n2, mean2, variance2)) = (moments(first), moments(second));
     let (share1, share2) = (variance1 / n1, variance2 / n2);
     let both = share1 + share2;
@@ -46,7 +46,7 @@ pub(super) fn unpaired95(first: &[f64], second: &[f64]) -> Interval {
 }
 
 /// Widens the interval to include `value`: the reported median may lie outside the interval of the mean.
-pub(super) fn widened_to([low, high]: Interval, value: f64) -> Interval {
+pub(crate) fn widened_to([low, high]: Interval, value: f64) -> Interval {
     [low.min(value), high.max(value)]
 }
 

@@ -1,11 +1,11 @@
-//! Tells a replay from other runs, and finds its peak.
+//! Tells a replay from other runs.
 //!
 //! A *replay* is one open load whose rate changes or that meets a fault. Its phases follow each other on one clock, so they
 //! are judged as a whole.
 
 use queuebench_model::Model;
 
-use super::{headline_phase, keeping_up, latency_metric};
+use super::latency_metric;
 use crate::run::Run;
 
 /// The measured phases, if they are one open load that consumers read all the time. A search, a curve and an objective ask
@@ -22,30 +22,6 @@ pub(crate) fn open_load(run: &Run) -> Option<Vec<String>> {
         !phases.is_empty() && phases.iter().all(is_open) && !phases[1..].iter().any(is_separate);
     let has_pause = run.trials().any(|trial| trial.backlog.is_some());
     (is_one_load && !has_own_question && !has_pause).then_some(phases)
-}
-
-/// The phase with the highest rate. `None` unless the run is a replay.
-pub(crate) fn peak_phase(run: &Run) -> Option<String> {
-    let phases = open_load(run)?;
-    let highest = phases.iter().map(|phase| peak_per_s(run, phase)).fold(0.0, f64::max);
-    let is_peak = |phase: &String| peak_per_s(run, phase) == highest;
-    let changes = phases.iter().any(|phase| run.rate_varies(phase) || !is_peak(phase));
-    let has_faults = run.trials().any(|trial| !trial.faults.is_empty());
-    if !changes && !has_faults {
-        return None;
-    }
-    // Equal peaks that overload a subject differ by the backlog that each inherits. The first would flatter it.
-    let overloads = |phase: &&String| {
-        let mut found = run.subjects.iter().filter_map(|subject| keeping_up(run, subject, phase));
-        !has_faults && is_peak(phase) && found.any(|found| found.fell_behind())
-    };
-    if let Some(worst) =
-        phases.iter().filter(overloads).max_by(|a, b| slowest_us(run, a).total_cmp(&slowest_us(run, b)))
-    {
-        return Some(worst.clone());
-    }
-    // Among other equals, that is one without a fault.
-    headline_phase(run).filter(is_peak).or_else(|| phases.into_iter().find(is_peak))
 }
 
 /// The p95 of the slowest subject in a phase.

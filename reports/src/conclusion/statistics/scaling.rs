@@ -12,7 +12,6 @@
 use queuebench_model::{Metric, Subject, Trial};
 
 use crate::{
-    conclusion::statistics::throughput_phase,
     run::{Run, Tuning, WarningCode},
     sort::sort_by,
     text::distinct,
@@ -57,8 +56,7 @@ pub(crate) struct Law {
 }
 
 /// Every backend of the run that was measured with at least two counts of processors.
-pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
-    let Some(phase) = throughput_phase(run) else { return Vec::new() };
+pub(crate) fn scalings(run: &Run, phase: &str) -> Vec<Scaling> {
     let backends = distinct(run.subjects.iter().map(|subject| &subject.backend));
     let disturbed = run
         .warnings
@@ -68,12 +66,12 @@ pub(crate) fn scalings(run: &Run) -> Vec<Scaling> {
         .into_iter()
         .filter_map(|backend| {
             let subjects = run.subjects.iter().filter(|subject| subject.backend == backend);
-            let mut points: Vec<Point> = subjects.filter_map(|subject| point(subject, &phase)).collect();
+            let mut points: Vec<Point> = subjects.filter_map(|subject| point(subject, phase)).collect();
             sort_by(&mut points, |a, b| a.processors.cmp(&b.processors));
             let counts_differ = points.is_sorted_by(|a, b| a.processors < b.processors);
             (counts_differ && points.len() >= 2).then(|| Scaling {
                 backend: backend.to_owned(),
-                phase: phase.clone(),
+                phase: phase.to_owned(),
                 law: Law::fit(&points.iter().map(|p| (p.processors, p.per_s)).collect::<Vec<_>>()),
                 points,
                 cores: run.environment.cores,
@@ -233,8 +231,11 @@ mod tests {
             subject.backend = backend.to_owned();
             subject.settings.insert("processors".to_owned(), processors.into());
         }
-        let backends: Vec<String> =
-            scalings(&Run::decode(&run)).into_iter().map(|scaling| scaling.backend).collect();
+        let backends: Vec<String> = crate::conclusion::Concluded::of(&run)
+            .scalings()
+            .into_iter()
+            .map(|scaling| scaling.backend)
+            .collect();
         assert_eq!(backends, ["a"]);
     }
 

@@ -7,7 +7,7 @@ use crate::{
     record::{self, Comparison, ComparisonVerdict, Run},
     run::WarningCode,
     sample,
-    statistics::summarize,
+    statistics::{RunComparison, summarize},
 };
 
 fn codes(run: &Run) -> Vec<&str> {

@@ -3,7 +3,7 @@
 use queuebench_model::{Bottleneck, Subject};
 
 use crate::{
-    conclusion::statistics::{is_limited, measured_as},
+    conclusion::{Table, statistics::measured_as},
     text::capitalized,
 };
 
@@ -17,9 +17,9 @@ fn usual<'s>(subject: &'s Subject, phase: &'s str) -> Option<&'s Bottleneck> {
     all.iter().copied().max_by_key(|one| all.iter().filter(|other| other.remedy() == one.remedy()).count())
 }
 
-/// What the user can do, if the harness [was the limit](is_limited).
-pub(in crate::conclusion) fn what_to_raise(subject: &Subject, phase: &str) -> Option<String> {
-    is_limited(subject, phase).then(|| match usual(subject, phase) {
+/// What the user can do, if the harness was the limit.
+pub(in crate::conclusion) fn what_to_raise(subject: &Subject, table: &Table, phase: &str) -> Option<String> {
+    table.row(subject, phase).doubt.is_limited.then(|| match usual(subject, phase) {
         // A user's function cannot run on other machines.
         None | Some(Bottleneck::Machine { .. }) if subject.is_function() || subject.is_own_store() => {
             "give the test more cores".to_owned()
@@ -29,9 +29,9 @@ pub(in crate::conclusion) fn what_to_raise(subject: &Subject, phase: &str) -> Op
 }
 
 /// Cause and remedy, as sentences to append to a warning.
-pub(super) fn explain(subject: &Subject, phase: &str) -> String {
+pub(super) fn explain(subject: &Subject, table: &Table, phase: &str) -> String {
     let cause = usual(subject, phase).map(Bottleneck::to_string);
-    let sentences = cause.into_iter().chain(what_to_raise(subject, phase));
+    let sentences = cause.into_iter().chain(what_to_raise(subject, table, phase));
     sentences.map(|sentence| [" ", &capitalized(&sentence), "."].concat()).collect()
 }
 

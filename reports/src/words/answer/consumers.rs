@@ -28,7 +28,7 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
     let mut subjects = Vec::from_iter(&run.subjects);
     subjects.sort_by(|a, b| worst(b).total_cmp(&worst(a)));
     for subject in subjects {
-        if !run.measured_phases().iter().any(|phase| subject.consumers_fell_behind(phase)) {
+        if !run.measured_phases().iter().any(|phase| subject.row(phase).consumers_fell_behind) {
             let limit = run.measured_phases().iter().find_map(|phase| subject.consumer_limit_in(phase));
             all.extend(limit.map(|limit| format!("In {}, {limit}.", subject.name)));
         }
@@ -52,7 +52,7 @@ fn limits_in(run: &Concluded, phase: &str) -> Vec<String> {
     let (_, usual) = run.ranking_metrics();
     let is_ranked = usual.iter().any(|(metric, ranked)| *metric == Metric::Received && ranked == phase);
     let mut by_limit: IndexMap<String, Vec<String>> = IndexMap::new();
-    for subject in run.subjects.iter().filter(|subject| subject.consumers_fell_behind(phase)) {
+    for subject in run.subjects.iter().filter(|subject| subject.row(phase).consumers_fell_behind) {
         let Some(limit) = subject.consumer_limit_in(phase) else { continue };
         let Some(of_all_groups) = subject.median(phase, Metric::Received) else { continue };
         let done = of_all_groups / run.profile.consumer_groups.max(1) as f64;

@@ -69,7 +69,7 @@ impl Trends<&Subject> {
                 trend.drifts().iter().map(|drift| drift_words(drift, trend.end_to_end)).collect();
             if clauses.is_empty() {
                 // Waits that keep growing are no level latency, even if a disturbed machine hides the drift.
-                let keeping_up = subject.keeping_up(&trend.phase).filter(|_| !self.is_hold);
+                let keeping_up = subject.row(&trend.phase).keeping_up.filter(|_| !self.is_hold);
                 if !keeping_up.is_some_and(|found| found.fell_behind()) {
                     level.push(subject.name.as_str());
                 }

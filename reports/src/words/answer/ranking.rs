@@ -179,7 +179,7 @@ impl Question<'_> {
     fn why_missing(&self, subject: &Subject) -> &'static str {
         match self.metric {
             _ if subject.trials.is_empty() => "completed no trial",
-            Metric::Recovery if !subject.had_fault(self.phase) => "no fault hit it",
+            Metric::Recovery if !subject.row(self.phase).conditions.had_fault() => "no fault hit it",
             Metric::Recovery if subject.figure(self.phase, Metric::Unavailable).is_none() => {
                 "its recovery could not be measured"
             }

@@ -76,7 +76,7 @@ fn excused_backlog(run: &Concluded, carried: &Carried<'_>) -> Option<String> {
     let Carried { subject, outcome: LoadOutcome::NotDecided, backlog: Some(backlog), .. } = carried else {
         return None;
     };
-    let is_limited = run.measured_phases().iter().any(|phase| subject.is_limited(phase));
+    let is_limited = run.measured_phases().iter().any(|phase| subject.row(phase).doubt.is_limited);
     (is_limited && backlog.catch_up == CatchUp::NotYet).then(|| {
         let messages = count(backlog.messages);
         format!(

@@ -361,7 +361,10 @@ fn a_subject_without_its_queue_is_not_called_slow() {
     assert!(said.contains("nats came back without its queue"), "{said}");
     assert!(!said.contains("did not keep up") && !said.contains("fell behind"), "{said}");
     let nats = &Concluded::of(&run).subjects[1];
-    assert!(!nats.fell_behind(&nats.trials[0].phases[2].name), "the page's table would flag it");
+    assert!(
+        !nats.row(&nats.trials[0].phases[2].name).producers_fell_behind(),
+        "the page's table would flag it"
+    );
 }
 
 #[test]
@@ -478,7 +481,7 @@ proptest! {
         for comparison in run.comparisons.iter().filter(|c| c.verdict == ComparisonVerdict::NotEnoughData) {
             let is_bound = |name: &String| {
                 let subject = run.subject(name).unwrap();
-                subject.is_limited(&comparison.phase) || subject.has_high_error_share(&comparison.phase)
+                subject.row(&comparison.phase).doubt.is_limited || subject.row(&comparison.phase).failed.are_many()
             };
             prop_assert!(comparison.ci95.is_none() || is_bound(&comparison.a) || is_bound(&comparison.b));
         }

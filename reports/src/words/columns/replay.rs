@@ -51,7 +51,7 @@ pub(crate) fn phase_heading(run: &Concluded, phase: &str, metric: Metric) -> Opt
 /// Like `fell behind: 2,300/s`, for the p95 of a replay's phase.
 pub(crate) fn behind_note(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Option<String> {
     run.replay.as_ref().filter(|_| metric == run.latency_metric(phase))?;
-    let found = subject.keeping_up(phase).filter(KeepingUp::fell_behind)?;
+    let found = subject.row(phase).keeping_up.filter(KeepingUp::fell_behind)?;
     // The mean over a phase says nothing of what was carried at its peak.
     Some(if found.is_only_at_peak || run.rate_varies(phase) {
         "fell behind".to_owned()

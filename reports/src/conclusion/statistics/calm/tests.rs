@@ -4,7 +4,10 @@ use rand_pcg::Pcg64;
 
 use super::*;
 use crate::{
-    conclusion::statistics::{Rule, add_stall_warnings, comparison, is_decided},
+    conclusion::{
+        statistics::{Rule, add_stall_warnings, is_decided},
+        table::{Pairing, Table},
+    },
     histograms::{Histograms, Key, Kind, Span, new_histogram},
     record::{ComparisonVerdict, Run, Subject, Trial},
     sample::{self, normal},
@@ -195,8 +198,9 @@ fn differences(runs: u64, ratio: f64, busy: f64, seen: f64) -> u64 {
                 run.subjects[at].trials.push(trial);
             }
             leave_out_disturbed(&mut run);
-            let (a, b) = (&run.subjects[0], &run.subjects[1]);
-            let pair = comparison::compare(Rule::Sequential, a, b, PHASE, Metric::EndToEndP95).unwrap();
+            let table = Table::of(&run);
+            let [a, b] = [0, 1].map(|at| table.figure(&run.subjects[at], PHASE, Metric::EndToEndP95));
+            let pair = a.compare(&b, Pairing::InRounds(Rule::Sequential)).unwrap();
             verdict = Some(pair.verdict);
             if is_decided(pair.ci95, pair.verdict) && short_of_calm_trials(&run, 6).is_empty() {
                 break;

@@ -7,15 +7,12 @@ use std::collections::BTreeMap;
 
 use queuebench_model::{Direction, Metric, Model, NOISE_THRESHOLD, Subject, TRIALS_MIN, Unit};
 
-use super::comparison::{Rule, judge, verdict};
-use super::{
-    Vote, by_round, calm, difference, failed_shares, is_limited, is_lower_bound, measured_as, median,
-    unsent_share,
+use super::{Row, Table};
+use crate::{
+    conclusion::statistics::{Rule, by_round, calm, difference, judge, measured_as, median, verdict},
+    record::ComparisonVerdict,
 };
-use crate::record::ComparisonVerdict;
 
-/// With a larger share of failed requests, the others' times and costs flatter a subject.
-const FAILED_SHARE_MAX: f64 = 0.01;
 /// Stands in for a ratio whose denominator is zero.
 const RATIO_TO_ZERO: f64 = 1_000.0;
 
@@ -53,8 +50,7 @@ pub(crate) enum Pairing {
 pub(crate) struct Figure {
     metric: Metric,
     by_round: BTreeMap<u32, f64>,
-    pub(crate) omission: Option<Omission>,
-    pub(crate) is_limited: bool,
+    pub(crate) proves: Proves,
     /// Whether later rounds stand in for disturbed ones.
     has_repeats: bool,
     /// Subjects that keep up with an open rate deliver that rate. What is left between them is no difference.
@@ -71,7 +67,7 @@ pub(crate) struct Compared {
 }
 
 impl Proves {
-    fn can_win(self) -> bool {
+    pub(crate) fn can_win(self) -> bool {
         matches!(self, Self::Value | Self::AtLeastAsGood)
     }
 
@@ -90,68 +86,61 @@ impl Proves {
     }
 }
 
-impl Omission {
+impl Row {
     /// The gravest one.
-    pub(crate) fn of(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
+    pub(crate) fn omission(&self, metric: Metric) -> Option<Omission> {
         let ends_at_consumer =
             metric.is_end_to_end() || matches!(metric, Metric::WaitingP50 | Metric::WaitingP99);
-        let lacks_unsent =
-            (ends_at_consumer || metric.is_response_time()) && unsent_share(subject, phase).is_some();
-        if lacks_unsent
-            || ends_at_consumer && Vote::in_phase(subject, phase, |trial, _| trial.lacks_messages()).is_half()
-        {
-            Some(Self::SlowestMessages)
-        } else if is_lower_bound(subject, phase, metric) {
-            Some(Self::AfterLoad)
+        let lacks_unsent = (ends_at_consumer || metric.is_response_time()) && self.unsent_share.is_some();
+        if lacks_unsent || ends_at_consumer && self.lacks_messages {
+            Some(Omission::SlowestMessages)
+        } else if self.outlasting.contains(&metric) {
+            Some(Omission::AfterLoad)
         } else {
-            gains_by_failures(subject, phase, metric).then_some(Self::Failures)
-        }
-    }
-}
-
-/// Whether more than 1 % of the requests have no response time.
-pub(crate) fn has_high_error_share(subject: &Subject, phase: &str) -> bool {
-    failed_shares(subject, phase).all > FAILED_SHARE_MAX
-}
-
-/// Whether failed requests may have improved a figure. They cannot improve a rate, or a figure that counts them.
-pub(crate) fn gains_by_failures(subject: &Subject, phase: &str, metric: Metric) -> bool {
-    let counts_them =
-        matches!(metric, Metric::Recovery | Metric::Unavailable | Metric::Errors | Metric::ErrorShare);
-    metric.better() == Direction::Lower && !counts_them && has_high_error_share(subject, phase)
-}
-
-impl Figure {
-    pub(crate) fn of(subject: &Subject, phase: &str, metric: Metric) -> Self {
-        let phases = || measured_as(subject, phase).map(|(_, phase)| phase);
-        Self {
-            metric,
-            by_round: by_round(subject, phase, metric),
-            omission: Omission::of(subject, phase, metric),
-            is_limited: is_limited(subject, phase),
-            has_repeats: phases().any(|phase| phase.is_left_out),
-            is_open_rate: metric.unit() == Unit::PerSecond
-                && phases().all(|phase| phase.model == Model::Open),
+            self.gains_by_failures(metric).then_some(Omission::Failures)
         }
     }
 
-    /// From trials that carried their whole load, such as those of a kept step of a curve.
-    pub(crate) fn of_values(metric: Metric, values: impl Iterator<Item = f64>) -> Self {
-        let by_round = (0..).zip(values).collect();
-        Self { metric, by_round, omission: None, is_limited: false, has_repeats: false, is_open_rate: false }
+    /// Whether failed requests may have improved a figure. They cannot improve a rate, or a figure that counts them.
+    pub(crate) fn gains_by_failures(&self, metric: Metric) -> bool {
+        let counts_them =
+            matches!(metric, Metric::Recovery | Metric::Unavailable | Metric::Errors | Metric::ErrorShare);
+        metric.better() == Direction::Lower && !counts_them && self.failed.are_many()
     }
 
-    pub(crate) fn values(&self) -> Vec<f64> {
-        self.by_round.values().copied().collect()
-    }
-
-    pub(crate) fn proves(&self) -> Proves {
-        match (self.omission, self.is_limited) {
+    pub(crate) fn proves(&self, metric: Metric) -> Proves {
+        match (self.omission(metric), self.doubt.is_limited) {
             (None, false) => Proves::Value,
             (None, true) => Proves::AtLeastAsGood,
             (Some(_), false) => Proves::AtMostAsGood,
             (Some(_), true) => Proves::Nothing,
         }
+    }
+}
+
+impl Table {
+    pub(crate) fn figure(&self, subject: &Subject, phase: &str, metric: Metric) -> Figure {
+        let phases = || measured_as(subject, phase).map(|(_, phase)| phase);
+        Figure {
+            metric,
+            by_round: by_round(subject, phase, metric),
+            proves: self.row(subject, phase).proves(metric),
+            has_repeats: phases().any(|phase| phase.is_left_out),
+            is_open_rate: metric.unit() == Unit::PerSecond
+                && phases().all(|phase| phase.model == Model::Open),
+        }
+    }
+}
+
+impl Figure {
+    /// From trials that carried their whole load, such as those of a kept step of a curve.
+    pub(crate) fn of_values(metric: Metric, values: impl Iterator<Item = f64>) -> Self {
+        let by_round = (0..).zip(values).collect();
+        Self { metric, by_round, proves: Proves::Value, has_repeats: false, is_open_rate: false }
+    }
+
+    pub(crate) fn values(&self) -> Vec<f64> {
+        self.by_round.values().copied().collect()
     }
 
     /// This figure against another. `None` if they have no ratio.
@@ -169,7 +158,7 @@ impl Figure {
         };
         let of_numbers =
             ci95.map_or(ComparisonVerdict::NotEnoughData, |ci95| verdict(ci95, better, threshold));
-        Some(Compared { ratio, ci95, verdict: self.proves().against(other.proves(), of_numbers) })
+        Some(Compared { ratio, ci95, verdict: self.proves.against(other.proves, of_numbers) })
     }
 
     /// Skips rounds in which either value is missing or zero. The exception is zero throughput against non-zero throughput:

@@ -3,10 +3,14 @@
 //! Rounds of different runs share no disturbances, so they are not paired. The interval is that of the difference
 //! between the means of the logarithms.
 
-use queuebench_model::{Interval, Metric, Subject};
+use queuebench_model::{Interval, Metric};
 
-use super::{Compared, Figure, KEY_METRICS, Pairing, bootstrap};
-use crate::{record::ComparisonVerdict, run::Run};
+use super::{
+    Concluded, KEY_METRICS, Subject,
+    statistics::{bootstrap, interval},
+    table::{Compared, Pairing},
+};
+use crate::record::ComparisonVerdict;
 
 /// A figure of one subject in two runs.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,7 +34,7 @@ pub struct RunComparison {
     pub verdict: ComparisonVerdict,
 }
 
-pub(crate) fn comparisons_across(first: &Run, second: &Run) -> Vec<RunComparison> {
+pub(super) fn comparisons_across(first: &Concluded, second: &Concluded) -> Vec<RunComparison> {
     let mut found = Vec::new();
     let phases = second.measured_phases();
     // After a capacity search each run was measured at its own rate, so only throughput is comparable.
@@ -46,17 +50,17 @@ pub(crate) fn comparisons_across(first: &Run, second: &Run) -> Vec<RunComparison
     found
 }
 
-pub(crate) fn compare_across(
+pub(super) fn compare_across(
     seed: u64,
     a: &Subject,
     b: &Subject,
     phase: &str,
     metric: Metric,
 ) -> Option<RunComparison> {
-    let [of_a, of_b] = [a, b].map(|subject| Figure::of(subject, phase, metric));
+    let [of_a, of_b] = [a, b].map(|subject| subject.judged(phase, metric));
     let seed = bootstrap::seed_of(seed, &["across runs", &a.name, phase, metric.key()]);
-    let first = super::interval(&of_a.values(), seed)?;
-    let second = super::interval(&of_b.values(), seed ^ 1)?;
+    let first = interval(&of_a.values(), seed)?;
+    let second = interval(&of_b.values(), seed ^ 1)?;
     let comparison = |ratio, ci95, verdict| RunComparison {
         subject: a.name.clone(),
         phase: phase.to_owned(),

@@ -1,6 +1,6 @@
 //! Tells apart the requests that failed: rejected, cut off by a kill, or left without an answer.
 
-use queuebench_model::{Phase, Subject, Trial};
+use queuebench_model::{FAILED_SHARE_MAX, Phase, Subject, Trial};
 
 use crate::conclusion::statistics::{measured_as, median};
 
@@ -16,16 +16,23 @@ pub(crate) struct FailedShares {
     pub(crate) all: f64,
 }
 
-pub(crate) fn failed_shares(subject: &Subject, phase: &str) -> FailedShares {
-    let median_of = |count: fn(&Trial, &Phase) -> u64| {
-        let shares =
-            measured_as(subject, phase).filter_map(|(trial, phase)| share(count(trial, phase), phase));
-        median(&shares.collect::<Vec<_>>()).unwrap_or(0.0)
-    };
-    FailedShares {
-        rejected: median_of(|_, phase| phase.errors),
-        unanswered: median_of(unanswered),
-        all: median_of(|trial, phase| phase.errors + unanswered(trial, phase)),
+impl FailedShares {
+    pub(super) fn of(subject: &Subject, phase: &str) -> Self {
+        let median_of = |count: fn(&Trial, &Phase) -> u64| {
+            let shares =
+                measured_as(subject, phase).filter_map(|(trial, phase)| share(count(trial, phase), phase));
+            median(&shares.collect::<Vec<_>>()).unwrap_or(0.0)
+        };
+        Self {
+            rejected: median_of(|_, phase| phase.errors),
+            unanswered: median_of(unanswered),
+            all: median_of(|trial, phase| phase.errors + unanswered(trial, phase)),
+        }
+    }
+
+    /// Whether so many failed that the others' times and costs flatter the subject.
+    pub(crate) fn are_many(self) -> bool {
+        self.all > FAILED_SHARE_MAX
     }
 }
 

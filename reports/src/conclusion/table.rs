@@ -1,0 +1,123 @@
+//! The one table of a run. Each subject and phase has a row, with its verdict and with what each of its figures proves.
+//!
+//! Rankings, gates, baselines, objectives, warnings, findings and words only read it, so they cannot disagree. A step of a
+//! curve has a [`CurvePoint`](super::CurvePoint) as its row.
+
+use std::collections::HashMap;
+
+use queuebench_model::{KeepingUp, Metric, Shortfall, Subject};
+
+use super::{
+    Conditions,
+    statistics::{Vote, median},
+};
+use crate::{run::Run, text::distinct};
+
+mod doubt;
+mod failed_requests;
+mod figure;
+mod keeping_up;
+mod leading;
+
+use doubt::Doubt;
+use failed_requests::FailedShares;
+
+pub(crate) use figure::{Compared, Figure, Omission, Pairing, Proves};
+pub(crate) use leading::{Leading, PhaseMetric};
+
+#[derive(Debug)]
+pub(crate) struct Table {
+    /// By the subject's name.
+    subjects: HashMap<String, Rows>,
+    pub(crate) leading: Leading,
+}
+
+#[derive(Debug)]
+struct Rows {
+    by_phase: HashMap<String, Row>,
+    /// For a phase that the run does not have.
+    unmeasured: Row,
+}
+
+/// What the trials of a subject show of one phase. Disturbed trials that the figures leave out have no vote.
+#[derive(Debug)]
+pub(crate) struct Row {
+    /// `None` for a closed phase. A backlog that may be our fault leaves it undecided.
+    pub(crate) keeping_up: Option<KeepingUp>,
+    /// Whether the backlog grew after the acknowledgement, which it also can in a closed phase.
+    pub(crate) consumers_fell_behind: bool,
+    /// Where a backlog still grew when the phase ended, whoever is to blame.
+    pub(crate) lasting_backlog: Option<Shortfall>,
+    /// Whom it may be ranked against.
+    pub(crate) conditions: Conditions,
+    pub(crate) doubt: Doubt,
+    pub(crate) failed: FailedShares,
+    /// The share of the messages that were never sent, if there are any. They would have been the slowest.
+    pub(crate) unsent_share: Option<f64>,
+    /// Whether half of the trials ended early.
+    pub(crate) is_cut_short: bool,
+    /// Whether half of them never got all their messages.
+    lacks_messages: bool,
+    /// The times that were not over when the load ended, in half of them.
+    outlasting: Vec<Metric>,
+}
+
+impl Table {
+    /// The summaries of the run's subjects must be filled in.
+    pub(crate) fn of(run: &Run) -> Self {
+        let phases = distinct(run.phases().map(|phase| &phase.name));
+        let mut table = Self { subjects: HashMap::new(), leading: Leading::default() };
+        for subject in &run.subjects {
+            let by_phase =
+                phases.iter().map(|&phase| (phase.to_owned(), Row::of(run, subject, phase))).collect();
+            table
+                .subjects
+                .insert(subject.name.clone(), Rows { by_phase, unmeasured: Row::of(run, subject, "") });
+        }
+        table.leading = Leading::of(run, &table);
+        table
+    }
+
+    /// `subject` is one of the table's run.
+    pub(crate) fn row(&self, subject: &Subject, phase: &str) -> &Row {
+        let rows = &self.subjects[&subject.name];
+        rows.by_phase.get(phase).unwrap_or(&rows.unmeasured)
+    }
+}
+
+impl Row {
+    fn of(run: &Run, subject: &Subject, phase: &str) -> Self {
+        let trials = keeping_up::Trials::of(run, subject, phase);
+        let keeping_up = trials.verdict();
+        let unsent_shares = subject
+            .counted(phase)
+            .map(|(_, phase)| phase.unsent as f64 / (phase.unsent + phase.ended()).max(1) as f64);
+        let outlasts_load = |metric: &Metric| {
+            Vote::in_phase(subject, phase, |trial, phase| metric.outlasts_load(trial, phase)).is_half()
+        };
+        Self {
+            keeping_up,
+            consumers_fell_behind: keeping_up
+                .is_some_and(|found| found.shortfall == Some(Shortfall::Consumers))
+                || keeping_up::consumers_fell_behind_closed_loop(run, subject, phase),
+            lasting_backlog: trials.lasting_backlog(),
+            conditions: Conditions::of(subject, phase),
+            doubt: Doubt::of(subject, phase, &trials),
+            failed: FailedShares::of(subject, phase),
+            unsent_share: median(&Vec::from_iter(unsent_shares)).filter(|share| *share > 0.0),
+            is_cut_short: Vote::in_phase(subject, phase, |trial, _| trial.cut_short.is_some()).is_half(),
+            lacks_messages: Vote::in_phase(subject, phase, |trial, _| trial.lacks_messages()).is_half(),
+            outlasting: Metric::all().filter(outlasts_load).collect(),
+        }
+    }
+
+    /// Whether a backlog grew in an open phase.
+    pub(crate) fn fell_behind(&self) -> bool {
+        self.keeping_up.is_some_and(|found| found.fell_behind())
+    }
+
+    /// Whether it grew before the acknowledgement.
+    pub(crate) fn producers_fell_behind(&self) -> bool {
+        self.keeping_up.is_some_and(|found| found.shortfall == Some(Shortfall::Producers))
+    }
+}

@@ -1,0 +1,107 @@
+//! Whether a subject kept up with a phase, over all its trials. The model has the rule for one.
+
+use queuebench_model::{
+    self as model, BacklogPeak, Bottleneck, KeepingUp, KeptUp, LoadVerdict, Phase, Shortfall, Subject, Trial,
+};
+
+use crate::{
+    conclusion::statistics::{Vote, median, reading_groups},
+    run::Run,
+};
+
+/// The phase of each trial that counts, with the rule's verdict, whoever is to blame. A closed phase has none.
+pub(super) struct Trials<'r>(Vec<(&'r Phase, Option<KeepingUp>)>);
+
+impl<'r> Trials<'r> {
+    pub(super) fn of(run: &Run, subject: &'r Subject, phase: &str) -> Self {
+        let groups = reading_groups(run, phase);
+        Self(
+            subject
+                .counted(phase)
+                .map(|(trial, phase)| (phase, model::keeping_up(trial, phase, groups)))
+                .collect(),
+        )
+    }
+
+    pub(super) fn each(&self) -> impl Iterator<Item = (&'r Phase, Option<KeepingUp>)> {
+        self.0.iter().copied()
+    }
+
+    pub(super) fn lasting_backlog(&self) -> Option<Shortfall> {
+        let lasting = || {
+            self.each().map(|(_, found)| found.filter(|found| found.fell_behind() && !found.is_only_at_peak))
+        };
+        let of_producers = Vote::of(lasting(), |found| {
+            found.and_then(|found| found.shortfall) == Some(Shortfall::Producers)
+        });
+        let side = if of_producers.is_most() { Shortfall::Producers } else { Shortfall::Consumers };
+        Vote::of(lasting(), |found| found.is_some()).is_most().then_some(side)
+    }
+
+    /// The verdict of most trials, with the medians of their figures.
+    pub(super) fn verdict(&self) -> Option<KeepingUp> {
+        let trials =
+            Vec::from_iter(self.each().filter_map(|(phase, found)| Some(without_our_share(found?, phase))));
+        let is_of_most = |kept_up: &KeptUp| Vote::of(&trials, |trial| trial.kept_up == *kept_up).is_most();
+        let kept_up = [KeptUp::Yes, KeptUp::No].into_iter().find(is_of_most).unwrap_or(KeptUp::NotDecided);
+        let shortfalls =
+            || trials.iter().filter_map(|trial| trial.shortfall).filter(|_| kept_up == KeptUp::No);
+        let shortfall = shortfalls().max_by_key(|one| shortfalls().filter(|other| other == one).count());
+        let peak =
+            |trial: &KeepingUp| BacklogPeak { messages: trial.largest_backlog, catch_up_s: trial.catch_up_s };
+        let largest = median_peak(&Vec::from_iter(trials.iter().map(peak)))?;
+        let behind_by = median_peak(&Vec::from_iter(trials.iter().filter_map(|trial| trial.behind_by)));
+        Some(KeepingUp {
+            kept_up,
+            shortfall,
+            is_only_at_peak: Vote::of(&trials, |trial| trial.is_only_at_peak).is_most(),
+            delivered_per_s: median(&Vec::from_iter(trials.iter().map(|trial| trial.delivered_per_s)))?,
+            largest_backlog: largest.messages,
+            catch_up_s: largest.catch_up_s,
+            behind_by: behind_by
+                .filter(|_| shortfall.is_some_and(|shortfall| shortfall != Shortfall::Failures)),
+        })
+    }
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
+fn median_peak(trials: &[BacklogPeak]) -> Option<BacklogPeak> {
+    let median_of = |figure: fn(&BacklogPeak) -> f64| median(&Vec::from_iter(trials.iter().map(figure)));
+    Some(BacklogPeak {
+        messages: median_of(|peak| peak.messages as f64)?.round() as u64,
+        // A trial that never caught up took longer than any that did.
+        catch_up_s: median_of(|peak| peak.catch_up_s.unwrap_or(f64::INFINITY)).filter(|s| s.is_finite()),
+    })
+}
+
+/// A backlog says nothing about a subject if the harness sent late, reached a bound of its own, or took the CPU from the server.
+fn without_our_share(found: KeepingUp, phase: &Phase) -> KeepingUp {
+    let is_ours = match found.shortfall {
+        Some(Shortfall::Producers) => phase.load_verdict == LoadVerdict::GeneratorLimited,
+        Some(Shortfall::Consumers) => held_consumers_back(phase),
+        Some(Shortfall::Failures) | None => false,
+    };
+    if is_ours {
+        KeepingUp {
+            kept_up: KeptUp::NotDecided,
+            shortfall: None,
+            is_only_at_peak: false,
+            behind_by: None,
+            ..found
+        }
+    } else {
+        found
+    }
+}
+
+fn held_consumers_back(phase: &Phase) -> bool {
+    phase.bottleneck.as_ref().is_some_and(Bottleneck::holds_consumers_back)
+}
+
+pub(super) fn consumers_fell_behind_closed_loop(run: &Run, subject: &Subject, phase: &str) -> bool {
+    let Some(groups) = reading_groups(run, phase) else { return false };
+    let fell_behind = |trial: &Trial, phase: &Phase| {
+        model::consumers_fell_behind_closed_loop(trial, phase, groups) && !held_consumers_back(phase)
+    };
+    Vote::in_phase(subject, phase, fell_behind).is_most()
+}
