@@ -146,7 +146,7 @@ fn among(curves: &Curves, ranking: &RangeRanking) -> String {
     }
 }
 
-/// Each subject's p95 at both ends of what it kept up with.
+/// Each subject's p95 at its lowest rate, and at the highest that leaves it room.
 fn latencies(curves: &Curves) -> Option<String> {
     let figure = |point: &CurvePoint| {
         Some(format!(
@@ -158,7 +158,7 @@ fn latencies(curves: &Curves) -> Option<String> {
     let clause = |subject: &SubjectCurve| {
         let first = subject.curve.points.iter().find(|point| point.kept_up());
         let mut figures: Vec<String> =
-            first.into_iter().chain(subject.curve.last_kept()).filter_map(figure).collect();
+            first.into_iter().chain(subject.curve.last_with_room()).filter_map(figure).collect();
         figures.dedup();
         (!figures.is_empty()).then(|| format!("{} has a p95 of {}", subject.name, and(&figures)))
     };
@@ -195,24 +195,24 @@ pub(super) fn ends(curves: &Curves) -> Vec<String> {
 }
 
 /// The one throughput of each subject, the highest first. `subjects` are by rising rate.
+///
+/// A check comes after minutes of lower rates, and a cold server may carry less. Its p95 is not given, since so near the
+/// limit the next trial can have one that is many times higher.
 fn throughputs(subjects: &[&SubjectCurve]) -> Option<String> {
+    let checks: Vec<RateStep> =
+        subjects.iter().map(|subject| subject.curve.lasted()).collect::<Option<_>>()?;
+    let length = check_length(checks.iter().map(|check| check.length_s).reduce(f64::min)?);
     let mut clauses = Vec::new();
-    let mut length_s = f64::INFINITY;
-    for subject in subjects.iter().rev() {
-        let check = subject.curve.lasted()?;
-        length_s = length_s.min(check.length_s);
-        let verb = if clauses.is_empty() { " carries" } else { "" };
-        let bound = if subject.curve.first_behind().is_none() { " at least" } else { "" };
-        let noun = if clauses.is_empty() { "a p95 of " } else { "" };
-        let p95 = Scale::alone(Unit::Microseconds, check.p95_us);
-        clauses.push(format!(
-            "{}{verb}{bound} {}/s with {noun}{p95}{}",
-            subject.name,
-            rate(check.offered_per_s),
-            own_part(&check)
-        ));
+    for (subject, check) in subjects.iter().zip(checks).rev() {
+        let bound = if subject.curve.first_behind().is_none() { "at least " } else { "" };
+        let carried = format!("{bound}{}/s", rate(check.offered_per_s));
+        clauses.push(if clauses.is_empty() {
+            format!("{} carries {carried} for {length}", subject.name)
+        } else {
+            format!("{} {carried}", subject.name)
+        });
     }
-    (!clauses.is_empty()).then(|| format!("For {}, {}.", check_length(length_s), listed(&clauses)))
+    Some(format!("Once warm, {}.", listed(&clauses)))
 }
 
 /// A check that sent its last messages late took a little longer than it should. That proves no more.
@@ -221,13 +221,9 @@ pub(super) fn check_length(length_s: f64) -> String {
 }
 
 /// Says so if most of a p95 passed before the message was sent, and the subject was not the reason.
-fn own_part(check: &RateStep) -> &'static str {
+pub(super) fn own_part(check: &RateStep) -> &'static str {
     let is_ours = matches!(check.limited_by, Some(StepLimit::Machine | StepLimit::Harness));
-    if is_ours && check.schedule_lag_p95_us * 2.0 > check.p95_us {
-        " (mostly our own delay in sending)"
-    } else {
-        ""
-    }
+    if is_ours && check.schedule_lag_p95_us * 2.0 > check.p95_us { ", mostly our own delay" } else { "" }
 }
 
 /// Where each subject ends by its short trials alone. `subjects` are by rising rate.
@@ -260,10 +256,10 @@ fn limit_words(limit: StepLimit) -> &'static str {
     }
 }
 
-/// The same for a point.
+/// The same for a point. Busy cores lengthen its p95, but a server that batches may carry far more on them.
 pub(crate) fn limit_label(limit: StepLimit) -> &'static str {
     match limit {
-        StepLimit::Machine => "machine was full",
+        StepLimit::Machine => "cores over 80 % busy",
         StepLimit::Harness => "harness was the limit",
         StepLimit::Workers => "workers were the limit",
     }
@@ -380,7 +376,7 @@ mod tests {
         let late = RateStep { p95_us: 597e3, schedule_lag_p95_us: 543e3, limited_by: None, ..step };
         assert_eq!(own_part(&late), "", "the server may have held the sender back");
         let on_a_full_machine = RateStep { limited_by: Some(StepLimit::Machine), ..late };
-        assert_eq!(own_part(&on_a_full_machine), " (mostly our own delay in sending)");
+        assert_eq!(own_part(&on_a_full_machine), ", mostly our own delay");
         assert_eq!(own_part(&RateStep { schedule_lag_p95_us: 300.0, ..on_a_full_machine }), "");
         assert_eq!([9.999, 10.53].map(check_length), ["10 s", "10 s"]);
     }

@@ -5,7 +5,7 @@ use queuebench_model::Fault;
 use crate::{
     conclusion::{Concluded, Subject},
     run::WarningCode,
-    text::{and, capitalized, rate},
+    text::{and, capitalized},
 };
 
 const NUMBERS: [&str; 10] =
@@ -50,11 +50,6 @@ pub(crate) fn title(run: &Concluded) -> String {
 pub(crate) fn description(run: &Concluded, subject: &Subject) -> String {
     let mut sentences = Vec::from_iter(subject.setup.description.clone());
     sentences.extend(super::client::sentence(run, subject));
-    let curve =
-        run.curves().and_then(|curves| curves.subject(&subject.name)).filter(|_| !subject.is_embedded());
-    if let Some(from_per_s) = curve.and_then(|found| found.curve.fills_machine_from_per_s()) {
-        sentences.push(format!("This machine was full from {}/s.", rate(from_per_s)));
-    }
     if run.has_warning(WarningCode::NotWarm, subject) {
         sentences.push("It was not warm yet, and may get faster.".to_owned());
     }

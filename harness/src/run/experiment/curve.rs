@@ -150,19 +150,6 @@ impl CurveTask {
         (as_step == self.phase).then(|| rate.get())
     }
 
-    /// The phases of a trial that are points of the curve, each with its name and rate. A round can have some too.
-    pub(crate) fn steps_of<'p>(&self, profile: &'p Profile) -> Vec<(&'p str, f64)> {
-        let has_events = profile.has_faults() || !profile.consumer_events().is_empty();
-        let has_backlog = profile.phases.iter().any(|phase| phase.consumers != Consumers::Running);
-        let step = |(index, phase): (usize, &'p Phase)| {
-            let per_s = self.rate_of_like(phase).filter(|per_s| ladder().any(|rung| rung.per_s == *per_s))?;
-            // A phase that takes over a backlog says little about its own rate.
-            let is_step = phase.duration.0 >= self.step_at(per_s) && profile.waits_before(index);
-            is_step.then_some((phase.name.as_str(), per_s))
-        };
-        profile.phases.iter().enumerate().filter(|_| !has_events && !has_backlog).filter_map(step).collect()
-    }
-
     pub(crate) fn step_at(&self, per_s: f64) -> Duration {
         Duration::from_secs_f64((STEP_MESSAGES_MIN / per_s).ceil()).clamp(self.step, STEP_MAX)
     }
@@ -188,6 +175,17 @@ impl CurveTask {
         profile.set_stop_when_behind(profile.shards == 1);
         profile
     }
+}
+
+/// The name and the rate of each step of a climb.
+pub(crate) fn steps_of(climb: &Profile) -> Vec<(&str, f64)> {
+    let mut steps = Vec::new();
+    for phase in climb.phases.iter().filter(|phase| phase.measured) {
+        if let Some(RateShape::Constant(rate)) = phase.rate {
+            steps.push((phase.name.as_str(), rate.get()));
+        }
+    }
+    steps
 }
 
 /// The profile with the consumers that its typical phase has, and without its events.
@@ -218,18 +216,5 @@ mod tests {
             assert!(climb.check().is_ok(), "{name}: {:?}", climb.check());
             assert!(climb.phases.iter().all(|phase| phase.operation == task.phase.operation), "{name}");
         }
-    }
-
-    #[test]
-    fn the_open_phases_of_the_default_rounds_are_points_of_its_curve() {
-        let steps = |name: &str| {
-            let profile = Profile::load(name, |_| ()).unwrap();
-            Vec::from_iter(
-                CurveTask::of(&profile).unwrap().steps_of(&profile).into_iter().map(|(_, per_s)| per_s),
-            )
-        };
-        assert_eq!(steps("standard"), [2e3, 1e4]);
-        assert_eq!(steps("kv"), [1e3], "its gets are another load");
-        assert_eq!(steps("failover"), [0.0; 0]);
     }
 }

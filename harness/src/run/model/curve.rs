@@ -69,8 +69,8 @@ fn subjects_meet_at_equal_rates_and_the_answer_names_each_range() {
     assert_eq!(
         answer(&played.report.run).headline,
         "Lowest p95 at 200/s: nats, 1.00 ms (kafka 4.00 ms). nats has the lowest p95 up to 3,000 messages/s (4 times \
-         faster), and kafka from 4,000/s. For 10 s, kafka carries 50,000/s with a p95 of 4.00 ms, and nats 3,000/s with \
-         1.00 ms. No message was lost."
+         faster), and kafka from 4,000/s. Once warm, kafka carries 50,000/s for 10 s, and nats 3,000/s. \
+         No message was lost."
     );
     assert!(
         played
@@ -95,6 +95,16 @@ fn subjects_meet_at_equal_rates_and_the_answer_names_each_range() {
 }
 
 #[test]
+fn the_rounds_give_no_point_of_the_curve() {
+    let played = Played::of(&case(&[SOUND]), false);
+    let subject = played.report.run.subjects[0].decode();
+    let round_s = subject.trials[0].phases.iter().find(|phase| phase.measured).unwrap().length_s();
+    let at_own_rate = Vec::from_iter(subject.curve.steps.iter().filter(|step| step.offered_per_s == 200.0));
+    assert_eq!(at_own_rate.len(), 3);
+    assert!(at_own_rate.iter().all(|step| step.length_s < round_s), "{at_own_rate:?}");
+}
+
+#[test]
 fn a_short_curve_has_a_column_for_the_highest_rate_that_most_subjects_keep() {
     let subjects = [("redis", 800.0), ("nats", 1_600.0), ("kafka", 4_500.0)];
     let played = Played::of(
@@ -112,7 +122,10 @@ fn a_rate_that_lasts_only_a_few_seconds_is_not_the_throughput() {
     let curve = curve(&played, 0);
     assert_eq!(curve["falls_behind_between_per_s"], json!([3e3, 4e3]), "{curve}");
     let headline = answer(&played.report.run).headline;
-    assert!(headline.contains("For 10 s, redis carries 3,000/s with a p95 of 1.00 ms."), "{headline}");
+    assert!(
+        headline.contains("1.00 ms at 1,000/s. Once warm, redis carries 3,000/s for 10 s."),
+        "{headline}"
+    );
     let table = std::fs::read_to_string(played.report.folder.join("curve.csv")).unwrap();
     assert!(table.lines().rfind(|row| row.ends_with("true")).unwrap().starts_with("redis,3000,"), "{table}");
 }
@@ -127,7 +140,7 @@ fn a_rate_that_the_checks_passed_over_is_not_the_throughput() {
             vec![RateStep { kept_up: false, ..lasted }, RateStep { offered_per_s: 1e3, ..lasted }];
     });
     let headline = answer(&run).headline;
-    assert!(headline.contains("For 10 s, redis carries 1,000/s"), "{headline}");
+    assert!(headline.contains("redis carries 1,000/s for 10 s"), "{headline}");
 }
 
 #[test]

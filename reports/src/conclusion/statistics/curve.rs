@@ -120,11 +120,10 @@ impl Curve {
         Some([always.offered_per_s, self.first_behind()?.offered_per_s])
     }
 
-    /// The rate from which on the machine was full at every point.
-    pub(crate) fn fills_machine_from_per_s(&self) -> Option<f64> {
-        let full =
-            self.points.iter().rev().take_while(|point| point.limited_by() == Some(StepLimit::Machine));
-        Some(full.last()?.offered_per_s)
+    /// The highest kept rate that is at most half of the throughput. Nearer to the limit, a p95 does not repeat.
+    pub(crate) fn last_with_room(&self) -> Option<&CurvePoint> {
+        let throughput_per_s = self.last_kept()?.offered_per_s;
+        self.points.iter().rfind(|point| point.kept_up() && 2.0 * point.offered_per_s <= throughput_per_s)
     }
 }
 

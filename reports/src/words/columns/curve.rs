@@ -5,7 +5,10 @@ use queuebench_model::{NOISE_THRESHOLD, StepLimit, Unit};
 use crate::{
     conclusion::{Concluded, Curves, Subject, SubjectCurve},
     text::{Scale, rate, span},
-    words::{curve::check_length, load::megabytes_per_s},
+    words::{
+        curve::{check_length, own_part},
+        load::megabytes_per_s,
+    },
 };
 
 pub(crate) enum CurveColumn {
@@ -103,9 +106,10 @@ fn kept_up(run: &Concluded, subject: &SubjectCurve) -> Option<CurveCell> {
     let bound = if is_lower_bound { "≥" } else { "" };
     let below = match kept.check {
         Some(check) => Some(format!(
-            "p95 {} in {}",
+            "p95 {} in {}{}",
             Scale::alone(Unit::Microseconds, check.p95_us),
-            check_length(check.length_s)
+            check_length(check.length_s),
+            own_part(&check)
         )),
         None => (kept.kept_share() < 1.0)
             .then(|| format!("in {} of {} trials", kept.kept_trials(), kept.steps.len())),

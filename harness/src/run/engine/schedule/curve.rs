@@ -14,7 +14,7 @@ use queuebench_reports::run::Run;
 
 use super::{Keep, Purpose, Rounds, Schedule, Step, Turn};
 use crate::profile::Profile;
-use crate::run::experiment::curve::{CurveTask, coarse_up_to, ladder};
+use crate::run::experiment::curve::{CurveTask, coarse_up_to, ladder, steps_of};
 use crate::run::experiment::probe::per_second;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
 use crate::units::Span;
@@ -119,10 +119,6 @@ impl Climbs {
         if profile.shards == 1 && self.climbers[at].climbs >= SEARCHING_CLIMBS_MAX {
             rates_per_s.retain(|per_s| own.at(*per_s).is_some_and(|point| point.trials < TRIALS_MIN));
         }
-        if self.has_early_rounds_left() {
-            let of_rounds = self.task.steps_of(profile);
-            rates_per_s.retain(|per_s| of_rounds.iter().all(|(_, known)| known != per_s));
-        }
         // Shards cannot agree to end a climb early.
         if profile.shards > 1 {
             rates_per_s.truncate(1);
@@ -212,10 +208,10 @@ impl Climbs {
         if climber.climbs == 1 {
             self.is_report_wanted = true;
         }
-        let mut steps = measured_steps(&self.task, benchmark, &turn.profile, trial);
+        let mut steps = measured_steps(benchmark, &turn.profile, trial);
         let is_overload = trial.cut_short.is_some() || steps.iter().any(|step| !step.kept_up);
         if is_overload {
-            subject.count_overloaded_climb(trial, kept_phases(&self.task, &turn.profile, trial, &steps));
+            subject.count_overloaded_climb(trial, kept_phases(&turn.profile, trial, &steps));
         } else {
             subject.count_trial(Stage::Curve, false, trial);
         }
@@ -308,13 +304,10 @@ impl Schedule for Climbs {
         if matches!(turn.purpose, Purpose::Climb { .. }) {
             return (Keep::Nothing, self.take_climb(benchmark, turn, result, subject));
         }
-        match result {
-            TrialResult::Whole(finished) if finished.trial().outcome().cause().is_none() => {
-                let steps = measured_steps(&self.task, benchmark, &turn.profile, finished.trial());
-                subject.curve.steps.extend(steps);
-            }
+        // A round gives no points: a phase early on a fresh topic is slower than a step of a climb at the same rate.
+        if !matches!(result, TrialResult::Whole(finished) if finished.trial().outcome().cause().is_none()) {
             // The run reports that already, and climbs would fare no better.
-            _ => self.climbers[turn.benchmark].fail(subject, "its trials gave no sound result".to_owned()),
+            self.climbers[turn.benchmark].fail(subject, "its trials gave no sound result".to_owned());
         }
         (Keep::Always, None)
     }
@@ -353,9 +346,9 @@ fn rate_to_check(record: &CurveRecord) -> Option<f64> {
 }
 
 /// The phases of a climb up to the last step that the subject kept up with.
-fn kept_phases<'t>(task: &CurveTask, profile: &Profile, trial: &'t Trial, steps: &[RateStep]) -> &'t [Phase] {
+fn kept_phases<'t>(profile: &Profile, trial: &'t Trial, steps: &[RateStep]) -> &'t [Phase] {
     let Some(kept) = steps.iter().rfind(|step| step.kept_up) else { return &[] };
-    let planned = task.steps_of(profile);
+    let planned = steps_of(profile);
     let is_last = |phase: &Phase| planned.contains(&(phase.name.as_str(), kept.offered_per_s));
     trial.phases.iter().position(is_last).map_or(&[], |last| &trial.phases[..=last])
 }
@@ -406,18 +399,13 @@ fn lacking(own: &Curve, all: &[Curve], first_per_s: f64) -> Vec<f64> {
 }
 
 /// The whole steps of a trial.
-fn measured_steps(
-    task: &CurveTask,
-    benchmark: &Benchmark,
-    profile: &Profile,
-    trial: &Trial,
-) -> Vec<RateStep> {
+fn measured_steps(benchmark: &Benchmark, profile: &Profile, trial: &Trial) -> Vec<RateStep> {
     let whole =
         &trial.phases[..trial.phases.len().saturating_sub(usize::from(trial.cut_short.clone().is_some()))];
     let step = |(name, per_s): (&str, f64)| {
         judge(benchmark, profile, trial, whole.iter().position(|phase| phase.name == name)?, per_s)
     };
-    task.steps_of(profile).into_iter().filter_map(step).collect()
+    steps_of(profile).into_iter().filter_map(step).collect()
 }
 
 /// The phase at an index of a trial, as a step at the rate `offered_per_s`. Random arrivals miss that rate a little.
