@@ -24,6 +24,8 @@ mod trend;
 use flow::Flow;
 use rule::Growth;
 
+pub use rule::is_beyond_chance;
+
 /// The share of the requests that may be rejected or unknown.
 pub const FAILED_SHARE_MAX: f64 = 0.01;
 
@@ -218,11 +220,13 @@ fn later_flows<'t>(trial: &'t Trial, phase: &Phase) -> impl Iterator<Item = Flow
 struct Evidence<'p> {
     phase: &'p Phase,
     timeline: Cow<'p, Timeline>,
+    /// Whether the timeline is made from the windows of the trial.
+    is_estimate: bool,
 }
 
 impl<'p> Evidence<'p> {
     fn recorded(phase: &'p Phase) -> Option<Self> {
-        Some(Self { phase, timeline: Cow::Borrowed(phase.whole_timeline()?) })
+        Some(Self { phase, timeline: Cow::Borrowed(phase.whole_timeline()?), is_estimate: false })
     }
 
     fn of(trial: &Trial, phase: &'p Phase, groups: Option<u64>) -> Option<Self> {
@@ -230,11 +234,8 @@ impl<'p> Evidence<'p> {
     }
 
     fn estimated(phase: &'p Phase, series: &Series, groups: Option<u64>, lost: u64) -> Option<Self> {
-        Some(Self { phase, timeline: Cow::Owned(estimate::timeline(phase, series, groups, lost)?) })
-    }
-
-    fn is_estimate(&self) -> bool {
-        matches!(self.timeline, Cow::Owned(_))
+        let timeline = estimate::timeline(phase, series, groups, lost)?;
+        Some(Self { phase, timeline: Cow::Owned(timeline), is_estimate: true })
     }
 
     fn responses(&self) -> Flow {
@@ -244,7 +245,7 @@ impl<'p> Evidence<'p> {
     /// Lost messages wait for nobody. Those that the subject may still hold at the end of the trial are a backlog.
     fn until_taken(&self, trial: &Trial) -> Option<Flow> {
         let may_hold = trial.lacks_messages() || trial.delivery.drain_deadline_passed;
-        let held_before = (may_hold && !self.is_estimate()).then(|| {
+        let held_before = (may_hold && !self.is_estimate).then(|| {
             let earlier = trial.phases.iter().filter(|earlier| earlier.start_s < self.phase.start_s);
             earlier.filter_map(Phase::whole_timeline).flat_map(flow::undelivered).sum()
         });

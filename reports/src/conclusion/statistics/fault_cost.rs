@@ -215,7 +215,7 @@ impl<'l> Effect<'l> {
         // The bins miss a part with little of the load, and a closed phase, in which nothing becomes due meanwhile.
         let is_lasting = |gap: &Period| gap[1] > episode.start_s && length(gap) >= LASTING_S;
         troubles.extend(load.gaps.overdue(usual).filter(is_lasting));
-        let mut troubles = joined(troubles, CALM_S.max(2.0 * load.spacing_s(episode)));
+        let mut troubles = joined(troubles, CALM_S);
         troubles.retain(|[start_s, _]| *start_s < episode.next_s.min(episode.end_s + CALM_S));
         let last_trouble_s = troubles.last().map_or(0.0, |[_, end_s]| *end_s);
         let felt_until_s = last_trouble_s.max(episode.end_s + CALM_S);
@@ -325,13 +325,6 @@ fn joined(mut periods: Vec<Period>, gap_s: f64) -> Vec<Period> {
         }
     }
     all
-}
-
-/// The periods that last, or else the longest.
-fn lasting_or_longest(mut periods: Vec<Period>) -> Vec<Period> {
-    let longest = periods.iter().copied().max_by(|a, b| length(a).total_cmp(&length(b)));
-    periods.retain(|period| length(period) >= LASTING_S || Some(*period) == longest);
-    periods
 }
 
 fn length([start_s, end_s]: &Period) -> f64 {

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 mod case;
 mod check;
+mod exceptions;
 mod queue;
 mod record;
 mod truth;

@@ -14,20 +14,14 @@ use crate::recorder::{Bin, Grid, Slicing, WaitRecorder};
 
 /// A slice with so many times the messages of its phase's average is a batch.
 const BATCH_FACTOR: u64 = 4;
+/// The usual wait is the mean of at least so many messages, so that it has slow work as well as fast.
+const USUAL_MESSAGES_MIN: u64 = 20;
 
 /// Where the waits of a track end.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Until {
     Answered,
-    Delivered,
-    Taken,
-}
-
-impl Until {
-    /// The usual wait is the mean of at least so many messages. Where it includes work, it needs slow work as well as fast.
-    fn usual_messages_min(self) -> u64 {
-        if self == Self::Taken { 10 } else { 50 }
-    }
+    Consumed,
 }
 
 /// One for each phase that was begun; `None` for a closed one.
@@ -50,8 +44,8 @@ pub(super) fn of_phases(
     let consumers = Vec::from_iter(of_consumers().flat_map(|windows| &windows.waits));
     let workers = Vec::from_iter(of_consumers().flat_map(|windows| &windows.taken));
     let mut responses = tracks(&producers, &cuts, &grid, 1, Until::Answered);
-    let mut deliveries = tracks(&consumers, &cuts, &grid, groups.into(), Until::Delivered);
-    let mut taken = tracks(&workers, &cuts, &grid, groups.into(), Until::Taken);
+    let mut deliveries = tracks(&consumers, &cuts, &grid, groups.into(), Until::Consumed);
+    let mut taken = tracks(&workers, &cuts, &grid, groups.into(), Until::Consumed);
 
     let timeline = |index: usize| {
         Some(Timeline {
@@ -241,10 +235,23 @@ fn usual_wait_us(phases: &[Vec<Bin>], until: Until) -> f64 {
             let is_batch = until != Until::Answered && bin.count * bins.len() as u64 > BATCH_FACTOR * all;
             count += bin.count;
             total_us = total_us.saturating_add(if is_batch { bin.count * bin.min_us } else { bin.total_us });
-            if count >= until.usual_messages_min() {
+            if count >= USUAL_MESSAGES_MIN {
                 means_us.push(std::mem::take(&mut total_us) / std::mem::take(&mut count));
             }
         }
     }
     means_us.into_iter().min().unwrap_or(total_us / count.max(1)) as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_requests_of_a_batch_may_all_be_in_work_and_its_messages_wait_for_each_other() {
+        let mut bins = vec![Bin::new(0); 12];
+        bins[0] = Bin { count: 100, total_us: 100 * 500_000, min_us: 1_000, ..Bin::new(0) };
+        let phases = [bins];
+        assert_eq!([Until::Answered, Until::Consumed].map(|until| usual_wait_us(&phases, until)), [5e5, 1e3]);
+    }
 }

@@ -9,9 +9,10 @@ use crate::{Timeline, Track, Waits};
 /// The messages that are on their way, or in work that nobody sees, swing in number. Up to so many times the usual
 /// number are no backlog.
 const IN_WORK_FACTOR: f64 = 2.0;
-/// Nor is what a short pause of the machine leaves behind, or a handful of messages.
+/// Nor is what a short pause of the machine leaves behind.
 const CALM_LOAD_S: f64 = 0.05;
-const CALM_MESSAGES: f64 = 3.0;
+/// So few messages are no backlog, and waits that add up to no more are no rise.
+pub(super) const FEW_MESSAGES: f64 = 5.0;
 
 pub(super) struct Flow {
     /// When the phase began in its trial.
@@ -54,7 +55,7 @@ impl Flow {
         let each = |count: u64| count as f64 / track.copies as f64;
         let mut held = undelivered(timeline).filter(|_| held_before.is_some());
         // The unsent messages are the last ones. An estimate has them in its backlog already.
-        let unsent = if evidence.is_estimate() { 0 } else { evidence.phase.unsent };
+        let unsent = if evidence.is_estimate { 0 } else { evidence.phase.unsent };
         let mut sent = timeline.slices.iter().map(|slice| slice.due).sum::<u64>().saturating_sub(unsent);
         let mut waiting = each(held_before.unwrap_or(0));
         let inherited = each(track.inherited) + waiting;
@@ -83,7 +84,7 @@ impl Flow {
             steps,
             usual_wait_s: track.usual_wait_us / 1e6,
             inherited,
-            is_estimate: evidence.is_estimate(),
+            is_estimate: evidence.is_estimate,
         }
     }
 
@@ -148,7 +149,7 @@ impl Flow {
 
     /// Up to so many waiting messages, the subject has caught up.
     fn calm_backlog(&self, index: usize) -> f64 {
-        self.in_work(index) + CALM_LOAD_S * self.recent_per_s(index) + CALM_MESSAGES
+        self.in_work(index) + CALM_LOAD_S * self.recent_per_s(index) + FEW_MESSAGES
     }
 
     fn backlog_before(&self, index: usize) -> f64 {

@@ -5,12 +5,10 @@
 
 use std::ops::Range;
 
-use super::flow::Flow;
+use super::flow::{FEW_MESSAGES, Flow};
 use super::trend::Trend;
 
 const MESSAGES_MIN: f64 = 20.0;
-/// A rise must add up to so many waiting messages.
-const RISE_MESSAGES_MIN: f64 = 5.0;
 /// A stretch ends behind if its backlog has gained this share of its messages, or so many seconds of its load.
 const GAIN_SHARE: f64 = 0.1;
 const GAIN_LOAD_S: f64 = 1.0;
@@ -19,8 +17,8 @@ const GAIN_MESSAGES_MIN: f64 = 10.0;
 const DOUBTFUL_GAIN_SHARE: f64 = 0.02;
 /// Within a part of a phase, waits must grow by this much. Random arrivals cause less at any sound load.
 const PARTIAL_RISE_S: f64 = 0.25;
-/// A peak has so many standard deviations more messages than random arrivals at the mean rate.
-const PEAK_DEVIATIONS: f64 = 4.0;
+/// Random arrivals all but never exceed their mean by so many standard deviations.
+const CHANCE_DEVIATIONS: f64 = 4.0;
 
 /// The mildest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,30 +40,27 @@ pub(super) fn growth(flow: &Flow) -> Growth {
     let whole = flow.whole();
     let trend = Trend::of(&flow.steps);
     // A ramp, or a subject that tires, falls behind only towards the end.
-    let ends = [2, 4].map(|part| whole.end - whole.end.div_ceil(part)..whole.end);
+    let last_quarter = whole.end - whole.end.div_ceil(4)..whole.end;
     // A higher rate takes a little longer without any overload.
-    let rate_rises = flow.offered_per_s(&ends[0]) > (1.0 + GAIN_SHARE) * flow.offered_per_s(&whole);
+    let rate_rises = flow.offered_per_s(&last_quarter) > (1.0 + GAIN_SHARE) * flow.offered_per_s(&whole);
     let least_s = if rate_rises { PARTIAL_RISE_S } else { 0.0 };
-    let rise_min_s = least_s.max(RISE_MESSAGES_MIN / flow.offered_per_s(&whole));
-    // A stall over the last tenth of a phase makes the messages of that time wait half as long on average.
-    let stall_wait_s = (flow.length_s(&whole) * GAIN_SHARE / 4.0).min(PARTIAL_RISE_S);
+    let rise_min_s = least_s.max(FEW_MESSAGES / flow.offered_per_s(&whole));
 
     if trend.is_some_and(|trend| trend.rise_s >= rise_min_s)
-        || ends_behind(flow, &whole, whole.end, stall_wait_s)
-        || ends.iter().any(|end| rises_in(flow, end))
+        || ends_behind(flow, &whole, whole.end)
+        || rises_in(flow, &last_quarter)
     {
         return Growth::Lasting;
     }
     if !overloading_peaks(flow).is_empty() {
         return Growth::AtPeak;
     }
-    let tends_to_rise = |stretch: &Range<usize>| {
-        Trend::of(&flow.steps[stretch.clone()]).is_some_and(|trend| trend.tends_to_rise)
-    };
     let is_in_doubt = match trend {
         Some(trend) => {
             trend.rise_s > 0.0
-                || !flow.is_calm(whole.end - 1) && (trend.tends_to_rise || tends_to_rise(&ends[0]))
+                || trend.tends_to_rise && !flow.is_calm(whole.end - 1)
+                // That is a short stall, or the beginning of an overload.
+                || ends_behind(flow, &last_quarter, whole.end)
         }
         None if flow.is_estimate => flow.gained() > DOUBTFUL_GAIN_SHARE * flow.due(&whole),
         None => flow.gained() > DOUBTFUL_GAIN_SHARE * flow.due(&whole) || done(flow) < MESSAGES_MIN,
@@ -89,7 +84,7 @@ pub(super) fn keeps_rising(flow: &Flow) -> bool {
 }
 
 fn rises_in(flow: &Flow, stretch: &Range<usize>) -> bool {
-    let least_s = PARTIAL_RISE_S.max(RISE_MESSAGES_MIN / flow.offered_per_s(stretch));
+    let least_s = PARTIAL_RISE_S.max(FEW_MESSAGES / flow.offered_per_s(stretch));
     Trend::of(&flow.steps[stretch.clone()]).is_some_and(|trend| trend.rise_s >= least_s)
 }
 
@@ -99,12 +94,12 @@ fn done(flow: &Flow) -> f64 {
 
 /// Whether a stretch has gained a backlog that is large for it, before the slice `end`.
 ///
-/// A burst just before the end leaves one too. So the messages must also have waited `wait_s` longer than usual.
-fn ends_behind(flow: &Flow, stretch: &Range<usize>, end: usize, wait_s: f64) -> bool {
+/// A burst just before the end leaves one too. So the messages must also have waited clearly longer than usual.
+fn ends_behind(flow: &Flow, stretch: &Range<usize>, end: usize) -> bool {
     let large = (GAIN_SHARE * flow.due(stretch)).min(GAIN_LOAD_S * flow.offered_per_s(stretch));
     let has_waited = flow.steps[stretch.clone()]
         .iter()
-        .any(|step| step.left_over > 0.0 || step.waits.mean_us / 1e6 > flow.usual_wait_s + wait_s);
+        .any(|step| step.left_over > 0.0 || step.waits.mean_us / 1e6 > flow.usual_wait_s + PARTIAL_RISE_S);
     flow.gained_in(&(stretch.start..end)) > large.max(GAIN_MESSAGES_MIN) && (has_waited || flow.is_estimate)
 }
 
@@ -118,14 +113,14 @@ fn overloading_peaks(flow: &Flow) -> Vec<Range<usize>> {
             _ => found.push(index..index + 1),
         }
     }
-    found.retain(|peak| {
-        let usual = mean_per_s * flow.length_s(peak);
-        flow.due(peak) > usual + PEAK_DEVIATIONS * usual.sqrt()
-    });
-    found.retain(|peak| {
-        rises_in(flow, peak) || ends_behind(flow, peak, longest_wait(flow, peak) + 1, PARTIAL_RISE_S)
-    });
+    found.retain(|peak| is_beyond_chance(flow.due(peak), mean_per_s * flow.length_s(peak)));
+    found.retain(|peak| rises_in(flow, peak) || ends_behind(flow, peak, longest_wait(flow, peak) + 1));
     found
+}
+
+/// Whether a count of messages is clearly more than random arrivals with this mean would give.
+pub fn is_beyond_chance(count: f64, mean: f64) -> bool {
+    count > mean + CHANCE_DEVIATIONS * mean.sqrt()
 }
 
 /// The slice of a stretch whose messages waited longest. In an overload, they meet the largest backlog. In a stall, they

@@ -59,7 +59,7 @@ fn track(messages: &[Message], start_s: f64, slices: &[Slice]) -> Track {
     let slices: Vec<Waits> = slices.iter().map(waits).collect();
     Track {
         copies: 1,
-        usual_wait_us: messages.chunks_exact(50).map(mean_us).reduce(f64::min).unwrap_or(mean_us(messages)),
+        usual_wait_us: messages.chunks_exact(20).map(mean_us).reduce(f64::min).unwrap_or(mean_us(messages)),
         inherited: backlog(start_s),
         done: slices.iter().map(|waits| waits.done).sum(),
         slices,
@@ -187,6 +187,8 @@ fn slow_is_not_behind_and_lowers_no_rate() {
         assert_eq!((found.kept_up, found.catch_up_s), (KeptUp::Yes, Some(0.0)), "{per_s}");
         assert!((found.delivered_per_s - per_s).abs() < 1e-6);
     }
+    let straggler = one_phase(&[(100.0, 0.5)], 64, |number, _| if number == 45 { 3.0 } else { 0.001 });
+    assert!((straggler.delivered_per_s - 100.0).abs() < 1e-6, "{straggler:?}");
     assert_eq!(one_phase(&[(646.0, 10.0)], 64, mix).kept_up, KeptUp::No);
     assert_eq!(one_phase(&[(1_000.0, 1.0)], 64, mix).kept_up, KeptUp::No);
     assert_eq!(
@@ -307,6 +309,23 @@ fn a_stall_is_behind_only_if_its_backlog_is_left_at_the_end() {
     assert!((over.catch_up_s.unwrap() - 0.5).abs() < 0.1, "{over:?}");
     assert_eq!(one_phase(&load, 1, stalled(8.0..10.0)).kept_up, KeptUp::No);
     assert_eq!(one_phase(&[(500.0, 1.0)], 1, stalled(0.97..1.0)).kept_up, KeptUp::Yes, "a pause");
+}
+
+#[test]
+fn a_backlog_that_begins_just_before_the_end_proves_nothing() {
+    assert_eq!(one_phase(&[(200.0, 10.0)], 1, stalled(9.6..10.0)).kept_up, KeptUp::NotDecided);
+}
+
+#[test]
+fn a_burst_at_the_very_end_is_no_overload_if_it_is_taken_soon() {
+    assert_eq!(one_phase(&[(100.0, 3.99), (20_000.0, 0.01)], 1, |_, _| 0.001).kept_up, KeptUp::Yes);
+}
+
+#[test]
+fn the_time_to_catch_up_is_finer_than_a_slice() {
+    // A slice lasts 2.5 s. The 530 messages of the rush shrink by 50 a second.
+    let found = one_phase(&[(50.0, 100.0), (153.0, 10.0), (50.0, 490.0)], 1, |_, _| 0.01);
+    assert!((found.catch_up_s.unwrap() - 10.6).abs() < 0.1, "{found:?}");
 }
 
 #[test]

@@ -26,45 +26,44 @@ pub(super) struct Trend {
 
 impl Trend {
     /// `None` if too few parts have messages.
-    ///
-    /// The shortest wait shows a queue that all share, however much the work varies. The mean shows one that only some
-    /// messages meet, such as that of one partition.
     pub(super) fn of(steps: &[Step]) -> Option<Self> {
         let parts = parts(steps);
         if parts.len() < PARTS / 2 {
             return None;
         }
-        let length_s = steps[steps.len() - 1].end_s - steps[0].start_s;
+        let mut slopes = Vec::new();
+        for (index, earlier) in parts.iter().enumerate() {
+            for later in &parts[index + 1..] {
+                slopes.push((later.wait_s - earlier.wait_s) / (later.middle_s - earlier.middle_s));
+            }
+        }
+        slopes.sort_by(f64::total_cmp);
+        let pairs = slopes.len() as f64;
+        let rising = slopes.iter().filter(|slope| **slope > RISE_SHARE).count() as f64;
+        let falling = slopes.iter().filter(|slope| **slope < -RISE_SHARE).count() as f64;
         let count = parts.len() as f64;
         let deviation = (count * (count - 1.0) * (2.0 * count + 5.0) / 18.0).sqrt();
-        let means_s = || parts.iter().map(|(_, waits)| waits.mean_us / 1e6);
-        let lowest_s = means_s().fold(f64::INFINITY, f64::min);
-        let highest_s = means_s().fold(0.0, f64::max);
-        let mut trend = Self { rise_s: 0.0, tends_to_rise: false, tends_to_fall: false, lowest_s, highest_s };
-        let figures: [fn(&Waits) -> f64; 2] = [|waits| waits.min_us, |waits| waits.mean_us];
-        for wait_us in figures {
-            let mut slopes = Vec::new();
-            for (index, (earlier_s, earlier)) in parts.iter().enumerate() {
-                for (later_s, later) in &parts[index + 1..] {
-                    slopes.push((wait_us(later) - wait_us(earlier)) / 1e6 / (later_s - earlier_s));
-                }
-            }
-            slopes.sort_by(f64::total_cmp);
-            let pairs = slopes.len() as f64;
-            let rising = slopes.iter().filter(|slope| **slope > RISE_SHARE).count() as f64;
-            let falling = slopes.iter().filter(|slope| **slope < -RISE_SHARE).count() as f64;
-            if rising - (pairs - rising) >= CLEAR_DEVIATIONS * deviation {
-                trend.rise_s = trend.rise_s.max(slopes[slopes.len() / 2] * length_s);
-            }
-            trend.tends_to_rise |= rising >= TENDING_SHARE * pairs;
-            trend.tends_to_fall |= falling >= TENDING_SHARE * pairs;
-        }
-        Some(trend)
+        let is_clear = rising - (pairs - rising) >= CLEAR_DEVIATIONS * deviation;
+        let length_s = steps[steps.len() - 1].end_s - steps[0].start_s;
+        let waits_s = || parts.iter().map(|part| part.wait_s);
+        Some(Self {
+            rise_s: if is_clear { slopes[slopes.len() / 2] * length_s } else { 0.0 },
+            tends_to_rise: rising >= TENDING_SHARE * pairs,
+            tends_to_fall: falling >= TENDING_SHARE * pairs,
+            lowest_s: waits_s().fold(f64::INFINITY, f64::min),
+            highest_s: waits_s().fold(0.0, f64::max),
+        })
     }
 }
 
-/// The middle and the waits of each part that has messages.
-fn parts(steps: &[Step]) -> Vec<(f64, Waits)> {
+struct Part {
+    middle_s: f64,
+    /// The mean also shows a backlog that only some messages meet, such as that of one partition.
+    wait_s: f64,
+}
+
+/// Those that have messages.
+fn parts(steps: &[Step]) -> Vec<Part> {
     let count = steps.len().min(PARTS);
     let part = |number: usize| {
         let steps = &steps[number * steps.len() / count..(number + 1) * steps.len() / count];
@@ -72,7 +71,8 @@ fn parts(steps: &[Step]) -> Vec<(f64, Waits)> {
         for step in steps {
             waits.absorb(&step.waits);
         }
-        (f64::midpoint(steps[0].start_s, steps[steps.len() - 1].end_s), waits)
+        let middle_s = f64::midpoint(steps[0].start_s, steps[steps.len() - 1].end_s);
+        (waits.count > 0).then_some(Part { middle_s, wait_s: waits.mean_us / 1e6 })
     };
-    (0..count).map(part).filter(|(_, waits)| waits.count > 0).collect()
+    (0..count).filter_map(part).collect()
 }

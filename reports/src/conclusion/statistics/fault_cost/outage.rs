@@ -2,7 +2,7 @@
 
 use queuebench_model::{MessageTimes, Part, PartKind, PartTimes, Route, Trial};
 
-use super::{BRIEF_S, CALM_S, LASTING_S, Period, Usual, joined, lasting_or_longest, length, seconds};
+use super::{BRIEF_S, CALM_S, LASTING_S, Period, Usual, joined, length, seconds};
 
 /// The reads and writes of a store count as publishing.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,12 +90,12 @@ impl Gaps {
         })
     }
 
-    /// Twice the longest gap of the calm time, or a brief pause. The subject has such gaps without any fault.
+    /// Twice the longest gap of the calm time. The subject has such gaps without any fault.
     fn usual_gap_s(&self, side: Side, usual: Usual) -> f64 {
         let [from_s, to_s] = usual.calm;
         let gaps = self.parts.iter().filter(|part| Side::of(part.part) == side).flat_map(|part| &part.gaps);
         let in_calm_time = gaps.filter(|[start_s, end_s]| from_s <= *start_s && *end_s <= to_s);
-        in_calm_time.map(|gap| 2.0 * length(gap)).fold(BRIEF_S, f64::max)
+        in_calm_time.map(|gap| 2.0 * length(gap)).fold(0.0, f64::max)
     }
 
     /// The worst part within a period. Only the gaps count that had begun by `felt_until_s`.
@@ -108,10 +108,9 @@ impl Gaps {
         has_break: &dyn Fn(Period, Period) -> bool,
     ) -> Away {
         let rivals = || self.parts.iter().filter(|part| Side::of(part.part) == side);
-        let usual_gap_s = self.usual_gap_s(side, usual);
         let limit_s = match side {
             // A slow server still answers all the time if it has many requests. Its silence shows before the threshold.
-            Side::Publishing => usual.limit_s(side).min(usual_gap_s.max(2.0 * BRIEF_S)),
+            Side::Publishing => usual.limit_s(side).min(self.usual_gap_s(side, usual).max(2.0 * BRIEF_S)),
             Side::Delivering => usual.limit_s(side),
         };
         let overdue_within = |&[start_s, end_s]: &Period| {
@@ -123,8 +122,7 @@ impl Gaps {
         let mut outlasts_load = false;
         for part in rivals() {
             outlasts_load |= part.outlasts_load && part.gaps.last().and_then(overdue_within).is_some();
-            let periods =
-                outages(&Vec::from_iter(part.gaps.iter().filter_map(overdue_within)), usual_gap_s, has_break);
+            let periods = outages(&Vec::from_iter(part.gaps.iter().filter_map(overdue_within)), has_break);
             let away = Away { periods, ..Away::default() };
             if away.length_s() > worst.length_s() {
                 worst = away;
@@ -140,11 +138,18 @@ impl Gaps {
 /// The gaps that add up to a part's outage.
 ///
 /// Of short gaps without a break between them, only the longest counts: a server that answers in bursts is slow, not down.
-fn outages(gaps: &[Period], usual_gap_s: f64, has_break: &dyn Fn(Period, Period) -> bool) -> Vec<Period> {
+fn outages(gaps: &[Period], has_break: &dyn Fn(Period, Period) -> bool) -> Vec<Period> {
     let unbroken = gaps.chunk_by(|earlier, later| !has_break(*earlier, *later));
     let mut periods = Vec::from_iter(unbroken.flat_map(|gaps| lasting_or_longest(gaps.to_vec())));
-    periods.retain(|period| length(period) >= usual_gap_s.min(LASTING_S));
+    periods.retain(|period| length(period) >= BRIEF_S);
     if periods.is_empty() { lasting_or_longest(gaps.to_vec()) } else { periods }
+}
+
+/// The periods that last, or else the longest.
+fn lasting_or_longest(mut periods: Vec<Period>) -> Vec<Period> {
+    let longest = periods.iter().copied().max_by(|a, b| length(a).total_cmp(&length(b)));
+    periods.retain(|period| length(period) >= LASTING_S || Some(*period) == longest);
+    periods
 }
 
 /// Leaves out the waits that are no outage of delivering: those while the profile keeps consumers away, and that for

@@ -1,11 +1,8 @@
 //! Finds when new messages were served as before a fault.
 
-use queuebench_model::{FaultCost, RecoveryDoubt, Trial, caught_up_at_s, had_backlog};
+use queuebench_model::{FaultCost, RecoveryDoubt, Trial, caught_up_at_s, had_backlog, is_beyond_chance};
 
-use super::{BRIEF_S, Bin, CALM_S, Effect, LASTING_S, Period, lasting_or_longest, length};
-
-/// The load has risen if a second has so many standard deviations more messages than random arrivals gave before.
-const RISE_DEVIATIONS: f64 = 3.0;
+use super::{BRIEF_S, Bin, CALM_S, Effect, LASTING_S, Period, length};
 
 impl Effect<'_> {
     pub(super) fn judge_recovery(&self, trial: &Trial, cost: &mut FaultCost, had_calm_time: bool) {
@@ -24,45 +21,35 @@ impl Effect<'_> {
 
     fn trouble_end_s(&self, trial: &Trial, cost: &FaultCost) -> f64 {
         let start_s = self.episode.start_s;
-        let mut troubles = self.troubles.clone();
         // A few late messages when a member rejoins do not make the whole fault a time of trouble.
         let hit_load_s = cost.hit.total() as f64 * self.load.spacing_s(self.episode);
-        if hit_load_s.max(cost.outage_s()) < LASTING_S {
-            troubles.retain(|[from_s, _]| *from_s < start_s + CALM_S);
-        }
-        let mut end_s = start_s + cost.outage_s();
-        end_s = lasting_or_longest(troubles).last().map_or(end_s, |[_, to_s]| to_s.max(end_s));
-        // Short outages count if they last together.
-        let (short, mut counted): (Vec<Period>, Vec<Period>) =
-            cost.outages_s.iter().partition(|gap| length(gap) < LASTING_S);
-        if short.iter().map(length).sum::<f64>() >= LASTING_S {
-            counted.extend(short);
-        }
-        let Some(back_s) = counted.iter().map(|[_, to_s]| *to_s).reduce(f64::max) else { return end_s };
+        let is_harmless = hit_load_s.max(cost.outage_s()) < LASTING_S;
+        let counts =
+            |spell: &&Period| spell[0] < start_s + CALM_S || !is_harmless && length(spell) >= LASTING_S;
+        let spells = self.troubles.iter().filter(counts);
+        let end_s = spells.map(|[_, to_s]| *to_s).fold(start_s + cost.outage_s(), f64::max);
+
+        let Some([_, back_s]) = cost.outages_s.last().filter(|_| cost.outage_s() >= LASTING_S) else {
+            return end_s;
+        };
         // Long work hides a long wait below the delay threshold. The backlog shows it.
         let caught_up_s =
             caught_up_at_s(trial, back_s - BRIEF_S).filter(|_| cost.delayed_after_s > LASTING_S);
-        end_s.max(back_s).max(caught_up_s.unwrap_or(0.0))
+        end_s.max(*back_s).max(caught_up_s.unwrap_or(0.0))
     }
 
     /// Whether the load itself may be the reason for waits that outlast the outage.
     fn has_own_backlog(&self, trial: &Trial, cost: &FaultCost, end_s: f64) -> bool {
         let start_s = self.episode.start_s;
-        let outlasts_outage = end_s > start_s + cost.outage_s() + CALM_S;
-        if had_backlog(trial, start_s - LASTING_S..start_s) {
-            // If that backlog passed for calm, the delay threshold hides it.
-            return outlasts_outage || cost.delayed_after_s > LASTING_S;
-        }
-        // If a higher load could be carried, no message waits longer than the outage lasted.
-        let has_waited_longer = cost.longest_delay_s > Some(cost.outage_s() + cost.delayed_after_s);
-        outlasts_outage && has_waited_longer && self.has_load_risen(end_s)
+        end_s > start_s + cost.outage_s() + CALM_S
+            && (had_backlog(trial, start_s - LASTING_S..start_s) || self.has_load_risen(end_s))
     }
 
     /// Whether some second of the trouble had clearly more messages than any second of the calm time.
     fn has_load_risen(&self, end_s: f64) -> bool {
         let calm = busiest_second(self.load.due_within(self.usual.calm));
         let during = busiest_second(self.load.due_within([self.usual.calm[1], end_s]));
-        during > calm + RISE_DEVIATIONS * calm.sqrt()
+        is_beyond_chance(during, calm)
     }
 }
 

@@ -326,6 +326,37 @@ fn lasting_gaps_add_up_and_brief_or_much_later_ones_do_not() {
 }
 
 #[test]
+fn a_phase_without_calm_time_is_held_against_the_phase_before() {
+    // The last phase begins at 11 s. Its messages take 3 s, which must not pass for usual and hide the stall.
+    let server = |due| match due {
+        ..11_000 => served(due),
+        _ => Fate::Served {
+            acknowledged: due + 1,
+            delivered: if (12_000..14_000).contains(&due) { 17_000 } else { due + 3_000 },
+        },
+    };
+    assert_near(costs(&[("pause", [15_000, 17_000])], &server)[0].delayed_after_s, 10);
+}
+
+#[test]
+fn a_late_message_after_the_load_is_no_outage() {
+    let server =
+        |due| Fate::Served { acknowledged: due + 1, delivered: due + if due == 18_200 { 30_000 } else { 1 } };
+    assert_eq!(costs(&[("kill", [18_000, 18_500])], &server)[0].outage_s(), 0.0);
+}
+
+#[test]
+fn the_messages_of_a_sparse_partition_are_hit_for_as_long_as_it_is_away() {
+    let partition_of = |due: u64| u32::try_from(due / 2 % 2_000).ok();
+    let is_away = |due| partition_of(due) == Some(500) && (5_000..11_000).contains(&due);
+    let trial = &mut sample::raw(1).0.subjects[1].trials[0];
+    play_partitions(trial, 2, &[("kill", [5_000, 6_000])], partition_of, &|due| {
+        served(if is_away(due) { 11_000 } else { due })
+    });
+    assert_eq!(trial.decode().fault_costs[0].hit.delayed, 2);
+}
+
+#[test]
 fn an_outage_without_an_end_is_a_lower_bound() {
     let server = |due| if due < 14_000 { served(due) } else { Fate::Unanswered };
     let cost = &costs(&[("kill", [14_000, 15_000])], &server)[0];

@@ -8,12 +8,11 @@ use queuebench_model::{Delays, MessageTimes};
 use super::{Bin, Period, Side, seconds};
 use crate::text::bounds;
 
-/// A slice lasts so long, and has so many bins, unless there are fewer in all.
-const SLICE_S: f64 = 0.25;
+/// A slice has so many bins, unless there are fewer in all.
 const SLICE_BINS: usize = 20;
 /// A calm slice is at most so many times slower than the best.
 const CALM_FACTOR: u64 = 8;
-/// What is usual follows from the last so many calm slices, which is 5 s at 100 messages a second or more.
+/// What is usual follows from the last so many calm slices, which is 4 s at 100 messages a second or more.
 const CALM_SLICES_MAX: usize = 20;
 /// Fewer bins do not tell what is usual.
 const CALM_BINS_MIN: usize = 5;
@@ -108,10 +107,9 @@ fn calm_bins<'b>(bins: &[&'b Bin<'b>], alike: &[Bin<'_>]) -> Vec<&'b Bin<'b>> {
 
 fn slices<'s, 'b>(mut bins: &'s [&'b Bin<'b>]) -> Vec<&'s [&'b Bin<'b>]> {
     let mut all = Vec::new();
-    while let Some(first) = bins.first() {
-        let length = bins.partition_point(|bin| bin.first_s < first.first_s + SLICE_S).max(SLICE_BINS);
+    while !bins.is_empty() {
         // A short rest joins the last slice. By itself, it could be the best by chance.
-        let (slice, rest) = bins.split_at(if bins.len() < length + SLICE_BINS { bins.len() } else { length });
+        let (slice, rest) = bins.split_at(if bins.len() < 2 * SLICE_BINS { bins.len() } else { SLICE_BINS });
         all.push(slice);
         bins = rest;
     }

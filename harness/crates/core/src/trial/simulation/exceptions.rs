@@ -1,0 +1,55 @@
+//! The runs that the judge gets wrong without one of its exceptions.
+//!
+//! A new exception needs a line here. If no seed draws its case, it needs a computed queue in the tests of its rule. An
+//! exception that no test needs is to be deleted.
+
+use super::case::Case;
+use super::check::{self, Mistake};
+
+/// Each seed with the exception that it needs. A change of [`Case::draw`] needs new seeds.
+const OF_KEEPING_UP: [(u64, &str); 16] = [
+    (1, "the usual wait takes only the first message of a batch"),
+    (90, "slower work stays the usual wait in the next phase"),
+    (108, "waits that jump and stay level are slower work"),
+    (126, "waits that swing by a factor of two are not level"),
+    (360, "waits that jump where the server may stall are a backlog"),
+    (2_479, "waits that a phase inherits are no jump"),
+    (120, "a burst puts no more in work than the subject then finishes"),
+    (1_285, "more messages are in work while the rate is higher"),
+    (449, "a handful of messages is no backlog"),
+    (1_414, "a gain of ten messages is no overload"),
+    (1_216, "a second of the load is a large backlog in any phase"),
+    (556, "a higher rate may take a little longer"),
+    (261, "waits that tend to rise and leave a backlog prove nothing"),
+    (958, "waits that rise within a peak are an overload"),
+    (107, "a large backlog within a peak is an overload"),
+    (354, "a stall within a peak is no overload"),
+];
+
+const OF_FAULTS: [(u64, &str); 12] = [
+    (116, "of short gaps without service in between, only the longest counts"),
+    (118, "messages that are on time divide two gaps"),
+    (2_158, "so does any service, if the later gap is more than a lull of the load"),
+    (2_079, "brief gaps do not add up"),
+    (512, "a silence in publishing counts below the delay threshold"),
+    (1_252, "a silence that the calm time had too does not"),
+    (4_210, "only the last calm slices set the threshold"),
+    (327, "a load with errors may go on having them"),
+    (3_514, "a short spell counts in the first second of a fault"),
+    (101, "with long work, the recovery lasts until the backlog is gone"),
+    (1_122, "a backlog before the fault leaves the recovery undecided"),
+    (337, "so does a load that rises meanwhile"),
+];
+
+#[test]
+fn the_run_that_needs_an_exception_is_judged_rightly() {
+    let mut wrong = Vec::new();
+    for (seed, exception) in OF_KEEPING_UP.into_iter().chain(OF_FAULTS) {
+        let mut mistakes = check::run(&Case::draw(seed)).mistakes;
+        mistakes.retain(|(kind, ..)| *kind != Mistake::Undecided);
+        if !mistakes.is_empty() {
+            wrong.push(format!("seed {seed}, where {exception}: {mistakes:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
