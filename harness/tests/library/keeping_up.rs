@@ -1,5 +1,5 @@
 //! Who keeps up, with the real engine. The services book their work by the clock, so a busy machine does not lower their
-//! capacity.
+//! capacity. The rule itself is tested in simulated time, in the core's `trial::simulation`.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -34,15 +34,6 @@ fn pool(slots: usize, name: &str, work: fn(u64) -> (Duration, Option<&'static st
 fn conclusion(report: &Report) -> Value {
     let record = std::fs::read(report.folder().join("result.json")).expect("the run has a record");
     serde_json::from_slice::<Value>(&record).expect("it is JSON")["conclusion"].take()
-}
-
-#[tokio::test]
-async fn slow_calls_lower_no_rate_and_are_no_backlog() {
-    let test = pool(1_000, "mix", |number| (ms(if number % 4 == 0 { 800 } else { 5 }), None));
-    let report = test.rate("200/s").duration("3s").gate("*.steady.kept_up == 1").run().await.unwrap();
-    report.assert_passed();
-    let steady = &conclusion(&report)["subjects"][0]["phases"]["steady"];
-    assert_eq!(steady["delivered_per_s"].as_f64().map(f64::round), Some(200.0), "{steady}");
 }
 
 #[tokio::test]

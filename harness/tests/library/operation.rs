@@ -96,22 +96,6 @@ async fn a_limit_on_errors_holds_for_the_warm_up_and_for_the_worst_trial() {
 }
 
 #[tokio::test]
-async fn one_slow_call_does_not_lower_the_rate() {
-    let straggles = async |number| {
-        tokio::time::sleep(Duration::from_secs(if number == 45 { 3 } else { 0 })).await;
-        Ok::<_, String>(())
-    };
-    let (test, _folder) = calls("straggler");
-    // Until the last answer, 50 calls take over 3.4 s.
-    test.operation("mine", straggles)
-        .gate("*.steady.throughput_per_s > 20")
-        .run()
-        .await
-        .unwrap()
-        .assert_passed();
-}
-
-#[tokio::test]
 async fn a_call_that_blocks_delays_the_later_ones_and_is_not_blamed_on_the_harness() {
     let stalls = async |number| {
         std::thread::sleep(Duration::from_millis(if number == 10 { 200 } else { 0 }));
