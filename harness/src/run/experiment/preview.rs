@@ -16,7 +16,7 @@ use crate::units::Span;
 /// A run that is planned for longer than this names a shorter one.
 const LONG_RUN: Duration = Duration::from_secs(5 * 60);
 /// A subject's curve takes about as long as this many steps, with the checks of its highest rate.
-const USUAL_STEPS: usize = 55;
+const USUAL_STEPS: usize = 65;
 
 /// What `--dry-run` prints.
 pub(crate) fn plan(Experiment { spec, axes, points, .. }: &Experiment) -> String {

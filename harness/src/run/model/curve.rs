@@ -95,12 +95,16 @@ fn subjects_meet_at_equal_rates_and_the_answer_names_each_range() {
 }
 
 #[test]
-fn the_rounds_give_no_point_of_the_curve() {
+fn neither_the_rounds_nor_the_first_climb_give_a_point_of_the_curve() {
     let played = Played::of(&case(&[SOUND]), false);
     let subject = played.report.run.subjects[0].decode();
     let round_s = subject.trials[0].phases.iter().find(|phase| phase.measured).unwrap().length_s();
     let at_own_rate = Vec::from_iter(subject.curve.steps.iter().filter(|step| step.offered_per_s == 200.0));
     assert_eq!(at_own_rate.len(), 3);
+    assert!(
+        subject.curve.steps.iter().all(|step| step.offered_per_s <= 1e3),
+        "only the first climb goes higher"
+    );
     assert!(at_own_rate.iter().all(|step| step.length_s < round_s), "{at_own_rate:?}");
 }
 

@@ -33,7 +33,7 @@ const FAILURES_MAX: u32 = 2;
 const CLIMBS_MAX: u32 = 150;
 /// After so many whole climbs, a subject only completes the rates that it has. On a noisy machine the ends keep moving,
 /// and each move would add rates for all.
-const SEARCHING_CLIMBS_MAX: u32 = 6;
+const SEARCHING_CLIMBS_MAX: u32 = 7;
 /// The most checks of a subject. After so many that failed, each further one halves the rate.
 const CHECKS_MAX: usize = 6;
 const CLOSE_CHECKS_MAX: usize = 3;
@@ -243,6 +243,12 @@ impl Climbs {
                 Span(Duration::from_secs_f64(check.length_s.round()))
             ));
         }
+        // A server that compiles its code as it runs is still cold in its first climb, whatever the warm-up has sent. So
+        // that climb only shows the second where to go. With several shards, a climb is a single step.
+        let is_second = climber.climbs == 2 && !climber.has_ended && !steps.is_empty();
+        if is_second && !subject.is_embedded() && turn.profile.shards == 1 {
+            subject.curve.steps.clear();
+        }
         subject.curve.steps.extend(&steps);
         Some(line(&steps))
     }
@@ -304,7 +310,7 @@ impl Schedule for Climbs {
         if matches!(turn.purpose, Purpose::Climb { .. }) {
             return (Keep::Nothing, self.take_climb(benchmark, turn, result, subject));
         }
-        // A round gives no points: a phase early on a fresh topic is slower than a step of a climb at the same rate.
+        // A round gives no points, since its phases begin otherwise than the steps of a climb.
         if !matches!(result, TrialResult::Whole(finished) if finished.trial().outcome().cause().is_none()) {
             // The run reports that already, and climbs would fare no better.
             self.climbers[turn.benchmark].fail(subject, "its trials gave no sound result".to_owned());
