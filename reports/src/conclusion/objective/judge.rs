@@ -13,7 +13,7 @@ use crate::{
         consumers,
         gate::Slo,
         how_cut,
-        statistics::{Vote, by_round},
+        statistics::{Vote, by_round, peak_per_s},
         table::{Omission, Row, Table},
     },
     run::{Run, WarningCode},
@@ -102,7 +102,7 @@ impl Objective {
             let cause = consumers::consumer_limit(run, table, subject)
                 .or_else(|| self.where_time_goes(subject, phase));
             misses.extend(cause.filter(|cause| !reasons.contains(cause)));
-            match self.excuse(subject, row, phase) {
+            match self.excuse(run, subject, row, phase) {
                 Some(excuse) => misses.push(excuse.to_owned()),
                 None => miss = miss.or(Some(here)),
             }
@@ -210,16 +210,19 @@ impl Objective {
 
     /// Why a miss may not be the subject's. Every latency includes the delays of harness and machine, so these can cause
     /// a miss, but never a pass. They excuse no time that is missed by more than they may have added.
-    fn excuse(&self, subject: &Subject, row: &Row, phase: &str) -> Option<&'static str> {
+    fn excuse(&self, run: &Run, subject: &Subject, row: &Row, phase: &str) -> Option<&'static str> {
         let is_beyond_workers = |_: &Trial, phase: &Phase| {
             phase.offered_per_s.zip(self.worker_limit_per_s).is_some_and(|(offered, limit)| offered > limit)
         };
+        // The workers explain the backlog of a peak that is beyond them.
+        let has_too_high_peak = self.worker_limit_per_s.is_some_and(|limit| peak_per_s(run, phase) > limit);
+        let delay_us = if has_too_high_peak { row.doubt.stood_still_us } else { row.doubt.delay_us };
         let is_missed_by_more = |condition: &Slo| {
             let metric = condition.metric();
             let time_us = subject
                 .median(phase, metric)
                 .filter(|_| metric.unit() == Unit::Microseconds && !metric.is_cost());
-            time_us.is_some_and(|us| !condition.holds(us) && us > condition.limit() + row.doubt.delay_us)
+            time_us.is_some_and(|us| !condition.holds(us) && us > condition.limit() + delay_us)
         };
         if Vote::in_phase(subject, phase, is_beyond_workers).is_most()
             || self.conditions.iter().any(is_missed_by_more)

@@ -233,6 +233,23 @@ fn only_its_own_disturbed_trials_excuse_a_subject_and_never_from_arithmetic() {
 }
 
 #[test]
+fn other_programs_excuse_no_backlog_of_a_peak_that_is_beyond_the_workers() {
+    for (peak, wanted) in [("4k/s", Verdict::NotJudged), ("10k/s", Verdict::Missed)] {
+        let busy = queuebench_model::Disturbance { foreign_share: Some(0.5), ..Default::default() };
+        let mut run = run(|trial| {
+            trial.phases[1].end_to_end_us.p99 = 1e6;
+            trial.phases[1].achieved_per_s /= 2.0;
+            trial.phases[1].edit(|phase| phase.disturbance = Some(sample::metered(busy, true, &[])));
+        });
+        let rate = serde_json::json!({ "base": "1k/s", "peak": peak });
+        run.profile["phase"] = serde_json::json!([{ "name": "steady-2k", "rate": rate }]);
+        run.subjects[0].settings.insert("objective.worker_limit_per_s".to_owned(), 9e3.into());
+        summarize(&mut run);
+        assert_eq!(verdict_of_kafka(&run), wanted, "{peak}");
+    }
+}
+
+#[test]
 fn what_fails_its_hold_is_not_claimed() {
     let hold = |rate_per_s, verdict| HoldResult {
         rate_per_s: Some(rate_per_s),

@@ -20,13 +20,17 @@ pub(crate) struct Doubt {
     pub(crate) filled_machine: bool,
     /// The most that all this may have added to a time.
     pub(crate) delay_us: f64,
+    /// The same, if no lack of CPU time can have caused a backlog.
+    pub(crate) stood_still_us: f64,
 }
 
 impl Doubt {
     pub(super) fn of(subject: &Subject, phase: &str, trials: &Trials<'_>) -> Self {
         let in_most =
             |applies: fn(&Phase) -> bool| Vote::in_phase(subject, phase, |_, phase| applies(phase)).is_most();
-        let delays_us = trials.each().map(|(phase, found)| delay_us(phase, found));
+        let is_behind = |found: Option<KeepingUp>| found.is_some_and(|found| found.fell_behind());
+        let delays_us = trials.each().map(|(phase, found)| delay_us(phase, is_behind(found)));
+        let standstills_us = trials.each().map(|(phase, _)| delay_us(phase, false));
         Self {
             is_limited: in_most(|phase| phase.load_verdict == LoadVerdict::GeneratorLimited)
                 && !skips_limited_trials(subject, phase),
@@ -34,12 +38,12 @@ impl Doubt {
             sent_late: in_most(|phase| phase.blocked == 0 && phase.schedule_lag_us.p99 > PAUSE_US),
             filled_machine: in_most(Phase::filled_machine),
             delay_us: median(&Vec::from_iter(delays_us)).unwrap_or(0.0),
+            stood_still_us: median(&Vec::from_iter(standstills_us)).unwrap_or(0.0),
         }
     }
 }
 
-fn delay_us(phase: &Phase, found: Option<KeepingUp>) -> f64 {
-    let fell_behind = found.is_some_and(|found| found.fell_behind());
+fn delay_us(phase: &Phase, fell_behind: bool) -> f64 {
     let has_no_size = match phase.bottleneck {
         Some(Bottleneck::Machine { .. }) | None => {
             fell_behind && phase.load_verdict == LoadVerdict::GeneratorLimited

@@ -5,8 +5,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use queuebench_model::histograms::{Histograms, Key, Kind, Span, new_histogram};
 use queuebench_model::{
-    Backlog, Bottleneck, Delivery, Latency, LoadVerdict, MessageTimes, Model, PacingFacts, Phase, Resources,
-    Series, Trial, Window,
+    Backlog, Bottleneck, Delivery, Latency, LoadVerdict, MessageTimes, Model, NOISE_THRESHOLD, PacingFacts,
+    Phase, Resources, Series, Trial, Window,
 };
 
 use super::consumer::ConsumerResult;
@@ -358,10 +358,14 @@ fn is_late_by_itself(lag: &Histogram<u64>, service: &Histogram<u64>, slack_ns: u
     lag_ns > LAG_LIMIT_NS + slack_ns && !service.is_empty() && service.value_at_quantile(0.99) < lag_ns
 }
 
-/// Whether late sends are at least half of what the slowest messages waited beyond the fastest.
+/// Whether late sends are at least half of what the slowest messages waited beyond the fastest, and more than noise in
+/// their whole latency.
+#[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53")]
 fn explains_wait(lag: &Histogram<u64>, end_to_end: &Histogram<u64>) -> bool {
-    let wait_ns = end_to_end.value_at_quantile(0.99).saturating_sub(end_to_end.min());
-    lag.value_at_quantile(0.99) * 2 >= wait_ns
+    let lag_ns = lag.value_at_quantile(0.99);
+    let latency_ns = end_to_end.value_at_quantile(0.99);
+    lag_ns * 2 >= latency_ns.saturating_sub(end_to_end.min())
+        && lag_ns as f64 > NOISE_THRESHOLD * latency_ns as f64
 }
 
 #[cfg(test)]
@@ -376,7 +380,8 @@ mod tests {
             histogram
         };
         assert!(!explains_wait(&of_ms(&[0, 4]), &of_ms(&[1, 3_000])));
-        assert!(explains_wait(&of_ms(&[0, 4]), &of_ms(&[100, 105])), "the work of a job is no wait");
+        assert!(explains_wait(&of_ms(&[0, 4]), &of_ms(&[20, 25])), "the work of a job is no wait");
+        assert!(!explains_wait(&of_ms(&[0, 4]), &of_ms(&[100, 105])), "no figure would change");
         assert!(explains_wait(&of_ms(&[0, 4]), &of_ms(&[])), "nothing consumes");
     }
 
