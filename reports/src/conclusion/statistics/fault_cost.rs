@@ -215,6 +215,12 @@ impl<'l> Effect<'l> {
         // The bins miss a part with little of the load, and a closed phase, in which nothing becomes due meanwhile.
         let is_lasting = |gap: &Period| gap[1] > episode.start_s && length(gap) >= LASTING_S;
         troubles.extend(load.gaps.overdue(usual).filter(is_lasting));
+        // Once messages are served again, the trouble of the next episode is not this one's, however soon it comes.
+        let last_own_s = episode.next_s - usual.limit_s(Side::Delivering);
+        let lull_s = BRIEF_S.max(2.0 * load.spacing_s(episode));
+        if !troubles.iter().any(|[start_s, end_s]| *start_s < last_own_s && end_s + lull_s >= last_own_s) {
+            troubles.retain(|[start_s, _]| *start_s < last_own_s);
+        }
         let mut troubles = joined(troubles, CALM_S);
         troubles.retain(|[start_s, _]| *start_s < episode.next_s.min(episode.end_s + CALM_S));
         let last_trouble_s = troubles.last().map_or(0.0, |[_, end_s]| *end_s);

@@ -47,20 +47,21 @@ impl Effect<'_> {
 
     /// Whether some second of the trouble had clearly more messages than any second of the calm time.
     fn has_load_risen(&self, end_s: f64) -> bool {
-        let calm = busiest_second(self.load.due_within(self.usual.calm));
-        let during = busiest_second(self.load.due_within([self.usual.calm[1], end_s]));
+        let span_s = length(&self.usual.calm).clamp(BRIEF_S, 1.0);
+        let calm = most_within(span_s, self.load.due_within(self.usual.calm));
+        let during = most_within(span_s, self.load.due_within([self.usual.calm[1], end_s]));
         is_beyond_chance(during, calm)
     }
 }
 
-/// The most messages that became due within one second.
-fn busiest_second(bins: &[Bin<'_>]) -> f64 {
+/// The most messages that became due within a time of this length.
+fn most_within(span_s: f64, bins: &[Bin<'_>]) -> f64 {
     let mut oldest = 0;
     let mut sent = 0;
     let mut most = 0;
     for bin in bins {
         sent += bin.counts.sent;
-        while bins[oldest].first_s <= bin.first_s - 1.0 {
+        while bins[oldest].first_s <= bin.first_s - span_s {
             sent -= bins[oldest].counts.sent;
             oldest += 1;
         }

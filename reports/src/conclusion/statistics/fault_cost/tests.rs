@@ -294,6 +294,25 @@ fn time_that_two_faults_share_counts_once() {
 }
 
 #[test]
+fn a_recovery_does_not_include_the_faults_that_follow_it() {
+    let pauses = [3_000, 4_400, 5_800].map(|start| [start, start + 600]);
+    let found = costs(&pauses.map(|period| ("pause", period)), &frozen(&pauses));
+    assert_eq!(found.len(), 3);
+    for (cost, [_, end]) in found.iter().zip(pauses) {
+        assert_near(cost.recovered_at_s, end);
+    }
+}
+
+#[test]
+fn a_short_calm_time_does_not_make_a_steady_load_a_rising_one() {
+    // After a pause of 2 s, the backlog shrinks as fast as it grew.
+    let server = |due| served(if (300..4_300).contains(&due) { 2_300 + (due - 300) / 2 } else { due });
+    let cost = &costs(&[("pause", [300, 2_300])], &server)[0];
+    assert_eq!(cost.recovery_doubt, None);
+    assert!((cost.recovered_at_s.unwrap() - 4.3).abs() < 0.05, "{cost:?}");
+}
+
+#[test]
 fn a_server_that_answers_in_bursts_is_slow_and_not_away() {
     let server =
         |due: u64| served(if (4_000..8_000).contains(&due) { due.next_multiple_of(50) } else { due });
