@@ -237,7 +237,7 @@ impl Warnings {
         behind.retain(|phase| table.row(subject, phase).producers_fell_behind());
         if !behind.is_empty() {
             let text = format!(
-                "{} fell behind the offered rate in {}, so its response times grow for as long as that load lasts.",
+                "{} fell behind the offered rate in {}, so its response times include the wait in a backlog.",
                 subject.name,
                 and(&behind)
             );

@@ -50,7 +50,7 @@ pub(super) fn total_outage(results: &[&FaultResult]) -> String {
 pub(super) fn sides(results: &[&FaultResult]) -> String {
     let total = |of_side: fn(&FaultResult) -> Option<Outage>| {
         let total_s: Option<f64> = results.iter().map(|result| Some(of_side(result)?.length_s)).sum();
-        total_s.map(|total_s| if total_s > 0.0 { time(total_s) } else { "none".to_owned() })
+        total_s.map(|total_s| if total_s > 0.0 { time(total_s) } else { "no gap seen".to_owned() })
     };
     match (total(|result| result.publishing), total(|result| result.delivering)) {
         (Some(publishing), Some(delivering)) if results.iter().any(|result| result.outage_s > 0.0) => {

@@ -73,7 +73,7 @@ pub(super) fn check(case: &Case, played: &Played, found: &mut Findings) {
             (output.name, &output.top),
         );
         // No simulated server answers more slowly as a phase goes on.
-        found.require(!output.whole.contains("response times grow"), "a cause without evidence", output.name);
+        found.require(!output.whole.contains("wait in a backlog"), "a cause without evidence", output.name);
     }
     for truth in &case.subjects {
         for point in &points {

@@ -148,7 +148,7 @@ fn rejections_are_not_called_falling_behind() {
             phase.errors = rejected;
             phase.load_verdict = LoadVerdict::OfferedRateNotReached;
         });
-        let is_said = run.warnings.iter().any(|warning| warning.text.contains("response times grow"));
+        let is_said = run.warnings.iter().any(|warning| warning.text.contains("wait in a backlog"));
         assert_eq!(is_said, falls_behind);
     }
 }

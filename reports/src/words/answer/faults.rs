@@ -78,7 +78,7 @@ pub(super) fn undecided(run: &Concluded) -> Vec<String> {
     for (doubt, cause) in [
         (RecoveryDoubt::NoCalmTime, "no calm time came before the fault"),
         (RecoveryDoubt::TooLittleLoad, "too little load followed the fault"),
-        (RecoveryDoubt::OwnBacklog, "the load itself built a backlog at that time"),
+        (RecoveryDoubt::OwnBacklog, "a backlog was there before, or the load rose meanwhile"),
     ] {
         let doubted = run.subjects.iter().filter(|subject| subject.recovery_doubt() == Some(doubt));
         let names: Vec<&str> = doubted.map(|subject| subject.name.as_str()).collect();

@@ -62,7 +62,12 @@ pub(super) fn line(run: &Concluded) -> Option<Line> {
     let is_kept_in_a_fault = |carried: &Carried<'_>| {
         carried.outcome == LoadOutcome::KeptUp && carried.subject.faults().next().is_some()
     };
-    let exception = if all.iter().any(is_kept_in_a_fault) { ", apart from the fault itself" } else { "" };
+    // It may be that of a stall which no fault explains, so the sentence names no cause.
+    let backlogs =
+        all.iter().filter(|carried| is_kept_in_a_fault(carried)).filter_map(|carried| carried.backlog);
+    let largest = backlogs.map(|backlog| backlog.messages).max();
+    let exception =
+        largest.map(|messages| format!(", with a backlog of up to {}", count(messages))).unwrap_or_default();
     let rest = rest.iter().map(|sentence| format!(" {sentence}")).collect();
     Some(Line { rest, ..Line::from(format!("{result}{exception}.")) })
 }

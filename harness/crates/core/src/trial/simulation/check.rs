@@ -100,10 +100,14 @@ impl Check<'_> {
         }
     }
 
+    fn near_backlog(&self, messages: f64) -> RangeInclusive<f64> {
+        let blur = 4.0 + 0.05 * messages + 0.02 * self.case.capacity_per_s;
+        messages - blur..=messages + blur
+    }
+
     fn backlog(&mut self, index: usize, found: &Value) {
         let largest = self.truth.largest_backlog(index);
-        let blur = 4.0 + 0.05 * largest + 0.02 * self.case.capacity_per_s;
-        let wanted = largest - blur..=largest + blur;
+        let wanted = self.near_backlog(largest);
         self.require_within("largest backlog", index, found["largest_backlog"].as_f64().unwrap(), wanted);
         if let Some(wanted) = self.truth.catch_up_s(index) {
             self.require_within(
@@ -128,6 +132,14 @@ impl Check<'_> {
         let clears = headline.contains("keeps up with") && verdicts.contains(&Some(false));
         if blames || clears {
             self.note(Mistake::Wrong, "headline", headline);
+        }
+        if let Some((_, rest)) = headline.split_once("with a backlog of up to ") {
+            let said: f64 = rest.split('.').next().unwrap().replace(',', "").parse().unwrap();
+            // The answer leaves out a phase in which all of the backlog was in work.
+            let is_of = |index| self.near_backlog(self.truth.largest_backlog(index)).contains(&said);
+            if !(0..self.case.phases.len()).any(is_of) {
+                self.note(Mistake::Wrong, "headline", headline);
+            }
         }
     }
 
