@@ -100,7 +100,7 @@ fn legend(plot: &LoadCurve, width: f64) -> Vec<(Shape, &'static str, (f64, f64))
         (Shape::Dot, plot.legend[0], true),
         (
             Shape::Diamond,
-            "at a limit of machine or harness",
+            "busy cores, or our own limit",
             points().any(|point| point.is_kept && point.is_limited),
         ),
         (Shape::Ring, plot.legend[1], points().any(|point| !point.is_kept)),
