@@ -95,7 +95,9 @@ pub(crate) struct Group<'r> {
 pub(super) fn groups(run: &Concluded) -> Vec<Group<'_>> {
     let mut subjects: Vec<_> = run.subjects.iter().collect();
     // After a capacity search each subject was measured at its own rate.
-    if let (Some((metric, phase)), None) = (run.table.leading.ranked().next(), &run.capacity) {
+    if run.capacity.is_none()
+        && let Some((metric, phase)) = run.table.leading.ranked().next()
+    {
         let sign = if metric.better() == Direction::Lower { 1.0 } else { -1.0 };
         let key =
             |subject: &Subject| subject.median(phase, *metric).map_or(f64::INFINITY, |median| sign * median);

@@ -71,7 +71,7 @@ impl Tally {
         }
     }
 
-    /// The bounds are a little above the shares in `docs/method/figures.md`. They allow no false pass in the first seeds.
+    /// The bounds are about two to three times the shares in `docs/method/figures.md`. They allow no false pass in the first seeds.
     fn assert_few_mistakes(&self) {
         println!("{self}");
         assert!(self.false_passes * 250 < self.runs.max(250), "too many gates passed wrongly");
