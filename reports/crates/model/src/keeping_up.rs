@@ -147,8 +147,27 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
         },
         largest_backlog: largest.messages,
         catch_up_s: largest.catch_up_s,
-        behind_by: (growth.is_behind() && is_about_speed)
-            .then(|| peak_of(rule::backlog_behind(last, growth))),
+        behind_by: (growth.is_behind() && is_about_speed).then(|| {
+            let stretch = rule::backlog_behind(last, growth);
+            let goes_on = stretch.end == last.whole().end && !last.is_calm(stretch.end - 1);
+            let own = peak_of(stretch);
+            inherited_peak(trial, phase)
+                .filter(|later| goes_on && later.messages > own.messages)
+                .unwrap_or(own)
+        }),
+    })
+}
+
+/// The peak of the backlog that the next phase inherits, as in a stall across the phase's end. `None` if that phase fell
+/// behind by itself.
+#[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
+fn inherited_peak(trial: &Trial, phase: &Phase) -> Option<BacklogPeak> {
+    let mut later = later_flows(trial, phase);
+    let next = later.next().filter(|next| !rule::growth(next).is_behind())?;
+    let inherited = next.backlog_around(0).unwrap_or(0..1);
+    Some(BacklogPeak {
+        messages: next.largest_backlog(&inherited).0.round() as u64,
+        catch_up_s: next.catch_up_s(&inherited, later),
     })
 }
 

@@ -171,6 +171,21 @@ fn the_harness_excuses_no_more_than_its_own_delay() {
 }
 
 #[test]
+fn a_bound_of_ours_does_not_excuse_the_way_to_the_server() {
+    for (fastest_us, wanted, reason) in
+        [(1e3, Verdict::NotJudged, "the harness was the limit"), (1.9e5, Verdict::Missed, "p99 is 200 ms")]
+    {
+        assert_kafka(wanted, reason, |trial| {
+            trial.phases.iter_mut().for_each(|phase| phase.response_us.min = fastest_us);
+            trial.phases[1].end_to_end_us.p99 = 2e5;
+            trial.phases[1].end_to_end_us.max = 2e5;
+            trial.phases[1].response_us.max = 2e5;
+            trial.edit(|trial| trial.phases[1].set_bottleneck(queuebench_model::Bottleneck::Window));
+        });
+    }
+}
+
+#[test]
 fn headroom_is_a_lower_bound_unless_the_objective_ended_the_search() {
     let mut run = run(|_| ());
     for (highest_per_s, limited_by, shown) in [

@@ -1,6 +1,6 @@
 //! How much of a subject's figures may be the doing of the harness or of the machine.
 
-use queuebench_model::{Bottleneck, KeepingUp, LoadVerdict, Phase, Subject};
+use queuebench_model::{Bottleneck, KeepingUp, LoadVerdict, Phase, Subject, Trial, keeping_up};
 
 use super::keeping_up::Trials;
 use crate::conclusion::statistics::{Vote, median, skips_limited_trials};
@@ -29,33 +29,57 @@ impl Doubt {
         let in_most =
             |applies: fn(&Phase) -> bool| Vote::in_phase(subject, phase, |_, phase| applies(phase)).is_most();
         let is_behind = |found: Option<KeepingUp>| found.is_some_and(|found| found.fell_behind());
-        let delays_us = trials.each().map(|(phase, found)| delay_us(phase, is_behind(found)));
-        let standstills_us = trials.each().map(|(phase, _)| delay_us(phase, false));
+        let fastest_us = fastest_response_us(subject);
+        let delays_us = trials.each().map(|(phase, found)| delay_us(phase, is_behind(found), fastest_us));
+        let standstills_us = trials.each().map(|(phase, _)| delay_us(phase, false, fastest_us));
+        let inherited_us = subject.counted(phase).map(|(trial, phase)| inherited_lag_us(trial, phase));
+        let inherited_us = median(&Vec::from_iter(inherited_us)).unwrap_or(0.0);
         Self {
             is_limited: in_most(|phase| phase.load_verdict == LoadVerdict::GeneratorLimited)
                 && !skips_limited_trials(subject, phase),
             is_disturbed: !in_most(|phase| !phase.is_disturbed()),
-            sent_late: in_most(|phase| phase.blocked == 0 && phase.schedule_lag_us.p99 > PAUSE_US),
+            sent_late: inherited_us > PAUSE_US
+                || in_most(|phase| phase.blocked == 0 && phase.schedule_lag_us.p99 > PAUSE_US),
             filled_machine: in_most(Phase::filled_machine),
-            delay_us: median(&Vec::from_iter(delays_us)).unwrap_or(0.0),
-            stood_still_us: median(&Vec::from_iter(standstills_us)).unwrap_or(0.0),
+            delay_us: inherited_us + median(&Vec::from_iter(delays_us)).unwrap_or(0.0),
+            stood_still_us: inherited_us + median(&Vec::from_iter(standstills_us)).unwrap_or(0.0),
         }
     }
 }
 
-fn delay_us(phase: &Phase, fell_behind: bool) -> f64 {
-    let has_no_size = match phase.bottleneck {
-        Some(Bottleneck::Machine { .. }) | None => {
-            fell_behind && phase.load_verdict == LoadVerdict::GeneratorLimited
+/// Our lag in the phase before, if that left a backlog to this one.
+fn inherited_lag_us(trial: &Trial, phase: &Phase) -> f64 {
+    let Some(before) = trial.phases.iter().rfind(|before| before.start_s < phase.start_s) else { return 0.0 };
+    let is_ours = before.load_verdict == LoadVerdict::GeneratorLimited
+        && before.blocked == 0
+        && keeping_up(trial, before, None).is_some_and(|found| found.fell_behind());
+    if is_ours { before.schedule_lag_us.max } else { 0.0 }
+}
+
+/// Of any phase, since all messages of one phase may have waited behind those of the phase before.
+fn fastest_response_us(subject: &Subject) -> f64 {
+    let phases = subject.trials.iter().flat_map(|trial| &trial.phases);
+    phases.map(|phase| phase.response_us.min).filter(|us| *us > 0.0).reduce(f64::min).unwrap_or(0.0)
+}
+
+fn delay_us(phase: &Phase, fell_behind: bool, fastest_us: f64) -> f64 {
+    let own_share = match phase.bottleneck {
+        Some(Bottleneck::Machine { harness_share }) => harness_share,
+        None if phase.load_verdict == LoadVerdict::GeneratorLimited => {
+            phase.core_use.map_or(0.0, |cores| cores.harness_share)
         }
-        // Messages then wait inside our clients, where no clock of ours sees them.
-        Some(_) => true,
+        None => 0.0,
+        // Messages then wait inside our clients, so any wait beyond the fastest response may be ours.
+        Some(_) => return phase.response_us.max.max(phase.end_to_end_us.max) - fastest_us,
     };
-    if has_no_size {
-        return f64::INFINITY;
-    }
     let machine = phase.disturbance.as_ref().map(|metered| metered.whole).unwrap_or_default();
-    // A subject with room gets a core when it needs one. One that fell behind might have used all that others took.
-    let lost_share = if fell_behind { machine.shares().sum() } else { machine.hiccup_share.unwrap_or(0.0) };
+    // A subject with room gets a core when it needs one. One that fell behind might have used all that we and others took.
+    // With half of the cores taken, that is as much work again as it did.
+    let lost_share = if fell_behind {
+        let taken_share = (own_share + machine.shares().sum::<f64>()).min(1.0);
+        taken_share / (1.0 - taken_share)
+    } else {
+        machine.hiccup_share.unwrap_or(0.0)
+    };
     phase.schedule_lag_us.max + lost_share * phase.length_s() * 1e6
 }

@@ -3,6 +3,7 @@
 //!
 //! A thread does not know when a phase begins. So its bins lie on the trial's clock, and each phase has a ring of them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -133,6 +134,8 @@ pub(crate) struct WaitRecorder {
     tick_end: Nanos,
     /// The number of each tick in which messages were done, and how many.
     pub(crate) ticks: Vec<(u64, u64)>,
+    /// By tick: the requests that became due in it and later timed out, less those that timed out in it.
+    pub(crate) waiting_in_vain: BTreeMap<u64, i64>,
 }
 
 impl WaitRecorder {
@@ -143,6 +146,7 @@ impl WaitRecorder {
             tick_ns: grid.tick_ns,
             tick_end: 0,
             ticks: Vec::new(),
+            waiting_in_vain: BTreeMap::new(),
         }
     }
 
@@ -177,6 +181,8 @@ impl WaitRecorder {
             .saturating_record(now.saturating_sub(due).max(1));
         if let Some(bin) = of_phase.bin(due) {
             bin.note(wait_us(due, now));
+            *self.waiting_in_vain.entry(due / self.tick_ns).or_default() += 1;
+            *self.waiting_in_vain.entry(now / self.tick_ns).or_default() -= 1;
         }
     }
 }

@@ -149,6 +149,31 @@ impl Done {
     }
 }
 
+/// How many requests were waiting at each moment, of those that later timed out.
+struct WaitingInVain {
+    tick_ns: Nanos,
+    /// The number of each tick in which that changed, and how many waited at its end.
+    by_tick: Vec<(u64, i64)>,
+}
+
+impl WaitingInVain {
+    fn of(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
+        let mut by_tick = Vec::from_iter(threads.iter().flat_map(|thread| thread.waiting_in_vain.clone()));
+        by_tick.sort_unstable();
+        let mut waiting = 0;
+        for (_, change) in &mut by_tick {
+            waiting += *change;
+            *change = waiting;
+        }
+        Self { tick_ns, by_tick }
+    }
+
+    fn at(&self, at: Nanos) -> u64 {
+        let earlier = self.by_tick.partition_point(|(tick, _)| *tick < at / self.tick_ns);
+        self.by_tick[..earlier].last().map_or(0, |(_, waiting)| waiting.unsigned_abs())
+    }
+}
+
 /// `count` times `part / whole`, rounded.
 #[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
 fn share(count: u64, part: u64, whole: u64) -> u64 {
@@ -164,6 +189,7 @@ fn tracks(
     until: Until,
 ) -> Vec<Option<Track>> {
     let done = Done::of(threads, grid.tick_ns);
+    let in_vain = WaitingInVain::of(threads, grid.tick_ns);
     let bins_of = |(phase, cut): (usize, &Option<Cut<'_>>)| {
         cut.as_ref().map_or(Vec::new(), |cut| cut.bins(threads, phase))
     };
@@ -178,9 +204,9 @@ fn tracks(
         all.push(cut.as_ref().map(|cut| Track {
             copies,
             usual_wait_us,
-            inherited: due_earlier.saturating_sub(done.by(cut.start)),
+            inherited: due_earlier.saturating_sub(done.by(cut.start)) + in_vain.at(cut.start),
             done: done.within(&(cut.start + shortest_ns..cut.end() + shortest_ns)),
-            slices: waits(cut, bins, &done, due_earlier),
+            slices: waits(cut, bins, &done, &in_vain, due_earlier),
         }));
         due_earlier += threads.iter().map(|thread| thread.phases[phase].done).sum::<u64>();
     }
@@ -188,7 +214,13 @@ fn tracks(
 }
 
 /// The slices of one track. `due_earlier` counts the messages of earlier phases.
-fn waits(cut: &Cut<'_>, bins: &[Bin], done: &Done, mut due_earlier: u64) -> Vec<Waits> {
+fn waits(
+    cut: &Cut<'_>,
+    bins: &[Bin],
+    done: &Done,
+    in_vain: &WaitingInVain,
+    mut due_earlier: u64,
+) -> Vec<Waits> {
     let mut all = Vec::new();
     for (time, bin) in cut.times().zip(bins) {
         // The threads count a slice as a whole. The plan tells when its messages were due.
@@ -199,7 +231,7 @@ fn waits(cut: &Cut<'_>, bins: &[Bin], done: &Done, mut due_earlier: u64) -> Vec<
             } else {
                 share(bin.count, cut.due_within(&(time.start..at)), planned)
             };
-            (due_earlier + due).saturating_sub(done.by(at))
+            (due_earlier + due).saturating_sub(done.by(at)) + in_vain.at(at)
         };
         let ticks = (time.start.div_ceil(done.tick_ns)..time.end.div_ceil(done.tick_ns))
             .map(|tick| tick * done.tick_ns);
@@ -246,6 +278,36 @@ fn usual_wait_us(phases: &[Vec<Bin>], until: Until) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::recorder::{AckRecorder, WindowClock, Windows};
+    use crate::trial::tests::{plan, spec};
+
+    #[test]
+    fn a_request_is_in_the_backlog_until_it_times_out() {
+        const MS: Nanos = 1_000_000;
+        let spec = spec(
+            "name = 't'\nworkload = { payload = '128B' }\n\
+             phase = [{ name = 'load', model = 'open', rate = '100/s', duration = '4s' }]",
+        );
+        let clock = WindowClock::of(&spec.profile, 0);
+        clock.start(0);
+        let mut recorder = AckRecorder::new(1, Windows::new(clock));
+        // The server stops for good after 2 s.
+        for due in (0..400).map(|number| number * 10 * MS) {
+            if due < 2_000 * MS {
+                recorder.respond(0, due, due + MS);
+            } else {
+                recorder.time_out(0, due, due + 1_500 * MS);
+            }
+        }
+        let plan = plan(&spec);
+        let grid = Grid::of(&spec.profile);
+        let cut =
+            Cut::new(0..4_000 * MS, grid.slicing(0).unwrap(), plan.phases[0].schedule.as_ref().unwrap());
+        let threads = Vec::from_iter(&recorder.windows.waits);
+        let slices = tracks(&threads, &[cut], &grid, 1, Until::Answered).remove(0).unwrap().slices;
+        let by_half_second = Vec::from_iter(slices.iter().skip(1).step_by(2).map(|waits| waits.backlog));
+        assert_eq!(by_half_second, [0, 0, 0, 0, 50, 100, 150, 150]);
+    }
 
     #[test]
     fn the_requests_of_a_batch_may_all_be_in_work_and_its_messages_wait_for_each_other() {

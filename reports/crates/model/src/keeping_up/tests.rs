@@ -312,6 +312,14 @@ fn a_stall_is_behind_only_if_its_backlog_is_left_at_the_end() {
 }
 
 #[test]
+fn the_backlog_of_a_stall_across_the_end_of_a_phase_is_followed_to_its_peak() {
+    let trial = trial(&pool(&due_times(&[(200.0, 20.0)]), 1, stalled(8.5..11.5)), &[10.0, 10.0]);
+    let behind_by = judge(&trial, 0).behind_by.unwrap();
+    assert_eq!((judge(&trial, 0).largest_backlog, behind_by.messages), (300, 600));
+    assert_eq!(behind_by.catch_up_s, judge(&trial, 1).catch_up_s);
+}
+
+#[test]
 fn a_backlog_that_begins_just_before_the_end_proves_nothing() {
     assert_eq!(one_phase(&[(200.0, 10.0)], 1, stalled(9.6..10.0)).kept_up, KeptUp::NotDecided);
 }

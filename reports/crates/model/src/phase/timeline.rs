@@ -45,7 +45,8 @@ pub struct Track {
     pub slices: Vec<Waits>,
 }
 
-/// One slice of a track. A message that was never done is in none of its figures.
+/// One slice of a track. A request that timed out is in its backlog until then. Any other message that was never done is in
+/// none of its figures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Waits {
     /// The messages that were due in the slice. The three waits are theirs.

@@ -3,6 +3,8 @@
 //! A new exception needs a line here. If no seed draws its case, it needs a computed queue in the tests of its rule. An
 //! exception that no test needs is to be deleted.
 
+use std::ops::Range;
+
 use super::case::Case;
 use super::check::{self, Mistake};
 
@@ -52,4 +54,29 @@ fn the_run_that_needs_an_exception_is_judged_rightly() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// The mistakes in a run without a fault, in which our producers stand still. `pause` gets the end of the first phase.
+fn mistakes_with_pause(seed: u64, pause: fn(f64) -> Range<f64>) -> Vec<(Mistake, &'static str, String)> {
+    let drawn = Case::draw(seed);
+    let own_pause = Some(pause(drawn.phases[0].time.end));
+    check::run(&Case { own_pause, fault: None, ..drawn }).mistakes
+}
+
+#[test]
+fn a_backlog_that_our_pause_leaves_is_not_the_subjects() {
+    for (seed, exception) in [(18, "it proves nothing in its own phase"), (11, "nor in the next one")] {
+        let mut mistakes = mistakes_with_pause(seed, |end_s| 0.7 * end_s..end_s + 0.05);
+        mistakes.retain(|(kind, ..)| *kind != Mistake::Undecided);
+        assert_eq!(mistakes, [], "{exception}");
+    }
+}
+
+#[test]
+fn our_pause_does_not_excuse_an_overload() {
+    let exceptions =
+        [(9, "the server was slower than our lag"), (38, "our lag is a small part of the waits")];
+    for (seed, exception) in exceptions {
+        assert_eq!(mistakes_with_pause(seed, |end_s| 0.5 * end_s..0.5 * end_s + 0.3), [], "{exception}");
+    }
 }
