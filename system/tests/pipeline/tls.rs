@@ -40,6 +40,7 @@ impl Identity {
         to: SocketAddr,
         alpn: &[u8],
     ) -> std::io::Result<TlsStream<TcpStream>> {
+        #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut client = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

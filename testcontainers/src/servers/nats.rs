@@ -304,6 +304,7 @@ async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     let servers: Vec<&str> = target.address.split(',').map(str::trim).collect();
     // A given server may ask for TLS, which panics without a default provider if a program links two.
     if target.identity.is_none() {
+        #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
         let _ = ring::default_provider().install_default();
     }
     let client = options(target.credentials)

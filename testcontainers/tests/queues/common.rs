@@ -99,6 +99,7 @@ pub(crate) async fn speaks_tls<C: Client>(server: &Running, asks_first: bool) {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let authority = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&authority, own.cert.pem()).unwrap();
+    #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
     let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
         .with_safe_default_protocol_versions()
         .unwrap()

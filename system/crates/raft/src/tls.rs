@@ -95,6 +95,7 @@ fn failed(error: impl fmt::Display) -> TlsError {
 /// # Errors
 /// When a file cannot be used.
 pub fn client(authority: &Path, own: Option<(&Path, &Path)>) -> Result<Arc<ClientConfig>, TlsError> {
+    #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -125,6 +126,7 @@ impl Tls {
         let roots = roots(&options.authority)?;
         let certificate = Certificate::signed_by(&options.certificates, &options.key, Some(roots.clone()))
             .map_err(failed)?;
+        #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
             .allow_unauthenticated()

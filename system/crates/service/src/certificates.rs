@@ -210,6 +210,7 @@ impl Files {
             return Err(fault(&self.chain, &format!("the certificate expired on {}", date(ends))));
         }
         let private = PrivateKeyDer::from_pem_slice(key).map_err(|error| fault(&self.key, &error))?;
+        #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
         let provider = rustls::crypto::ring::default_provider();
         if let Some(roots) = &self.authority {
             let (between, algorithms) = (&certificates[1..], provider.signature_verification_algorithms.all);

@@ -17,6 +17,7 @@ pub(crate) fn server_config(
 ) -> io::Result<Arc<ServerConfig>> {
     let certificate = Certificate::load(&config.certificates, &config.key).map_err(io::Error::other)?;
     certificate.show(registry);
+    #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut tls = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -205,6 +205,7 @@ async fn options(
     // The client uses the process's default crypto provider, and there is none if a program links two providers. A
     // provider that is already installed stays. A load test on a plain local server must leave that choice to its caller.
     if config.tls.is_some() || !config.servers.iter().all(|server| server.starts_with("nats://127.")) {
+        #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
         let _ = ring::default_provider().install_default();
     }
     let on_event = Arc::clone(on_event);
