@@ -120,7 +120,9 @@ impl Admin {
         if admin.find_topic(until)?.is_none() {
             admin.created = admin.create_topic(until, false)?;
         }
-        let Err(error) = admin.check_topic(until) else { return Ok(admin) };
+        let Err(error) = admin.check_topic(until).and_then(|()| admin.await_partitions()) else {
+            return Ok(admin);
+        };
         // Processes that take any topic share it, and another one may have published to ours already.
         if !admin.config.any_partitions || matches!(error, QueueError::Clash { .. }) {
             // The refusal says more than a failure to clean up.

@@ -6,6 +6,7 @@
 //!   per message (0.8 µs) and panics on a header name that is not UTF-8, which any foreign producer may send.
 //! - [`TopicHandle::partition_of`]: the partition of a key.
 //! - [`message_status`]: whether the broker may have stored a failed message.
+//! - [`has_own_response`]: whether a broker acknowledged a message, or librdkafka inferred that.
 //! - [`ShareConsumer`] and [`alter_group`]: share groups.
 //! - [`partitions_of_members`]: groups of the protocol `consumer`.
 //! - [`topic_id()`]: the identity of a topic.
@@ -62,6 +63,12 @@ pub(super) fn message_status(message: &BorrowedMessage<'_>) -> Persisted {
         c::rd_kafka_msg_status_t::RD_KAFKA_MSG_STATUS_POSSIBLY_PERSISTED => Persisted::Possibly,
         c::rd_kafka_msg_status_t::RD_KAFKA_MSG_STATUS_PERSISTED => Persisted::Yes,
     }
+}
+
+/// Whether a delivery report comes from a response to the message's own batch. Only that gives it a broker.
+pub(super) fn has_own_response(message: &BorrowedMessage<'_>) -> bool {
+    // SAFETY: the pointer is live for as long as the borrowed message, and the call only reads it.
+    unsafe { c::rd_kafka_message_broker_id(message.ptr()) >= 0 }
 }
 
 /// A topic of one producer, looked up once. Keeps the producer alive, so that it cannot outlive it.

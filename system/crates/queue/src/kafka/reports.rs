@@ -1,4 +1,8 @@
 //! Turns librdkafka's delivery reports into outcomes.
+//!
+//! If a batch fails and the next one is stored, an idempotent librdkafka reports both as stored. It trusts the broker to
+//! refuse a gap in the sequence. But a broker takes any sequence from a producer that a partition has not seen yet. So
+//! the first batch may be missing, and its outcome is unknown.
 
 use std::sync::Arc;
 
@@ -14,6 +18,8 @@ use super::native::{self, Persisted};
 use super::stats::ClientStatus;
 use super::transaction::Transaction;
 use crate::{Completions, Outcome, RejectReason, Token, UnknownReason};
+
+const NOT_ANSWERED: &str = "the broker answered a batch with an error, and then stored the next one";
 
 /// Receives delivery reports on librdkafka's thread.
 pub(super) struct Reports {
@@ -57,7 +63,11 @@ impl ProducerContext for Reports {
     fn delivery(&self, result: &DeliveryResult<'_>, opaque: usize) {
         let token = Token(opaque as u64);
         let outcome = match result {
-            Ok(_) => Outcome::Acknowledged,
+            Ok(message) if native::has_own_response(message) => Outcome::Acknowledged,
+            Ok(_) => {
+                self.counters.errors.note("publishing", &NOT_ANSWERED);
+                Outcome::Unknown(UnknownReason::Disconnected)
+            }
             Err((error, message)) => {
                 let outcome = outcome_of(error.rdkafka_error_code(), native::message_status(message));
                 self.counters.errors.explain(outcome, error)

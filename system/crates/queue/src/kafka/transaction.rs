@@ -42,6 +42,8 @@ pub(super) struct Transaction {
     reopened: Notify,
     sent: AtomicUsize,
     delivered: Mutex<Vec<Token>>,
+    /// Whether a message of the open transaction may be missing from the log.
+    has_gap: AtomicBool,
     state: Mutex<State>,
     wake: Condvar,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -64,6 +66,7 @@ impl Transaction {
             reopened: Notify::new(),
             sent: AtomicUsize::new(0),
             delivered: Mutex::default(),
+            has_gap: AtomicBool::new(false),
             state: Mutex::default(),
             wake: Condvar::new(),
             thread: Mutex::new(None),
@@ -120,7 +123,7 @@ impl Transaction {
     /// Records a message's delivery report. Its outcome will be that of the transaction.
     pub(super) fn delivered(&self, token: Token, outcome: Outcome) {
         if outcome != Outcome::Acknowledged {
-            // librdkafka now refuses to commit, so the whole transaction aborts.
+            self.has_gap.store(true, SeqCst);
             tracing::debug!(?token, ?outcome, "a message failed within a transaction");
         }
         self.delivered.lock().push(token);
@@ -201,6 +204,7 @@ impl Transaction {
         self.await_reports(core, outcome);
         self.complete_delivered(core, outcome);
         self.sent.store(0, SeqCst);
+        self.has_gap.store(false, SeqCst);
         let mut state = self.state.lock();
         state.first = None;
         state.end_requested = false;
@@ -227,7 +231,8 @@ impl Transaction {
         let mut aborting = self.state.lock().give_up;
         loop {
             let late = Instant::now() >= until;
-            let answer = if aborting { abort(core.producer()) } else { commit(core.producer(), !late) };
+            let answer =
+                if aborting { abort(core.producer()) } else { commit(core.producer(), &self.has_gap, !late) };
             match answer {
                 EndResult::Ended(outcome) => return outcome,
                 EndResult::MustAbort => {
@@ -293,8 +298,13 @@ enum EndResult {
 }
 
 /// Commits the transaction. `may_wait` allows a retry while its messages are still in flight.
-fn commit(producer: &ThreadedProducer<Reports>, may_wait: bool) -> EndResult {
-    match producer.commit_transaction(STEP) {
+fn commit(producer: &ThreadedProducer<Reports>, has_gap: &AtomicBool, may_wait: bool) -> EndResult {
+    let flushed = producer.flush(STEP);
+    // librdkafka does not know of every gap, and would commit the rest.
+    if has_gap.load(SeqCst) {
+        return EndResult::MustAbort;
+    }
+    match flushed.and_then(|()| producer.commit_transaction(STEP)) {
         Ok(()) => EndResult::Ended(Outcome::Acknowledged),
         Err(KafkaError::Flush(_)) if may_wait => EndResult::Pending,
         Err(KafkaError::Transaction(error)) if error.is_fatal() => lost(&error),

@@ -1,10 +1,11 @@
 //! Reads the offsets of the topic and of its groups, which give the depth.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::error::KafkaResult;
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{Offset, TopicPartitionList};
 
@@ -24,6 +25,9 @@ const NO_ANSWER: [RDKafkaErrorCode; 3] = [
     RDKafkaErrorCode::AllBrokersDown,
 ];
 
+/// After so long, the partitions are asked again, since a silent leader may have been replaced.
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
+
 /// The offsets of one partition.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kafka) struct Lag {
@@ -36,6 +40,34 @@ pub(in crate::kafka) struct Lag {
 }
 
 impl Admin {
+    /// Waits until every partition answers. Its leader is named long before it takes messages.
+    pub(super) fn await_partitions(&self) -> Result<(), QueueError> {
+        let limit = self.config.connect_timeout();
+        let until = Instant::now() + limit;
+        while let Err(error) = self.ask_all_partitions() {
+            if Instant::now() >= until {
+                let topic = &self.config.topic;
+                let what = format!(
+                    "not every partition of `{topic}` answered within `connect_timeout_ms`, {limit:?}"
+                );
+                return Err(failed(&what, &error));
+            }
+            std::thread::sleep(STEP);
+            self.find_topic(until)?;
+        }
+        Ok(())
+    }
+
+    /// Asks for the end of each partition, with one request to each leader.
+    fn ask_all_partitions(&self) -> KafkaResult<()> {
+        let mut ends = TopicPartitionList::new();
+        for partition in 0..i32::try_from(self.config.partitions).unwrap_or(i32::MAX) {
+            ends.add_partition_offset(&self.config.topic, partition, Offset::End)?;
+        }
+        let ends = self.probe.offsets_for_times(ends, ANSWER_WAIT)?;
+        ends.elements().iter().try_for_each(|end| end.error())
+    }
+
     /// For each partition, the log's first and end offsets and the committed offset of `group`.
     pub(in crate::kafka) fn lag(&self, group: Option<&str>) -> Result<Vec<Lag>, QueueError> {
         let limit = self.config.connect_timeout();
@@ -120,6 +152,19 @@ mod tests {
         let not_yet = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
         broker.refuse(RDKafkaApiKey::ListOffsets, &[not_yet; 12]);
         assert_eq!(admin(broker.config()).lag(None).unwrap()[0].end, 3);
+    }
+
+    #[test]
+    fn a_topic_is_ready_only_when_its_partitions_answer() {
+        let broker = Broker::start(1);
+        let not_yet = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
+        broker.refuse(RDKafkaApiKey::ListOffsets, &[not_yet; 12]);
+        let hasty = admin(KafkaConfig { connect_timeout_ms: 1, ..broker.config() });
+        let error = hasty.await_partitions().unwrap_err().to_string();
+        assert!(error.contains("not every partition of `t` answered"), "{error}");
+        let patient = admin(KafkaConfig { connect_timeout_ms: 30_000, ..broker.config() });
+        patient.await_partitions().unwrap();
+        patient.probe.fetch_watermarks(mock::TOPIC, 0, mock::PATIENCE).unwrap();
     }
 
     #[test]
