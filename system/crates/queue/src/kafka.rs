@@ -136,8 +136,7 @@ impl Kafka {
             let connections = options::connections(&config, &options)?;
             let open = move || {
                 let admin = Admin::open(settings, status)?;
-                let spread =
-                    Spread::choose(admin.config(), connections, || admin.is_further_than(spread::FAR));
+                let spread = Spread::choose(admin.config(), connections, admin.is_further_than(spread::FAR));
                 Ok::<_, QueueError>((admin, spread))
             };
             let (admin, spread) = blocking::run("open", open).await??;
@@ -334,6 +333,10 @@ impl Queue for Kafka {
         evidence.extend(of_groups.map(|(name, value)| (format!("group.{name}"), value.clone())));
         if self.0.spread.connections > 1 {
             evidence.insert("connections_per_producer".to_owned(), self.0.spread.connections.to_string());
+        }
+        let requests = self.0.spread.requests_in_flight(&self.0.config);
+        if requests != self.0.config.requests_in_flight() {
+            evidence.insert("requests_in_flight_per_connection".to_owned(), requests.to_string());
         }
         Ok(evidence)
     }

@@ -13,7 +13,7 @@ const SESSION_AT_BROKER: Duration = Duration::from_secs(45);
 
 /// Those of the tuned producer, which has one batch in flight for each partition.
 pub(super) fn of_publisher(config: &KafkaConfig, spread: Spread) -> Vec<Bound> {
-    let in_flight = spread.connections * spread.config_of_each(config).requests_in_flight();
+    let in_flight = spread.connections * spread.requests_in_flight(config);
     let batches = if config.is_leader_only() { in_flight } else { in_flight.min(spread.partitions) } as usize;
     vec![
         Bound::messages(Holder::Publisher, config.max_in_flight, "max_in_flight"),

@@ -61,7 +61,7 @@ impl Broker {
 
 /// A producer and the receiver of its outcomes.
 pub(super) fn core(config: &KafkaConfig) -> (Arc<Core>, OutcomeReceiver) {
-    core_with(config, Spread::choose(config, None, || false))
+    core_with(config, Spread::choose(config, None, false))
 }
 
 pub(super) fn core_with(config: &KafkaConfig, spread: Spread) -> (Arc<Core>, OutcomeReceiver) {

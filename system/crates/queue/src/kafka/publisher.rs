@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rdkafka::ClientConfig;
 use rdkafka::producer::{Producer, PurgeConfig, ThreadedProducer};
 use rdkafka::types::RDKafkaErrorCode;
 
@@ -19,7 +20,7 @@ use super::counters::Counters;
 use super::in_flight_limit::{Closed, InFlightLimit};
 use super::native::{self, TopicHandle};
 use super::reports::Reports;
-use super::spread::Spread;
+use super::spread::{Spread, StickyPartition};
 use super::stats::ClientStatus;
 use super::transaction::Transaction;
 use super::{BACKEND, KafkaConfig, blocking, failed};
@@ -37,7 +38,7 @@ pub(super) struct Core {
     /// One for each connection of the `spread`.
     topics: Vec<TopicHandle<Reports>>,
     spread: Spread,
-    opened: Instant,
+    sticky: StickyPartition,
     /// Those of the first producer. All share their window, sink and counters.
     reports: Arc<Reports>,
     max_payload_bytes: usize,
@@ -50,7 +51,7 @@ pub(super) type Registry = Mutex<Vec<Arc<Core>>>;
 /// Creates a native producer and blocks until it can send without delay.
 fn connect(
     config: &KafkaConfig,
-    number: usize,
+    properties: &ClientConfig,
     context: Reports,
 ) -> Result<TopicHandle<Reports>, QueueError> {
     let started = Instant::now();
@@ -64,7 +65,7 @@ fn connect(
         reason: status.recent_errors(),
     };
     let producer: ThreadedProducer<Reports> =
-        config.producer(number).create_with_context(context).map_err(|error| failed(error.to_string()))?;
+        properties.create_with_context(context).map_err(|error| failed(error.to_string()))?;
     if let Some(transaction) = &transaction {
         transaction
             .init(&producer, limit)
@@ -96,7 +97,9 @@ impl Core {
     ) -> Result<Arc<Self>, QueueError> {
         let window = Arc::new(InFlightLimit::new(config.max_in_flight));
         let transaction = config.transactions.clone().map(|settings| Arc::new(Transaction::new(settings)));
-        let of_each = spread.config_of_each(config);
+        let mut properties = spread.config_of_each(config).producer(number);
+        properties
+            .set("max.in.flight.requests.per.connection", spread.requests_in_flight(config).to_string());
         let connect_one = || {
             let context = Reports {
                 status: Arc::new(ClientStatus::new(Arc::clone(counters))),
@@ -105,7 +108,7 @@ impl Core {
                 counters: Arc::clone(counters),
                 transaction: transaction.clone(),
             };
-            connect(&of_each, number, context)
+            connect(config, &properties, context)
         };
         // Each takes several round trips, so all connect at once.
         let topics = std::thread::scope(|scope| {
@@ -122,7 +125,7 @@ impl Core {
             reports: Arc::clone(topics[0].producer().client().context()),
             topics,
             spread,
-            opened: Instant::now(),
+            sticky: StickyPartition::among(spread.partitions),
             max_payload_bytes: config.longest_payload(),
             drain: Duration::from_millis(config.delivery_timeout_ms.into()) + PURGE,
         });
@@ -145,7 +148,7 @@ impl Core {
         match &self.topics[..] {
             [only] => (only, None),
             all if message.key.is_empty() => {
-                let partition = self.spread.sticky_partition(self.opened.elapsed());
+                let partition = self.sticky.now();
                 (&all[self.spread.connection_of(partition)], Some(partition))
             }
             all => {
@@ -412,7 +415,7 @@ mod tests {
         const MESSAGES: u64 = 600;
         let broker = Broker::start(12);
         let config = KafkaConfig { partitions: 12, ..broker.config() };
-        let (core, outcomes) = mock::core_with(&config, Spread::choose(&config, None, || true));
+        let (core, outcomes) = mock::core_with(&config, Spread::choose(&config, None, true));
         let publisher = KafkaPublisher::new(Arc::clone(&core), Arc::default());
         let message = |number: u64| Message::new(number.to_string()).with_key(format!("key-{}", number % 50));
         for number in 0..MESSAGES {
