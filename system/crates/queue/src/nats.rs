@@ -17,8 +17,8 @@
 //! Bounds: `max_in_flight` messages per connection, `prefetch` per subscriber, and a timeout for every wait.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::AckPolicy;
@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 mod amend;
+mod chunks;
 mod client;
 mod config;
 mod connect;
@@ -38,6 +39,7 @@ mod delivery;
 mod elections;
 mod examine;
 mod headers;
+mod identity;
 mod inbox;
 mod leaving;
 mod login;
@@ -90,8 +92,8 @@ pub(crate) struct Inner {
     /// For JetStream API requests, not for messages.
     js: Context,
     stream_created: bool,
-    /// When the stream was created, once its identity is pinned.
-    pinned_ns: OnceLock<i128>,
+    /// `None` unless the stream's identity is pinned.
+    identity: Mutex<Option<identity::Identity>>,
     has_schedules: bool,
     delay: Mutex<Option<Duration>>,
     publishing: tokio::sync::Mutex<Vec<Arc<PublishConnection>>>,
@@ -151,7 +153,7 @@ impl Nats {
                     config: Arc::new(config),
                     js,
                     stream_created,
-                    pinned_ns: OnceLock::new(),
+                    identity: Mutex::default(),
                     has_schedules,
                     delay: Mutex::default(),
                     publishing: tokio::sync::Mutex::default(),
@@ -165,15 +167,6 @@ impl Nats {
 }
 
 impl Inner {
-    /// Fails if the identity is pinned, and another stream has taken the name.
-    async fn check_identity(&self) -> Result<(), DepthError> {
-        let Some(&pinned_ns) = self.pinned_ns.get() else { return Ok(()) };
-        if admin::stream::created_ns(&self.js, &self.config.stream).await.map_err(failed)? != pinned_ns {
-            return Err(DepthError::gone(BACKEND, &"another stream has taken its name"));
-        }
-        Ok(())
-    }
-
     /// Cancels `connecting` when the queue is closed. `close` waits for the lock on the connection list, which the
     /// connecting task holds, and it would miss a connection added later.
     async fn unless_closed<T>(
@@ -293,6 +286,7 @@ impl Queue for Nats {
             }
             let (created, consumer) =
                 stream::ensure_consumer(&inner.js, &inner.config, &group, options.acknowledge).await?;
+            inner.pin_consumer(&group).await?;
             let ack_policy = stream::ack_policy(&inner.config, options.acknowledge);
             let history = {
                 let mut groups = inner.groups.lock();
@@ -414,13 +408,7 @@ impl Queue for Nats {
     }
 
     fn pin_identity(&self) -> impl Future<Output = Result<(), QueueError>> + Send {
-        compiled_here(async move {
-            let inner = &self.inner;
-            let created_ns =
-                admin::stream::created_ns(&inner.js, &inner.config.stream).await.map_err(failed)?;
-            inner.pinned_ns.get_or_init(|| created_ns);
-            Ok(())
-        })
+        compiled_here(self.inner.pin_identity())
     }
 
     fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {

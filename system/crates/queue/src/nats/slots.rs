@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use super::chunks::Chunks;
 use super::publisher::Owner;
 use crate::Token;
 use crate::message::Message;
@@ -43,7 +44,8 @@ impl Entry {
 
 #[derive(Debug)]
 pub(super) struct Slots {
-    slots: Box<[Mutex<Option<Entry>>]>,
+    slots: Chunks<Mutex<Option<Entry>>>,
+    capacity: usize,
     pub(super) pool: SlotPool,
     order: AtomicU64,
 }
@@ -51,15 +53,11 @@ pub(super) struct Slots {
 impl Slots {
     pub(super) fn new(capacity: usize) -> Self {
         let count = u32::try_from(capacity).expect("the configuration bounds the slots below 2^32");
-        Self {
-            slots: (0..capacity).map(|_| Mutex::new(None)).collect(),
-            pool: SlotPool::new(count),
-            order: AtomicU64::new(1),
-        }
+        Self { slots: Chunks::new(capacity), capacity, pool: SlotPool::new(count), order: AtomicU64::new(1) }
     }
 
     pub(super) fn capacity(&self) -> usize {
-        self.slots.len()
+        self.capacity
     }
 
     /// Waits for a free slot; `None` once closed.
@@ -78,7 +76,7 @@ impl Slots {
 
     #[inline]
     pub(super) fn put(&self, slot: u32, entry: Entry) {
-        *self.slots[slot as usize].lock() = Some(entry);
+        *self.slots.get_or_build(slot as usize, |_| Mutex::new(None)).lock() = Some(entry);
     }
 
     /// Takes the entry out of a slot. The slot stays reserved until [`SlotPool::release`].
@@ -99,7 +97,7 @@ impl Slots {
     /// The occupied slots for which `f` holds, in order of acceptance.
     pub(super) fn select(&self, f: impl Fn(&Entry) -> bool) -> Vec<usize> {
         let mut found: Vec<(u64, usize)> = Vec::new();
-        for (slot, held) in self.slots.iter().enumerate() {
+        for (slot, held) in self.slots.built() {
             if let Some(entry) = held.lock().as_ref().filter(|entry| f(entry)) {
                 found.push((entry.order, slot));
             }

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
 use crate::connections::every;
+use crate::nats::chunks::Chunks;
 use crate::nats::connect::{connect_once, failed};
 use crate::nats::{NatsConfig, schedule};
 use crate::{QueueError, with_causes};
@@ -27,9 +28,9 @@ pub(super) struct Session {
     pub(super) broken: CancellationToken,
     subject: Subject,
     /// Reply subjects by slot, built once.
-    replies: Box<[Subject]>,
-    /// Length of a reply subject before the slot's number.
-    prefix: usize,
+    replies: Chunks<Subject>,
+    /// A reply subject before the slot's number.
+    prefix: String,
 }
 
 #[derive(Deserialize)]
@@ -66,15 +67,13 @@ impl Session {
             .await
             .map_err(|error| failed(format!("listening for acknowledgements: {}", with_causes(&error))))?;
         probe(&client, &config.stream).await?;
-        let replies =
-            (0..config.max_in_flight).map(|slot| Subject::from(format!("{inbox}.{slot}"))).collect();
         let session = Self {
             number,
             client,
             broken,
             subject: Subject::from(config.subject.as_str()),
-            replies,
-            prefix: inbox.len() + 1,
+            replies: Chunks::new(config.max_in_flight),
+            prefix: format!("{inbox}."),
         };
         Ok((Arc::new(session), acks))
     }
@@ -90,7 +89,7 @@ impl Session {
             None => self.subject.clone(),
             Some(delay) => schedule::address(&self.subject, delay, headers.get_or_insert_default()),
         };
-        let reply = self.replies[slot].clone();
+        let reply = self.replies.get_or_build(slot, |slot| format!("{}{slot}", self.prefix).into()).clone();
         match headers {
             None => self.client.publish_with_reply(subject, reply, payload).await,
             Some(headers) => {
@@ -101,7 +100,7 @@ impl Session {
 
     /// The slot that a response on `subject` belongs to.
     pub(super) fn slot_of(&self, subject: &str) -> Option<usize> {
-        subject.get(self.prefix..)?.parse().ok()
+        subject.get(self.prefix.len()..)?.parse().ok()
     }
 }
 
