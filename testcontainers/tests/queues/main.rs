@@ -10,4 +10,5 @@ mod outages;
 mod postgres;
 mod rabbitmq;
 mod redis;
+mod refusals;
 mod stock;

@@ -2,19 +2,28 @@
 //! a container.
 #![expect(clippy::print_stdout, reason = "tests")]
 
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use async_nats::jetstream::consumer::{AckPolicy, PriorityPolicy, pull};
 use async_nats::jetstream::{self, stream};
 use futures_util::StreamExt as _;
 use queuebench_system::message::Message;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
+use queuebench_system::queue::conformance::{
+    self, Capabilities, Factory, Full, Protocol, Relay, Requirements,
+};
 use queuebench_system::queue::nats::{Nats, NatsConfig, NatsRetention};
 use queuebench_system::queue::{
-    Acknowledge, Delivery, Durability, Outcome, Producer, Queue, QueueError, SubscribeError,
+    Acknowledge, Delivery, DepthError, Durability, Outcome, Producer, Queue, QueueError, SubscribeError,
     SubscribeOptions, Subscriber,
 };
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, start, start_cluster};
+use serde_json::json;
+
+use crate::common;
+use crate::refusals::last_position;
 
 struct Streams {
     server: Running,
@@ -279,4 +288,42 @@ async fn a_stream_is_asked_for_again_if_the_server_cannot_make_its_folder() {
     std::fs::write(&store, "").unwrap();
     let error = Nats::open(streams.config("NEVER")).await.unwrap_err().to_string();
     assert!(error.contains("refused stream `NEVER`: error creating store"), "{error}");
+}
+
+/// Gives every stream another creation time once it is switched on, as an older server does after a repeated create.
+struct Redated(Arc<AtomicBool>);
+
+impl Protocol for Redated {
+    fn spoil(&self, _: &mut [u8]) {}
+
+    fn rewrite(&self, responses: &mut [u8], _: SocketAddr) {
+        const BEFORE_YEAR: &[u8] = br#""created":""#;
+        if self.0.load(Ordering::SeqCst) && last_position(responses, b"stream_info_response").is_some() {
+            let Some(start) = last_position(responses, BEFORE_YEAR) else { return };
+            responses[start + BEFORE_YEAR.len()] = b'3';
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
+async fn a_new_creation_time_is_a_loss_only_if_the_stream_is_new() {
+    let server = common::server("nats", Durability::ProcessCrash).await;
+    let is_redated = Arc::new(AtomicBool::new(false));
+    let address = server.address().trim_start_matches("nats://");
+    let relay = Relay::start(address, Redated(Arc::clone(&is_redated))).await.unwrap();
+    let names = json!({ "stream": "pinned", "subject": "pinned" });
+    let queue = common::open::<Nats>(&relay.address().to_string(), &names).await.unwrap();
+    queue.pin_identity().await.unwrap();
+    let _subscriber = queue.subscriber(options(1)).await.unwrap();
+    is_redated.store(true, Ordering::SeqCst);
+    queue.depth_or_gone().await.unwrap();
+
+    jetstream::new(async_nats::connect(address).await.unwrap()).delete_stream("pinned").await.unwrap();
+    let new = common::open::<Nats>(address, &names).await.unwrap();
+    let _subscriber = new.subscriber(options(1)).await.unwrap();
+    assert_eq!(
+        queue.depth_or_gone().await,
+        Err(DepthError::gone("nats", &"another stream has taken its name"))
+    );
 }

@@ -11,6 +11,7 @@ use queuebench_testcontainers::Running;
 use serde_json::json;
 
 use crate::common::{PATIENCE, Queues, open, options, server, speaks_tls};
+use crate::refusals::{self, refuses};
 
 mod claims;
 mod variants;
@@ -28,6 +29,9 @@ async fn postgres_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
         tables.conform(&server).await;
     }
     speaks_tls::<Postgres>(&server, true).await;
+    let with =
+        |client| refuses::<Postgres>(server.address(), refusals::Postgres, json!({ "client": client }));
+    tokio::join!(with("tuned"), with("stock"));
     // Its children are in process groups of their own, but are paused too.
     server.pause().await.unwrap();
 }

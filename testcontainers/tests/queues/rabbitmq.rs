@@ -6,6 +6,7 @@ use queuebench_queue::{Durability, Outcome, Producer, Queue, RejectReason};
 use serde_json::json;
 
 use crate::common::{Queues, open, server, speaks_tls};
+use crate::refusals::{self, refuses};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs RabbitMQ"]
@@ -19,6 +20,9 @@ async fn quorum_queues_and_streams_conform_and_keep_what_they_confirmed() {
         queues.conform(&server).await;
     }
     speaks_tls::<Rabbitmq>(&server, false).await;
+    let with =
+        |client| refuses::<Rabbitmq>(server.address(), refusals::RABBITMQ, json!({ "client": client }));
+    tokio::join!(with("tuned"), with("stock"));
 
     let refused = open::<Rabbitmq>(server.address(), &json!({ "password": "wrong" })).await;
     assert_eq!(refused.unwrap_err().to_string(), "rabbitmq: the server refused the log-in");

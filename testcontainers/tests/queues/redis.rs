@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::common::{PATIENCE, Queues, open, options, server, speaks_tls};
+use crate::refusals::{self, refuses};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Redis"]
@@ -20,6 +21,7 @@ async fn redis_conforms_and_keeps_what_it_acknowledged_when_it_is_killed() {
     let server = server("redis", Durability::ProcessCrash).await;
     Queues::<Redis>::new(server.address(), json!({ "ack_wait_ms": 2_000 })).conform(&server).await;
     speaks_tls::<Redis>(&server, false).await;
+    refuses::<Redis>(server.address(), refusals::REDIS, json!({})).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -28,6 +30,7 @@ async fn the_stock_client_conforms() {
     let server = server("redis", Durability::ProcessCrash).await;
     let settings = json!({ "client": "stock", "ack_wait_ms": 2_000 });
     Queues::<Redis>::new(server.address(), settings).conform(&server).await;
+    refuses::<Redis>(server.address(), refusals::REDIS, json!({ "client": "stock" })).await;
 }
 
 /// Sends an inline command on a new connection, and returns the first line of the reply.

@@ -28,6 +28,8 @@
 //! # }
 //! ```
 //!
+//! [`refused_request`] needs a [`Relay`] in front of the server, so call it by itself.
+//!
 //! Each case is also a function of its own. Every wait has a deadline ([`Capabilities::patience`]); a case
 //! that fails, hangs or panics is reported by name and the others still run.
 
@@ -43,6 +45,8 @@ mod delivery;
 mod lifecycle;
 mod limits;
 mod outage;
+mod refusal;
+mod relay;
 mod report;
 mod sharing;
 mod support;
@@ -56,6 +60,8 @@ pub use lifecycle::{
 };
 pub use limits::{full_queue, payload_limit};
 pub use outage::broker_restart;
+pub use refusal::refused_request;
+pub use relay::{Protocol, Relay};
 pub use report::{CaseResult, Failure, Report, Verdict};
 pub use sharing::{two_consumers_share, two_groups_each_get_all};
 

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
-use queuebench_system::queue::kafka::{Kafka, Transactions};
+use queuebench_system::queue::driver::Driven;
+use queuebench_system::queue::kafka::{Kafka, StockKafka, Transactions};
 use queuebench_system::queue::{Client as _, Options, QueueError};
 use queuebench_testcontainers::Server;
+use serde_json::json;
 
 use super::common::{fresh, own_server, shared_topic};
 use super::share_groups::share_groups;
+use crate::refusals::{self, refuses};
 
 struct Topics {
     brokers: String,
@@ -82,4 +85,23 @@ async fn share_groups_conform_across_a_restart() {
     });
     Box::pin(report).await.assert_passed();
     broker.stop(Duration::from_secs(20)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka"]
+async fn no_client_acknowledges_what_the_broker_refused() {
+    let brokers = shared_topic("refused").brokers;
+    let address = brokers.parse().unwrap();
+    // With six partitions, five requests are in flight.
+    let plain = json!({ "partitions": 6 });
+    for refusal in [refusals::Kafka::NoSuchPartition(address), refusals::Kafka::WrongChecksum(address)] {
+        let transactions =
+            json!({ "transactional_id": fresh(&brokers, "refused").topic, "interval_ms": 200 });
+        tokio::join!(
+            refuses::<Kafka>(&brokers, refusal, plain.clone()),
+            refuses::<Kafka>(&brokers, refusal, json!({ "partitions": 6, "transactions": transactions })),
+            refuses::<Kafka>(&brokers, refusal, json!({ "acks": 1 })),
+            refuses::<Driven<StockKafka>>(&brokers, refusal, plain.clone()),
+        );
+    }
 }
