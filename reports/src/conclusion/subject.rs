@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
 use queuebench_model::{
-    Capacity, CapacityLimit, Count, Delivery, HoldResult, KeepingUp, Outcome, Promise, Stage, Subject,
-    Verdict,
+    Capacity, CapacityLimit, Count, Delivery, HoldResult, Holding, KeepingUp, Outcome, Promise, Stage,
+    Subject, Verdict,
 };
 use serde::Serialize;
 
@@ -61,6 +61,9 @@ pub struct SubjectConclusion {
     pub(crate) consumer_jobs: Option<ConsumerJobs>,
     #[serde(skip)]
     pub(crate) limited_jobs: Option<LimitedJobs>,
+    /// The child of a composite whose copies came after our consumers had forgotten their messages.
+    #[serde(skip)]
+    pub(crate) outrun_child: Option<Holding>,
     /// The messages that the first release wrote and the last one read, in the trials whose upgrades were all done.
     #[serde(skip)]
     pub(crate) carried_over: u64,
@@ -151,6 +154,12 @@ impl StageCounts {
     }
 }
 
+fn outrun_child(subject: &Subject) -> Option<Holding> {
+    let with_duplicates = subject.trials.iter().filter(|trial| trial.delivery.duplicated > 0);
+    let children = Holding::sums(with_duplicates.flat_map(|trial| &trial.holdings));
+    children.into_iter().filter(|child| child.forgotten > 0).max_by_key(|child| child.forgotten)
+}
+
 impl DeliveryState {
     fn of(run: &Run, subject: &Subject, outcome: Option<&Outcome>) -> Self {
         match outcome {
@@ -230,6 +239,7 @@ impl SubjectConclusion {
             program_jobs: ProgramJobs::of(subject),
             consumer_jobs: ConsumerJobs::of(subject),
             limited_jobs: LimitedJobs::of(subject),
+            outrun_child: outrun_child(subject),
             carried_over: messages_carried_over(subject),
             is_yardstick: is_in_process_queue(subject) && !run.subjects.iter().all(is_in_process_queue),
             judgement: None,

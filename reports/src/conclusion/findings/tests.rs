@@ -291,6 +291,21 @@ fn the_answer_tells_what_each_child_of_a_composite_holds() {
 }
 
 #[test]
+fn duplicates_at_the_bound_of_a_composite_name_its_setting() {
+    let headline = |forgotten, duplicated| {
+        let lagging = Holding { child: "kafka".to_owned(), forgotten, ..Holding::default() };
+        let run = nats(1, |run| {
+            trial(run).delivery.duplicated = duplicated;
+            trial(run).edit(|trial| trial.holdings = vec![Holding::default(), lagging]);
+        });
+        answer(&run).headline
+    };
+    let named = "forgot 1,200 messages before kafka had delivered its copy. Raise `window`.";
+    assert!(headline(1_200, 900).contains(named), "{}", headline(1_200, 900));
+    assert!(!headline(0, 900).contains("window") && !headline(1_200, 0).contains("window"));
+}
+
+#[test]
 fn each_count_is_said_once() {
     let (mut run, _) = sample::raw(1);
     for (subject, rejected) in run.subjects.iter_mut().zip([771, 772, 773]) {

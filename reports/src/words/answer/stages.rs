@@ -11,7 +11,20 @@ use crate::{
 
 pub(super) fn headline(run: &Concluded) -> Vec<String> {
     let cuts = run.subjects.iter().filter_map(|subject| cut(run, subject));
-    cuts.chain(run.subjects.iter().filter_map(|subject| many_duplicates(run, subject))).collect()
+    let duplicates =
+        run.subjects.iter().flat_map(|subject| [many_duplicates(run, subject), forgotten(run, subject)]);
+    cuts.chain(duplicates.flatten()).collect()
+}
+
+/// Names the bound of ours that made a composite deliver duplicates.
+fn forgotten(run: &Concluded, subject: &Subject) -> Option<String> {
+    let outrun = run.about(subject).outrun_child.as_ref()?;
+    Some(format!(
+        "Our consumers of {} forgot {} messages before {} had delivered its copy. Raise `window`.",
+        subject.name,
+        count(outrun.forgotten),
+        outrun.child
+    ))
 }
 
 /// The stage with the most duplicates, if they are too many for a detail. The sentence on a fault has its own count.

@@ -3,8 +3,8 @@
 //! A publish goes to all children concurrently, and a [`Strategy`] says how many must acknowledge it. A message without
 //! an id gets one, so that its copies, and retries under the same id, are recognised as one message. Receiving merges
 //! all children and deduplicates by id. Copies that arrive while a consumer holds the message are acknowledged or
-//! returned with it; later copies are acknowledged at their child. [`CompositeConfig::window`] bounds the remembered
-//! ids; a copy that lags further behind is delivered again.
+//! returned with it; later copies are acknowledged at their child. A message is remembered until its last copy has come.
+//! [`CompositeConfig::window`] bounds that memory; a copy that lags further behind is delivered again.
 //!
 //! A child that fails or times out is skipped, and probed with single messages. Meanwhile `fail-fast` refuses a publish
 //! before any child gets the message. Ids are remembered per process, so consumers of one group in two processes may
@@ -32,8 +32,10 @@ use super::{
 use crate::counters::Counters;
 use crate::message::MessageId;
 
+mod awaited;
 mod config;
 mod delivery;
+mod fingerprint;
 mod health;
 mod merge;
 mod publisher;
@@ -92,6 +94,9 @@ pub trait CopyWatcher: Send + Sync + 'static {
 
     /// Called for each copy that a child delivers, before the copies are merged.
     fn delivered(&self, id: &MessageId, child: usize);
+
+    /// Called for each message that consumers forget before these children have delivered their copy.
+    fn forgot(&self, missing: ChildSet);
 }
 
 /// Several queues used as one.
@@ -115,6 +120,8 @@ struct Inner<Q: Queue> {
     common: TableContext,
     groups: Mutex<HashMap<String, Arc<Merge<ChildDelivery<Q>>>>>,
     tables: Mutex<Vec<Weak<Table>>>,
+    /// Whether most messages are delivered by only one child, so that no copy is awaited.
+    has_single_copies: AtomicBool,
     closed: AtomicBool,
     /// Ends all tasks.
     stop: CancellationToken,
@@ -188,6 +195,7 @@ impl<Q: Queue> Composite<Q> {
                 settings,
                 groups: Mutex::new(HashMap::new()),
                 tables: Mutex::new(Vec::new()),
+                has_single_copies: AtomicBool::new(false),
                 closed: AtomicBool::new(false),
                 stop: CancellationToken::new(),
                 tasks: TaskTracker::new(),
@@ -211,6 +219,12 @@ impl<Q: Queue> Composite<Q> {
         self.inner.common.watcher.get_or_init(|| watcher);
     }
 
+    /// Says that most messages are delivered by only one child. Call it before the queue has clients.
+    #[doc(hidden)]
+    pub fn expect_single_copies(&self) {
+        self.inner.has_single_copies.store(true, Ordering::Relaxed);
+    }
+
     /// The queues of the children, in order.
     #[doc(hidden)]
     pub fn child_queues(&self) -> impl Iterator<Item = &Q> {
@@ -230,10 +244,10 @@ impl<Q: Queue> Inner<Q> {
     }
 
     fn merge(&self, group: &str) -> Arc<Merge<ChildDelivery<Q>>> {
-        let mut groups = self.groups.lock();
-        let merge =
-            groups.entry(group.to_owned()).or_insert_with(|| Arc::new(Merge::new(self.settings.window)));
-        Arc::clone(merge)
+        let copies = if self.has_single_copies.load(Ordering::Relaxed) { 0 } else { self.children.len() };
+        let new =
+            || Merge::new(self.settings.window, ChildSet::all(copies), self.common.watcher.get().cloned());
+        Arc::clone(self.groups.lock().entry(group.to_owned()).or_insert_with(|| Arc::new(new())))
     }
 
     fn register(&self, table: &Arc<Table>) {

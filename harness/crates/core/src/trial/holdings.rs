@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -60,6 +61,7 @@ struct Child {
     name: String,
     acknowledged: Mutex<Messages>,
     delivered: Mutex<Messages>,
+    forgotten: AtomicU64,
     /// Whether nothing more will come from it.
     is_exhausted: Mutex<bool>,
 }
@@ -88,6 +90,12 @@ impl CopyWatcher for Holdings {
     fn delivered(&self, id: &MessageId, child: usize) {
         if let Some(message) = read_message_id(id.as_str(), self.trial_id) {
             self.children[child].delivered.lock().insert(message);
+        }
+    }
+
+    fn forgot(&self, missing: ChildSet) {
+        for child in missing.iter() {
+            self.children[child].forgotten.fetch_add(1, Relaxed);
         }
     }
 }
@@ -176,6 +184,7 @@ impl Holdings {
                 missing,
                 is_read_to_end: *child.is_exhausted.lock(),
                 lost_of_witness: 0,
+                forgotten: child.forgotten.load(Relaxed),
             }
         };
         let all: Vec<_> = self.children.iter().enumerate().map(holding).collect();

@@ -21,6 +21,8 @@ pub struct Holding {
     pub is_read_to_end: bool,
     /// The messages of the witness queue that it acknowledged, and no longer had after the faults.
     pub lost_of_witness: u64,
+    /// The messages that our consumers forgot before it had delivered its copy, at the bound that `window` sets.
+    pub forgotten: u64,
 }
 
 impl Holding {
@@ -45,6 +47,7 @@ impl Holding {
             sum.rejection = sum.rejection.take().or_else(|| holding.rejection.clone());
             sum.missing += holding.missing;
             sum.lost_of_witness += holding.lost_of_witness;
+            sum.forgotten += holding.forgotten;
             sum.is_read_to_end &= holding.is_read_to_end;
         }
         sums

@@ -39,6 +39,7 @@ impl Redundant {
         tracing::info!(?strategy, "the composite is open");
         let config = CompositeConfig { strategy, ..CompositeConfig::new(queues.clone()) };
         let merged = Composite::open(config, |queue| std::future::ready(Ok(queue))).await?;
+        merged.expect_single_copies();
         Ok(Self { merged, children: Arc::new(Children::open(queues, strategy).await?) })
     }
 

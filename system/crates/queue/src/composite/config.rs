@@ -15,7 +15,8 @@ pub struct CompositeConfig<C> {
     /// How many children must have a message.
     #[serde(default)]
     pub strategy: Strategy,
-    /// How many processed messages are remembered to recognise late copies; per group. Default 65,536.
+    /// How many processed messages each group remembers. One that lacks a child's copy is remembered for longer, so a child
+    /// may lag by 24 times as many. Default 65,536.
     #[serde(default = "defaults::window")]
     pub window: usize,
     /// The most messages per publisher that still wait for a child's response. Default 4,096.

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
+use super::fingerprint::Fingerprint;
 use super::merge::Merge;
 use crate::counters::Counters;
-use crate::message::{Message, MessageId};
+use crate::message::Message;
 use crate::{AckError, Delivery};
 
 /// The composite's state that an ack or nack updates.
@@ -28,7 +29,8 @@ pub(super) struct AckContext<D> {
 pub struct CompositeDelivery<D: Delivery> {
     /// `None` after an ack or nack.
     delivery: Option<D>,
-    id: MessageId,
+    /// `None` if the message has no id.
+    id: Option<Fingerprint>,
     attempt: u32,
     handed_out: bool,
     context: AckContext<D>,
@@ -37,7 +39,7 @@ pub struct CompositeDelivery<D: Delivery> {
 impl<D: Delivery> fmt::Debug for CompositeDelivery<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CompositeDelivery")
-            .field("id", &self.id)
+            .field("id", &self.delivery.as_ref().map(|delivery| &delivery.message().id))
             .field("attempt", &self.attempt)
             .finish_non_exhaustive()
     }
@@ -47,8 +49,7 @@ impl<D: Delivery> fmt::Debug for CompositeDelivery<D> {
 const UNANSWERED: &str = "only ack and nack empty the delivery, and they consume it";
 
 impl<D: Delivery> CompositeDelivery<D> {
-    pub(super) fn new(delivery: D, attempt: u32, context: AckContext<D>) -> Self {
-        let id = delivery.message().id.clone();
+    pub(super) fn new(delivery: D, id: Option<Fingerprint>, attempt: u32, context: AckContext<D>) -> Self {
         Self { delivery: Some(delivery), id, attempt, handed_out: false, context }
     }
 
@@ -63,7 +64,7 @@ impl<D: Delivery> CompositeDelivery<D> {
     }
 
     fn settled(&self) -> Vec<D> {
-        if self.id.is_empty() { Vec::new() } else { self.context.merge.settle(&self.id) }
+        self.id.map_or(Vec::new(), |id| self.context.merge.settle(id))
     }
 
     /// Takes the message back from the consumer. Returns the children's deliveries to nack.
@@ -73,8 +74,7 @@ impl<D: Delivery> CompositeDelivery<D> {
         if context.on_receive && self.handed_out {
             return (Some(delivery), Vec::new());
         }
-        let copies =
-            if self.id.is_empty() { Vec::new() } else { context.merge.give_back(&self.id, self.handed_out) };
+        let copies = self.id.map_or(Vec::new(), |id| context.merge.give_back(id, self.handed_out));
         if self.handed_out {
             context.counters.nacked.fetch_add(1, Relaxed);
         }

@@ -10,6 +10,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::DropGuard;
 
 use super::delivery::{AckContext, CompositeDelivery};
+use super::fingerprint::Fingerprint;
 use super::merge::{Disposition, Merge};
 use super::{ChildDelivery, Inner};
 use crate::connections::boxed_task;
@@ -169,28 +170,29 @@ impl<Q: Queue> Puller<Q> {
     }
 
     async fn classify(&self, delivery: ChildDelivery<Q>) {
-        let id = delivery.message().id.clone();
+        let id = &delivery.message().id;
         if let Some(watcher) = self.inner.common.watcher.get() {
-            watcher.delivered(&id, self.child);
+            watcher.delivered(id, self.child);
         }
-        if id.is_empty() {
+        let Some(id) = self.merge.fingerprint(id) else {
             // Another client published this directly to the child. Without an id it cannot be deduplicated.
             self.take_permit().await;
             let attempt = delivery.attempt().unwrap_or(1);
-            let _ = self.pass.send(self.delivery(delivery, attempt));
+            let _ = self.pass.send(self.delivery(delivery, None, attempt));
             return;
-        }
+        };
         // A copy of a held message needs no permit, and must not wait for one.
-        let disposition = match self.merge.classify(&id, delivery) {
+        let disposition = match self.merge.classify(id, self.child, delivery) {
             Disposition::Wanted(delivery) => {
                 self.take_permit().await;
                 let first = delivery.attempt().unwrap_or(1);
                 // If the subscriber is gone, the send fails. Drop that delivery outside the merge's lock, because its
                 // destructor takes the lock.
                 let mut unsent = None;
-                let disposition = self.merge.classify_or_pass(&id, delivery, first, |delivery, attempt| {
-                    unsent = self.pass.send(self.delivery(delivery, attempt)).err();
-                });
+                let disposition =
+                    self.merge.classify_or_pass(id, self.child, delivery, first, |delivery, attempt| {
+                        unsent = self.pass.send(self.delivery(delivery, Some(id), attempt)).err();
+                    });
                 drop(unsent);
                 if !matches!(disposition, Disposition::Passed) {
                     self.permits.add_permits(1);
@@ -222,13 +224,18 @@ impl<Q: Queue> Puller<Q> {
         self.permits.acquire().await.expect("the semaphore of the prefetch is never closed").forget();
     }
 
-    fn delivery(&self, delivery: ChildDelivery<Q>, attempt: u32) -> CompositeDelivery<ChildDelivery<Q>> {
+    fn delivery(
+        &self,
+        delivery: ChildDelivery<Q>,
+        id: Option<Fingerprint>,
+        attempt: u32,
+    ) -> CompositeDelivery<ChildDelivery<Q>> {
         let context = AckContext {
             merge: Arc::clone(&self.merge),
             permits: Arc::clone(&self.permits),
             counters: Arc::clone(&self.inner.common.counters),
             on_receive: self.options.acknowledge == Acknowledge::OnReceive,
         };
-        CompositeDelivery::new(delivery, attempt, context)
+        CompositeDelivery::new(delivery, id, attempt, context)
     }
 }
