@@ -18,6 +18,8 @@ pub struct Storage {
     pub filesystem: String,
     /// Whether the files are in memory only, so that a flush does nothing.
     pub is_memory: bool,
+    /// What is mounted, like `/dev/sda1`.
+    pub source: PathBuf,
 }
 
 impl Storage {
@@ -35,7 +37,7 @@ impl Storage {
         let device = mount.mount_source.unwrap_or_default();
         let is_memory = ["tmpfs", "ramfs", "devtmpfs", "rootfs"].contains(&mount.fs_type.as_str())
             || ["/dev/zram", "/dev/ram"].iter().any(|name| device.starts_with(name));
-        Some(Self { filesystem: mount.fs_type, is_memory })
+        Some(Self { filesystem: mount.fs_type, is_memory, source: device.into() })
     }
 
     /// The first of the temporary directory, `/var/tmp` and `cache_dir` that is writable and on a disk. Without any, it

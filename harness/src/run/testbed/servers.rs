@@ -16,6 +16,7 @@ use crate::program::with_own_program;
 use crate::run::experiment::RunSpec;
 use crate::run::trial::limits::LimitWatch;
 use crate::run::trial::nemesis::ServerSet;
+use crate::run::trial::sampler::Device;
 use crate::subject::{Backend, Deployment, Endpoints, Part, SubjectRequest};
 use crate::ui::{self, Ui};
 
@@ -44,6 +45,8 @@ pub(crate) struct Servers {
     needs: containers::Needs,
     pub(super) reserves: Reserves,
     facts: facts::Facts,
+    /// The disk under the servers' data, with its last idle rate.
+    device: parking_lot::Mutex<Option<Device>>,
     releases: releases::Releases,
     /// The subjects for which the release of an upgrade cannot be had.
     without_upgrade: Vec<String>,
@@ -136,6 +139,7 @@ impl Servers {
             needs: containers::Needs::default(),
             reserves: Reserves::new(&spec.out),
             facts: facts::Facts::default(),
+            device: parking_lot::Mutex::default(),
             releases: releases::Releases::default(),
             without_upgrade: Vec::new(),
             log_names: log_names::LogNames::default(),
@@ -188,9 +192,23 @@ impl Servers {
 
     /// Begins to watch for the machine's limits, before a trial of `request`.
     pub(crate) fn watch_limits(&self, request: &SubjectRequest) -> LimitWatch<'_> {
-        let data = (self.facts.with_data.contains(&request.name) && !self.breakable_disks)
-            .then(|| self.data_folder());
-        LimitWatch::start(self.of(request), data)
+        LimitWatch::start(self.of(request), self.plain_data_folder(request))
+    }
+
+    /// `None` if this machine keeps none of the subject's data, or keeps it on a disk that faults can break.
+    fn plain_data_folder(&self, request: &SubjectRequest) -> Option<PathBuf> {
+        (self.facts.with_data.contains(&request.name) && !self.breakable_disks).then(|| self.data_folder())
+    }
+
+    /// The disk under the subject's data. Call it while no load runs.
+    pub(crate) async fn data_device(&self, request: &SubjectRequest, may_wait: bool) -> Option<Device> {
+        let folder = self.plain_data_folder(request)?;
+        let mut device = self.device.lock().take().or_else(|| Device::under(&folder))?;
+        if may_wait {
+            device.measure_idle_rate().await;
+        }
+        *self.device.lock() = Some(device.clone());
+        Some(device)
     }
 
     /// Removes the leftovers of killed runs, so that they do not disturb this one.

@@ -1,5 +1,7 @@
 //! One pass of a profile over one subject: prepares the trial's process, runs it and collects its result.
 
+use std::time::Duration;
+
 use anyhow::Context as _;
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{Cores, Provisioner};
@@ -23,6 +25,8 @@ use crate::ui::TrialBar;
 use crate::victim::Victim;
 
 mod aftermath;
+
+const LONG_LOAD: Duration = Duration::from_secs(5);
 
 /// The parameters of one pass.
 #[derive(Debug)]
@@ -134,10 +138,14 @@ async fn run(
         Some(machines) => Some(machines.prepare(&spec, shards, Some((request, &name))).await?),
         None => None,
     };
+    // A short load is not worth the second that the idle rate takes.
+    let is_long = !pass.is_warm_up && pass.profile.planned_duration() >= LONG_LOAD;
+    let device = servers.data_device(request, is_long && remote.is_none()).await;
     let trial_context = TrialContext {
         bar,
         pids: &pids,
         tasks,
+        device,
         timeline: &timeline,
         extension,
         stop,

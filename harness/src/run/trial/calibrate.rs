@@ -185,6 +185,7 @@ async fn measure(
         bar: &ui.hidden(),
         pids: &Vec::<i32>::new,
         tasks: None,
+        device: None,
         cores: None,
         remote: remote.as_ref(),
         isolation,

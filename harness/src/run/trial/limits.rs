@@ -103,8 +103,7 @@ impl<'a> LimitWatch<'a> {
             }
         };
         if finished.usage.lacks_io() {
-            let text =
-                "the server's disk and network bytes are unknown: this user may not read them from /proc";
+            let text = "the server's network bytes are unknown: this user may not read them from /proc";
             finished.warnings.push(text.to_owned());
         }
         let trial = &mut finished.result.trial;

@@ -12,10 +12,12 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::clock::{self, Nanos};
 
-mod disk;
+mod charged;
+mod device;
 mod memory;
 
-use disk::DiskWrites;
+use charged::ChargedWrites;
+pub(crate) use device::Device;
 
 /// A process that has run out of files may still have a few left: a client opens several at once.
 const FILES_LEFT_MIN: u64 = 8;
@@ -27,7 +29,9 @@ pub(crate) struct Sampler {
     pids: Vec<i32>,
     /// CPU of each process when it was last seen.
     last: HashMap<i32, f64>,
-    writes: DiskWrites,
+    writes: ChargedWrites,
+    /// The disk under the subject's data.
+    device: Option<Device>,
     /// Whether one of the harness's processes has reached the limit of open files.
     is_out_of_files: bool,
     /// CPU of each of the harness's processes when it was last seen.
@@ -46,7 +50,9 @@ struct Sample {
     cpu_s: f64,
     harness_cpu_s: f64,
     rss_bytes: u64,
-    disk_written_bytes: Option<u64>,
+    /// Whether we may not read the I/O of one of the subject's processes.
+    lacks_io: bool,
+    disk: Option<device::Reading>,
     network_bytes: Option<u64>,
     open_files: Option<u64>,
     tasks: u64,
@@ -58,6 +64,7 @@ pub(crate) struct TrialUsage {
     samples: Vec<Sample>,
     /// Whether any of the subject's processes could be read.
     subject_observed: bool,
+    device: Option<Device>,
 }
 
 impl Sampler {
@@ -66,6 +73,11 @@ impl Sampler {
 
     pub(crate) fn new(pids: Vec<i32>, tasks: Option<Arc<AtomicU64>>) -> Self {
         Self { pids, tasks, ..Self::default() }
+    }
+
+    /// Also watches the disk under the subject's data.
+    pub(crate) fn on_device(self, device: Option<Device>) -> Self {
+        Self { device, ..self }
     }
 
     /// Discards the samples taken before the load begins.
@@ -106,7 +118,7 @@ impl Sampler {
             let Ok(process) = Process::new(pid) else { continue };
             if let Ok(stat) = process.stat() {
                 self.last.insert(pid, cpu_s(&stat));
-                readings.extend(disk::Reading::of(&process, &stat));
+                readings.extend(charged::Reading::of(&process, &stat));
                 memory.push(memory::Reading::of(&process, &stat, &self.pids));
             }
             if let Ok(count) = process.fd_count() {
@@ -118,7 +130,9 @@ impl Sampler {
         sample.tasks = self.tasks.as_ref().map_or(0, |tasks| tasks.load(Ordering::Relaxed));
         sample.cpu_s = self.last.values().sum();
         sample.harness_cpu_s = self.harness.values().sum();
-        sample.disk_written_bytes = self.writes.total(&readings, |pid| Process::new(pid).is_ok());
+        let charged = self.writes.total(&readings, |pid| Process::new(pid).is_ok());
+        sample.lacks_io = charged.is_none();
+        sample.disk = self.device.as_ref().and_then(|device| device.read(charged));
         sample.network_bytes = self.traffic.sample(&self.pids);
         self.samples.push(sample);
     }
@@ -131,8 +145,20 @@ impl Sampler {
         }
     }
 
-    pub(crate) fn finish(self) -> TrialUsage {
-        TrialUsage { samples: self.samples, subject_observed: !self.last.is_empty() }
+    pub(crate) fn finish(mut self) -> TrialUsage {
+        cut_spikes(&mut self.samples);
+        TrialUsage { samples: self.samples, subject_observed: !self.last.is_empty(), device: self.device }
+    }
+}
+
+/// A large page counts whole while a small write to it is being flushed. By the next sample, the device has the true bytes.
+fn cut_spikes(samples: &mut [Sample]) {
+    for index in 1..samples.len() {
+        if let Some(next) = samples[index].disk
+            && let Some(disk) = &mut samples[index - 1].disk
+        {
+            disk.taken = disk.taken.min(next.taken);
+        }
     }
 }
 
@@ -144,7 +170,7 @@ fn cpu_s(stat: &Stat) -> f64 {
 impl TrialUsage {
     /// Whether the subject's processes were seen, but their I/O could not be read.
     pub(crate) fn lacks_io(&self) -> bool {
-        self.subject_observed && self.samples.last().is_some_and(|last| last.disk_written_bytes.is_none())
+        self.subject_observed && self.samples.last().is_some_and(|last| last.lacks_io)
     }
 
     /// The cores that the harness used in each whole window from `started` on.
@@ -169,13 +195,8 @@ impl TrialUsage {
             reason = "a window is shorter than a century"
         )]
         let length_ns = (trial.series.window_s * 1e9) as Nanos;
-        if self.subject_observed && self.samples.iter().all(|sample| sample.disk_written_bytes.is_some()) {
-            let by = |window: u64| {
-                self.at(started + window * length_ns, |it| it.disk_written_bytes.unwrap_or(0) as f64)
-            };
-            let written = (0..).map_while(|window| Some((by(window + 1)? - by(window)?).max(0.0).round()));
-            trial.disk_writes = written.take(trial.series.windows.len()).collect::<Vec<_>>();
-        }
+        trial.disk_writes =
+            self.written_by_window(started, length_ns).take(trial.series.windows.len()).collect();
         for (window, index) in trial.series.windows.iter_mut().zip(0_u64..) {
             let from = started + index * length_ns;
             let cores = |of: fn(&Sample) -> f64| {
@@ -195,6 +216,28 @@ impl TrialUsage {
         }
     }
 
+    fn written(&self, first: &Sample, last: &Sample) -> Option<f64> {
+        self.device.as_ref().filter(|_| self.subject_observed)?.written(&first.disk?, &last.disk?)
+    }
+
+    /// The trial ends with the removal of its queue, which drops the pages that were still waiting.
+    fn written_in_all(&self) -> Option<f64> {
+        let before_removal = self.samples.iter().max_by_key(|sample| sample.disk.map(|disk| disk.taken))?;
+        self.written(self.samples.first()?, before_removal)
+    }
+
+    /// Empty if the trial as a whole has no figure.
+    fn written_by_window(&self, started: Nanos, length_ns: Nanos) -> impl Iterator<Item = f64> {
+        let is_known =
+            self.written_in_all().is_some() && self.samples.iter().all(|sample| sample.disk.is_some());
+        let idle = self.device.as_ref().filter(|_| is_known).map(|device| device.idle_bytes(length_ns));
+        let by = move |window: u64| {
+            self.at(started + window * length_ns, |sample| sample.disk.map_or(0.0, |disk| disk.taken as f64))
+        };
+        (0..).map_while(move |window| Some((by(window + 1)? - by(window)? - idle?).max(0.0).round()))
+    }
+
+    #[expect(clippy::cast_possible_truncation, reason = "counts of bytes")]
     #[expect(clippy::cast_precision_loss, reason = "counts of messages below 2^53")]
     fn fill_subject(&self, trial: &mut Trial) {
         let (Some(first), Some(last)) = (self.samples.first(), self.samples.last()) else { return };
@@ -205,10 +248,7 @@ impl TrialUsage {
             cpu_s,
             cpu_us_per_message: if messages == 0 { 0.0 } else { cpu_s * 1e6 / messages as f64 },
             rss_peak_bytes: self.samples.iter().map(|s| s.rss_bytes).max().unwrap_or(0),
-            disk_written_bytes: last
-                .disk_written_bytes
-                .zip(first.disk_written_bytes)
-                .map_or(0, |(now, then)| now.saturating_sub(then)),
+            disk_written_bytes: self.written_in_all().unwrap_or(0.0) as u64,
             network_bytes: last
                 .network_bytes
                 .zip(first.network_bytes)
@@ -232,7 +272,7 @@ impl TrialUsage {
         let bytes = |(now, then): (u64, u64)| now.saturating_sub(then) as f64 / messages;
         (messages >= 1.0).then(|| Cost {
             cpu_us: Some((last.cpu_s - first.cpu_s).max(0.0) * 1e6 / messages),
-            disk_bytes: last.disk_written_bytes.zip(first.disk_written_bytes).map(bytes),
+            disk_bytes: self.written(first, last).map(|bytes| bytes / messages),
             network_bytes: last.network_bytes.zip(first.network_bytes).map(bytes),
         })
     }
@@ -270,6 +310,19 @@ pub(crate) mod tests {
         }
     }
 
+    fn taken(at: Nanos, bytes: u64) -> Option<device::Reading> {
+        Some(device::Reading { at, taken: bytes, ..device::Reading::default() })
+    }
+
+    #[test]
+    fn neither_a_large_page_nor_the_removal_of_the_queue_changes_what_was_written() {
+        let sample = |(at, bytes)| Sample { at, disk: taken(at, bytes), ..Sample::default() };
+        let mut samples = Vec::from_iter((0..).zip([0, 100, 2 << 20, 300, 300, 50]).map(sample));
+        cut_spikes(&mut samples);
+        let usage = TrialUsage { samples, subject_observed: true, device: Some(Device::idling_at(0.0)) };
+        assert_eq!(usage.written_in_all(), Some(300.0));
+    }
+
     #[test]
     fn the_record_says_whether_the_subject_could_be_watched() {
         let resources = |pids: &[i32]| {
@@ -290,7 +343,7 @@ pub(crate) mod tests {
         let sample = |(at_s, used): (u64, u32)| Sample {
             at: at_s * 1_000_000_000,
             cpu_s: f64::from(used),
-            disk_written_bytes: Some(u64::from(used) * 300_000),
+            disk: taken(at_s * 1_000_000_000, u64::from(used) * 300_000),
             network_bytes: Some(u64::from(used) * 600_000),
             ..Sample::default()
         };
@@ -303,7 +356,8 @@ pub(crate) mod tests {
         let mut trial = trial(2);
         trial.phases.push(serde_json::from_value::<queuebench_model::compat::Phase>(phase).unwrap().into());
         let samples = [(0, 0), (1, 5), (2, 6), (3, 7), (4, 90)].map(sample).into();
-        TrialUsage { samples, subject_observed: true }.fill(&mut trial, 0);
+        TrialUsage { samples, subject_observed: true, device: Some(Device::idling_at(0.0)) }
+            .fill(&mut trial, 0);
         let wanted = Cost { cpu_us: Some(1_000.0), disk_bytes: Some(300.0), network_bytes: Some(600.0) };
         assert_eq!(trial.phases[0].cost, wanted);
         assert_eq!(trial.disk_writes, [150_000.0, 150_000.0]);
@@ -313,7 +367,7 @@ pub(crate) mod tests {
     fn a_window_has_the_highest_of_the_samples_within_it() {
         let sample = |n: u64| Sample { at: 1_000 + n * 25_000_000, rss_bytes: n, ..Sample::default() };
         let mut trial = trial(5);
-        TrialUsage { samples: (0..=20).map(sample).collect(), subject_observed: true }
+        TrialUsage { samples: (0..=20).map(sample).collect(), subject_observed: true, device: None }
             .fill(&mut trial, 1_000);
         let highest: Vec<_> = trial.series.windows.iter().map(|window| window.subject_rss_bytes).collect();
         assert_eq!(highest, [3, 7, 11, 15, 19].map(Some));

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::extension::LoadExtension;
 use super::process::{Clock, ShardEvent, ShardProcess};
 use super::remote::RemoteTrial;
-use super::sampler::{Sampler, TrialUsage};
+use super::sampler::{Device, Sampler, TrialUsage};
 use super::shard_coordinator::ShardCoordinator;
 use super::shard_handle::ShardHandle;
 use super::thread::ShardThread;
@@ -54,6 +54,8 @@ pub(crate) struct TrialContext<'a> {
     pub(crate) pids: &'a dyn Fn() -> Vec<i32>,
     /// Tasks of the subject's services, if they are watched.
     pub(crate) tasks: Option<Arc<AtomicU64>>,
+    /// The disk under the subject's data.
+    pub(crate) device: Option<Device>,
     pub(crate) timeline: &'a Timeline<'a>,
     /// Present if the load goes on until the faults are over.
     pub(crate) extension: Option<LoadExtension>,
@@ -95,6 +97,7 @@ pub(crate) async fn run_shards(
         bar,
         pids,
         ref tasks,
+        ref device,
         timeline,
         extension,
         stop,
@@ -128,7 +131,7 @@ pub(crate) async fn run_shards(
         ShardCoordinator::new(&spec.profile, of, Instant::now()).after_rebalance(&spec.profile, &spec.config)
     });
 
-    let mut sampler = Sampler::new(pids(), tasks.clone());
+    let mut sampler = Sampler::new(pids(), tasks.clone()).on_device(device.clone());
     sampler.watch_harness(shards[0].local_pid());
     let mut warnings = Vec::new();
     let plan_clock = PlanClock::new(&spec.profile);

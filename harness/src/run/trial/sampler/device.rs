@@ -1,0 +1,161 @@
+//! The bytes that the disk under the servers' data takes.
+//!
+//! No process is charged for the file system's journal, and the kernel may charge one 2 MiB for a small write. So only the
+//! device's own counter compares servers. They take turns, and what it writes beyond its idle rate is the subject's.
+//!
+//! A page that waits in the page cache counts as written. Otherwise a subject that does not flush would be charged nothing,
+//! and the next one would pay for it. The kernel tells the number of such pages only for the whole machine.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use queuebench_testcontainers::Storage;
+
+use crate::clock::{self, Nanos};
+
+const SECTOR_BYTES: u64 = 512;
+/// The place of the written sectors in a device's `stat`.
+const WRITTEN_FIELD: usize = 6;
+/// An idle Kafka flushes once in this time.
+const IDLE_STEP: Duration = Duration::from_millis(500);
+/// After so long, the idle rate is measured again.
+const IDLE_AGE_MAX: Duration = Duration::from_secs(60);
+/// If others cause more than this share of the writes, what is left says little about the subject.
+const OTHERS_SHARE_MAX: f64 = 0.2;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Device {
+    stat: PathBuf,
+    /// A loop device writes to a file, which looks like the work of another process.
+    is_loop: bool,
+    idle_bytes_per_s: f64,
+    idle_measured: Option<Instant>,
+}
+
+/// Running totals in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Reading {
+    pub(super) at: Nanos,
+    /// What the device has written, and what waits for it.
+    pub(super) taken: u64,
+    /// What the kernel has charged all processes of the machine.
+    pub(super) charged_to_all: u64,
+    /// The part of the subject's processes; `None` if we may not read it.
+    pub(super) charged_to_subject: Option<u64>,
+}
+
+impl Device {
+    /// `None` if no device is known for the folder, as in memory or on the network.
+    pub(crate) fn under(folder: &Path) -> Option<Self> {
+        let in_sys = |number: u64| {
+            let name = format!("{}:{}", rustix::fs::major(number), rustix::fs::minor(number));
+            Path::new("/sys/dev/block").join(name).canonicalize().ok()
+        };
+        // The files of Btrfs have a number of their own.
+        let of_mount = || in_sys(std::fs::metadata(Storage::of(folder)?.source).ok()?.rdev());
+        let device = in_sys(std::fs::metadata(folder).ok()?.dev()).or_else(of_mount)?;
+        Some(Self {
+            stat: device.join("stat"),
+            is_loop: device.iter().any(|part| part.as_encoded_bytes().starts_with(b"loop")),
+            idle_bytes_per_s: 0.0,
+            idle_measured: None,
+        })
+    }
+
+    /// Takes a second, unless the idle rate is fresh. No load may run meanwhile.
+    pub(crate) async fn measure_idle_rate(&mut self) {
+        if self.idle_measured.is_some_and(|at| at.elapsed() < IDLE_AGE_MAX) {
+            return;
+        }
+        // One of the two may meet the journal's last words about an earlier trial.
+        let first = self.rate_of_one_step().await;
+        let second = self.rate_of_one_step().await;
+        self.idle_bytes_per_s = first.zip(second).map_or(0.0, |(first, second)| first.min(second));
+        self.idle_measured = Some(Instant::now());
+    }
+
+    async fn rate_of_one_step(&self) -> Option<f64> {
+        let before = self.read(None)?;
+        tokio::time::sleep(IDLE_STEP).await;
+        let after = self.read(None)?;
+        Some(after.taken.saturating_sub(before.taken) as f64 / clock::seconds(after.at - before.at))
+    }
+
+    pub(super) fn read(&self, charged_to_subject: Option<u64>) -> Option<Reading> {
+        let pages = procfs::vmstat().ok()?;
+        let bytes = |name: &str| Some(pages.get(name)?.unsigned_abs() * procfs::page_size());
+        let stat = std::fs::read_to_string(&self.stat).ok()?;
+        let sectors: u64 = stat.split_whitespace().nth(WRITTEN_FIELD)?.parse().ok()?;
+        Some(Reading {
+            at: clock::now(),
+            taken: sectors * SECTOR_BYTES + bytes("nr_dirty")? + bytes("nr_writeback")?,
+            charged_to_all: bytes("nr_dirtied")?,
+            charged_to_subject,
+        })
+    }
+
+    /// What the subject wrote between two readings; `None` if others wrote much.
+    pub(super) fn written(&self, first: &Reading, last: &Reading) -> Option<f64> {
+        let of_subject = last.charged_to_subject.zip(first.charged_to_subject);
+        let of_subject = of_subject.map(|(now, then)| now.saturating_sub(then));
+        if of_subject == Some(0) {
+            return Some(0.0);
+        }
+        let of_all = last.charged_to_all.saturating_sub(first.charged_to_all);
+        // This also finds a neighbour that began after the idle rate was measured.
+        let charged_to_others =
+            of_subject.filter(|_| !self.is_loop).map_or(0, |own| of_all.saturating_sub(own));
+        let of_others = self.idle_bytes(last.at - first.at).max(charged_to_others as f64);
+        let taken = last.taken.checked_sub(first.taken)? as f64;
+        (of_others <= OTHERS_SHARE_MAX * taken).then_some(taken - of_others)
+    }
+
+    pub(super) fn idle_bytes(&self, length_ns: Nanos) -> f64 {
+        self.idle_bytes_per_s * clock::seconds(length_ns)
+    }
+
+    #[cfg(test)]
+    pub(super) fn idling_at(idle_bytes_per_s: f64) -> Self {
+        Self { stat: PathBuf::new(), is_loop: false, idle_bytes_per_s, idle_measured: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The totals after ten seconds.
+    fn written(
+        device: &Device,
+        taken: u64,
+        charged_to_all: u64,
+        charged_to_subject: Option<u64>,
+    ) -> Option<f64> {
+        let first = Reading { charged_to_subject: Some(0), ..Reading::default() };
+        device.written(&first, &Reading { at: 10_000_000_000, taken, charged_to_all, charged_to_subject })
+    }
+
+    #[test]
+    fn a_subject_is_charged_what_the_device_took_beyond_its_idle_rate() {
+        let device = Device::idling_at(100.0);
+        assert_eq!(written(&device, 31_000, 5_200, Some(5_200)), Some(30_000.0), "the journal counts");
+        assert_eq!(written(&device, 14_000, 90_000, Some(90_000)), Some(13_000.0), "large pages do not");
+        assert_eq!(written(&device, 31_000, 90_000, None), Some(30_000.0));
+        assert_eq!(written(&device, 31_000, 5_200, Some(0)), Some(0.0), "it keeps its data in memory");
+    }
+
+    #[test]
+    fn there_is_no_figure_beside_a_neighbour_that_writes_much() {
+        assert_eq!(written(&Device::idling_at(1_000.0), 40_000, 5_200, Some(5_200)), None);
+        let device = Device::idling_at(0.0);
+        assert_eq!(written(&device, 40_000, 15_200, Some(5_200)), None, "it began during the load");
+        let device = Device { is_loop: true, ..device };
+        assert_eq!(written(&device, 30_000, 35_200, Some(5_200)), Some(30_000.0), "that is its own file");
+    }
+
+    #[test]
+    fn a_folder_without_a_disk_has_no_device() {
+        assert!(Device::under(Path::new("/proc")).is_none());
+    }
+}
