@@ -6,6 +6,7 @@
 //! A page that waits in the page cache counts as written. Otherwise a subject that does not flush would be charged nothing,
 //! and the next one would pay for it. The kernel tells the number of such pages only for the whole machine.
 
+use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -19,6 +20,10 @@ const SECTOR_BYTES: u64 = 512;
 const WRITTEN_FIELD: usize = 6;
 /// An idle Kafka flushes once in this time.
 const IDLE_STEP: Duration = Duration::from_millis(500);
+/// A step may meet the journal's last words about an earlier trial, so the calmest of several counts.
+const IDLE_STEPS: RangeInclusive<u32> = 2..=8;
+/// Above this rate, a server may still be filling its files after its start. So the measurement goes on.
+const CALM_BYTES_PER_S: f64 = 1e6;
 /// After so long, the idle rate is measured again.
 const IDLE_AGE_MAX: Duration = Duration::from_secs(60);
 /// If others cause more than this share of the writes, what is left says little about the subject.
@@ -63,15 +68,19 @@ impl Device {
         })
     }
 
-    /// Takes a second, unless the idle rate is fresh. No load may run meanwhile.
+    /// Takes one to four seconds, unless the idle rate is fresh. No load may run meanwhile.
     pub(crate) async fn measure_idle_rate(&mut self) {
         if self.idle_measured.is_some_and(|at| at.elapsed() < IDLE_AGE_MAX) {
             return;
         }
-        // One of the two may meet the journal's last words about an earlier trial.
-        let first = self.rate_of_one_step().await;
-        let second = self.rate_of_one_step().await;
-        self.idle_bytes_per_s = first.zip(second).map_or(0.0, |(first, second)| first.min(second));
+        self.idle_bytes_per_s = f64::INFINITY;
+        for step in 1..=*IDLE_STEPS.end() {
+            let bytes_per_s = self.rate_of_one_step().await.unwrap_or(f64::INFINITY);
+            self.idle_bytes_per_s = self.idle_bytes_per_s.min(bytes_per_s);
+            if IDLE_STEPS.contains(&step) && self.idle_bytes_per_s < CALM_BYTES_PER_S {
+                break;
+            }
+        }
         self.idle_measured = Some(Instant::now());
     }
 
