@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use crate::{queuebench, record, signal, start, text, with_profile, words};
 
+mod java;
 mod relay;
 
 use relay::Relay;
