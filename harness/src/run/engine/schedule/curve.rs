@@ -243,7 +243,7 @@ impl Climbs {
                 Span(Duration::from_secs_f64(check.length_s.round()))
             ));
         }
-        // A server that compiles its code as it runs is still cold in its first climb, whatever the warm-up has sent. So
+        // Kafka is slower in its first climb than in later ones, whatever the warm-up has sent. So
         // that climb only shows the second where to go. With several shards, a climb is a single step.
         let is_second = climber.climbs == 2 && !climber.has_ended && !steps.is_empty();
         if is_second && !subject.is_embedded() && turn.profile.shards == 1 {
