@@ -222,7 +222,8 @@ impl Objective {
             let time_us = subject
                 .median(phase, metric)
                 .filter(|_| metric.unit() == Unit::Microseconds && !metric.is_cost());
-            time_us.is_some_and(|us| !condition.holds(us) && us > condition.limit() + delay_us)
+            let without_delay_us = |us: f64| (us - delay_us).max(row.doubt.fastest_us.min(us));
+            time_us.is_some_and(|us| !condition.holds(us) && without_delay_us(us) > condition.limit())
         };
         if Vote::in_phase(subject, phase, is_beyond_workers).is_most()
             || self.conditions.iter().any(is_missed_by_more)

@@ -176,10 +176,12 @@ fn a_bound_of_ours_does_not_excuse_the_way_to_the_server() {
         [(1e3, Verdict::NotJudged, "the harness was the limit"), (1.9e5, Verdict::Missed, "p99 is 200 ms")]
     {
         assert_kafka(wanted, reason, |trial| {
-            trial.phases.iter_mut().for_each(|phase| phase.response_us.min = fastest_us);
+            for phase in &mut trial.phases {
+                phase.response_us.min = fastest_us;
+                phase.end_to_end_us.min = fastest_us;
+            }
             trial.phases[1].end_to_end_us.p99 = 2e5;
-            trial.phases[1].end_to_end_us.max = 2e5;
-            trial.phases[1].response_us.max = 2e5;
+            trial.phases[1].end_to_end_us.max = 9e5;
             trial.edit(|trial| trial.phases[1].set_bottleneck(queuebench_model::Bottleneck::Window));
         });
     }

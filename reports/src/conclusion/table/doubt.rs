@@ -22,6 +22,8 @@ pub(crate) struct Doubt {
     pub(crate) delay_us: f64,
     /// The same, if no lack of CPU time can have caused a backlog.
     pub(crate) stood_still_us: f64,
+    /// The fastest message of any phase. Nothing excuses a limit below it.
+    pub(crate) fastest_us: f64,
 }
 
 impl Doubt {
@@ -29,9 +31,8 @@ impl Doubt {
         let in_most =
             |applies: fn(&Phase) -> bool| Vote::in_phase(subject, phase, |_, phase| applies(phase)).is_most();
         let is_behind = |found: Option<KeepingUp>| found.is_some_and(|found| found.fell_behind());
-        let fastest_us = fastest_response_us(subject);
-        let delays_us = trials.each().map(|(phase, found)| delay_us(phase, is_behind(found), fastest_us));
-        let standstills_us = trials.each().map(|(phase, _)| delay_us(phase, false, fastest_us));
+        let delays_us = trials.each().map(|(phase, found)| delay_us(phase, is_behind(found)));
+        let standstills_us = trials.each().map(|(phase, _)| delay_us(phase, false));
         let inherited_us = subject.counted(phase).map(|(trial, phase)| inherited_lag_us(trial, phase));
         let inherited_us = median(&Vec::from_iter(inherited_us)).unwrap_or(0.0);
         Self {
@@ -43,6 +44,7 @@ impl Doubt {
             filled_machine: in_most(Phase::filled_machine),
             delay_us: inherited_us + median(&Vec::from_iter(delays_us)).unwrap_or(0.0),
             stood_still_us: inherited_us + median(&Vec::from_iter(standstills_us)).unwrap_or(0.0),
+            fastest_us: fastest_us(subject),
         }
     }
 }
@@ -56,21 +58,22 @@ fn inherited_lag_us(trial: &Trial, phase: &Phase) -> f64 {
     if is_ours { before.schedule_lag_us.max } else { 0.0 }
 }
 
-/// Of any phase, since all messages of one phase may have waited behind those of the phase before.
-fn fastest_response_us(subject: &Subject) -> f64 {
+/// All messages of one phase may have waited behind those of the phase before, so every phase counts.
+fn fastest_us(subject: &Subject) -> f64 {
     let phases = subject.trials.iter().flat_map(|trial| &trial.phases);
-    phases.map(|phase| phase.response_us.min).filter(|us| *us > 0.0).reduce(f64::min).unwrap_or(0.0)
+    let latencies_us = phases.flat_map(|phase| [phase.response_us.min, phase.end_to_end_us.min]);
+    latencies_us.filter(|us| *us > 0.0).reduce(f64::min).unwrap_or(0.0)
 }
 
-fn delay_us(phase: &Phase, fell_behind: bool, fastest_us: f64) -> f64 {
+fn delay_us(phase: &Phase, fell_behind: bool) -> f64 {
     let own_share = match phase.bottleneck {
         Some(Bottleneck::Machine { harness_share }) => harness_share,
         None if phase.load_verdict == LoadVerdict::GeneratorLimited => {
             phase.core_use.map_or(0.0, |cores| cores.harness_share)
         }
         None => 0.0,
-        // Messages then wait inside our clients, so any wait beyond the fastest response may be ours.
-        Some(_) => return phase.response_us.max.max(phase.end_to_end_us.max) - fastest_us,
+        // Messages then wait inside our clients, so any wait beyond that of the fastest may be ours.
+        Some(_) => return f64::INFINITY,
     };
     let machine = phase.disturbance.as_ref().map(|metered| metered.whole).unwrap_or_default();
     // A subject with room gets a core when it needs one. One that fell behind might have used all that we and others took.
