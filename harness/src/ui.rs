@@ -328,6 +328,11 @@ impl TrialBar {
         }
     }
 
+    /// A line for the log only.
+    pub(crate) fn note(&self, text: &str) {
+        self.ui.note(&format!("{}: {text}", self.label));
+    }
+
     /// Shows a warning of the trial's process.
     pub fn warn(&self, text: &str) {
         if self.hidden {

@@ -171,6 +171,9 @@ async fn run(
         }
         name_children(&mut result.trial, request);
         usage.fill(&mut result.trial, result.started_ns);
+        if let Some(cause) = usage.why_disk_is_unknown(&result.trial) {
+            bar.note(&format!("the subject's disk writes are not known: {cause}"));
+        }
         // A pipeline's client cannot see the queue behind the gateway.
         if services.is_some() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
             result.durability = queuebench_model::Durability::NodeLoss;

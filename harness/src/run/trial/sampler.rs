@@ -173,6 +173,15 @@ impl TrialUsage {
         self.subject_observed && self.samples.last().is_some_and(|last| last.lacks_io)
     }
 
+    /// Why a phase of `trial` has its other costs, but none for the disk.
+    pub(crate) fn why_disk_is_unknown(&self, trial: &Trial) -> Option<&'static str> {
+        let lacks_figure = |phase: &Phase| phase.cost.cpu_us.is_some() && phase.cost.disk_bytes.is_none();
+        trial.phases.iter().any(lacks_figure).then_some(match self.device {
+            Some(_) => "other processes wrote or deleted much meanwhile",
+            None => "no block device is known under its data",
+        })
+    }
+
     /// The cores that the harness used in each whole window from `started` on.
     pub(crate) fn harness_cores(&self, started: Nanos, window_ns: Nanos) -> Vec<f64> {
         let used_by = |window: u64| self.at(started + window * window_ns, |sample| sample.harness_cpu_s);
@@ -183,8 +192,11 @@ impl TrialUsage {
 
     /// Writes the sampled usage into the record of a trial whose load began at `started`.
     pub(crate) fn fill(&self, trial: &mut Trial, started: Nanos) {
+        let load_s = trial.phases.last().map_or(0.0, |phase| phase.end_s);
+        let written = self
+            .written_in_all(started + clock::nanos(Duration::try_from_secs_f64(load_s).unwrap_or_default()));
         if self.subject_observed {
-            self.fill_subject(trial);
+            self.fill_subject(trial, written);
             for phase in &mut trial.phases {
                 phase.cost = self.cost(phase, started).unwrap_or_default();
             }
@@ -195,8 +207,10 @@ impl TrialUsage {
             reason = "a window is shorter than a century"
         )]
         let length_ns = (trial.series.window_s * 1e9) as Nanos;
-        trial.disk_writes =
-            self.written_by_window(started, length_ns).take(trial.series.windows.len()).collect();
+        if written.is_some() {
+            trial.disk_writes =
+                self.written_by_window(started, length_ns).take(trial.series.windows.len()).collect();
+        }
         for (window, index) in trial.series.windows.iter_mut().zip(0_u64..) {
             let from = started + index * length_ns;
             let cores = |of: fn(&Sample) -> f64| {
@@ -220,17 +234,18 @@ impl TrialUsage {
         self.device.as_ref().filter(|_| self.subject_observed)?.written(&first.disk?, &last.disk?)
     }
 
-    /// The trial ends with the removal of its queue, which drops the pages that were still waiting.
-    fn written_in_all(&self) -> Option<f64> {
-        let before_removal = self.samples.iter().max_by_key(|sample| sample.disk.map(|disk| disk.taken))?;
+    /// The trial ends with the removal of its queue, which drops the pages that were still waiting. So the highest count from
+    /// the end of the load on is the last one.
+    fn written_in_all(&self, load_end: Nanos) -> Option<f64> {
+        let last_in_load = self.samples.iter().rposition(|sample| sample.at <= load_end)?;
+        let before_removal =
+            self.samples[last_in_load..].iter().max_by_key(|sample| sample.disk.map(|disk| disk.taken))?;
         self.written(self.samples.first()?, before_removal)
     }
 
-    /// Empty if the trial as a whole has no figure.
     fn written_by_window(&self, started: Nanos, length_ns: Nanos) -> impl Iterator<Item = f64> {
-        let is_known =
-            self.written_in_all().is_some() && self.samples.iter().all(|sample| sample.disk.is_some());
-        let idle = self.device.as_ref().filter(|_| is_known).map(|device| device.idle_bytes(length_ns));
+        let is_whole = self.samples.iter().all(|sample| sample.disk.is_some());
+        let idle = self.device.as_ref().filter(|_| is_whole).map(|device| device.idle_bytes(length_ns));
         let by = move |window: u64| {
             self.at(started + window * length_ns, |sample| sample.disk.map_or(0.0, |disk| disk.taken as f64))
         };
@@ -239,7 +254,7 @@ impl TrialUsage {
 
     #[expect(clippy::cast_possible_truncation, reason = "counts of bytes")]
     #[expect(clippy::cast_precision_loss, reason = "counts of messages below 2^53")]
-    fn fill_subject(&self, trial: &mut Trial) {
+    fn fill_subject(&self, trial: &mut Trial, written: Option<f64>) {
         let (Some(first), Some(last)) = (self.samples.first(), self.samples.last()) else { return };
         let cpu_s = (last.cpu_s - first.cpu_s).max(0.0);
         let messages = trial.delivery.acknowledged;
@@ -248,7 +263,7 @@ impl TrialUsage {
             cpu_s,
             cpu_us_per_message: if messages == 0 { 0.0 } else { cpu_s * 1e6 / messages as f64 },
             rss_peak_bytes: self.samples.iter().map(|s| s.rss_bytes).max().unwrap_or(0),
-            disk_written_bytes: self.written_in_all().unwrap_or(0.0) as u64,
+            disk_written_bytes: written.unwrap_or(0.0) as u64,
             network_bytes: last
                 .network_bytes
                 .zip(first.network_bytes)
@@ -320,7 +335,7 @@ pub(crate) mod tests {
         let mut samples = Vec::from_iter((0..).zip([0, 100, 2 << 20, 300, 300, 50]).map(sample));
         cut_spikes(&mut samples);
         let usage = TrialUsage { samples, subject_observed: true, device: Some(Device::idling_at(0.0)) };
-        assert_eq!(usage.written_in_all(), Some(300.0));
+        assert_eq!(usage.written_in_all(2), Some(300.0));
     }
 
     #[test]

@@ -7,62 +7,100 @@ use std::collections::HashMap;
 
 use procfs::process::{Process, Stat};
 
+/// Running totals in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Counters {
+    /// The pages that it made dirty. A large page counts whole, however little of it changed.
+    pub(super) charged: u64,
+    /// The dirty pages of files that it deleted.
+    pub(super) cancelled: u64,
+    /// What it passed to `write`, also for sockets.
+    pub(super) passed: u64,
+}
+
+impl Counters {
+    fn each(self, other: Self, combine: fn(u64, u64) -> u64) -> Self {
+        Self {
+            charged: combine(self.charged, other.charged),
+            cancelled: combine(self.cancelled, other.cancelled),
+            passed: combine(self.passed, other.passed),
+        }
+    }
+
+    fn plus(self, other: Self) -> Self {
+        self.each(other, u64::saturating_add)
+    }
+
+    pub(super) fn since(self, earlier: Self) -> Self {
+        self.each(earlier, u64::saturating_sub)
+    }
+
+    /// The least that the disk has to take.
+    pub(super) fn least_bytes(self) -> u64 {
+        self.charged.min(self.passed).saturating_sub(self.cancelled)
+    }
+}
+
 /// One process at one time.
 #[derive(Clone, Copy)]
 pub(super) struct Reading {
     pid: i32,
     parent: i32,
-    /// `None` if we may not read it.
-    bytes: Option<u64>,
+    /// `None` if we may not read them.
+    counters: Option<Counters>,
 }
 
 impl Reading {
     /// `None` for a process that is ending: the kernel then refuses its counters to all but root.
     pub(super) fn of(process: &Process, stat: &Stat) -> Option<Self> {
-        let bytes = process.io().ok().map(|io| io.write_bytes);
-        let is_running = bytes.is_some() || process.stat().is_ok_and(|now| now.vsize > 0);
-        is_running.then_some(Self { pid: stat.pid, parent: stat.ppid, bytes })
+        let counters = process.io().ok().map(|io| Counters {
+            charged: io.write_bytes,
+            cancelled: io.cancelled_write_bytes,
+            passed: io.wchar,
+        });
+        let is_running = counters.is_some() || process.stat().is_ok_and(|now| now.vsize > 0);
+        is_running.then_some(Self { pid: stat.pid, parent: stat.ppid, counters })
     }
 }
 
 #[derive(Default)]
 struct Writer {
     parent: i32,
-    last: u64,
+    last: Counters,
     /// The part of `last` that has been counted for its children.
-    of_children: u64,
-    own: u64,
+    of_children: Counters,
+    own: Counters,
 }
 
 #[derive(Default)]
 pub(super) struct ChargedWrites {
     living: HashMap<i32, Writer>,
-    of_ended: u64,
+    of_ended: Counters,
 }
 
 impl ChargedWrites {
-    /// The bytes of all processes seen so far; `None` if one of `readings` was refused.
-    pub(super) fn total(&mut self, readings: &[Reading], exists: impl Fn(i32) -> bool) -> Option<u64> {
+    /// The sum of all processes seen so far; `None` if one of `readings` was refused.
+    pub(super) fn total(&mut self, readings: &[Reading], exists: impl Fn(i32) -> bool) -> Option<Counters> {
         for reading in readings {
-            let last = reading.bytes?;
+            let last = reading.counters?;
             let writer = self.living.entry(reading.pid).or_default();
             writer.parent = reading.parent;
             writer.last = last;
         }
         for (_, mut ended) in self.living.extract_if(|pid, _| !exists(*pid)).collect::<Vec<_>>() {
-            self.of_ended += ended.count();
+            self.of_ended = self.of_ended.plus(ended.count());
             if let Some(parent) = self.living.get_mut(&ended.parent) {
-                parent.of_children += ended.last;
+                parent.of_children = parent.of_children.plus(ended.last);
             }
         }
-        Some(self.of_ended + self.living.values_mut().map(Writer::count).sum::<u64>())
+        Some(self.living.values_mut().map(Writer::count).fold(self.of_ended, Counters::plus))
     }
 }
 
 impl Writer {
-    /// Its own bytes. They never fall, though a child may have ended just after `last` was read.
-    fn count(&mut self) -> u64 {
-        self.own = self.own.max(self.last.saturating_sub(self.of_children));
+    /// Its own part. That never falls, though a child may have ended just after `last` was read.
+    fn count(&mut self) -> Counters {
+        self.own = self.own.each(self.last.since(self.of_children), u64::max);
         self.own
     }
 }
@@ -71,22 +109,26 @@ impl Writer {
 mod tests {
     use super::*;
 
+    fn all(bytes: u64) -> Option<Counters> {
+        Some(Counters { charged: bytes, cancelled: bytes, passed: bytes })
+    }
+
     /// The parent of each process is the one before it.
     fn reading(pid: i32, bytes: u64) -> Reading {
-        Reading { pid, parent: pid - 1, bytes: Some(bytes) }
+        Reading { pid, parent: pid - 1, counters: all(bytes) }
     }
 
     #[test]
     fn a_child_that_was_reaped_counts_once() {
         let mut writes = ChargedWrites::default();
-        assert_eq!(writes.total(&[reading(1, 10), reading(2, 500)], |_| true), Some(510));
-        assert_eq!(writes.total(&[reading(1, 10)], |pid| pid == 1), Some(510));
-        assert_eq!(writes.total(&[reading(1, 530)], |pid| pid == 1), Some(530));
+        assert_eq!(writes.total(&[reading(1, 10), reading(2, 500)], |_| true), all(510));
+        assert_eq!(writes.total(&[reading(1, 10)], |pid| pid == 1), all(510));
+        assert_eq!(writes.total(&[reading(1, 530)], |pid| pid == 1), all(530));
     }
 
     #[test]
     fn one_process_that_cannot_be_read_makes_the_total_unknown() {
-        let readings = [reading(1, 10), Reading { pid: 2, parent: 1, bytes: None }];
+        let readings = [reading(1, 10), Reading { pid: 2, parent: 1, counters: None }];
         assert_eq!(ChargedWrites::default().total(&readings, |_| true), None);
     }
 }

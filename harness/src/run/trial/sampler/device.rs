@@ -4,7 +4,8 @@
 //! device's own counter compares servers. They take turns, and what it writes beyond its idle rate is the subject's.
 //!
 //! A page that waits in the page cache counts as written. Otherwise a subject that does not flush would be charged nothing,
-//! and the next one would pay for it. The kernel tells the number of such pages only for the whole machine.
+//! and the next one would pay for it. The kernel tells the number of such pages only for the whole machine. So the counters
+//! of the subject's processes check the figure from both sides.
 
 use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt as _;
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use queuebench_testcontainers::Storage;
 
+use super::charged::Counters;
 use crate::clock::{self, Nanos};
 
 const SECTOR_BYTES: u64 = 512;
@@ -44,10 +46,12 @@ pub(super) struct Reading {
     pub(super) at: Nanos,
     /// What the device has written, and what waits for it.
     pub(super) taken: u64,
+    /// The part of `taken` that waits.
+    pub(super) waiting: u64,
     /// What the kernel has charged all processes of the machine.
     pub(super) charged_to_all: u64,
-    /// The part of the subject's processes; `None` if we may not read it.
-    pub(super) charged_to_subject: Option<u64>,
+    /// `None` if we may not read them.
+    pub(super) of_subject: Option<Counters>,
 }
 
 impl Device {
@@ -91,33 +95,39 @@ impl Device {
         Some(after.taken.saturating_sub(before.taken) as f64 / clock::seconds(after.at - before.at))
     }
 
-    pub(super) fn read(&self, charged_to_subject: Option<u64>) -> Option<Reading> {
+    pub(super) fn read(&self, of_subject: Option<Counters>) -> Option<Reading> {
         let pages = procfs::vmstat().ok()?;
         let bytes = |name: &str| Some(pages.get(name)?.unsigned_abs() * procfs::page_size());
         let stat = std::fs::read_to_string(&self.stat).ok()?;
         let sectors: u64 = stat.split_whitespace().nth(WRITTEN_FIELD)?.parse().ok()?;
+        let waiting = bytes("nr_dirty")? + bytes("nr_writeback")?;
         Some(Reading {
             at: clock::now(),
-            taken: sectors * SECTOR_BYTES + bytes("nr_dirty")? + bytes("nr_writeback")?,
+            taken: sectors * SECTOR_BYTES + waiting,
+            waiting,
             charged_to_all: bytes("nr_dirtied")?,
-            charged_to_subject,
+            of_subject,
         })
     }
 
-    /// What the subject wrote between two readings; `None` if others wrote much.
+    /// What the subject wrote between two readings; `None` if others wrote or deleted much.
     pub(super) fn written(&self, first: &Reading, last: &Reading) -> Option<f64> {
-        let of_subject = last.charged_to_subject.zip(first.charged_to_subject);
-        let of_subject = of_subject.map(|(now, then)| now.saturating_sub(then));
-        if of_subject == Some(0) {
+        let own = last.of_subject.zip(first.of_subject).map(|(now, then)| now.since(then));
+        if own.is_some_and(|own| own.charged == 0) {
             return Some(0.0);
         }
-        let of_all = last.charged_to_all.saturating_sub(first.charged_to_all);
         // This also finds a neighbour that began after the idle rate was measured.
-        let charged_to_others =
-            of_subject.filter(|_| !self.is_loop).map_or(0, |own| of_all.saturating_sub(own));
-        let of_others = self.idle_bytes(last.at - first.at).max(charged_to_others as f64);
+        let seen_of_all = if self.is_loop {
+            last.waiting.saturating_sub(first.waiting)
+        } else {
+            last.charged_to_all.saturating_sub(first.charged_to_all)
+        };
+        let seen_of_others = own.map_or(0, |own| seen_of_all.saturating_sub(own.charged));
+        let of_others = self.idle_bytes(last.at - first.at).max(seen_of_others as f64);
         let taken = last.taken.checked_sub(first.taken)? as f64;
-        (of_others <= OTHERS_SHARE_MAX * taken).then_some(taken - of_others)
+        // Waiting pages of others vanish when their file is deleted, or written to another device.
+        let missing = own.map_or(0.0, |own| own.least_bytes() as f64 - taken);
+        (of_others.max(missing) <= OTHERS_SHARE_MAX * taken).then_some(taken - of_others)
     }
 
     pub(super) fn idle_bytes(&self, length_ns: Nanos) -> f64 {
@@ -134,33 +144,40 @@ impl Device {
 mod tests {
     use super::*;
 
-    /// The totals after ten seconds.
-    fn written(
-        device: &Device,
-        taken: u64,
-        charged_to_all: u64,
-        charged_to_subject: Option<u64>,
-    ) -> Option<f64> {
-        let first = Reading { charged_to_subject: Some(0), ..Reading::default() };
-        device.written(&first, &Reading { at: 10_000_000_000, taken, charged_to_all, charged_to_subject })
+    /// The totals after ten seconds, of a subject that was charged so much for 2,000 bytes.
+    fn reading(taken: u64, charged_to_all: u64, charged: u64) -> Reading {
+        let of_subject = Some(Counters { charged, cancelled: 0, passed: 2_000 });
+        Reading { at: 10_000_000_000, taken, waiting: 0, charged_to_all, of_subject }
+    }
+
+    fn written(device: &Device, last: Reading) -> Option<f64> {
+        device.written(&Reading { of_subject: Some(Counters::default()), ..Reading::default() }, &last)
     }
 
     #[test]
     fn a_subject_is_charged_what_the_device_took_beyond_its_idle_rate() {
         let device = Device::idling_at(100.0);
-        assert_eq!(written(&device, 31_000, 5_200, Some(5_200)), Some(30_000.0), "the journal counts");
-        assert_eq!(written(&device, 14_000, 90_000, Some(90_000)), Some(13_000.0), "large pages do not");
-        assert_eq!(written(&device, 31_000, 90_000, None), Some(30_000.0));
-        assert_eq!(written(&device, 31_000, 5_200, Some(0)), Some(0.0), "it keeps its data in memory");
+        assert_eq!(written(&device, reading(31_000, 5_200, 5_200)), Some(30_000.0), "the journal counts");
+        assert_eq!(written(&device, reading(14_000, 90_000, 90_000)), Some(13_000.0), "large pages do not");
+        assert_eq!(written(&device, reading(31_000, 5_200, 0)), Some(0.0), "it keeps its data in memory");
+        let unread = Reading { of_subject: None, ..reading(31_000, 90_000, 0) };
+        assert_eq!(written(&device, unread), Some(30_000.0));
     }
 
     #[test]
-    fn there_is_no_figure_beside_a_neighbour_that_writes_much() {
-        assert_eq!(written(&Device::idling_at(1_000.0), 40_000, 5_200, Some(5_200)), None);
+    fn there_is_no_figure_beside_a_neighbour_that_writes_or_deletes_much() {
+        assert_eq!(written(&Device::idling_at(1_000.0), reading(40_000, 5_200, 5_200)), None);
         let device = Device::idling_at(0.0);
-        assert_eq!(written(&device, 40_000, 15_200, Some(5_200)), None, "it began during the load");
-        let device = Device { is_loop: true, ..device };
-        assert_eq!(written(&device, 30_000, 35_200, Some(5_200)), Some(30_000.0), "that is its own file");
+        assert_eq!(written(&device, reading(40_000, 15_200, 5_200)), None, "it began during the load");
+        assert_eq!(written(&device, reading(500, 2_000, 2_000)), None, "its waiting pages vanished");
+    }
+
+    #[test]
+    fn the_file_of_a_loop_device_is_no_neighbour() {
+        let device = Device { is_loop: true, ..Device::idling_at(0.0) };
+        assert_eq!(written(&device, reading(30_000, 35_200, 5_200)), Some(30_000.0));
+        let beside_a_copy = Reading { waiting: 62_000, ..reading(62_000, 62_000, 2_000) };
+        assert_eq!(written(&device, beside_a_copy), None, "those pages wait for another device");
     }
 
     #[test]
