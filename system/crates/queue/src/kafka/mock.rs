@@ -53,6 +53,11 @@ impl Broker {
         self.0.broker_round_trip_time(1, delay).unwrap();
     }
 
+    /// Closes its connections, and takes no more.
+    pub(super) fn stop(&self) {
+        self.0.broker_down(1).unwrap();
+    }
+
     /// Answers the next requests of a kind with these errors.
     pub(super) fn refuse(&self, requests: RDKafkaApiKey, errors: &[RDKafkaRespErr]) {
         self.0.request_errors(requests, errors);

@@ -5,7 +5,7 @@
 //! - [`FetchQueue`]: messages in batches and apart from the consumer's events. The wrapper makes one event
 //!   per message (0.8 µs) and panics on a header name that is not UTF-8, which any foreign producer may send.
 //! - [`TopicHandle::partition_of`]: the partition of a key.
-//! - [`message_status`]: whether the broker may have stored a failed message.
+//! - [`message_status`] and [`message_age`]: whether the broker may have stored a failed message.
 //! - [`has_own_response`]: whether a broker acknowledged a message, or librdkafka inferred that.
 //! - [`ShareConsumer`] and [`alter_group`]: share groups.
 //! - [`partitions_of_members`]: groups of the protocol `consumer`.
@@ -63,6 +63,13 @@ pub(super) fn message_status(message: &BorrowedMessage<'_>) -> Persisted {
         c::rd_kafka_msg_status_t::RD_KAFKA_MSG_STATUS_POSSIBLY_PERSISTED => Persisted::Possibly,
         c::rd_kafka_msg_status_t::RD_KAFKA_MSG_STATUS_PERSISTED => Persisted::Yes,
     }
+}
+
+/// How long ago the message of a delivery report was handed over.
+pub(super) fn message_age(message: &BorrowedMessage<'_>) -> Duration {
+    // SAFETY: the pointer is live for as long as the borrowed message, and the call only reads it.
+    let micros = unsafe { c::rd_kafka_message_latency(message.ptr()) };
+    u64::try_from(micros).map_or(Duration::MAX, Duration::from_micros)
 }
 
 /// Whether a delivery report comes from a response to the message's own batch. Only that gives it a broker.

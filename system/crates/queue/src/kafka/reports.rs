@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rdkafka::ClientContext;
 use rdkafka::error::KafkaError;
-use rdkafka::message::{DeliveryResult, Message as _};
+use rdkafka::message::{BorrowedMessage, DeliveryResult, Message as _};
 use rdkafka::producer::ProducerContext;
 use rdkafka::types::RDKafkaErrorCode;
 
@@ -33,6 +33,18 @@ pub(super) struct Reports {
 impl Reports {
     pub(super) fn complete(&self, token: Token, outcome: Outcome) {
         self.complete_in(token, outcome, None);
+    }
+
+    /// librdkafka also calls a message not stored if it dropped the broker that had the request. So one that timed out is
+    /// certainly not stored only if nothing went out while it waited.
+    fn persisted(&self, error: &KafkaError, message: &BorrowedMessage<'_>) -> Persisted {
+        let has_timed_out = error.rdkafka_error_code() == Some(RDKafkaErrorCode::MessageTimedOut);
+        match native::message_status(message) {
+            Persisted::No if has_timed_out && self.status.has_sent_within(native::message_age(message)) => {
+                Persisted::Possibly
+            }
+            status => status,
+        }
     }
 
     /// Reports a message's outcome. Every outcome passes through here.
@@ -69,7 +81,7 @@ impl ProducerContext for Reports {
                 Outcome::Unknown(UnknownReason::Disconnected)
             }
             Err((error, message)) => {
-                let outcome = outcome_of(error.rdkafka_error_code(), native::message_status(message));
+                let outcome = outcome_of(error.rdkafka_error_code(), self.persisted(error, message));
                 self.counters.errors.explain(outcome, error)
             }
         };
@@ -91,7 +103,6 @@ fn outcome_of(code: Option<RDKafkaErrorCode>, persisted: Persisted) -> Outcome {
         (Some(Code::MessageSizeTooLarge | Code::InvalidMessageSize | Code::MessageBatchTooLarge), _) => {
             Outcome::Rejected(RejectReason::TooLarge)
         }
-        (Some(Code::PurgeQueue), _) => Outcome::Rejected(RejectReason::NotSent),
         (
             Some(
                 Code::PolicyViolation
@@ -123,7 +134,32 @@ fn outcome_of(code: Option<RDKafkaErrorCode>, persisted: Persisted) -> Outcome {
 
 #[cfg(test)]
 mod tests {
+    use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
+
     use super::*;
+    use crate::Publisher as _;
+    use crate::kafka::KafkaConfig;
+    use crate::kafka::mock::{self, Broker, PATIENCE};
+    use crate::message::Message;
+
+    #[tokio::test]
+    async fn a_message_that_timed_out_is_rejected_only_if_nothing_went_out_meanwhile() {
+        let broker = Broker::start(1);
+        let (publisher, outcomes) =
+            mock::publisher(&KafkaConfig { delivery_timeout_ms: 2_000, ..broker.config() });
+        let publish = async || {
+            let _ = publisher.publish(Message::new("x"), Token(0)).await.unwrap();
+            outcomes.recv_timeout(PATIENCE).unwrap().1
+        };
+        // librdkafka treats this answer as it does a dropped broker.
+        let not_leader = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
+        broker.refuse(RDKafkaApiKey::Produce, &[not_leader; 100]);
+        assert_eq!(publish().await, Outcome::Unknown(UnknownReason::TimedOut));
+        broker.stop();
+        // The first may still go out, before the client notices the closed connection.
+        publish().await;
+        assert_eq!(publish().await, Outcome::Rejected(RejectReason::NotSent));
+    }
 
     #[test]
     fn only_messages_that_were_certainly_not_stored_are_rejected() {
@@ -136,6 +172,7 @@ mod tests {
             Outcome::Unknown(UnknownReason::Disconnected)
         );
         assert_eq!(of(Code::PurgeInflight, Persisted::Possibly), Outcome::Unknown(UnknownReason::TimedOut));
+        assert_eq!(of(Code::PurgeQueue, Persisted::Possibly), Outcome::Unknown(UnknownReason::Disconnected));
         assert_eq!(of(Code::PurgeQueue, Persisted::No), Outcome::Rejected(RejectReason::NotSent));
         assert_eq!(of(Code::MessageSizeTooLarge, Persisted::No), Outcome::Rejected(RejectReason::TooLarge));
         assert_eq!(

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rdkafka::ClientContext;
@@ -37,6 +38,16 @@ struct Report {
     brokers: HashMap<String, Broker>,
     eos: Option<Producer>,
     cgrp: Option<Group>,
+    /// Messages put into requests.
+    #[serde(default)]
+    txmsgs: u64,
+}
+
+/// The count of sent messages, and when a report first had it.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sent {
+    messages: u64,
+    seen: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -70,6 +81,7 @@ pub(super) struct ClientStatus {
     refusal: OnceLock<&'static str>,
     /// The last counts of each broker that the client has connected to, by node id.
     brokers: Mutex<HashMap<i32, Broker>>,
+    sent: Mutex<Sent>,
     producer_ready: AtomicBool,
     group_joined: AtomicBool,
     has_coordinator: AtomicBool,
@@ -141,6 +153,9 @@ impl ClientStatus {
             Err(error) => return tracing::warn!(%error, "cannot read the statistics of librdkafka"),
         };
         self.counters.reconnected(self.new_reconnects(&report));
+        if report.txmsgs != self.sent.lock().messages {
+            *self.sent.lock() = Sent { messages: report.txmsgs, seen: Some(Instant::now()) };
+        }
         if report.eos.as_ref().is_some_and(|eos| eos.idemp_state == "Assigned") {
             self.producer_ready.store(true, SeqCst);
         }
@@ -166,6 +181,11 @@ impl ClientStatus {
         // A first connection to a broker is no reconnect.
         let mut counted = |now: &Broker| known.insert(now.nodeid, *now).map_or(1, |last| last.connects);
         connected().map(|now| now.connects.saturating_sub(counted(now))).sum()
+    }
+
+    /// Whether the reports show that any message went out in the last `period`.
+    pub(super) fn has_sent_within(&self, period: Duration) -> bool {
+        self.sent.lock().seen.is_some_and(|seen| seen.elapsed() <= period)
     }
 
     /// Whether the idempotent producer has its id.
@@ -216,7 +236,7 @@ mod tests {
             [(1, 1, 5, 0), (1, 3, 9, 2), (1, 3, 9, 0), (1, 1, 2, 1), (-1, 9, 0, 0), (1, 1, 7, 1)]
         {
             let brokers = HashMap::from([(String::new(), Broker { nodeid, connects, tx })]);
-            assert_eq!(status.new_reconnects(&Report { brokers, eos: None, cgrp: None }), new);
+            assert_eq!(status.new_reconnects(&Report { brokers, eos: None, cgrp: None, txmsgs: 0 }), new);
         }
     }
 }
