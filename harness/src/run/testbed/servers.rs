@@ -10,16 +10,16 @@ use queuebench_reports::run::Run;
 use queuebench_testcontainers as containers;
 use tokio_util::sync::CancellationToken;
 
-use super::reserve::{Reserves, Shortage};
+use super::reserve::Reserves;
 use crate::profile::Profile;
 use crate::program::with_own_program;
 use crate::run::experiment::RunSpec;
-use crate::run::trial::limits::LimitWatch;
 use crate::run::trial::nemesis::ServerSet;
 use crate::run::trial::sampler::Device;
 use crate::subject::{Backend, Deployment, Endpoints, Part, SubjectRequest};
 use crate::ui::{self, Ui};
 
+mod data;
 mod facts;
 pub(crate) mod log_names;
 mod releases;
@@ -168,47 +168,10 @@ impl Servers {
         self.needs.clone()
     }
 
-    fn data_folder(&self) -> PathBuf {
-        let default = || containers::Storage::default_folder(&containers::StartOptions::default().cache_dir);
-        self.needs.data_root.clone().unwrap_or_else(default)
-    }
-
-    /// Whether this machine keeps some of the subject's data.
-    pub(super) fn keeps_data(&self, request: &SubjectRequest) -> bool {
-        let is_ours = |part: &Part| self.options_for(part.server, &part.deployment, "").external.is_none();
-        request.backend == Backend::Cluster || request.parts().iter().any(is_ours)
-    }
-
-    /// Why this machine has no room for a load of `request`.
-    pub(super) fn shortage(&self, request: &SubjectRequest) -> Option<Shortage> {
-        self.reserves.shortage(self.keeps_data(request))
-    }
-
     /// Adds to a record what is known of the servers' data and starts. Call it before the statistics.
     pub(crate) fn annotate(&self, run: &mut Run) {
         self.facts.annotate(run, &self.logs.with_file_name("log.txt"));
         facts::name_shared(run, &Vec::from_iter(self.running.iter().map(|entry| &entry.users)));
-    }
-
-    /// Begins to watch for the machine's limits, before a trial of `request`.
-    pub(crate) fn watch_limits(&self, request: &SubjectRequest) -> LimitWatch<'_> {
-        LimitWatch::start(self.of(request), self.plain_data_folder(request))
-    }
-
-    /// `None` if this machine keeps none of the subject's data, or keeps it on a disk that faults can break.
-    fn plain_data_folder(&self, request: &SubjectRequest) -> Option<PathBuf> {
-        (self.facts.with_data.contains(&request.name) && !self.breakable_disks).then(|| self.data_folder())
-    }
-
-    /// The disk under the subject's data. Call it while no load runs.
-    pub(crate) async fn data_device(&self, request: &SubjectRequest, may_wait: bool) -> Option<Device> {
-        let folder = self.plain_data_folder(request)?;
-        let mut device = self.device.lock().take().or_else(|| Device::under(&folder))?;
-        if may_wait {
-            device.measure_idle_rate().await;
-        }
-        *self.device.lock() = Some(device.clone());
-        Some(device)
     }
 
     /// Removes the leftovers of killed runs, so that they do not disturb this one.

@@ -1,0 +1,50 @@
+//! Where the servers keep their data on this machine: the folder, its room, and the disk under it.
+
+use std::path::PathBuf;
+
+use queuebench_testcontainers as containers;
+
+use super::Servers;
+use crate::run::testbed::reserve::Shortage;
+use crate::run::trial::limits::LimitWatch;
+use crate::run::trial::sampler::Device;
+use crate::subject::{Backend, Part, SubjectRequest};
+
+impl Servers {
+    pub(super) fn data_folder(&self) -> PathBuf {
+        let default = || containers::Storage::default_folder(&containers::StartOptions::default().cache_dir);
+        self.needs.data_root.clone().unwrap_or_else(default)
+    }
+
+    /// Whether this machine keeps some of the subject's data.
+    pub(in crate::run::testbed) fn keeps_data(&self, request: &SubjectRequest) -> bool {
+        let is_ours = |part: &Part| self.options_for(part.server, &part.deployment, "").external.is_none();
+        request.backend == Backend::Cluster || request.parts().iter().any(is_ours)
+    }
+
+    /// Why this machine has no room for a load of `request`.
+    pub(in crate::run::testbed) fn shortage(&self, request: &SubjectRequest) -> Option<Shortage> {
+        self.reserves.shortage(self.keeps_data(request))
+    }
+
+    /// Begins to watch for the machine's limits, before a trial of `request`.
+    pub(crate) fn watch_limits(&self, request: &SubjectRequest) -> LimitWatch<'_> {
+        LimitWatch::start(self.of(request), self.plain_data_folder(request))
+    }
+
+    /// `None` if this machine keeps none of the subject's data, or keeps it on a disk that faults can break.
+    fn plain_data_folder(&self, request: &SubjectRequest) -> Option<PathBuf> {
+        (self.facts.with_data.contains(&request.name) && !self.breakable_disks).then(|| self.data_folder())
+    }
+
+    /// The disk under the subject's data. Call it while no load runs.
+    pub(crate) async fn data_device(&self, request: &SubjectRequest, may_wait: bool) -> Option<Device> {
+        let folder = self.plain_data_folder(request)?;
+        let mut device = self.device.lock().take().or_else(|| Device::under(&folder))?;
+        if may_wait {
+            device.measure_idle_rate().await;
+        }
+        *self.device.lock() = Some(device.clone());
+        Some(device)
+    }
+}
