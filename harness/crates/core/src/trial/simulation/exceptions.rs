@@ -5,8 +5,12 @@
 
 use std::ops::Range;
 
-use super::case::Case;
+use queuebench_model::LoadVerdict;
+
+use super::case::{Case, Phase, Shape, Subject, Work};
 use super::check::{self, Mistake};
+use super::queue;
+use super::record::Load;
 
 /// Each seed with the exception that it needs. A change of [`Case::draw`] needs new seeds.
 const OF_KEEPING_UP: [(u64, &str); 16] = [
@@ -79,4 +83,30 @@ fn our_pause_does_not_excuse_an_overload() {
     for (seed, exception) in exceptions {
         assert_eq!(mistakes_with_pause(seed, |end_s| 0.5 * end_s..0.5 * end_s + 0.3), [], "{exception}");
     }
+}
+
+#[test]
+fn a_lag_that_changes_no_figure_is_not_our_limit() {
+    let verdict = |(pause_s, mean_work_s): (f64, f64)| {
+        let case = Case {
+            seed: 0,
+            subject: Subject::Jobs,
+            phases: vec![Phase { time: 0.0..1.0, shape: Shape::Steady { load: 1.0, is_poisson: false } }],
+            capacity_per_s: 50.0,
+            partitions: &[0],
+            workers: 50,
+            mean_work_s,
+            work: Work::Fixed,
+            way_s: 0.0001,
+            burst_every_s: None,
+            rejected_share: 0.0,
+            own_pause: Some(0.0..pause_s),
+            fault: None,
+        };
+        let load = Load::of(&case);
+        load.run(&case, &queue::play(&case, &load.dues(&case))).subjects[0].trials[0].phases[0].load_verdict
+    };
+    // A long lag, one under a millisecond, and one that is a small part of long work.
+    let verdicts = [(0.03, 0.001), (0.0008, 0.001), (0.03, 2.0)].map(verdict);
+    assert_eq!(verdicts, [LoadVerdict::GeneratorLimited, LoadVerdict::Ok, LoadVerdict::Ok]);
 }
