@@ -13,6 +13,9 @@ use super::common::{fresh, own_server, shared_topic};
 use super::share_groups::share_groups;
 use crate::refusals::{self, refuses};
 
+/// These tests start three brokers at once, and each answers slowly meanwhile.
+const CONNECT_TIMEOUT_MS: u32 = 60_000;
+
 struct Topics {
     brokers: String,
     transactional: bool,
@@ -33,6 +36,7 @@ impl Factory for Topics {
     async fn open(&self, wanted: Requirements) -> Result<Kafka, QueueError> {
         let mut config = fresh(&self.brokers, wanted.case);
         config.max_payload_bytes = 2 * 1024 * 1024;
+        config.connect_timeout_ms = CONNECT_TIMEOUT_MS;
         if self.transactional {
             let mut transactions = Transactions { interval_ms: 5, ..Transactions::new(config.topic.clone()) };
             // A producer does not survive a broker that is away for longer than its transaction may last. On a busy
@@ -93,14 +97,19 @@ async fn no_client_acknowledges_what_the_broker_refused() {
     let brokers = shared_topic("refused").brokers;
     let address = brokers.parse().unwrap();
     // With six partitions, five requests are in flight.
-    let plain = json!({ "partitions": 6 });
+    let plain = json!({ "partitions": 6, "connect_timeout_ms": CONNECT_TIMEOUT_MS });
     for refusal in [refusals::Kafka::NoSuchPartition(address), refusals::Kafka::WrongChecksum(address)] {
-        let transactions =
+        let mut transactional = plain.clone();
+        transactional["transactions"] =
             json!({ "transactional_id": fresh(&brokers, "refused").topic, "interval_ms": 200 });
         tokio::join!(
             refuses::<Kafka>(&brokers, refusal, plain.clone()),
-            refuses::<Kafka>(&brokers, refusal, json!({ "partitions": 6, "transactions": transactions })),
-            refuses::<Kafka>(&brokers, refusal, json!({ "acks": 1 })),
+            refuses::<Kafka>(&brokers, refusal, transactional),
+            refuses::<Kafka>(
+                &brokers,
+                refusal,
+                json!({ "acks": 1, "connect_timeout_ms": CONNECT_TIMEOUT_MS })
+            ),
             refuses::<Driven<StockKafka>>(&brokers, refusal, plain.clone()),
         );
     }

@@ -19,7 +19,9 @@ const GAP: Duration = Duration::from_millis(15);
 /// The queues of `factory` must connect through `relay`.
 pub async fn refused_request<F: Factory>(factory: &F, relay: &Relay) -> CaseResult {
     on_queue(factory, plain("refused_request"), async |queue, patience| {
-        let mut subscriber = subscriber(queue, "workers", patience).await?;
+        // Kafka joins all members of a group's name, whatever their topics. Those behind the relay would hold up the others.
+        let group = format!("relayed{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
+        let mut subscriber = subscriber(queue, &group, patience).await?;
         for (place, refused) in [("first", 0), ("middle", MESSAGES / 2), ("last", MESSAGES - 1)] {
             let outcomes = publish_with_refusal(queue, place, refused, patience).await?;
             let passes = relay.take_passes();
