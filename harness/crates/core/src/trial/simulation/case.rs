@@ -31,6 +31,10 @@ pub(super) struct Case {
     pub(super) rejected_share: f64,
     /// Our producers send nothing meanwhile.
     pub(super) own_pause: Option<Range<f64>>,
+    /// Our producers wait while so many messages have no answer.
+    pub(super) in_flight: Option<usize>,
+    /// The profile pauses the consumers in its first phase.
+    pub(super) begins_unread: bool,
     pub(super) fault: Option<Fault>,
 }
 
@@ -133,6 +137,8 @@ impl Case {
             burst_every_s: (is_queue && random.random_bool(0.15)).then(|| pick(random, &[0.05, 0.2, 0.5])),
             rejected_share: if random.random_bool(0.06) { pick(random, &[0.002, 0.05, 0.5]) } else { 0.0 },
             own_pause: random.random_bool(0.15).then(|| draw_period(random, 0.0..end_s, 0.005..0.3)),
+            in_flight: None,
+            begins_unread: false,
             fault: random.random_bool(0.5).then(|| draw_fault(random, end_s, partitions.len() > 1)),
             phases,
         };
@@ -191,6 +197,9 @@ impl Case {
                 "[[phase]]\nname = 'p{index}'\nmodel = 'open'\nduration = {duration}\nrate = {rate}"
             )
             .unwrap();
+            if index == 0 && self.begins_unread {
+                phases.push_str("consumers = 'paused'\n");
+            }
         }
         let mut text = format!("name = 'drawn'\ntrials = 1\nworkload.payload = {payload}\n{phases}");
         if let Some(Fault { time, .. }) = &self.fault {

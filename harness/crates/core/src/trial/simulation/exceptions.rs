@@ -85,28 +85,63 @@ fn our_pause_does_not_excuse_an_overload() {
     }
 }
 
+/// A second of jobs at 50/s, with a worker for each.
+fn light_load() -> Case {
+    Case {
+        seed: 0,
+        subject: Subject::Jobs,
+        phases: vec![steady(0.0..1.0)],
+        capacity_per_s: 50.0,
+        partitions: &[0],
+        workers: 50,
+        mean_work_s: 0.001,
+        work: Work::Fixed,
+        way_s: 0.0001,
+        burst_every_s: None,
+        rejected_share: 0.0,
+        own_pause: None,
+        in_flight: None,
+        begins_unread: false,
+        fault: None,
+    }
+}
+
+fn steady(time: Range<f64>) -> Phase {
+    Phase { time, shape: Shape::Steady { load: 1.0, is_poisson: false } }
+}
+
+/// That of the first phase.
+fn load_verdict(case: &Case) -> LoadVerdict {
+    let load = Load::of(case);
+    load.run(case, &queue::play(case, &load.dues(case))).subjects[0].trials[0].phases[0].load_verdict
+}
+
 #[test]
 fn a_lag_that_changes_no_figure_is_not_our_limit() {
     let verdict = |(pause_s, mean_work_s): (f64, f64)| {
-        let case = Case {
-            seed: 0,
-            subject: Subject::Jobs,
-            phases: vec![Phase { time: 0.0..1.0, shape: Shape::Steady { load: 1.0, is_poisson: false } }],
-            capacity_per_s: 50.0,
-            partitions: &[0],
-            workers: 50,
-            mean_work_s,
-            work: Work::Fixed,
-            way_s: 0.0001,
-            burst_every_s: None,
-            rejected_share: 0.0,
-            own_pause: Some(0.0..pause_s),
-            fault: None,
-        };
-        let load = Load::of(&case);
-        load.run(&case, &queue::play(&case, &load.dues(&case))).subjects[0].trials[0].phases[0].load_verdict
+        load_verdict(&Case { mean_work_s, own_pause: Some(0.0..pause_s), ..light_load() })
     };
     // A long lag, one under a millisecond, and one that is a small part of long work.
     let verdicts = [(0.03, 0.001), (0.0008, 0.001), (0.03, 2.0)].map(verdict);
     assert_eq!(verdicts, [LoadVerdict::GeneratorLimited, LoadVerdict::Ok, LoadVerdict::Ok]);
+}
+
+#[test]
+fn a_lag_behind_the_servers_answers_is_not_our_limit() {
+    // Each answer takes 40 ms, and a message is due every 20 ms.
+    let blocked = Case { way_s: 0.02, in_flight: Some(1), ..light_load() };
+    assert_eq!(load_verdict(&blocked), LoadVerdict::OfferedRateNotReached);
+}
+
+#[test]
+fn our_lag_counts_while_messages_wait_for_paused_consumers() {
+    let phases = vec![steady(0.0..1.0), steady(1.0..2.0)];
+    let unread = Case { phases, begins_unread: true, own_pause: Some(0.0..0.03), ..light_load() };
+    assert_eq!(load_verdict(&unread), LoadVerdict::GeneratorLimited);
+}
+
+#[test]
+fn our_lag_does_not_excuse_a_subject_that_acknowledges_nothing() {
+    let refusing = Case { rejected_share: 1.0, own_pause: Some(0.0..0.03), ..light_load() };
+    assert_eq!(load_verdict(&refusing), LoadVerdict::OfferedRateNotReached);
 }

@@ -18,6 +18,8 @@ pub(super) struct Message {
     pub(super) partition: usize,
     pub(super) due: f64,
     pub(super) sent: f64,
+    /// Whether it waited for room among the messages in flight.
+    pub(super) was_blocked: bool,
     /// When it was acknowledged or rejected.
     pub(super) answered: f64,
     /// `None` if it was rejected.
@@ -45,24 +47,28 @@ pub(super) fn play(case: &Case, dues: &[(usize, f64)]) -> Vec<Message> {
     let random = &mut Pcg64::seed_from_u64(!case.seed);
     // For each partition, when each of its workers is free, in nanoseconds.
     let mut pools = vec![BinaryHeap::from(vec![Reverse(0_u64); case.workers.min(dues.len())]); 4];
-    let mut messages = Vec::new();
+    let mut messages: Vec<Message> = Vec::new();
+    let unread_until = if case.begins_unread { case.phases[0].time.end } else { 0.0 };
     for (number, &(phase, due)) in dues.iter().enumerate() {
         let partition = case.partitions[number % case.partitions.len()];
         let work_s = draw_work_s(case, due, random);
         let is_rejected = random.random_bool(case.rejected_share);
         let stalls = stalls(case, partition);
 
-        let sent = after(case.own_pause.as_slice(), due);
+        let released = after(case.own_pause.as_slice(), due);
+        let oldest_in_flight = case.in_flight.and_then(|most| number.checked_sub(most));
+        let sent = oldest_in_flight.map_or(released, |oldest| released.max(messages[oldest].answered));
+        let was_blocked = sent > released;
         let arrived = sent + case.way_s;
         let harm = case.fault.as_ref().filter(|fault| fault.time.contains(&arrived)).map(|fault| &fault.harm);
         let slowed_s = if let Some(Harm::Slows { by_s }) = harm { *by_s } else { 0.0 };
         let stored = after(stalls, arrived) + slowed_s;
         let mut message =
-            Message { phase, partition, due, sent, answered: stored + case.way_s, served: None };
+            Message { phase, partition, due, sent, was_blocked, answered: stored + case.way_s, served: None };
         if !is_rejected && !matches!(harm, Some(Harm::Refuses)) {
             let Reverse(free_ns) = pools[partition].pop().unwrap();
             let worker_free = free_ns as f64 / 1e9;
-            let offered = |stored: f64| next_burst(case, partition, stored) + case.way_s;
+            let offered = |stored: f64| next_burst(case, partition, stored).max(unread_until) + case.way_s;
             let begun = after(stalls, offered(stored).max(worker_free));
             // Our own workers go on while the server stands still.
             let done =

@@ -147,11 +147,11 @@ impl<'c> Threads<'c> {
                 ack: AckRecorder::new(phases, windows()),
                 ledger: ProducerLedger::default(),
             },
-            consumer: ConsumerResult {
-                ledger: ConsumerLedger::new(0, 1, 1),
-                recorder: ReceiveRecorder::new(phases, windows()),
-                failed_acks: 0,
-            },
+            consumer: ConsumerResult::new(
+                ConsumerLedger::new(0, 1, 1),
+                ReceiveRecorder::new(phases, windows()),
+                0,
+            ),
             publishing: clock.route(if is_store { Route::Writes } else { Route::Publishing { topic: 0 } }),
             delivering: clock.route(Route::Delivering { topic: 0, group: 0 }),
         }
@@ -165,6 +165,7 @@ impl<'c> Threads<'c> {
             (Step::Send, _) => {
                 producer.ledger.attempt();
                 producer.send.send(message.phase, due, now);
+                producer.send.blocked[message.phase] += u64::from(message.was_blocked);
                 publishing.iter().for_each(|route| route.ask(due));
             }
             (Step::Answer, Some(_)) => {
