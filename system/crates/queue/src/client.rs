@@ -8,7 +8,7 @@
 //!
 //! | where | what |
 //! |---|---|
-//! | this crate | a folder with `Queue`, `Client` and `Guest`, a Cargo feature, and a line in `with_clients` |
+//! | this crate | a folder with `Queue`, `Client`, `Guest` and `Broker`, a Cargo feature, and a line in `with_clients` |
 //! | `testcontainers/src/servers/NAME` | a `Recipe` and a `Dialect`, listed in `RECIPES`; its name in `request/server.rs` |
 //! | `Cargo.toml` of `system`, `testcontainers` and `harness/crates/core` | the feature |
 //!

@@ -125,6 +125,15 @@ impl Kafka {
         config: KafkaConfig,
         options: Options,
     ) -> impl Future<Output = Result<Self, QueueError>> + Send {
+        Self::open_by(config, options, Admin::open)
+    }
+
+    /// `find` connects, and makes sure of the topic.
+    fn open_by(
+        config: KafkaConfig,
+        options: Options,
+        find: fn(KafkaConfig, Arc<ClientStatus>) -> Result<Admin, QueueError>,
+    ) -> impl Future<Output = Result<Self, QueueError>> + Send {
         crate::compiled_here(async move {
             let config = options::with_acks(&config, &options)?;
             config.validate()?;
@@ -135,7 +144,7 @@ impl Kafka {
             let settings = config.clone();
             let connections = options::connections(&config, &options)?;
             let open = move || {
-                let admin = Admin::open(settings, status)?;
+                let admin = find(settings, status)?;
                 let spread = Spread::choose(admin.config(), connections, admin.is_further_than(spread::FAR));
                 Ok::<_, QueueError>((admin, spread))
             };

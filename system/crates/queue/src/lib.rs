@@ -107,6 +107,9 @@ pub mod rabbitmq;
 #[cfg(feature = "redis")]
 pub mod redis;
 mod secret;
+#[doc(hidden)]
+#[allow(dead_code, unused_variables, reason = "each backend uses its part, and a build may have none")]
+pub mod service;
 mod slot_pool;
 mod statistics;
 #[cfg(feature = "wire")]
@@ -415,6 +418,16 @@ pub trait Completions: Send + Sync + 'static {
     fn complete_in(&self, token: Token, outcome: Outcome, _partition: Option<u32>) {
         self.complete(token, outcome);
     }
+
+    /// Whether [`stored_at`](Self::stored_at) is worth the time that it takes to read a place from a response.
+    #[doc(hidden)]
+    fn wants_places(&self) -> bool {
+        false
+    }
+
+    /// Where the server has stored a message. It comes before the message's outcome.
+    #[doc(hidden)]
+    fn stored_at(&self, _token: Token, _place: service::Place) {}
 
     /// Takes the outcomes that one response of the server brought. An implementation must exhaust `outcomes`.
     fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {

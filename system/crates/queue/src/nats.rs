@@ -48,6 +48,7 @@ mod publish_connection;
 mod publisher;
 mod response;
 mod schedule;
+mod service;
 mod settings;
 mod slots;
 mod stock;
@@ -147,26 +148,28 @@ impl Nats {
             config.durability = settings::durability(&config, &mut crate::guest::Findings::default()).await?;
             let js = jetstream::new(client);
             let stream_created = stream::ensure_stream(&js, &mut config, has_schedules).await?;
-            Ok(Self {
-                inner: Arc::new(Inner {
-                    connections: Connections::new(BACKEND),
-                    config: Arc::new(config),
-                    js,
-                    stream_created,
-                    identity: Mutex::default(),
-                    has_schedules,
-                    delay: Mutex::default(),
-                    publishing: tokio::sync::Mutex::default(),
-                    next_connection: AtomicUsize::new(0),
-                    consuming: tokio::sync::Mutex::default(),
-                    groups: Mutex::default(),
-                }),
-            })
+            Ok(Self { inner: Arc::new(Inner { stream_created, has_schedules, ..Inner::new(config, js) }) })
         })
     }
 }
 
 impl Inner {
+    fn new(config: NatsConfig, js: Context) -> Self {
+        Self {
+            connections: Connections::new(BACKEND),
+            config: Arc::new(config),
+            js,
+            stream_created: false,
+            identity: Mutex::default(),
+            has_schedules: false,
+            delay: Mutex::default(),
+            publishing: tokio::sync::Mutex::default(),
+            next_connection: AtomicUsize::new(0),
+            consuming: tokio::sync::Mutex::default(),
+            groups: Mutex::default(),
+        }
+    }
+
     /// Cancels `connecting` when the queue is closed. `close` waits for the lock on the connection list, which the
     /// connecting task holds, and it would miss a connection added later.
     async fn unless_closed<T>(

@@ -181,6 +181,12 @@ impl Outbox {
         waiting.is_closed && waiting.messages.is_empty()
     }
 
+    /// See [`Completions::wants_places`].
+    #[allow(dead_code, reason = "a build may have no backend with places")]
+    pub(crate) fn sink_of_places(&self) -> Option<&dyn Completions> {
+        self.completions.wants_places().then_some(&*self.completions)
+    }
+
     /// Reports the outcomes of messages that were taken, and frees their slots.
     pub(crate) fn settle(&self, outcomes: impl IntoIterator<Item = (Token, Outcome)>) {
         let (mut count, mut acknowledged) = (0, 0);

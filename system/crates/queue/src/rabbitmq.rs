@@ -41,7 +41,9 @@ mod deliveries;
 mod examine;
 mod frame;
 mod management;
+mod properties;
 mod publisher;
+mod service;
 #[cfg(feature = "stock-clients")]
 mod stock;
 mod variant;
@@ -61,6 +63,7 @@ use crate::{
 };
 use connection::{Connection, ConnectionError};
 use consumer::Consumer;
+use publisher::Target;
 use variant::{Kind, Variant};
 
 const BACKEND: &str = "rabbitmq";
@@ -104,6 +107,7 @@ pub type RabbitmqSubscriber = PrefetchSubscriber<u64>;
 pub struct Rabbitmq {
     config: Arc<RabbitmqConfig>,
     variant: Variant,
+    target: Target,
     /// Whether we created the exchange.
     created: bool,
     /// Whether the queues keep a dead letter until its new queue has it.
@@ -140,17 +144,8 @@ impl Rabbitmq {
             && variant.kind == Kind::Quorum
             && Findings::default().version(version, (3, 10));
         connection.close().await;
-        let this = Self {
-            config: Arc::new(config),
-            variant,
-            created,
-            keeps_dead_letters,
-            is_rabbitmq,
-            queues: Mutex::default(),
-            readers: Box::default(),
-            unacknowledged: Arc::default(),
-            connections: Connections::new(BACKEND),
-        };
+        let this =
+            Self { created, keeps_dead_letters, is_rabbitmq, ..Self::new(config, variant, Target::Ours) };
         if this.config.kind == RabbitmqKind::Stream
             && let Err(refusal) = this.declare_group("").await
         {
@@ -159,6 +154,21 @@ impl Rabbitmq {
             return Err(refusal);
         }
         Ok(this)
+    }
+
+    fn new(config: RabbitmqConfig, variant: Variant, target: Target) -> Self {
+        Self {
+            config: Arc::new(config),
+            variant,
+            target,
+            created: false,
+            keeps_dead_letters: false,
+            is_rabbitmq: false,
+            queues: Mutex::default(),
+            readers: Box::default(),
+            unacknowledged: Arc::default(),
+            connections: Connections::new(BACKEND),
+        }
     }
 
     async fn declare_queue(&self, connection: &mut Connection, queue: &str) -> Result<(), ConnectionError> {
@@ -254,7 +264,8 @@ impl Queue for Rabbitmq {
                 return self.connections.publisher(most, longest, completions, send);
             }
             connection.select_confirms().await?;
-            let send = |outbox, stop| publisher::run(config, connection, outbox, stop);
+            let target = self.target.clone();
+            let send = |outbox, stop| publisher::run(config, target, connection, outbox, stop);
             self.connections.publisher(most, longest, completions, send)
         })
     }

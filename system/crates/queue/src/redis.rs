@@ -42,6 +42,7 @@ mod entry;
 mod examine;
 mod publisher;
 mod resp;
+mod service;
 #[cfg(feature = "stock-clients")]
 mod stock;
 mod subscriber;
@@ -67,7 +68,7 @@ use crate::{
 use acknowledger::Acknowledger;
 use connection::Connection;
 use control::Control;
-use publisher::Sender;
+use publisher::{Layout, Sender};
 
 const BACKEND: &str = "redis";
 
@@ -90,6 +91,7 @@ pub struct Redis {
     #[cfg_attr(not(feature = "stock-clients"), expect(dead_code, reason = "it is always the tuned one"))]
     client: ClientKind,
     control: Arc<Control>,
+    layout: Layout,
     /// Whether this queue created the stream.
     created: bool,
     /// The groups that were subscribed to, and whether this queue created each.
@@ -114,19 +116,24 @@ impl Redis {
         let durability = examine::durability(&control, &config, &mut Findings::default()).await?;
         let config = Arc::new(RedisConfig { durability, ..config });
         let created = control.ensure_stream().await?;
-        let this = Self {
-            config,
-            client,
-            control,
-            created,
-            groups: Mutex::default(),
-            subscribers: AtomicUsize::new(0),
-            connections: Connections::new(BACKEND),
-        };
+        let this = Self { client, created, ..Self::new(config, control) };
         if this.config.trim {
             this.connections.spawn(trim(Arc::clone(&this.control), this.connections.stop.clone()));
         }
         Ok(this)
+    }
+
+    fn new(config: Arc<RedisConfig>, control: Arc<Control>) -> Self {
+        Self {
+            config,
+            client: ClientKind::Tuned,
+            control,
+            layout: Layout::OURS,
+            created: false,
+            groups: Mutex::default(),
+            subscribers: AtomicUsize::new(0),
+            connections: Connections::new(BACKEND),
+        }
     }
 
     #[cfg(feature = "stock-clients")]
@@ -176,7 +183,8 @@ impl Queue for Redis {
                 let send = |outbox, stop| library.publish(config, outbox, stop);
                 return self.connections.publisher(most, longest, completions, send);
             }
-            let send = |outbox, stop| Sender { config, outbox, stop }.run(connection);
+            let layout = self.layout.clone();
+            let send = |outbox, stop| Sender { config, layout, outbox, stop }.run(connection);
             self.connections.publisher(most, longest, completions, send)
         })
     }

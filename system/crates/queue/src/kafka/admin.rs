@@ -27,6 +27,7 @@ mod assignment;
 mod examine;
 mod offsets;
 mod pinned;
+mod service;
 mod share_groups;
 
 /// The polling interval while waiting for the cluster.
@@ -120,7 +121,7 @@ impl Admin {
         if admin.find_topic(until)?.is_none() {
             admin.created = admin.create_topic(until, false)?;
         }
-        let Err(error) = admin.check_topic(until).and_then(|()| admin.await_partitions()) else {
+        let Err(error) = admin.check_topic(until).and_then(|()| admin.await_partitions().map(drop)) else {
             return Ok(admin);
         };
         // Processes that take any topic share it, and another one may have published to ours already.

@@ -17,6 +17,7 @@ use super::in_flight_limit::InFlightLimit;
 use super::native::{self, Persisted};
 use super::stats::ClientStatus;
 use super::transaction::Transaction;
+use crate::service::Place;
 use crate::{Completions, Outcome, RejectReason, Token, UnknownReason};
 
 const NOT_ANSWERED: &str = "the broker answered a batch with an error, and then stored the next one";
@@ -86,12 +87,23 @@ impl ProducerContext for Reports {
             }
         };
         let (Ok(message) | Err((_, message))) = result;
+        if outcome == Outcome::Acknowledged
+            && self.sink.wants_places()
+            && let Some(place) = place_of(message)
+        {
+            self.sink.stored_at(token, place);
+        }
         match &self.transaction {
             Some(transaction) => transaction.delivered(token, outcome),
             // The partition is negative if none was chosen.
             None => self.complete_in(token, outcome, u32::try_from(message.partition()).ok()),
         }
     }
+}
+
+/// `None` if the broker named no offset, as for a batch that it had before.
+fn place_of(message: &BorrowedMessage<'_>) -> Option<Place> {
+    Some(Place { partition: message.partition().try_into().ok()?, offset: message.offset().try_into().ok()? })
 }
 
 /// The outcome of a failed delivery. A message counts as rejected only if librdkafka never sent it or the broker

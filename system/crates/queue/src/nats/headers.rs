@@ -16,7 +16,7 @@ use crate::message::{Message, MessageId, fits_a_header};
 
 const KEY: &str = "Queuebench-Key";
 const KEY_HEX: &str = "Queuebench-Key-Hex";
-const ID: &str = "Nats-Msg-Id";
+pub(super) const ID: &str = "Nats-Msg-Id";
 const ID_HEX: &str = "Queuebench-Id-Hex";
 
 /// `NATS/1.0\r\n` and the closing line.

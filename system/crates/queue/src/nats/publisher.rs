@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use super::Inner;
 use super::publish_connection::PublishConnection;
 use crate::message::Message;
+use crate::service::Place;
 use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
 
 /// Publishes to a JetStream stream. Clones share the connection, the in-flight limit and the sink.
@@ -78,13 +79,19 @@ impl Publisher for NatsPublisher {
 /// A publisher's completions sink and the number of its messages in flight.
 pub(super) struct Owner {
     completions: Arc<dyn Completions>,
+    wants_places: bool,
     outstanding: AtomicU64,
     idle: Notify,
 }
 
 impl Owner {
     pub(super) fn new(completions: Arc<dyn Completions>) -> Self {
-        Self { completions, outstanding: AtomicU64::new(0), idle: Notify::new() }
+        Self {
+            wants_places: completions.wants_places(),
+            completions,
+            outstanding: AtomicU64::new(0),
+            idle: Notify::new(),
+        }
     }
 
     pub(super) fn outstanding(&self) -> u64 {
@@ -100,6 +107,16 @@ impl Owner {
     pub(super) fn withdraw(&self, count: u64) {
         if self.outstanding.fetch_sub(count, Ordering::AcqRel) == count {
             self.idle.notify_waiters();
+        }
+    }
+
+    /// `response` says that the message is stored.
+    #[inline]
+    pub(super) fn note_place(&self, token: Token, response: &[u8]) {
+        if self.wants_places
+            && let Some(sequence) = super::response::sequence(response)
+        {
+            self.completions.stored_at(token, Place { partition: 0, offset: sequence.into() });
         }
     }
 

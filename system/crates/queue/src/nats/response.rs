@@ -57,6 +57,15 @@ pub(super) fn description(payload: &[u8]) -> String {
     }
 }
 
+/// The sequence number in the stream of a message that is stored.
+pub(super) fn sequence(payload: &[u8]) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct Stored {
+        seq: u64,
+    }
+    serde_json::from_slice::<Stored>(payload).ok().map(|stored| stored.seq)
+}
+
 impl PublishResponse {
     /// Classifies one response.
     pub(super) fn read(payload: &[u8], status: Option<StatusCode>) -> Self {

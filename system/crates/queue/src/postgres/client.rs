@@ -10,6 +10,8 @@ use crate::client::{Client, Credentials, QueueSpec};
 use crate::names::Meaning;
 use crate::{Abilities, Durability, Options, QueueError};
 
+impl crate::service::Broker for Postgres {}
+
 impl Client for Postgres {
     const NAME: &'static str = BACKEND;
     /// - `client`: `tuned` is our own client, and the default. `stock` is tokio-postgres, used as its documentation shows.

@@ -59,6 +59,12 @@ pub(super) fn patience(config: &RabbitmqConfig, failures: u32) -> Duration {
     if is_cluster && failures > 0 { limit.min(TICK * 2_u32.saturating_pow(failures)) } else { limit }
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QueueCounts {
+    pub(super) ready: u32,
+    pub(super) consumers: u32,
+}
+
 pub(super) struct Connection {
     reader: ReadHalf<Box<dyn Stream>>,
     writer: WriteHalf<Box<dyn Stream>>,
@@ -293,10 +299,15 @@ impl Connection {
 
     /// The number of ready messages; `None` if the queue does not exist.
     pub(super) async fn ready_messages(&mut self, queue: &str) -> Result<Option<u32>, ConnectionError> {
+        Ok(self.queue_counts(queue).await?.map(|counts| counts.ready))
+    }
+
+    /// `None` if the queue does not exist.
+    pub(super) async fn queue_counts(&mut self, queue: &str) -> Result<Option<QueueCounts>, ConnectionError> {
         let reply = self.call(frame::QUEUE_DECLARE, |to| to.u16(0).short(queue).u8(PASSIVE).u32(0)).await;
         let Some(mut reply) = self.not_found_as_none(reply).await? else { return Ok(None) };
         frame::short_string(&mut reply)?;
-        Ok(Some(reply.try_get_u32()?))
+        Ok(Some(QueueCounts { ready: reply.try_get_u32()?, consumers: reply.try_get_u32()? }))
     }
 
     /// Whether the server has no such queue. A queue whose node is down is "not found" too, but in other words.

@@ -13,15 +13,15 @@ pub(super) const KEY: &str = "queuebench-key";
 
 /// Bits of the property flags, and the properties that lie between those we use.
 const BEFORE_HEADERS: [u16; 2] = [1 << 15, 1 << 14];
-const HEADERS: u16 = 1 << 13;
-const DELIVERY_MODE: u16 = 1 << 12;
-const PRIORITY: u16 = 1 << 11;
+pub(super) const HEADERS: u16 = 1 << 13;
+pub(super) const DELIVERY_MODE: u16 = 1 << 12;
+pub(super) const PRIORITY: u16 = 1 << 11;
 const BEFORE_ID: [u16; 3] = [1 << 10, 1 << 9, 1 << 8];
 const MESSAGE_ID: u16 = 1 << 7;
 
 pub(super) const PERSISTENT: u8 = 2;
 /// Makes the server return a message that it cannot route to any queue.
-const MANDATORY: u8 = 1;
+pub(super) const MANDATORY: u8 = 1;
 
 /// Appends the frames that publish `message`. Returns false and appends nothing if AMQP cannot carry its headers.
 pub(super) fn publish(into: &mut BytesMut, exchange: &str, message: &Message, longest_frame: usize) -> bool {

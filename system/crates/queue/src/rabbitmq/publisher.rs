@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::connection::{Connection, ConnectionError, patience, timed_out};
 use super::content::Incoming;
 use super::frame::{self, Frame};
-use super::{RabbitmqConfig, content};
+use super::{RabbitmqConfig, content, properties};
 use crate::message::{Message, MessageId};
 use crate::outbox::Outbox;
 use crate::{Outcome, RejectReason, Token, UnknownReason};
@@ -21,9 +21,37 @@ const BATCH: usize = 512;
 pub(super) const NACK: &str = "the server sent a nack: a queue has failed, or is at a policy's max-length";
 pub(super) const NO_ROUTE: &str = "the server returned the message, because no queue is bound";
 
+/// Where the messages go.
+#[derive(Clone, Debug)]
+pub(super) enum Target {
+    /// The fanout exchange of the settings.
+    Ours,
+    /// A service's exchange. A message's key is its routing key.
+    Exchange(String),
+    /// A service's queue, through the default exchange.
+    Queue(String),
+}
+
+impl Target {
+    /// As [`content::publish`].
+    #[inline]
+    fn publish(&self, config: &RabbitmqConfig, connection: &mut Connection, message: &mut Message) -> bool {
+        let Connection { output, longest_frame, .. } = connection;
+        match self {
+            Self::Ours => content::publish(output, &config.exchange, message, *longest_frame),
+            Self::Exchange(name) => {
+                let key = message.key.clone();
+                properties::publish(output, name, &key, message, *longest_frame)
+            }
+            Self::Queue(name) => properties::publish(output, "", name.as_bytes(), message, *longest_frame),
+        }
+    }
+}
+
 /// Ends when the outbox is closed and every accepted message has an outcome, or when `stop` is cancelled.
 pub(super) async fn run(
     config: Arc<RabbitmqConfig>,
+    target: Target,
     connection: Connection,
     outbox: Arc<Outbox>,
     stop: CancellationToken,
@@ -37,7 +65,14 @@ pub(super) async fn run(
     while let Some(mut connection) = next {
         let mut unconfirmed = Unconfirmed::default();
         let ended = stop
-            .run_until_cancelled(send(&config, &mut connection, &outbox, &mut unconfirmed, &mut failures))
+            .run_until_cancelled(send(
+                &config,
+                &target,
+                &mut connection,
+                &outbox,
+                &mut unconfirmed,
+                &mut failures,
+            ))
             .await;
         let reason = match &ended {
             Some(Err(ConnectionError::Broken(error))) if error.kind() == io::ErrorKind::TimedOut => {
@@ -57,6 +92,7 @@ pub(super) async fn run(
 
 async fn send(
     config: &RabbitmqConfig,
+    target: &Target,
     connection: &mut Connection,
     outbox: &Outbox,
     unconfirmed: &mut Unconfirmed,
@@ -110,9 +146,8 @@ async fn send(
         if connection.output.is_empty() {
             outbox.take(BATCH, &mut batch);
         }
-        for (message, token) in batch.drain(..) {
-            if content::publish(&mut connection.output, &config.exchange, &message, connection.longest_frame)
-            {
+        for (mut message, token) in batch.drain(..) {
+            if target.publish(config, connection, &mut message) {
                 unconfirmed.push(message, token);
             } else {
                 outbox.settle([(token, Outcome::Rejected(RejectReason::TooLarge))]);

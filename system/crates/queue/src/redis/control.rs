@@ -69,10 +69,13 @@ pub(super) struct Control {
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) name: String,
-    pending: u64,
-    last_delivered: EntryId,
-    /// The number of undelivered entries; `None` if the server cannot tell.
-    lag: Option<u64>,
+    pub(super) consumers: u64,
+    pub(super) pending: u64,
+    pub(super) last_delivered: EntryId,
+    /// The number of delivered entries; `None` if the server cannot tell.
+    pub(super) entries_read: Option<u64>,
+    /// The same of those that are not delivered.
+    pub(super) lag: Option<u64>,
 }
 
 impl Control {
@@ -310,12 +313,21 @@ impl Control {
 
 impl Group {
     fn read(reply: &mut Reply) -> Result<Self, Malformed> {
-        let mut group = Self { name: String::new(), pending: 0, last_delivered: EntryId(0, 0), lag: None };
+        let mut group = Self {
+            name: String::new(),
+            consumers: 0,
+            pending: 0,
+            last_delivered: EntryId(0, 0),
+            entries_read: None,
+            lag: None,
+        };
         for _ in 0..reply.list()? / 2 {
             let name = reply.text()?;
             match (&*name, reply.next()?) {
                 (b"name", Item::Text(name)) => group.name = text(&name),
                 (b"pending", Item::Number(count)) => group.pending = u64::try_from(count).unwrap_or(0),
+                (b"consumers", Item::Number(count)) => group.consumers = u64::try_from(count).unwrap_or(0),
+                (b"entries-read", Item::Number(count)) => group.entries_read = u64::try_from(count).ok(),
                 (b"lag", Item::Number(count)) => group.lag = u64::try_from(count).ok(),
                 (b"last-delivered-id", Item::Text(id)) => {
                     group.last_delivered = EntryId::read(&id).ok_or(Malformed)?;

@@ -19,6 +19,11 @@ impl EntryId {
         Some(Self(resp::decimal(&text[..dash])?, resp::decimal(&text[dash + 1..])?))
     }
 
+    /// One number, in the order of the ids.
+    pub(super) fn offset(self) -> u128 {
+        u128::from(self.0) << 64 | u128::from(self.1)
+    }
+
     /// Appends the ids as command arguments.
     pub(super) fn write_all(ids: &[Self], into: &mut BytesMut) {
         // Many entries share a millisecond.

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
@@ -13,9 +13,11 @@ use tokio_util::sync::CancellationToken;
 use super::RedisConfig;
 use super::backlog::Backlog;
 use super::connection::{Connection, points_elsewhere};
+use super::entry::EntryId;
 use super::resp;
 use crate::message::Message;
 use crate::outbox::Outbox;
+use crate::service::Place;
 use crate::{Outcome, RejectReason, Token, UnknownReason};
 
 /// The maximum number of messages in one write.
@@ -25,10 +27,23 @@ const BUSY: usize = 128;
 /// How often the reply timeout is checked.
 const CHECK: Duration = Duration::from_millis(250);
 
+/// How the fields of an entry are named.
+#[derive(Clone, Debug)]
+pub(super) struct Layout {
+    pub(super) payload: Bytes,
+    pub(super) before_header: &'static [u8],
+}
+
+impl Layout {
+    pub(super) const OURS: Self =
+        Self { payload: Bytes::from_static(super::PAYLOAD), before_header: super::HEADER };
+}
+
 /// The task of one publishing connection. It ends when the outbox is closed and every accepted message has an outcome,
 /// or at once when `stop` is cancelled.
 pub(super) struct Sender {
     pub(super) config: Arc<RedisConfig>,
+    pub(super) layout: Layout,
     pub(super) outbox: Arc<Outbox>,
     pub(super) stop: CancellationToken,
 }
@@ -61,7 +76,7 @@ impl Sender {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut taken = Vec::with_capacity(BATCH);
         let mut outcomes = Vec::with_capacity(BATCH);
-        let prefix = prefix(&self.config.stream);
+        let prefix = prefix(&self.config.stream, &self.layout.payload);
         let mut check = interval(CHECK);
         let mut waiting_since = Instant::now();
         let mut backlog = Backlog::default();
@@ -87,7 +102,7 @@ impl Sender {
                     }
                 }
                 for (message, token) in taken.drain(..) {
-                    add(&mut output, &prefix, &message);
+                    add(&mut output, &prefix, self.layout.before_header, &message);
                     pending.push_back(token);
                 }
             }
@@ -133,6 +148,7 @@ fn settle(
 ) -> io::Result<bool> {
     let mut has_moved = false;
     let malformed = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+    let sink_of_places = outbox.sink_of_places();
     let mut rest = &input[..];
     while let Some(length) = resp::whole(rest).map_err(malformed)? {
         let reply;
@@ -150,23 +166,34 @@ fn settle(
             _ => Outcome::Acknowledged,
         };
         let token = pending.pop_front().ok_or_else(|| malformed(resp::Malformed))?;
+        if let Some(sink) = sink_of_places
+            && let Some(id) = id_in(reply)
+        {
+            sink.stored_at(token, Place { partition: 0, offset: id.offset() });
+        }
         outcomes.push((token, outcome));
     }
     input.advance(input.len() - rest.len());
     Ok(has_moved)
 }
 
+/// The id in a reply to `XADD`, which is the line after its length.
+fn id_in(reply: &[u8]) -> Option<EntryId> {
+    let start = reply.iter().position(|byte| *byte == b'\n')? + 1;
+    EntryId::read(reply[start..].trim_ascii_end())
+}
+
 /// The encoded words that are the same in every `XADD` to `stream`, up to the payload.
-fn prefix(stream: &str) -> BytesMut {
+fn prefix(stream: &str, field: &[u8]) -> BytesMut {
     let mut prefix = BytesMut::new();
-    for word in [b"XADD", stream.as_bytes(), b"*", super::PAYLOAD] {
+    for word in [b"XADD", stream.as_bytes(), b"*", field] {
         resp::word(&mut prefix, word);
     }
     prefix
 }
 
 /// Appends the command that adds `message` to the stream.
-fn add(into: &mut BytesMut, prefix: &[u8], message: &Message) {
+fn add(into: &mut BytesMut, prefix: &[u8], before_header: &[u8], message: &Message) {
     let fields = 1
         + usize::from(!message.key.is_empty())
         + usize::from(!message.id.is_empty())
@@ -184,8 +211,8 @@ fn add(into: &mut BytesMut, prefix: &[u8], message: &Message) {
         resp::word(into, message.id.as_bytes());
     }
     for (name, value) in &message.headers {
-        resp::begin_word(into, super::HEADER.len() + name.len());
-        into.extend_from_slice(super::HEADER);
+        resp::begin_word(into, before_header.len() + name.len());
+        into.extend_from_slice(before_header);
         into.extend_from_slice(name);
         into.extend_from_slice(b"\r\n");
         resp::word(into, value);

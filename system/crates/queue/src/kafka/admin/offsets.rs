@@ -40,11 +40,15 @@ pub(in crate::kafka) struct Lag {
 }
 
 impl Admin {
-    /// Waits until every partition answers. Its leader is named long before it takes messages.
-    pub(super) fn await_partitions(&self) -> Result<(), QueueError> {
+    /// Waits until every partition answers, and returns their ends. A leader is named long before it takes messages.
+    pub(super) fn await_partitions(&self) -> Result<TopicPartitionList, QueueError> {
         let limit = self.config.connect_timeout();
         let until = Instant::now() + limit;
-        while let Err(error) = self.ask_all_partitions() {
+        loop {
+            let error = match self.ask_all_partitions() {
+                Ok(ends) => return Ok(ends),
+                Err(error) => error,
+            };
             if Instant::now() >= until {
                 let topic = &self.config.topic;
                 let what = format!(
@@ -55,17 +59,17 @@ impl Admin {
             std::thread::sleep(STEP);
             self.find_topic(until)?;
         }
-        Ok(())
     }
 
     /// Asks for the end of each partition, with one request to each leader.
-    fn ask_all_partitions(&self) -> KafkaResult<()> {
+    pub(super) fn ask_all_partitions(&self) -> KafkaResult<TopicPartitionList> {
         let mut ends = TopicPartitionList::new();
         for partition in 0..i32::try_from(self.config.partitions).unwrap_or(i32::MAX) {
             ends.add_partition_offset(&self.config.topic, partition, Offset::End)?;
         }
         let ends = self.probe.offsets_for_times(ends, ANSWER_WAIT)?;
-        ends.elements().iter().try_for_each(|end| end.error())
+        ends.elements().iter().try_for_each(|end| end.error())?;
+        Ok(ends)
     }
 
     /// For each partition, the log's first and end offsets and the committed offset of `group`.

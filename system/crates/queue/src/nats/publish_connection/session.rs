@@ -66,7 +66,10 @@ impl Session {
             .subscribe(format!("{inbox}.*"))
             .await
             .map_err(|error| failed(format!("listening for acknowledgements: {}", with_causes(&error))))?;
-        probe(&client, &config.stream).await?;
+        // A service's stream has no name here, since we may lack the right to ask about it.
+        if !config.stream.is_empty() {
+            probe(&client, &config.stream).await?;
+        }
         let session = Self {
             number,
             client,

@@ -17,8 +17,9 @@ pub(super) struct Stored {
 
 impl Stored {
     /// Takes the message out of `slot`, if there is one.
-    pub(super) fn add(&mut self, connection: &PublishConnection, slot: usize) {
+    pub(super) fn add(&mut self, connection: &PublishConnection, slot: usize, response: &[u8]) {
         let Some(entry) = connection.slots.take(slot) else { return };
+        entry.owner.note_place(entry.token, response);
         if !self.owner.as_ref().is_some_and(|owner| Arc::ptr_eq(owner, &entry.owner)) {
             self.report(connection);
             self.owner = Some(entry.owner);

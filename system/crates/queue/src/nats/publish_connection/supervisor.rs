@@ -140,10 +140,10 @@ impl PublishConnection {
     fn on_answer(&self, session: &Session, message: &Message, stored: &mut Stored) -> bool {
         let Some(slot) = session.slot_of(&message.subject) else { return true };
         match PublishResponse::read(&message.payload, message.status) {
-            PublishResponse::Stored => stored.add(self, slot),
+            PublishResponse::Stored => stored.add(self, slot, &message.payload),
             PublishResponse::Duplicate => {
                 self.counters.deduplicated.fetch_add(1, Relaxed);
-                stored.add(self, slot);
+                stored.add(self, slot, &message.payload);
             }
             PublishResponse::Rejected(reason) => {
                 self.counters.errors.explain(Outcome::Rejected(reason), &description(&message.payload));

@@ -1,0 +1,174 @@
+//! Loads somebody's service through its broker, and sees what the service does.
+//!
+//! Nothing here creates, changes or removes what the service uses. [`attach`] publishes to a destination as it is, a
+//! [`Group`] only asks the broker, and [`Results`] reads beside the destination's own readers.
+
+use futures_util::future::BoxFuture;
+
+use crate::message::Message;
+use crate::{Client, Options, QueueConfig, QueueError, SingleQueue};
+
+/// What a broker's words are for the parts of a service, and what its messages can have.
+#[derive(Clone, Copy, Debug)]
+pub struct Terms {
+    /// Like `topic`.
+    pub destination: &'static str,
+    /// Whether a message has a key.
+    pub has_keys: bool,
+    /// Whether a message is a list of fields, one of which is the body.
+    pub has_fields: bool,
+    /// Whether a reader of results may name the key that they are routed by.
+    pub routes_results: bool,
+    /// Whether groups commit now and then, and acknowledge no single message.
+    pub commits: bool,
+    /// The header that the client wants as [`Message::id`].
+    pub id_header: Option<&'static str>,
+}
+
+impl Terms {
+    pub(crate) const fn of(destination: &'static str) -> Self {
+        Self {
+            destination,
+            has_keys: false,
+            has_fields: false,
+            routes_results: false,
+            commits: false,
+            id_header: None,
+        }
+    }
+}
+
+/// Where the messages go, or where the results come from.
+#[derive(Clone, Debug, Default)]
+pub struct Destination {
+    pub name: String,
+    /// The field of the body, where messages have fields.
+    pub field: Option<String>,
+    /// Whether the messages that we send have keys.
+    pub has_keys: bool,
+    /// The routing key of the results.
+    pub key: Option<String>,
+    /// Whether results may be taken out of a queue that nobody else reads.
+    pub may_take: bool,
+}
+
+/// Where a broker has stored a message. Within a partition, a later message has a higher offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    pub partition: u32,
+    pub offset: u128,
+}
+
+/// What a broker knows of a group's work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sight {
+    /// The group acknowledges each message when it is done.
+    Acknowledgements,
+    /// The group commits now and then, so it may be further than the broker knows.
+    Commits,
+    /// The broker tells only what it has handed out. The group may still hold that.
+    Deliveries,
+}
+
+/// A group at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupState {
+    /// `None` if the broker does not tell.
+    pub members: Option<u64>,
+    /// The messages that it has not passed, as the broker's own tools count them.
+    pub lag: u64,
+    /// The messages that anybody has added for it since the first look; `None` if the broker does not tell.
+    pub added: Option<u64>,
+    /// Empty where messages have no [`Place`].
+    pub partitions: Vec<PartitionState>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionState {
+    /// The group has passed all offsets below this one, except those in `pending`.
+    pub passed: u128,
+    /// In rising order.
+    pub pending: Vec<u128>,
+    /// It has passed none from this one on. The broker may not tell which of those in between it has.
+    pub untouched: u128,
+}
+
+/// A service's consumer group, seen from outside.
+pub trait Group: Send + Sync {
+    fn sight(&self) -> Sight;
+
+    fn look(&mut self) -> BoxFuture<'_, Result<GroupState, QueueError>>;
+}
+
+/// The messages that reach a destination from now on.
+pub trait Results: Send {
+    /// Waits for at least one, and appends all that are there. After an error, some may have passed unseen. A further call
+    /// goes on if the connection allows that. Cancel it only to stop for good.
+    fn receive<'a>(&'a mut self, into: &'a mut Vec<Message>) -> BoxFuture<'a, Result<(), QueueError>>;
+}
+
+pub(crate) type Opening<'a, T> = BoxFuture<'a, Result<T, QueueError>>;
+
+/// A backend through which a service can be loaded. One that cannot keeps the defaults.
+pub(crate) trait Broker: Client {
+    const TERMS: Option<Terms> = None;
+
+    /// A queue that only publishes.
+    fn attach<'a>(_: &'a Self::Config, _: &'a Options, _to: &'a Destination) -> Opening<'a, Self> {
+        Box::pin(async { Err(unsupported(Self::NAME)) })
+    }
+
+    fn watch<'a>(_: &'a Self::Config, _to: &'a Destination, _group: &'a str) -> Opening<'a, Box<dyn Group>> {
+        Box::pin(async { Err(unsupported(Self::NAME)) })
+    }
+
+    /// It is ready when this returns.
+    fn read<'a>(_: &'a Self::Config, _from: &'a Destination) -> Opening<'a, Box<dyn Results>> {
+        Box::pin(async { Err(unsupported(Self::NAME)) })
+    }
+}
+
+fn unsupported(backend: &'static str) -> QueueError {
+    QueueError::Failed { backend, reason: "no service can be loaded through it".to_owned() }
+}
+
+macro_rules! brokers {
+    ($($(#[cfg($gate:meta)])? $variant:ident($client:ty)),+ $(,)?) => {
+        /// `None` unless a service can be loaded through this backend.
+        pub fn terms(backend: &str) -> Option<Terms> {
+            $($(#[cfg($gate)])? if backend == <$client as Client>::NAME {
+                return <$client as Broker>::TERMS;
+            })+
+            None
+        }
+
+        /// Opens a destination that exists, for publishing only. `queue` gives the server and the client's settings.
+        pub fn attach<'a>(queue: &'a QueueConfig, to: &'a Destination) -> BoxFuture<'a, Result<SingleQueue, QueueError>> {
+            Box::pin(async move {
+                let (part, options) = queue.split();
+                match part {
+                    $($(#[cfg($gate)])? QueueConfig::$variant(config) => Ok(<$client>::attach(config, options, to).await?.into()),)+
+                    _ => Err(unsupported(queue.backend())),
+                }
+            })
+        }
+
+        /// Finds the group that reads `to`.
+        pub fn watch<'a>(queue: &'a QueueConfig, to: &'a Destination, group: &'a str) -> BoxFuture<'a, Result<Box<dyn Group>, QueueError>> {
+            match queue.split().0 {
+                $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::watch(config, to, group),)+
+                _ => Box::pin(async { Err(unsupported(queue.backend())) }),
+            }
+        }
+
+        /// Begins to read a destination at its end.
+        pub fn read<'a>(queue: &'a QueueConfig, from: &'a Destination) -> BoxFuture<'a, Result<Box<dyn Results>, QueueError>> {
+            match queue.split().0 {
+                $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::read(config, from),)+
+                _ => Box::pin(async { Err(unsupported(queue.backend())) }),
+            }
+        }
+    };
+}
+
+with_clients!(brokers);
