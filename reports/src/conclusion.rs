@@ -31,6 +31,7 @@ pub(crate) mod objective;
 mod ranking;
 mod replay;
 mod run_comparison;
+mod service;
 mod statistics;
 mod subject;
 mod summarize;
@@ -55,6 +56,7 @@ pub(crate) use ranking::{
     standing::{Ranking, Rivals, Standing},
 };
 pub(crate) use replay::{Backlog, Carried, CatchUp, LoadOutcome, Replay};
+pub(crate) use service::Service;
 pub(crate) use statistics::{FailoverFigure, LONG_S, Point as ScalingPoint, Rule, Scaling, Trends, changes};
 pub(crate) use subject::{DeliveryState, ReadCount};
 pub(crate) use table::PhaseMetric;

@@ -70,3 +70,15 @@ pub(crate) fn without_log(text: &str) -> (String, Vec<String>) {
 pub(crate) fn at_rate(per_s: Option<f64>) -> String {
     per_s.map_or_else(String::new, |per_s| format!(" at {}/s", rate(per_s)))
 }
+
+/// Like `between 12.0 ms and 5.02 s`, or `at least 12.0 ms`.
+pub(crate) fn range_of_times(range_us: [f64; 2]) -> String {
+    let time = |us| Scale::alone(queuebench_model::Unit::Microseconds, us);
+    match range_us {
+        // A histogram has no zero.
+        [..1.0, f64::INFINITY] => "not known".to_owned(),
+        [..1.0, highest] => format!("at most {}", time(highest)),
+        [lowest, f64::INFINITY] => format!("at least {}", time(lowest)),
+        [lowest, highest] => format!("between {} and {}", time(lowest), time(highest)),
+    }
+}

@@ -187,6 +187,11 @@ impl Concluded {
         self.run.has_functions()
     }
 
+    /// Whether it loads services. It then says nothing about their brokers' durability or cost.
+    pub(crate) fn has_services(&self) -> bool {
+        self.run.has_services()
+    }
+
     pub(crate) fn trials(&self) -> impl Iterator<Item = &TrialSeries> {
         self.subjects.iter().flat_map(|subject| &subject.trials)
     }
@@ -301,7 +306,8 @@ impl Concluded {
     /// CPU, disk, network and memory. They are those of the latency's phase, in which all subjects have one rate.
     pub(crate) fn cost_columns(&self) -> Vec<PhaseMetric> {
         // We do not know the server behind a user's function.
-        let has_unknown_servers = self.has_functions() || self.subjects.iter().any(Subject::is_own_store);
+        let has_unknown_servers =
+            self.has_functions() || self.has_services() || self.subjects.iter().any(Subject::is_own_store);
         let Some(phase) = self.latency_phase().filter(|_| !has_unknown_servers) else { return Vec::new() };
         // A very short phase has no samples of its own.
         let cpu = if self

@@ -108,6 +108,9 @@ pub struct Finding {
     pub(crate) fault: Option<Box<FaultResult>>,
     #[serde(skip)]
     pub(crate) counted: Counted,
+    /// Whether a lost message is one that a service gave no result for.
+    #[serde(skip)]
+    pub(crate) is_of_service: bool,
     /// How the count divides among the stages.
     #[serde(skip)]
     pub(crate) by_stage: Vec<StageCount>,
@@ -219,6 +222,7 @@ impl Finding {
             upgrade: None,
             fault: None,
             counted: run.counted(),
+            is_of_service: subject.is_some_and(Subject::is_service),
             by_stage: Vec::new(),
             detail: Detail::None,
             breach: None,

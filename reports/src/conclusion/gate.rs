@@ -15,7 +15,7 @@
 use std::{fmt, str::FromStr};
 
 use queuebench_model::{
-    Holding, Metric, Subject,
+    Holding, Metric, Subject, Trial,
     condition::{self, Condition, KEPT_UP, LedgerCount, Limit, Operator, Target},
     recovery::may_hide_outage,
 };
@@ -93,6 +93,10 @@ fn total(subject: &Subject, count: LedgerCount) -> u64 {
             subject.trials.iter().map(|trial| Holding::lacking_copies(&trial.holdings)).sum()
         }
     }
+}
+
+fn missing_share(trial: &Trial) -> f64 {
+    trial.delivery.lost as f64 / trial.delivery.acknowledged.max(1) as f64
 }
 
 /// The outcome of a gate.
@@ -241,6 +245,23 @@ impl Gate {
         }
     }
 
+    /// Whether it is about a service's missing results, and holds for those of this trial.
+    #[doc(hidden)]
+    pub fn allows_missing(&self, subject: &str, trial: &Trial) -> bool {
+        let Limit::Value(limit) = self.limit else { return false };
+        match &self.target {
+            Target::Delivery(pattern, LedgerCount::Lost) => {
+                matches_name(pattern, subject) && self.allows(trial.delivery.lost as f64, limit)
+            }
+            // A step of a curve has none of the profile's names.
+            Target::Phase(pattern, Metric::MissingShare) => {
+                let is_named = pattern.rsplit_once('.').is_some_and(|(name, _)| matches_name(name, subject));
+                is_named && self.allows(missing_share(trial), limit)
+            }
+            _ => false,
+        }
+    }
+
     pub(super) fn allows(&self, value: f64, limit: f64) -> bool {
         self.operator.holds(value, limit)
     }
@@ -358,7 +379,7 @@ impl Gate {
         };
         let mut result = self.judge(now, phase, metric.key(), before, read);
         // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
-        let is_exact = read(now).is_some_and(|it| !it.is_lower_bound);
+        let is_exact = read(now).is_some_and(|reading| reading.range.is_none());
         if let (Limit::Baseline(times), Some(other), false) = (self.limit, before, is_error_metric)
             && is_exact
             && let Some(Compared { ratio, ci95, .. }) = table
@@ -387,13 +408,13 @@ impl Gate {
             Limit::Value(limit) => Some(limit),
             Limit::Baseline(times) => before.and_then(&figure).map(|figure| figure.value * times),
         };
-        // A bound is a value only if every higher one gives the same result.
-        let decides = |bound: f64, limit: f64| {
-            let possible = [bound, f64::MAX];
-            self.operator.must_hold(possible, limit) || !self.operator.may_hold(possible, limit)
+        // A bound is a value only if all of its range gives the same result.
+        let decides = |range: [f64; 2], limit: f64| {
+            self.operator.must_hold(range, limit) || !self.operator.may_hold(range, limit)
         };
-        let reading = figure(now)
-            .filter(|it| !it.is_lower_bound || limit.is_some_and(|limit| decides(it.value, limit)));
+        let reading = figure(now).filter(|reading| {
+            reading.range.is_none_or(|range| limit.is_some_and(|limit| decides(range, limit)))
+        });
         let value = reading.map(|it| it.value);
         let holds = value.zip(limit).is_some_and(|(value, limit)| self.operator.holds(value, limit));
         GateResult {

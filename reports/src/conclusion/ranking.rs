@@ -30,6 +30,8 @@ pub(crate) struct Entry<'r> {
     pub(crate) interval: Interval,
     proves: Proves,
     pub(crate) is_limited: bool,
+    /// Where the true figure lies, if only a service's broker was asked.
+    pub(crate) range: Option<[f64; 2]>,
     /// The load ended first, so the true figure may be any amount higher.
     pub(crate) is_lower_bound: bool,
     /// The share of the messages that a latency leaves out, because they were never sent.
@@ -80,6 +82,7 @@ impl<'r> Ranker<'r> {
                     .filter(|_| matches!(metric, Metric::EndToEndP95 | Metric::ResponseP95)),
                 proves: row.proves(metric),
                 is_limited: row.doubt.is_limited,
+                range: row.range(metric),
                 is_lower_bound: row.omission(metric) == Some(Omission::AfterLoad),
             };
             if self.refuses(subject) {

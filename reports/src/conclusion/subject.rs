@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::{
     jobs::{ConsumerJobs, LimitedJobs, ProgramJobs},
+    service::Service,
     upgrade::messages_carried_over,
 };
 use crate::{
@@ -27,6 +28,8 @@ pub struct SubjectConclusion {
     pub stages: Vec<StageCounts>,
     /// How it carried each measured open phase.
     pub(crate) phases: IndexMap<String, KeepingUp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) service: Option<Service>,
     /// Whether it kept its promise; `None` if it had no trial.
     #[serde(skip)]
     pub outcome: Option<Outcome>,
@@ -86,6 +89,8 @@ pub(crate) enum DeliveryState {
     /// Messages are missing, and that breaks no promise.
     Missing,
     NoneLost,
+    /// A service's group has passed all messages, which proves no processing.
+    Passed,
 }
 
 /// The counts of [`Delivery`], summed.
@@ -170,6 +175,7 @@ impl DeliveryState {
             _ if subject.total(|stage| stage.lost) + subject.in_witness(|witness| witness.lost) > 0 => {
                 Self::Missing
             }
+            _ if subject.is_only_watched() => Self::Passed,
             _ => Self::NoneLost,
         }
     }
@@ -217,6 +223,7 @@ impl SubjectConclusion {
         let carried = |phase: String| table.row(subject, &phase).keeping_up.map(|found| (phase, found));
         let mut found = Self {
             errors,
+            service: Service::of(subject),
             phases: run.measured_phases().into_iter().filter_map(carried).collect(),
             name: subject.name.clone(),
             stages,

@@ -60,6 +60,8 @@ pub(crate) struct Row {
     lacks_messages: bool,
     /// The times that were not over when the load ended, in half of them.
     outlasting: Vec<Metric>,
+    /// The lowest and the highest value of each latency that is known only so far.
+    ranges: Vec<(Metric, [f64; 2])>,
 }
 
 impl Table {
@@ -108,7 +110,16 @@ impl Row {
             is_cut_short: Vote::in_phase(subject, phase, |trial, _| trial.cut_short.is_some()).is_half(),
             lacks_messages: Vote::in_phase(subject, phase, |trial, _| trial.lacks_messages()).is_half(),
             outlasting: Metric::all().filter(outlasts_load).collect(),
+            ranges: Metric::all()
+                .filter_map(|metric| Some((metric, range(subject, phase, metric)?)))
+                .collect(),
         }
+    }
+
+    /// Where the true value lies, if only a service's broker was asked. The end is infinite if nothing bounds it.
+    pub(crate) fn range(&self, metric: Metric) -> Option<[f64; 2]> {
+        let &(_, [lowest, highest]) = self.ranges.iter().find(|(known, _)| *known == metric)?;
+        Some([lowest, if self.lacks_messages { f64::INFINITY } else { highest }])
     }
 
     /// Whether a backlog grew in an open phase.
@@ -120,4 +131,11 @@ impl Row {
     pub(crate) fn producers_fell_behind(&self) -> bool {
         self.keeping_up.is_some_and(|found| found.shortfall == Some(Shortfall::Producers))
     }
+}
+
+fn range(subject: &Subject, phase: &str, metric: Metric) -> Option<[f64; 2]> {
+    let phases = || subject.counted(phase).map(|(_, phase)| phase);
+    let lowest = median(&Vec::from_iter(phases().filter_map(|phase| metric.earliest(phase))))?;
+    let hides_work = phases().any(|phase| phase.watched.is_some_and(|watched| watched.hides_work));
+    Some([lowest, if hides_work { f64::INFINITY } else { subject.median(phase, metric)? }])
 }

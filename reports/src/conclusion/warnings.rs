@@ -192,7 +192,7 @@ impl Warnings {
             self.push(WarningCode::DeliveryViolated, Some(subject), text);
         }
         let late = subject.trials.iter().filter(|trial| trial.delivery.drain_deadline_passed).count();
-        if late > 0 {
+        if late > 0 && !subject.is_service() {
             let text = format!(
                 "{} still had messages to deliver when the drain deadline passed in {late} of {}: what is \
                  missing may only be late.",
@@ -263,7 +263,14 @@ impl Warnings {
                 Some(found) => format!("up to {} messages waited at its peak", count(found.largest_backlog)),
                 None => format!("they got {:.0} % of what it acknowledged", share * 100.0),
             };
-            let text = format!("The consumers of {} fell behind in {phase}: {how_far}.", subject.name);
+            let text = if subject.is_service() {
+                format!(
+                    "{} fell behind in {phase}, so its latencies grow with the length of the load.",
+                    subject.name
+                )
+            } else {
+                format!("The consumers of {} fell behind in {phase}: {how_far}.", subject.name)
+            };
             let warning = Warning::of_phase(WarningCode::ConsumersFellBehind, subject, phase, text);
             // It is as serious as producers that fall behind.
             self.warnings.push((WarningCode::OfferedRateNotReached, warning));
@@ -271,7 +278,8 @@ impl Warnings {
     }
 
     fn about_cost(&mut self, subject: &Subject) {
-        if subject.trials.is_empty() || subject.trials.iter().any(|trial| trial.resources.subject_observed) {
+        let is_observed = subject.trials.iter().any(|trial| trial.resources.subject_observed);
+        if subject.trials.is_empty() || is_observed || subject.is_service() {
             return;
         }
         let (code, text) = if subject.is_embedded() {

@@ -16,6 +16,11 @@ impl Run {
     pub(crate) fn has_functions(&self) -> bool {
         self.subjects.iter().any(Subject::is_function)
     }
+
+    /// Whether it loads services. It then says nothing about their brokers' durability or cost.
+    pub(crate) fn has_services(&self) -> bool {
+        self.subjects.iter().any(Subject::is_service)
+    }
 }
 
 /// What the load of a run consists of.

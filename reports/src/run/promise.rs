@@ -9,7 +9,7 @@ pub(crate) struct AckPromise {
     /// `None` if the record does not tell.
     is_flushed: Option<bool>,
     is_replicated: bool,
-    /// For a test's own store. The other fields then have the weakest promise.
+    /// For a test's own store, and for a service. The other fields then have the weakest promise.
     is_unknown: bool,
 }
 
@@ -30,7 +30,7 @@ impl AckPromise {
             class,
             is_flushed: flush.or(of_class),
             is_replicated: replica.unwrap_or(class == Durability::NodeLoss),
-            is_unknown: subject.is_own_store(),
+            is_unknown: subject.is_own_store() || subject.is_service(),
         }
     }
 

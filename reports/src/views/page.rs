@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{sections, stages, tables};
 use crate::{
-    conclusion::{Concluded, FindingKind},
+    conclusion::{Concluded, FindingKind, Subject},
     histograms::Histograms,
     run::{Counted, PlannedPhase, WarningCode},
     text::{distinct, plural, span, unquoted},
@@ -53,6 +53,7 @@ pub(crate) struct Page {
     operations: bool,
     /// Whether those are calls of a test's functions.
     functions: bool,
+    services: bool,
     backlog: Option<Table>,
     consumers: Vec<Table>,
     faults: Option<Table>,
@@ -113,6 +114,7 @@ impl Page {
             ledger: tables::ledger(run, &palette),
             operations: run.counted == Counted::Operations,
             functions: run.has_functions(),
+            services: run.has_services(),
             faults: tables::faults(run),
             backlog: tables::backlog(run),
             consumers: tables::consumers(run),
@@ -176,6 +178,9 @@ pub(super) fn load(run: &Concluded) -> String {
     let work = &run.profile.work;
     facts.extend((work.concurrency > 1).then(|| format!("{} workers per consumer", work.concurrency)));
     facts.extend(work_words(run));
+    if run.has_services() {
+        facts = Vec::from_iter(messages_of_services(run));
+    }
     if run.counted == Counted::Operations {
         facts = Vec::from_iter(only_operation(run).map(|name| format!("operation {name}")));
     }
@@ -209,9 +214,16 @@ pub(super) fn load(run: &Concluded) -> String {
     facts.join(" · ")
 }
 
+fn messages_of_services(run: &Concluded) -> Option<String> {
+    let path = std::path::Path::new(run.profile.as_written["workload"]["message"]["path"].as_str()?);
+    Some(format!("messages of {}", path.file_name()?.display()))
+}
+
 fn workload(run: &Concluded) -> Vec<String> {
     let mut facts = vec![format!("profile {}", run.profile.name)];
-    if run.counted == Counted::Messages {
+    if run.has_services() {
+        facts.extend(messages_of_services(run));
+    } else if run.counted == Counted::Messages {
         facts.extend(message_size(run, None).map(|(number, unit)| format!("{number} {unit} messages")));
         let count = |key: &str| usize::try_from(run.profile.as_written["workload"][key].as_u64()?).ok();
         if let (Some(producers), Some(consumers)) = (count("producers"), count("consumers")) {
@@ -262,6 +274,16 @@ fn delivery_in_words(run: &Concluded) -> String {
             "calls failed only in overload"
         } else {
             "no call failed"
+        };
+        return words.to_owned();
+    }
+    if run.has_services() && !conclusion.has(FindingKind::NotVerified) {
+        let words = if conclusion.subjects.iter().any(|subject| subject.counts.lost > 0) {
+            "results are missing"
+        } else if run.subjects.iter().any(Subject::is_only_watched) {
+            "results were not read"
+        } else {
+            "no result is missing"
         };
         return words.to_owned();
     }
@@ -318,6 +340,13 @@ fn interval_note(run: &Concluded) -> String {
         }
     };
     note += match run.counted {
+        Counted::Messages if run.subjects.iter().any(Subject::is_only_watched) => {
+            " End to end runs from the moment a message was due until the group has passed it. The broker shows that only \
+             within a range, and the charts have its upper end."
+        }
+        Counted::Messages if run.has_services() => {
+            " End to end runs from the moment a message was due until its result arrives."
+        }
         Counted::Messages if work_words(run).is_empty() => {
             " End to end runs from the moment a message was due until a consumer has it, and publish latency (the \
              response time) until it is acknowledged."

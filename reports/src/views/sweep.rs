@@ -44,7 +44,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
             name,
             place => palette.place(name),
             how => variants(all().map(|(_, it)| format!("{} {}", provisioner(it.provisioner), it.version)).collect()).join(", "),
-            is_function => all().any(|(_, it)| it.is_function()),
+            has_promise => !all().any(|(_, subject)| subject.is_function() || subject.is_service()),
             survives => variants(all().map(|(_, it)| it.promise.survives()).collect()).join(", or "),
             settings => sweep.settings_of(name, |_| None).unwrap_or_default(),
         }

@@ -13,7 +13,7 @@ use crate::{
         columns::{CapacityCell, Column, CurveCell, CurveColumn, behind_note, phase_heading},
         hold,
         key_settings::{further_settings, key_settings, many_changed_defaults},
-        load::{brief_load, column_scale, is_leading, megabytes_per_s, rate_unit},
+        load::{brief_load, column_scale, is_leading, megabytes_per_s, range_cell, rate_unit},
         summary_table::{State, delivery},
         title::description,
         variants::label,
@@ -171,7 +171,9 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
             let rate =
                 interval.filter(|_| metric.unit() == Unit::PerSecond && is_leading(run, phase, *metric));
             Cell {
-                figure: interval.map(|interval| column_scale(run, phase, *metric).figure(&interval)),
+                figure: range_cell(run, subject, phase, *metric)
+                    .map(plain)
+                    .or(interval.map(|interval| column_scale(run, phase, *metric).figure(&interval))),
                 href: row_id(run, subject, phase),
                 aside: rate.and_then(|rate| megabytes_per_s(run, Some(phase), rate.median)),
                 flag: behind_note(run, subject, phase, *metric)
@@ -308,9 +310,11 @@ fn flag(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Opti
 }
 
 fn promise(run: &Concluded, subject: &Subject) -> String {
-    run.about(subject).promise.as_ref().filter(|_| !subject.is_function()).map_or_else(
-        String::new,
-        |promise| {
+    run.about(subject)
+        .promise
+        .as_ref()
+        .filter(|_| !subject.is_function() && !subject.is_service())
+        .map_or_else(String::new, |promise| {
             if promise.ordered_per_key && run.profile.consumers_compete {
                 format!("{}, in order for each consumer", promise.delivery)
             } else if promise.ordered_per_key {
@@ -318,8 +322,7 @@ fn promise(run: &Concluded, subject: &Subject) -> String {
             } else {
                 promise.delivery.clone()
             }
-        },
-    )
+        })
 }
 
 /// The id of a subject's rows in the table of trials. Another name than that of a measured phase gives the first.

@@ -32,6 +32,7 @@ mod phrases;
 mod program;
 mod ranking;
 mod replay;
+mod service;
 mod stages;
 
 pub(crate) use capacity::slo_words;
@@ -129,6 +130,8 @@ pub(crate) fn sentences(run: &Concluded) -> Sentences {
     // No limit on the headline's length may drop these.
     all.headline.extend(faults::unrecovered(run));
     all.headline.extend(faults::undecided(run));
+    all.reservations.extend(service::results(run));
+    all.reservations.extend(service::reservations(run));
     all.reservations.extend(drift::headline(run));
     all.reservations.extend(run.curves().into_iter().flat_map(curve::reservations));
     all.reservations.extend(missing(run));
@@ -210,8 +213,9 @@ fn of_trials(run: &Concluded) -> Sentences {
                 .filter(|_| run.subjects.len() > 1 && !has_curve),
         );
     }
-    let carried = replay::line(run);
-    let has_carried = carried.is_some();
+    all.comparisons.splice(0..0, service::lines(run));
+    let carried = replay::line(run).filter(|_| !run.has_services());
+    let has_carried = carried.is_some() || run.has_services();
     match carried {
         Some(line) if is_broken || is_rehearsal => all.findings.push(line.to_string()),
         Some(line) => all.comparisons.insert(0, line),

@@ -243,7 +243,8 @@ impl Located<'_> {
         let number = count(finding.count.unwrap_or(0));
         let share = format!("{number} of {}", count(finding.out_of.unwrap_or(0)));
         let place = format!("{}{at}", stages(finding));
-        let loss = format!("{name} lost {}{place}", lost_messages(finding));
+        let verb = if finding.is_of_service { "gave no result for" } else { "lost" };
+        let loss = format!("{name} {verb} {}{place}", lost_messages(finding));
         let broke = format!("broke its {}", finding.counted.promise());
         match finding.kind {
             FindingKind::PromiseBroken if finding.count.is_none() => format!("{name} {broke}{at}"),
@@ -307,6 +308,9 @@ impl Located<'_> {
                 format!("{name} had not yet delivered {share} acknowledged {things}{place}")
             }
             FindingKind::ServerLimit => format!("{name} reached {cause}{place}"),
+            FindingKind::Rejections if finding.is_of_service => {
+                format!("The broker of {name} rejected {share} {things}{place}")
+            }
             FindingKind::Rejections => format!("{name} rejected {share} {things}{place}"),
             FindingKind::ConsumerRestarts => {
                 let times =

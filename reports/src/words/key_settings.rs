@@ -19,7 +19,7 @@ pub(crate) fn further_settings(run: &Concluded, subject: &Subject) -> String {
 }
 
 fn facts(run: &Concluded, subject: &Subject) -> Vec<String> {
-    if subject.is_embedded() || subject.is_function() || subject.is_own_store() {
+    if subject.is_embedded() || subject.is_function() || subject.is_own_store() || subject.is_service() {
         return Vec::new();
     }
     let stated = if subject.is_durability_stated { " (as stated by you)" } else { "" };

@@ -1,9 +1,9 @@
 //! Names a run's load, and chooses the units and columns that all tables share.
 
-use queuebench_model::{Metric, spelling};
+use queuebench_model::{Interval, Metric, spelling};
 
 use crate::{
-    conclusion::Concluded,
+    conclusion::{Concluded, Subject},
     run::Counted,
     text::{Scale, significant},
 };
@@ -24,6 +24,18 @@ pub(crate) fn column_scale(run: &Concluded, phase: &str, metric: Metric) -> Scal
         }
     }
     Scale::of(metric.unit(), medians)
+}
+
+/// A latency that is known only as a range, in the unit of its column: `12.0–5,020`, or `≥12.0`.
+pub(crate) fn range_cell(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Option<String> {
+    let scale = column_scale(run, phase, metric);
+    let number = |median| scale.figure(&Interval { median, ci95: None, trials: 1 }).value;
+    Some(match subject.row(phase).range(metric)? {
+        [..1.0, f64::INFINITY] => "≥0".to_owned(),
+        [..1.0, highest] => format!("≤{}", number(highest)),
+        [lowest, f64::INFINITY] => format!("≥{}", number(lowest)),
+        [lowest, highest] => format!("{}–{}", number(lowest), number(highest)),
+    })
 }
 
 /// Whether a metric is the latency or the rate that a user gets in a phase.

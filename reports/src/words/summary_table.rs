@@ -13,7 +13,7 @@ use crate::{
     words::{
         columns::{CapacityCell, Column, CurveColumn, behind_note, phase_heading},
         hold,
-        load::{brief_load, column_scale, is_leading},
+        load::{brief_load, column_scale, is_leading, range_cell},
     },
 };
 
@@ -34,6 +34,8 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
     head.extend(columns.iter().map(|column| heading(run, column)));
     if run.has_functions() {
         head.push("errors".to_owned());
+    } else if run.has_services() {
+        head.push(verdict.to_owned());
     } else {
         head.extend(["ack survives", verdict].map(str::to_owned));
     }
@@ -45,13 +47,13 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         _ => false,
     };
     // The lines of the answer name the promises where they differ, so that column is secondary too.
-    let promise = (!run.has_functions()).then_some(columns.len() + 1);
+    let promise = (!run.has_functions() && !run.has_services()).then_some(columns.len() + 1);
     let row = |subject: &Subject| {
         let how = with_unit(provisioner(subject.provisioner), &subject.version);
         let is_of_test = subject.is_function() || subject.is_own_store();
         let mut cells = vec![(subject.name.clone(), if is_of_test { String::new() } else { how })];
         cells.extend(columns.iter().map(|column| cell(run, subject, column)));
-        if !subject.is_function() {
+        if !subject.is_function() && !run.has_services() {
             cells.push((subject.promise.brief(), String::new()));
         }
         cells.push((delivery(run, subject).to_string(), String::new()));
@@ -91,6 +93,9 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
         Column::Capacity => CapacityCell::of(run, subject).map(|cell| {
             (cell.value, if cell.is_lower_bound { Some("at least".to_owned()) } else { cell.interval })
         }),
+        Column::Figure(metric, phase) if let Some(range) = range_cell(run, subject, phase, *metric) => {
+            Some((range, None))
+        }
         Column::Figure(metric, phase) => subject.figure(phase, *metric).map(|interval| {
             let figure = column_scale(run, phase, *metric).figure(&interval);
             let note = subject.memory_note().filter(|_| *metric == Metric::RssPeak).map(str::to_owned);
@@ -126,9 +131,12 @@ pub(crate) fn delivery(run: &Concluded, subject: &Subject) -> State {
             0 => State::good("none failed"),
             failed => State::plain("△", format!("{} failed in overload", count(failed))),
         },
+        DeliveryState::NoneLost if subject.is_service() => State::good("no result missing"),
+        DeliveryState::Passed => State::plain("–", "results not read"),
         DeliveryState::NotMeasured => State::plain("–", "not measured"),
         DeliveryState::Broken => {
             match run.finding(subject, FindingKind::PromiseBroken).and_then(Finding::count) {
+                Some(lost) if subject.is_service() => State::bad(format!("{} without a result", count(lost))),
                 Some(lost) => State::bad(format!("{} lost", count(lost))),
                 None => State::bad("promise broken"),
             }
@@ -139,7 +147,10 @@ pub(crate) fn delivery(run: &Concluded, subject: &Subject) -> State {
         DeliveryState::NoneLost => State::good("none lost"),
         DeliveryState::Missing => {
             let kinds = [
-                (FindingKind::AllowedLoss, "lost, as allowed"),
+                (
+                    FindingKind::AllowedLoss,
+                    if subject.is_service() { "without a result, as allowed" } else { "lost, as allowed" },
+                ),
                 (FindingKind::AllowedWitnessLoss, IN_WITNESS),
                 (FindingKind::Undelivered, "not yet received"),
             ];

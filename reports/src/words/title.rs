@@ -20,6 +20,7 @@ pub(crate) fn title(run: &Concluded) -> String {
         "kv" => "stores",
         "cluster" => "clusters",
         "operations" => "operations",
+        "services" => "services",
         _ => "subjects",
     };
     let who = match names.len() {
@@ -60,6 +61,9 @@ pub(crate) fn description(run: &Concluded, subject: &Subject) -> String {
 pub(super) fn description_with_promise(run: &Concluded, subject: &Subject) -> Option<String> {
     if subject.is_function() {
         return None;
+    }
+    if subject.is_service() {
+        return Some(description(run, subject));
     }
     let fsync = subject.promise.fsync().map(|words| format!("; {words}")).unwrap_or_default();
     let text = format!(

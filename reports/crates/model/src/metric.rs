@@ -99,6 +99,8 @@ metrics! {
     ResponseP90: "response_p90_us", "response p90";
     /// Due time to acknowledgement, of the slowest message.
     ResponseMax: "response_max_us", "response max";
+    /// Acknowledged messages without a result, as a share of all. Only for a service whose results are read.
+    MissingShare: "missing_share", "share of missing results";
 }
 
 /// Which way a metric is better.
@@ -159,7 +161,7 @@ impl Metric {
         match self {
             Self::Throughput | Self::Received => Unit::PerSecond,
             Self::Errors => Unit::Messages,
-            Self::ErrorShare => Unit::Share,
+            Self::ErrorShare | Self::MissingShare => Unit::Share,
             Self::RssPeak | Self::DiskPerMessage | Self::NetworkPerMessage => Unit::Bytes,
             _ => Unit::Microseconds,
         }
@@ -200,6 +202,13 @@ impl Metric {
                 let failed = phase.errors + phase.unknown;
                 let ended = phase.ended();
                 (ended > 0).then(|| failed as f64 / ended as f64)
+            }
+            Self::MissingShare => {
+                let acknowledged = phase.acknowledged();
+                let is_known = trial.has_results() && !trial.lacks_messages() && acknowledged > 0;
+                is_known.then(|| {
+                    acknowledged.saturating_sub(phase.end_to_end_us.count) as f64 / acknowledged as f64
+                })
             }
             Self::CpuPerMessage => usage(provisioner, trial).map(|usage| usage.cpu_us_per_message),
             Self::RssPeak => usage(provisioner, trial).map(|usage| usage.rss_peak_bytes as f64),
@@ -312,6 +321,22 @@ const PERCENTILES: [(Metric, Metric); 6] = [
 ];
 
 impl Metric {
+    /// The lowest value that an end-to-end latency of a watched group may have. [`read`](Self::read) gives the highest.
+    #[doc(hidden)]
+    pub fn earliest(self, phase: &Phase) -> Option<f64> {
+        let earliest =
+            phase.watched.map(|watched| watched.earliest_us).filter(|latency| latency.count > 0)?;
+        match self {
+            Self::EndToEndP50 => Some(earliest.p50),
+            Self::EndToEndP90 => Some(earliest.p90),
+            Self::EndToEndP95 => Some(earliest.p95),
+            Self::EndToEndP99 => Some(earliest.p99),
+            Self::EndToEndP999 => Some(earliest.p999),
+            Self::EndToEndMax => Some(earliest.max),
+            _ => None,
+        }
+    }
+
     /// Whether the true value may be any amount higher than what [`read`](Self::read) returns, because the load ended first.
     #[doc(hidden)]
     pub fn outlasts_load(self, trial: &Trial, phase: &Phase) -> bool {

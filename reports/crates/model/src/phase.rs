@@ -12,6 +12,7 @@ mod disturbance;
 mod latency;
 mod pacing;
 mod timeline;
+mod watched;
 
 pub use bottleneck::Bottleneck;
 pub use consumers::{ConsumerFigures, ConsumerPeriod};
@@ -19,6 +20,7 @@ pub use disturbance::{Disturbance, Metered, MeteredWindow};
 pub use latency::Latency;
 pub use pacing::PacingFacts;
 pub use timeline::{Slice, Timeline, Track, Waits};
+pub use watched::Watched;
 
 /// From this share of the cores on, threads wait for each other so often that it sets the latency.
 const FULL_SHARE: f64 = 0.8;
@@ -49,6 +51,8 @@ pub struct Phase {
     pub timed_out: u64,
     /// `None` in a closed phase, and in a record before 0.1.6.
     pub timeline: Option<Timeline>,
+    /// Present if the end-to-end latencies come from watching a service's group.
+    pub watched: Option<Watched>,
     /// The sends that had to wait for room among the messages in flight.
     pub blocked: u64,
     /// Which part of the harness limited it. `None` also if the harness as a whole lacked CPU time.

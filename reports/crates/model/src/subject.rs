@@ -195,6 +195,16 @@ impl Subject {
         self.backend == "operation"
     }
 
+    /// Whether it is somebody's service, which the run loaded through its broker.
+    pub fn is_service(&self) -> bool {
+        self.backend == "service"
+    }
+
+    /// Whether it is a service of which only the broker was asked. The run then knows nothing about what it did with a message.
+    pub fn is_only_watched(&self) -> bool {
+        self.is_service() && !self.trials.iter().any(Trial::has_results)
+    }
+
     /// Whether the machine's disturbance was measured during its trials.
     pub fn is_metered(&self) -> bool {
         self.phases().any(|phase| phase.disturbance.is_some())

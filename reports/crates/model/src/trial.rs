@@ -17,6 +17,7 @@ mod parts;
 mod program;
 mod resources;
 mod series;
+mod service;
 mod upgrade;
 mod violation;
 
@@ -34,6 +35,7 @@ pub use parts::{Part, PartRecorder, PartTimes, Parts, Route};
 pub use program::ProgramFigures;
 pub use resources::{Resources, Usage};
 pub use series::{Backlog, Series, Window};
+pub use service::{GroupFigures, ResultFigures, ServiceFigures};
 pub use upgrade::{Upgrade, UpgradeLatency, UpgradeStep};
 pub use violation::{Violation, ViolationKind};
 
@@ -80,6 +82,8 @@ pub struct Trial {
     pub server_limits: Vec<ServerLimit>,
     /// `None` unless the subject is a program.
     pub program: Option<ProgramFigures>,
+    /// `None` unless the subject is a service.
+    pub service: Option<ServiceFigures>,
     /// Only from a shard with faults, until the runner has measured `fault_costs` from them.
     pub message_times: Option<MessageTimes>,
     /// In order of time. Empty in a record before 0.1.5, whose figures are estimates from the series.
@@ -122,6 +126,7 @@ impl Trial {
             ended_servers: Vec::new(),
             server_limits: Vec::new(),
             program: None,
+            service: None,
             message_times: None,
             fault_costs: Vec::new(),
             upgrades: Vec::new(),
@@ -163,6 +168,7 @@ impl Trial {
             ended_servers,
             server_limits,
             program,
+            service,
             message_times,
             fault_costs,
             upgrades,
@@ -198,6 +204,7 @@ impl Trial {
         merge::replace(&mut self.consumer_periods, consumer_periods);
         merge::replace(&mut self.queue_gone, queue_gone);
         merge::replace(&mut self.program, program);
+        merge::replace(&mut self.service, service);
         merge::replace(&mut self.fault_costs, fault_costs);
         merge::replace(&mut self.upgrades, upgrades);
         merge::replace(&mut self.extension_s, extension_s);
@@ -216,6 +223,11 @@ impl Trial {
     /// Whether acknowledged messages did not arrive and are not proven lost.
     pub fn lacks_messages(&self) -> bool {
         self.not_received > 0
+    }
+
+    /// Whether the subject is a service whose results were read.
+    pub fn has_results(&self) -> bool {
+        self.service.is_some_and(|service| service.results.is_some())
     }
 
     /// The sum over its phases.

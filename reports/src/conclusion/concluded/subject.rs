@@ -97,6 +97,14 @@ impl Subject {
         self.measured().is_function()
     }
 
+    pub(crate) fn is_service(&self) -> bool {
+        self.measured().is_service()
+    }
+
+    pub(crate) fn is_only_watched(&self) -> bool {
+        self.measured().is_only_watched()
+    }
+
     pub(crate) fn is_own_store(&self) -> bool {
         self.measured().is_own_store()
     }

@@ -16,11 +16,16 @@ fn lacks_trials(subject: &Subject) -> bool {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub(super) value: f64,
-    /// Whether the true value may be any amount higher.
-    pub(super) is_lower_bound: bool,
+    /// Where the true value lies; `None` if it is known.
+    pub(super) range: Option<[f64; 2]>,
 }
 
 impl Reading {
+    /// With `is_lower_bound`, the true value may be any amount higher.
+    fn new(value: f64, is_lower_bound: bool) -> Self {
+        Self { value, range: is_lower_bound.then_some([value, f64::INFINITY]) }
+    }
+
     /// A count of the ledger, over all stages; `None` if the subject was not measured.
     pub(super) fn of_ledger(subject: &Subject, count: LedgerCount) -> Option<Self> {
         subject.trials.first()?;
@@ -30,12 +35,13 @@ impl Reading {
         let is_open = match count {
             // These are known whatever the consumers get.
             LedgerCount::Rejected | LedgerCount::Unknown | LedgerCount::ConsumerRestarts => false,
+            _ if subject.is_only_watched() => true,
             LedgerCount::Lost => {
                 is_unread() || subject.trials.iter().any(|trial| trial.outcome().cause().is_some())
             }
             _ => is_unread(),
         };
-        Some(Self { value: total(subject, count) as f64, is_lower_bound: is_open || lacks_trials(subject) })
+        Some(Self::new(total(subject, count) as f64, is_open || lacks_trials(subject)))
     }
 
     /// The errors of the worst trial, the hold included. A median would hide those of a single trial.
@@ -47,7 +53,7 @@ impl Reading {
             .filter(|hold| counts && hold.trend.phase == phase)
             .and_then(|it| it.figure(metric));
         let value = by_round(subject, phase, metric).into_values().chain(held).reduce(f64::max)?;
-        Some(Self { value, is_lower_bound: lacks_trials(subject) })
+        Some(Self::new(value, lacks_trials(subject)))
     }
 
     /// 1 or 0; `None` if it is not decided, or the phase is closed.
@@ -57,7 +63,7 @@ impl Reading {
             KeptUp::No => 0.0,
             KeptUp::Yes | KeptUp::NotDecided => return None,
         };
-        Some(Self { value, is_lower_bound: false })
+        Some(Self::new(value, false))
     }
 
     /// The median over the rounds; `None` unless most of them ran to their end.
@@ -70,6 +76,10 @@ impl Reading {
         let value = subject.median(phase, metric).or_else(of_trials)?;
         // A limit on a latency is about the requests that were served. `error_share` limits the others.
         let is_lower_bound = row.omission(metric).is_some_and(|omission| omission != Omission::Failures);
-        Some(Self { value, is_lower_bound })
+        Some(match row.range(metric) {
+            Some([lowest, highest]) if !is_lower_bound => Self { value, range: Some([lowest, highest]) },
+            Some([lowest, _]) => Self { value, range: Some([lowest, f64::INFINITY]) },
+            None => Self::new(value, is_lower_bound),
+        })
     }
 }

@@ -17,7 +17,7 @@ use crate::{
         table::{Omission, Row, Table},
     },
     run::{Run, WarningCode},
-    text::{Scale, rate, span},
+    text::{Scale, range_of_times, rate, span},
 };
 
 impl Assessment {
@@ -100,7 +100,7 @@ impl Objective {
                 first.insert_str(0, &format!("in {phase}, "));
             }
             let cause = consumers::consumer_limit(run, table, subject)
-                .or_else(|| self.where_time_goes(subject, phase));
+                .or_else(|| self.where_time_goes(subject, phase).filter(|_| !subject.is_service()));
             misses.extend(cause.filter(|cause| !reasons.contains(cause)));
             match self.excuse(run, subject, row, phase) {
                 Some(excuse) => misses.push(excuse.to_owned()),
@@ -121,6 +121,7 @@ impl Objective {
                 |metric: &Metric| phases.iter().all(|phase| subject.median(phase, *metric).is_none());
             let unknown = self.conditions.iter().map(Slo::metric).filter(is_unknown);
             reasons.extend(unknown.map(|metric| format!("{} was not measured", metric.title())));
+            reasons.extend(self.left_open(table, subject, phases));
             let is_too_fine = |condition: &&Slo| {
                 condition.metric() == Metric::Unavailable
                     && !is_unknown(&Metric::Unavailable)
@@ -138,15 +139,32 @@ impl Objective {
         Assessment { verdict, reasons, miss: miss.unwrap_or_default() }
     }
 
+    /// The conditions whose limit lies within the range of a watched group's latency.
+    fn left_open(&self, table: &Table, subject: &Subject, phases: &[String]) -> Vec<String> {
+        let words = |condition: &Slo| {
+            let mut ranges =
+                phases.iter().filter_map(|phase| table.row(subject, phase).range(condition.metric()));
+            let range = ranges.find(|range| condition.is_open(*range))?;
+            Some(format!(
+                "from its broker alone, {} is {}",
+                condition.metric().title(),
+                range_of_times(range)
+            ))
+        };
+        self.conditions.iter().filter_map(words).collect()
+    }
+
     fn verdict_before_figures(&self, run: &Run, subject: &Subject) -> Option<(Verdict, String)> {
         let is_spared = run.has_warning(WarningCode::FaultNotApplied, subject);
         let planned = run.profile.phases.len();
         let is_cut_short = run.partial && subject.trials.iter().all(|trial| trial.phases.len() < planned);
         // A trial that is cut short does not wait for the messages on their way.
         let has_lost = |trial: &Trial| trial.delivery.lost > 0 && trial.cut_short.is_none();
-        Some(if subject.broke_promise() {
+        Some(if subject.broke_promise() && subject.is_service() && subject.trials.iter().any(has_lost) {
+            (Verdict::Missed, "results are missing".to_owned())
+        } else if subject.broke_promise() {
             (Verdict::Missed, format!("it broke its {}", run.counted().promise()))
-        } else if subject.trials.iter().any(has_lost) {
+        } else if subject.trials.iter().any(has_lost) && !subject.is_service() {
             (Verdict::Missed, "it lost acknowledged messages, as its settings allow".to_owned())
         } else if is_cut_short || !subject.summary.contains_key(&self.phase) {
             let has_failed = subject.trials.is_empty() && subject.not_verified().is_some();
@@ -173,13 +191,16 @@ impl Objective {
         let (mut conditions, mut found) = (Vec::new(), Vec::new());
         for condition in self.conditions.iter().filter(|it| phases_of(it, judged).contains(phase)) {
             let metric = condition.metric();
-            let value = subject.median(phase, metric).filter(|value| !condition.holds(*value));
+            let range = row.range(metric);
+            let is_open = range.is_some_and(|range| condition.is_open(range));
+            let value = subject.median(phase, metric).filter(|value| !is_open && !condition.holds(*value));
             conditions.extend(value.map(|_| condition.words()));
             if row.omission(metric) == Some(Omission::AfterLoad) {
                 let what = if metric == Metric::DrainTime { "backlog" } else { "outage" };
                 found.push(format!("its {what} outlasted the phase"));
             } else if let Some(value) = value {
-                found.push(format!("{} is {}", metric.title(), Scale::alone(metric.unit(), value)));
+                let figure = range.map_or_else(|| Scale::alone(metric.unit(), value), range_of_times);
+                found.push(format!("{} is {figure}", metric.title()));
             }
         }
         let median = |metric| subject.median(phase, metric).unwrap_or_default();
@@ -203,7 +224,8 @@ impl Objective {
             found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
         } else if !may_queue && row.lasting_backlog.is_some() {
             let each = median(Metric::Received) / run.profile.consumer_groups as f64;
-            found.push(format!("its consumers got only {}/s, so the backlog grew", rate(each)));
+            let who = if subject.is_service() { "it finished" } else { "its consumers got" };
+            found.push(format!("{who} only {}/s, so the backlog grew", rate(each)));
         }
         (conditions, found)
     }
@@ -231,7 +253,8 @@ impl Objective {
             None
         } else if row.doubt.is_limited {
             Some("the harness was the limit")
-        } else if row.doubt.is_disturbed {
+        } else if row.doubt.is_disturbed && !subject.is_service() {
+            // For a service, that work may be its own.
             Some("the machine was busy with other work")
         } else {
             row.doubt.sent_late.then_some("the harness sent late")

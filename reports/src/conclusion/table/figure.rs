@@ -51,6 +51,8 @@ pub(crate) struct Figure {
     metric: Metric,
     by_round: BTreeMap<u32, f64>,
     pub(crate) proves: Proves,
+    /// See [`Row::range`].
+    range: Option<[f64; 2]>,
     /// Whether later rounds stand in for disturbed ones.
     has_repeats: bool,
     /// Subjects that keep up with an open rate deliver that rate. What is left between them is no difference.
@@ -125,6 +127,7 @@ impl Table {
             metric,
             by_round: by_round(subject, phase, metric),
             proves: self.row(subject, phase).proves(metric),
+            range: self.row(subject, phase).range(metric),
             has_repeats: phases().any(|phase| phase.is_left_out),
             is_open_rate: metric.unit() == Unit::PerSecond
                 && phases().all(|phase| phase.model == Model::Open),
@@ -136,7 +139,7 @@ impl Figure {
     /// From trials that carried their whole load, such as those of a kept step of a curve.
     pub(crate) fn of_values(metric: Metric, values: impl Iterator<Item = f64>) -> Self {
         let by_round = (0..).zip(values).collect();
-        Self { metric, by_round, proves: Proves::Value, has_repeats: false, is_open_rate: false }
+        Self { metric, by_round, proves: Proves::Value, range: None, has_repeats: false, is_open_rate: false }
     }
 
     pub(crate) fn values(&self) -> Vec<f64> {
@@ -156,9 +159,20 @@ impl Figure {
                 (ratio, ci95, NOISE_THRESHOLD)
             }
         };
-        let of_numbers =
-            ci95.map_or(ComparisonVerdict::NotEnoughData, |ci95| verdict(ci95, better, threshold));
+        let of_numbers = ci95
+            .filter(|_| !self.overlaps(other))
+            .map_or(ComparisonVerdict::NotEnoughData, |ci95| verdict(ci95, better, threshold));
         Some(Compared { ratio, ci95, verdict: self.proves.against(other.proves, of_numbers) })
+    }
+
+    /// Whether either is known only as a range, and the other reaches into that.
+    fn overlaps(&self, other: &Self) -> bool {
+        let range = |figure: &Self| figure.range.or_else(|| Some([median(&figure.values())?; 2]));
+        let is_vague = self.range.or(other.range).is_some();
+        is_vague
+            && range(self)
+                .zip(range(other))
+                .is_some_and(|(own, other)| own[0] <= other[1] && other[0] <= own[1])
     }
 
     /// Skips rounds in which either value is missing or zero. The exception is zero throughput against non-zero throughput:

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{Name, State, name, promise};
 use crate::{
-    conclusion::{Concluded, ReadCount},
+    conclusion::{Concluded, ReadCount, Subject},
     run::Counted,
     text::{count, significant},
     views::palette::Palette,
@@ -37,6 +37,16 @@ type Field = (&'static str, ReadCount);
 fn fields(run: &Concluded) -> Vec<Field> {
     if run.has_functions() {
         return vec![("Succeeded", |d| d.acknowledged), ("Failed", |d| d.rejected + d.unknown)];
+    }
+    if run.has_services() {
+        let of_broker: [Field; 3] =
+            [("Acknowledged", |d| d.acknowledged), ("Unknown", |d| d.unknown), ("Rejected", |d| d.rejected)];
+        let of_results: [Field; 3] =
+            [("With a result", |d| d.received), ("Missing", |d| d.lost), ("Repeated", |d| d.duplicated)];
+        return match run.subjects.iter().any(Subject::is_only_watched) {
+            true => [&of_broker[..], &[("Passed", |d| d.received)]].concat(),
+            false => [of_broker, of_results].concat(),
+        };
     }
     let occurs = |count: ReadCount| run.each().any(|(_, concluded)| count(&concluded.counts) > 0);
     let of_operations: [(bool, Field); 5] = [
@@ -78,7 +88,7 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
                 counts: fields.iter().map(|(_, field)| count(field(&concluded.counts))).collect(),
                 promise: promise(run, subject),
                 verdict: match concluded.outcome {
-                    _ if subject.is_function() => delivery(run, subject),
+                    _ if subject.is_function() || subject.is_service() => delivery(run, subject),
                     Some(Outcome::Kept) => State::good("kept"),
                     Some(Outcome::Broken) => State::bad("broken"),
                     _ => State::plain("?", "not verified"),
@@ -96,7 +106,7 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
     Ledger {
         head: fields.iter().map(|(title, _)| *title).collect(),
         rows,
-        has_promises: !run.has_functions(),
+        has_promises: !run.has_functions() && !run.has_services(),
     }
 }
 

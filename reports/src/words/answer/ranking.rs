@@ -8,7 +8,7 @@ use super::{Line, phrases};
 use crate::{
     conclusion::{Concluded, Entry, Ranking, Rivals, Standing, Subject, Unranked},
     sort::sort_by,
-    text::{and, capitalized, significant},
+    text::{and, capitalized, range_of_times, significant},
     words::load::{brief_load, column_scale},
 };
 
@@ -168,6 +168,7 @@ impl Question<'_> {
     fn figure(&self, entry: &Entry<'_>) -> String {
         let figure = column_scale(self.run, self.phase, self.metric).labelled(&entry.interval);
         match (entry.is_limited, self.metric.better()) {
+            _ if let Some(range) = entry.range => range_of_times(range),
             _ if entry.unsent.is_some() => format!("{figure} for the part that was sent"),
             _ if entry.is_lower_bound => format!("at least {figure}"),
             (false, _) => figure,

@@ -5,8 +5,13 @@ use queuebench_outputs::summary::SummaryTable;
 
 use crate::{
     conclusion::{Concluded, Judgement, Objective, Subject, verdict_label},
-    text::{Scale, at_rate, or_dash, significant, span},
-    words::{columns::ProgramColumn, hold, load::column_scale, summary_table::delivery},
+    text::{Scale, at_rate, or_dash, significant, span, with_unit},
+    words::{
+        columns::ProgramColumn,
+        hold,
+        load::{column_scale, range_cell},
+        summary_table::delivery,
+    },
 };
 
 /// A text, and the smaller one below it.
@@ -19,9 +24,14 @@ impl Objective {
             head.push(condition.metric().title());
             head.extend(hold::held(run).map(|_| "when held"));
         }
-        head.extend(["headroom", "server cores", "client cores", "server memory", "disk writes"]);
-        head.extend(ProgramColumn::of(run).iter().map(|column| column.title));
-        head.push(if run.has_functions() { "errors" } else { "ack survives" });
+        head.push("headroom");
+        if run.has_services() {
+            head.push("delivery");
+        } else {
+            head.extend(["server cores", "client cores", "server memory", "disk writes"]);
+            head.extend(ProgramColumn::of(run).iter().map(|column| column.title));
+            head.push(if run.has_functions() { "errors" } else { "ack survives" });
+        }
         SummaryTable {
             right_aligned: (0..head.len()).map(|at| (2..head.len() - 1).contains(&at)).collect(),
             head: head.into_iter().map(str::to_owned).collect(),
@@ -61,13 +71,23 @@ impl Objective {
             } else {
                 Some(format!("in {phase}"))
             };
-            row.push((or_dash(figure.map(|figure| scale.labelled(&figure))), below.unwrap_or_default()));
+            let range = range_cell(run, subject, phase, metric).map(|range| with_unit(&range, scale.word));
+            row.push((
+                or_dash(range.or(figure.map(|figure| scale.labelled(&figure)))),
+                below.unwrap_or_default(),
+            ));
             let rate = held(metric)
                 .and(subject.hold.as_ref())
                 .map(|hold| at_rate(hold.offered_per_s).trim_start().to_owned());
             row.extend(hold::held(run).map(|_| (or_dash(held(metric)), rate.unwrap_or_default())));
         }
-        let (usage, bytes) = (self.usage(subject), |bytes| Scale::alone(Unit::Bytes, bytes));
+        row.push(self.headroom_cell(subject, judgement));
+        if run.has_services() {
+            row.push(plain(delivery(run, subject).to_string()));
+            return row;
+        }
+        let usage = self.usage(subject);
+        let bytes = |bytes| Scale::alone(Unit::Bytes, bytes);
         let cores = |cores: Option<f64>| plain(or_dash(cores.map(|cores| significant(cores, 2))));
         let is_embedded = subject.is_embedded();
         let memory = match subject.memory_note() {
@@ -78,7 +98,6 @@ impl Objective {
                 .map(|(peak, hold)| format!("{peak} held{}", at_rate(hold.offered_per_s))),
         };
         row.extend([
-            self.headroom_cell(subject, judgement),
             cores(usage.cpu_cores.filter(|_| !is_embedded)),
             cores(subject.client_cores(&self.phase)),
             (or_dash(usage.rss_peak_bytes.map(bytes)), memory.unwrap_or_default()),

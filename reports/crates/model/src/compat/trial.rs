@@ -27,6 +27,7 @@ fn trial_keys(trial: &mut Trial, keys: &mut Keys<'_>) {
     keys.detail("evidence", &mut trial.evidence);
     keys.detail("counterexample", &mut trial.counterexample);
     keys.detail("program", &mut trial.program);
+    keys.proof("service", &mut trial.service);
     keys.detail("consumer_periods", &mut trial.consumer_periods);
     keys.detail("upgrades", &mut trial.upgrades);
     keys.detail("overtime_s", &mut trial.extension_s);
@@ -39,6 +40,7 @@ fn trial_keys(trial: &mut Trial, keys: &mut Keys<'_>) {
 fn phase_keys(phase: &mut Phase, keys: &mut Keys<'_>) {
     keys.proof("unsent", &mut phase.unsent);
     keys.proof("timed_out", &mut phase.timed_out);
+    keys.proof("watched", &mut phase.watched);
     keys.detail("blocked", &mut phase.blocked);
     keys.detail("bottleneck", &mut phase.bottleneck);
     let mut cpu_us = phase.harness_cpu.map(|cpu| u64::try_from(cpu.as_micros()).unwrap_or(u64::MAX));
