@@ -59,6 +59,7 @@ impl Victim {
             && !backend.is_store()
             && !backend.has_own_processes()
             && !backend.is_program()
+            && !backend.is_service()
     }
 
     pub(crate) fn new(config: Value, trial_id: u64, profile: &Profile) -> Self {

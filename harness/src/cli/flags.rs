@@ -17,6 +17,7 @@ mod load;
 mod placement;
 mod run;
 mod servers;
+mod service;
 
 pub(crate) use command::Command;
 pub(super) use run::GateFlags;

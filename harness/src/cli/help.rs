@@ -8,10 +8,11 @@ const OTHER_MACHINES: &str =
     "on image context namespace secret pod-template start-timeout ssh-config remote-program clock-tolerance";
 
 /// The headings of the less common flags, in order. Lists of flags are separated by spaces.
-const TOPICS: [(&str, &str); 8] = [
+const TOPICS: [(&str, &str); 9] = [
+    ("Service", "key header field results-key timeout drain-deadline"),
     (
         "Load",
-        "rate payload work topics producers consumers concurrency prefetch partitions duration faults upgrade-to sweep shards seed",
+        "rate profile payload work topics producers consumers concurrency prefetch partitions duration faults upgrade-to sweep shards seed",
     ),
     ("Search", "headroom from to growth precision step limit"),
     ("Trials", "trials budget curve no-curve hold"),
@@ -29,6 +30,7 @@ fn common(command: &str) -> Option<&'static str> {
         "compare pipeline" => "backends rate slo profile processors soak sweep trials",
         "compare kv" => "backends rate slo profile replicas faults sweep trials",
         "run" => "rate slo sweep trials at gate dry-run",
+        "load" => "at to message group results match rate duration slo dry-run",
         "capacity" => "slo backends payload work consumers profile durability to",
         _ => return None,
     })
@@ -40,6 +42,11 @@ fn unused(command: &str) -> &'static [&'static str] {
         "compare pipeline" | "compare kv" => {
             &[OTHER_MACHINES, "work topics producers consumers concurrency prefetch partitions shards"]
         }
+        "load" => &[
+            OTHER_MACHINES,
+            "payload work topics consumers concurrency prefetch partitions faults upgrade-to shards",
+            "via durability replicas require data-dir allow-programs",
+        ],
         "capacity" => &["faults upgrade-to sweep budget curve no-curve"],
         "plan" => &["data-dir curve no-curve"],
         _ => &[],
@@ -58,6 +65,10 @@ fn examples(command: &str) -> &'static [&'static str] {
         "compare pipeline" => &["--backends nats --processors 1,2,4", "--backends memory --soak 10"],
         "compare kv" => &["--rate 500 --slo 'p99<50ms'", "--backends kv --faults kill-leader"],
         "run" => &["jobs", "mine.toml --gate '*.delivery.lost == 0'"],
+        "load" => &[
+            "--at kafka=localhost:9092 --to orders --group billing --message order.json --rate 500/s",
+            "… --results invoices --match body.order_id --slo 'p99<2s'",
+        ],
         "capacity" => {
             &["--slo 'p99<10ms' --backends nats,kafka", "--slo 'p99<1s' --work 20ms --consumers 16"]
         }

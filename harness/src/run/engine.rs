@@ -11,7 +11,7 @@ use queuebench_reports::record::Calibration;
 
 use super::environment::CpuTicks;
 use super::experiment::probe::per_second;
-use super::experiment::{Gates, Point, RunSpec, Task};
+use super::experiment::{Gates, Point, RunSpec, Task, service};
 use super::testbed::Skip;
 use super::testbed::benchmark::{Benchmark, TrialResult};
 use super::testbed::trial_process::TrialParams;
@@ -257,6 +257,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     };
                     if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = &mut result {
                         journal.explain_loss(name, finished);
+                        service::allow_missing(self.spec, journal.subject(name), &mut finished.result.trial);
                     }
                     let (keep, line) = schedule.tell(benchmark, &turn, &result, &mut journal.record);
                     show(&bar, &result, line.as_deref());

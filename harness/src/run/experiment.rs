@@ -43,6 +43,7 @@ pub(crate) mod room;
 pub(crate) mod scenario;
 pub(crate) mod secrets;
 pub(crate) mod servers;
+pub(crate) mod service;
 mod spec;
 mod standard;
 mod sweep;

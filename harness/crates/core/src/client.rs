@@ -3,3 +3,4 @@
 pub(crate) mod null;
 pub(crate) mod pipeline;
 pub(crate) mod program;
+pub(crate) mod service;

@@ -25,6 +25,7 @@ mod overrides;
 pub(crate) mod pipeline;
 pub(crate) mod program;
 mod release;
+pub(crate) mod service;
 mod settings;
 
 #[doc(hidden)]
@@ -77,6 +78,8 @@ enum Kind {
     Composite(ChildServers),
     /// A command of the user's, on the server that the run starts for it.
     Program(Option<Server>),
+    /// Somebody's service, behind this broker.
+    Service(Option<Server>),
     /// An async function of a load test.
     Function,
     /// A key-value store of a load test.
@@ -141,6 +144,7 @@ impl Backend {
             Kind::Named(name) => name,
             Kind::Composite(_) => Self::Composite.name(),
             Kind::Program(_) => program::NAME,
+            Kind::Service(_) => service::NAME,
             Kind::Function => function::NAME,
             Kind::OwnStore => function::STORE_NAME,
         }
@@ -177,7 +181,7 @@ impl Backend {
     /// Whether it is a queue that can be replicated over several servers, or a pipeline over one.
     pub fn has_replicas(self) -> bool {
         let servers = self.server_kinds();
-        !servers.is_empty() && servers.iter().all(|server| server.has_replicas())
+        !self.is_service() && !servers.is_empty() && servers.iter().all(|server| server.has_replicas())
     }
 
     /// Whether it runs as our own processes, started anew for every trial.
@@ -194,6 +198,7 @@ impl Backend {
             || self.has_own_processes()
             || self.is_composite()
             || self.is_program()
+            || self.is_service()
     }
 
     /// The servers that it needs. Empty for a cluster, which starts its own nodes.
@@ -213,7 +218,7 @@ impl Backend {
             _ if queue == Self::Composite => return &Server::QUEUES,
             _ if queue == Self::Cluster => None,
             Kind::Named(name) => Some(queue.custom().and_then(|custom| custom.server).unwrap_or(name)),
-            Kind::Program(server) => server.map(Server::name),
+            Kind::Program(server) | Kind::Service(server) => server.map(Server::name),
             Kind::Composite(_) | Kind::Function | Kind::OwnStore => None,
         };
         SERVERS.iter().find(|server| Some(server.name()) == name).map_or(&[], std::slice::from_ref)
@@ -312,6 +317,10 @@ impl SubjectRequest {
         let backend = match chosen.backend {
             program::WITHOUT_SERVER => program::on_server(&overrides)
                 .map_err(|e| format!("{}: {e}", profile.place_of(name, &["server"])))?,
+            service::WITHOUT_SERVER => service::on_server(&overrides).ok_or_else(|| {
+                let brokers = Backend::brokers_of_services();
+                format!("{}: a service needs one of {brokers}", profile.place_of(name, &["server"]))
+            })?,
             other => other,
         };
         let mut request = Self { name: name.to_owned(), backend, durability, overrides };

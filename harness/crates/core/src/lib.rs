@@ -27,6 +27,7 @@
 //! | a test's async function | `operation::functions` is that worker, and nothing checks the answers |
 //! | the pipeline | `client::pipeline` wraps it as a queue |
 //! | a user's program | `client::program` replaces the client, and `trial::jobs::program` fills the ledger |
+//! | somebody's service | `client::service` sends the user's messages, and `trial::service` watches the group or the results |
 //! | simulated users | goose replaces the pacer, in `trial::users` |
 //! | other machines | an agent on each starts the shards, and `trial::clocks` converts their times |
 

@@ -25,6 +25,7 @@ mod fault;
 mod import;
 mod k6;
 mod keys;
+mod message;
 mod message_ids;
 mod omb;
 mod pacing;
@@ -52,6 +53,9 @@ pub(crate) use error::{did_you_mean, with_suggestion};
 pub use extension::{EndOrder, LoadEnd};
 pub use fault::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 pub use keys::Keys;
+pub(crate) use message::{ID_DIGITS, Values, first_id};
+#[doc(hidden)]
+pub use message::{MessageSet, MessageSource};
 pub use message_ids::MessageIds;
 pub use payload::Payload;
 pub(crate) use payload::fitted;
@@ -96,6 +100,7 @@ pub struct Profile {
     /// The messages, producers and consumers.
     pub workload: Workload,
     stamp: Stamp,
+    message: Option<MessageSource>,
     consumer: Option<Consumer>,
     /// The phases, in time order.
     pub phases: Vec<Phase>,
@@ -159,13 +164,14 @@ impl Profile {
     pub const AUTO_TRIALS: u32 = u32::MAX;
 
     /// How long a subject may warm up. Defaults to the total length of its trials, at most a minute. A run of fewer
-    /// than three trials compares nothing, so by default it has no warm-up, unless it measures what a fault costs.
+    /// than three trials compares nothing, so by default it has no warm-up, unless it measures what a fault costs. Nor has
+    /// a service, which acts on each message.
     pub fn warm_up_limit(&self) -> std::time::Duration {
         let compares = self.trials as usize >= queuebench_model::TRIALS_MIN;
         let measures_faults = self.has_faults() && self.planned_duration() >= WARM_FAULTS_FROM;
         match self.warm_up {
             Some(span) => span.0,
-            None if !compares && !measures_faults => std::time::Duration::ZERO,
+            None if !compares && !measures_faults || self.message.is_some() => std::time::Duration::ZERO,
             None => self.planned_duration().saturating_mul(self.trials).min(WARM_UP_MAX),
         }
     }
@@ -178,6 +184,9 @@ impl Profile {
         let mut profile: Self = toml::from_str(text).map_err(|e| ProfileError::of_toml(origin, text, &e))?;
         profile.source = error::Source::new(origin, text);
         profile.workload.adopt_trace(profile.source.has("workload", "keys"));
+        if profile.message.is_some() && !profile.source.has_at_top("trials") {
+            profile.trials = 1;
+        }
         match validate::first_problem(&profile) {
             Some(problem) => Err(ProfileError::of_problem(origin, text, &problem)),
             None => Ok(profile),
@@ -215,6 +224,9 @@ impl Profile {
         let trace = self.read_trace(say)?;
         if let Some(trace) = &trace {
             self.phases.iter().filter_map(|phase| cut_note(phase, trace)).for_each(|note| say(&note));
+        }
+        if let Some(message) = &self.message {
+            return Ok((message.read()?.longest(), trace.map(|trace| trace.summary())));
         }
         let of_phases = self.phases.iter().filter_map(|phase| phase.payload.as_ref());
         let of_users = self.users.iter().filter_map(|user| user.payload.as_ref());
@@ -323,7 +335,7 @@ impl Profile {
         self
     }
 
-    /// The paths of its payload and trace files.
+    /// The paths of its payload, message and trace files.
     #[doc(hidden)]
     pub fn input_files_mut(&mut self) -> Vec<&mut std::path::PathBuf> {
         let phases = self.phases.iter_mut().filter_map(|phase| phase.payload.as_mut());
@@ -336,6 +348,9 @@ impl Profile {
         }
         if let Some(trace) = &mut self.workload.trace {
             paths.push(&mut trace.path);
+        }
+        if let Some(message) = &mut self.message {
+            paths.push(&mut message.path);
         }
         paths
     }

@@ -16,7 +16,9 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::program::{Failure, Program};
+use crate::client::service::Service;
 use crate::description::program::ProgramConfig;
+use crate::description::service::ServiceConfig;
 use crate::description::{ClientSettings, SettingsError, SubjectConfig};
 use crate::event::{Event, Order};
 use crate::plan::Plan;
@@ -101,6 +103,7 @@ impl QueueTrial<'_> {
             }
             ClientSettings::Custom(custom, settings) => self.over_custom(custom.name, &settings),
             ClientSettings::Program(program) => self.over_program(&program),
+            ClientSettings::Service { config, queue } => self.over_service(&config, &queue),
             ClientSettings::Function | ClientSettings::Store { .. } | ClientSettings::Cluster(_) => {
                 anyhow::bail!("{} takes operations, and has no queue", self.spec.subject)
             }
@@ -157,6 +160,17 @@ impl QueueTrial<'_> {
         if let Some(queue) = config.witness_queue().filter(|_| self.needs_witness() && !has_own_witness) {
             topics.extend(with_queues(&self.spec.subject, &queue.into(), 0..1, self.runtime, Erase)?);
         }
+        let result = QueueTrial { stop: &failure.stop, ..self }.over(&topics);
+        failure.reason().map_or(Ok(result), |reason| Err(anyhow::anyhow!("{reason}")))
+    }
+
+    /// Connects to a service's broker and runs the trial.
+    fn over_service(self, config: &ServiceConfig, broker: &QueueConfig) -> anyhow::Result<PassResult> {
+        let failure = Failure::new(self.stop);
+        let opening = Service::open(config, broker, &self.spec.profile, self.spec.trial_id, failure.clone());
+        let opened = crate::runtime::block_on(self.runtime, self.stop.run_until_cancelled(Box::pin(opening)));
+        let service = opened.context("interrupted before the first message")??;
+        let topics = trial::erase_with(&[Arc::new(service)], broker.abilities());
         let result = QueueTrial { stop: &failure.stop, ..self }.over(&topics);
         failure.reason().map_or(Ok(result), |reason| Err(anyhow::anyhow!("{reason}")))
     }

@@ -33,6 +33,12 @@ pub mod program {
 }
 
 #[doc(hidden)]
+pub mod service {
+    pub use crate::client::service::show;
+    pub use crate::description::service::{IdPlace, ServiceConfig};
+}
+
+#[doc(hidden)]
 pub mod custom {
     pub use crate::added_backends::Scope;
     pub use crate::description::custom::all;

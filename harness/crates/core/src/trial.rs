@@ -36,6 +36,7 @@ mod producer;
 mod queue_phases;
 mod resubscribe;
 mod sender;
+mod service;
 mod timeline;
 mod topic;
 mod upgrade;

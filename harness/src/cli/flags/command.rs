@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use super::capacity::Capacity;
 use super::load::LoadFlags;
 use super::run::RunFlags;
+use super::service::ServiceFlags;
 use super::{Output, set};
 use crate::run::experiment::pipeline::PipelineOptions;
 use crate::run::experiment::{Kind, Request};
@@ -21,6 +22,18 @@ pub(crate) enum Command {
     Run {
         /// A built-in profile or a file; also an OpenMessaging workload (.yaml) or k6 options (.json)
         file: PathBuf,
+        #[command(flatten)]
+        options: RunFlags,
+        #[command(flatten)]
+        load: LoadFlags,
+    },
+    /// Load your own service through its broker, with its own messages
+    Load {
+        #[command(flatten)]
+        service: ServiceFlags,
+        /// A built-in profile or a file, whose phases replace --rate and --duration
+        #[arg(long, value_name = "NAME|FILE")]
+        profile: Option<String>,
         #[command(flatten)]
         options: RunFlags,
         #[command(flatten)]
@@ -101,6 +114,10 @@ impl Command {
             }
             Self::Run { file, options, load } => {
                 (Kind::Profile, Vec::new(), Some(file.display().to_string()), options, load)
+            }
+            Self::Load { service, profile, options, load } => {
+                request.service = service.into_options();
+                (Kind::Service, Vec::new(), profile, options, load)
             }
             Self::Capacity(capacity) => {
                 request.kind = Kind::Capacity;

@@ -124,6 +124,8 @@ pub(super) fn file(name: &str, options: &RunOptions, remarks: Remarks<'_>) -> an
         "kv"
     } else if all(|backend| backend.of_pipeline().is_some()) {
         "pipeline"
+    } else if all(Backend::is_service) {
+        super::service::COMPARED
     } else {
         "queues"
     };
@@ -173,6 +175,7 @@ pub(crate) fn check(
     faults::check(profile, subjects, options.via)?;
     check_users(profile, subjects)?;
     check_servers(options, subjects)?;
+    super::service::check_brokers(options, subjects)?;
     // Find bad files and settings before any server starts.
     let (longest, _) = profile.check_files_verbose(&mut |line| remarks.say(line))?;
     check_settings(profile, subjects, longest, &|server| external_server(options, server).is_some(), remarks)

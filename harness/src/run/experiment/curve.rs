@@ -9,6 +9,7 @@ use super::options::RunOptions;
 use super::probe::{alone, typical_phase};
 use super::{Names, Task, Usage};
 use crate::profile::{Consumers, Model, Phase, Profile, RateShape};
+use crate::subject::SubjectRequest;
 use crate::units::{Rate, Span};
 
 /// The name of a hold's phase, and the beginning of each step's.
@@ -32,6 +33,8 @@ const FIRST_SHARE_OF_WORKERS: f64 = 0.2;
 const CHECK_LENGTH: Duration = Duration::from_secs(10);
 const STEP_MIN: Duration = Duration::from_secs(1);
 const STEP_MAX: Duration = Duration::from_secs(20);
+/// A service's work on a message is not known.
+const STEP_OF_SERVICES: Duration = Duration::from_secs(5);
 /// A step lasts long enough for so many messages, so that an overload of 5 % leaves ten of them waiting.
 const STEP_MESSAGES_MIN: f64 = 200.0;
 /// It also lasts so many times as long as the work on a message. No message waits until all workers are busy.
@@ -131,6 +134,15 @@ impl CurveTask {
             settled(profile).worker_limit_per_s().map_or(f64::MAX, |limit| limit * FIRST_SHARE_OF_WORKERS);
         task.first_per_s = coarse_up_to(lowest.unwrap_or(FIRST_PER_S).min(of_workers).min(FIRST_MAX_PER_S));
         Some(task)
+    }
+
+    /// Makes the steps long enough to show whether these services keep up. A group's commits may be 5 s apart.
+    pub(super) fn fit_to_services(mut self, subjects: &[SubjectRequest]) -> Self {
+        for service in subjects.iter().filter_map(SubjectRequest::service) {
+            let is_seen_by_commits = service.results.is_none() && service.terms().commits;
+            self.step = self.step.max(if is_seen_by_commits { STEP_MAX } else { STEP_OF_SERVICES });
+        }
+        self
     }
 
     /// The phase that `--hold` prolongs.

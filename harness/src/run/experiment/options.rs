@@ -85,12 +85,17 @@ pub(crate) fn load_profile(
     options: &RunOptions,
     remarks: Remarks<'_>,
 ) -> anyhow::Result<Profile> {
-    let mut profile = Profile::load(name, |text| remarks.warn(text))?;
+    let profile = Profile::load(name, |text| remarks.warn(text))?;
     if let Some(fault) = profile.timeline().iter().find(|fault| fault.is_own()) {
         let text =
             format!("{name}: take out the fault `{fault}`; only `LoadTest::fault_with` can add its kind");
         return Err(super::Usage::new(text).into());
     }
+    adjust(profile, options)
+}
+
+/// Gives a profile the trials, the budget and the shards of the flags.
+pub(super) fn adjust(mut profile: Profile, options: &RunOptions) -> anyhow::Result<Profile> {
     if let Some(trials) = options.trials {
         profile.trials = trials;
     }

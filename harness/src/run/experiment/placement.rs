@@ -180,7 +180,7 @@ fn addresses(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<Vec<(S
         if backend.is_program() {
             return Err(Usage::new(format!("--on does not go with {name}: a program runs on this machine")));
         }
-        if backend.is_store() || backend.has_own_processes() {
+        if backend.is_store() || backend.has_own_processes() || backend.is_service() {
             return Err(Usage::new(format!("--on loads queues only, and {name} is none")));
         }
         for Part { server, deployment, .. } in subject.parts() {

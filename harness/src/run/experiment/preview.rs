@@ -7,7 +7,7 @@ use queuebench_reports::sweep::label;
 
 use super::probe::per_second;
 use super::question::{TRIAL_OVERHEAD, time_behind};
-use super::{CapacityTask, Experiment, Point, Task, remote_servers, sweep};
+use super::{CapacityTask, Experiment, Point, Task, remote_servers, service, sweep};
 use crate::profile::{Profile, builtin};
 use crate::run::testbed::warm_up::WarmUpPlan;
 use crate::subject::{Deployment, SubjectRequest};
@@ -39,6 +39,7 @@ pub(crate) fn plan(Experiment { spec, axes, points, .. }: &Experiment) -> String
                 ));
             }
         }
+        lines.extend(service::preview(profile, subjects));
         if let Some(curve) = curve {
             let first = per_second(curve.first_per_s);
             let step = Span(curve.step_at(curve.first_per_s));

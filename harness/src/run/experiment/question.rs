@@ -76,7 +76,7 @@ pub(super) fn ask(
     }
     let has_foreign = point.subjects.iter().any(|subject| is_foreign(options, subject));
     if curve::is_wanted(options, task, &point.profile, has_foreign)? {
-        point.curve = CurveTask::of(&point.profile);
+        point.curve = CurveTask::of(&point.profile).map(|curve| curve.fit_to_services(&point.subjects));
     }
     point.holds = holds(options, task, point)?;
     point.headroom = headroom(options, point, remarks)?;

@@ -19,6 +19,8 @@ pub(crate) fn visible_settings(config: &Value) -> Settings {
         Ok(ClientSettings::Store { config, .. }) => (json!(config), &["prefix", "endpoints"]),
         Ok(ClientSettings::Cluster(config)) => (json!(config), &ClusterConfig::PLACES),
         Ok(ClientSettings::Queue(queue)) => (json!(queue)[queue.backend()].take(), &QUEUE_NAMES),
+        // Most settings of its broker's client describe what we would create, which is nothing here.
+        Ok(ClientSettings::Service { config, .. }) => (json!(config), &[]),
         Ok(ClientSettings::Custom(_, settings)) => (settings, &QUEUE_NAMES),
         Ok(ClientSettings::Pipeline { config, strategy, .. }) => {
             let mut table = json!(config);

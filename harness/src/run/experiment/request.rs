@@ -4,7 +4,8 @@ use super::capacity::SearchOptions;
 use super::options::RunOptions;
 use super::pipeline::PipelineOptions;
 use super::resolve::Resolved;
-use super::{Names, Usage, capacity, compare, pipeline};
+use super::service::ServiceOptions;
+use super::{Names, Usage, capacity, compare, pipeline, service};
 use crate::subject::BackendName;
 
 #[derive(Debug, Default)]
@@ -16,6 +17,7 @@ pub(crate) struct Request {
     pub(crate) profile: Option<String>,
     pub(crate) pipeline: PipelineOptions,
     pub(crate) search: SearchOptions,
+    pub(crate) service: ServiceOptions,
     pub(crate) options: RunOptions,
 }
 
@@ -30,6 +32,8 @@ pub(crate) enum Kind {
     /// The subjects that the profile names.
     Profile,
     Capacity,
+    /// The service that the options describe.
+    Service,
 }
 
 /// Takes what the user should know about the way a request was read. The front end decides where the lines go.
@@ -50,7 +54,7 @@ impl Request {
     /// Reads the profile and checks everything that can be checked without a server.
     pub(crate) fn resolve(self, remarks: Remarks<'_>) -> anyhow::Result<Resolved> {
         Usage::check(|names| self.needless_option(names))?;
-        let Self { kind, backends, profile, pipeline, search, mut options } = self;
+        let Self { kind, backends, profile, pipeline, search, service, mut options } = self;
         let profile = profile.as_deref();
         options.is_main_job =
             matches!(kind, Kind::Queues | Kind::Pipeline) && profile.is_none() && pipeline.soak.is_none();
@@ -61,6 +65,7 @@ impl Request {
             Kind::Functions => compare::functions(&backends, profile, &mut options, remarks),
             Kind::Profile => compare::file(profile.unwrap_or("standard"), &options, remarks),
             Kind::Capacity => capacity::search(&backends, profile, search, &mut options, remarks),
+            Kind::Service => service::load(service, profile, &options, remarks),
         }?;
         draft.resolve(options, remarks)
     }

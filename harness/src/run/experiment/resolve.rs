@@ -9,7 +9,7 @@ use super::options::RunOptions;
 use super::placement::{self, Placement};
 use super::{
     Experiment, Gates, Isolation, Point, Remarks, RunSpec, Task, Usage, baseline, capacity, compare, faults,
-    question, repeat, scenario, standard, sweep, systems,
+    question, repeat, scenario, service, standard, sweep, systems,
 };
 use crate::profile::{Profile, RateShape};
 use crate::subject::SubjectRequest;
@@ -89,6 +89,7 @@ impl Draft {
             caller.choose(self);
         }
         question::check_flags(options, &self.gates, &self.task)?;
+        service::check_flags(options, &self.subjects)?;
         options.place.apply(&mut self.subjects, remarks)?;
         systems::warn_of_bare_queues(&self.profile, &self.subjects, remarks);
         systems::fit_objective(&mut options.load.slo, &self.subjects, remarks);

@@ -19,8 +19,10 @@ pub(super) fn of(
     let of_servers = servers.iter().flat_map(|server| server.changed_defaults());
     let changed: indexmap::IndexSet<_> =
         of_servers.chain(queue.iter().flat_map(|queue| queue.changed_defaults())).collect();
-    // A pipeline assigns its own ids.
-    let ids = request.message_ids(profile, config).filter(|_| !request.backend.has_own_processes());
+    // A pipeline assigns its own ids, and a service's messages have the user's.
+    let ids = request
+        .message_ids(profile, config)
+        .filter(|_| !request.backend.has_own_processes() && !request.backend.is_service());
     Setup {
         description: description(request, profile),
         has_ids: ids.map(|ids| ids == MessageIds::Unique || request.abilities(profile).assigns_ids),
@@ -39,6 +41,14 @@ fn description(request: &SubjectRequest, profile: &Profile) -> Option<String> {
         }
         backend if backend.is_own_store() => {
             "The test's own store. The run does not know what its acknowledgements survive.".to_owned()
+        }
+        _ if let Some(service) = request.service() => {
+            format!(
+                "Your own service, which reads the {} {} of {}.",
+                service.terms().destination,
+                service.to,
+                service.server
+            )
         }
         Backend::Kv => "Our own key-value store on Raft, through HTTP.".to_owned(),
         Backend::Etcd => "A key-value store on Raft, through gRPC.".to_owned(),

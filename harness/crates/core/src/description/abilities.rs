@@ -19,6 +19,9 @@ impl SubjectRequest {
     /// Why this subject cannot do what the profile asks of its consumers; `None` if it can.
     #[doc(hidden)]
     pub fn obstacle(&self, profile: &Profile) -> Option<String> {
+        if self.backend.is_service() || profile.message().is_some() {
+            return super::service::cannot_run(self, profile).map(str::to_owned);
+        }
         if self.backend.is_program() {
             return super::program::cannot_run(self, profile).map(str::to_owned);
         }

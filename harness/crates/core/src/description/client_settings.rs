@@ -8,6 +8,7 @@ use super::SubjectConfig;
 use super::custom::Custom;
 use super::pipeline::PipelineConfig;
 use super::program::ProgramConfig;
+use super::service::ServiceConfig;
 use crate::cluster::ClusterConfig;
 use crate::store::{StoreAccess, StoreConfig};
 
@@ -42,6 +43,11 @@ pub enum ClientSettings {
     /// A backend that a user's program has added, which reads its settings itself.
     Custom(Custom, Value),
     Program(Box<ProgramConfig>),
+    Service {
+        config: Box<ServiceConfig>,
+        /// The client of its broker.
+        queue: QueueConfig,
+    },
     Function,
     Store {
         config: StoreConfig,
@@ -63,7 +69,11 @@ impl ClientSettings {
             Self::Queue(queue) => Some(queue.abilities()),
             Self::Pipeline { .. } => Some(Abilities::default()),
             Self::Custom(custom, settings) => (custom.abilities)(settings),
-            Self::Program(_) | Self::Function | Self::Store { .. } | Self::Cluster(_) => None,
+            Self::Program(_)
+            | Self::Service { .. }
+            | Self::Function
+            | Self::Store { .. }
+            | Self::Cluster(_) => None,
         }
     }
 

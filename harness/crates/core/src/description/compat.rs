@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::program::{self, ProgramConfig};
-use super::{Backend, ClientSettings, Kind, SubjectConfig, SubjectRequest, custom};
+use super::{Backend, ClientSettings, Kind, SubjectConfig, SubjectRequest, custom, service};
 use crate::profile::Profile;
 use crate::store::StoreAccess;
 
@@ -46,6 +46,10 @@ impl ClientSettings {
         {
             return Ok(Self::Custom(custom, json[name].clone()));
         }
+        if keys.contains(&service::NAME) {
+            let config = Deserialize::deserialize(&json[service::NAME])?;
+            return Ok(Self::Service { config, queue: Deserialize::deserialize(&json[service::BROKER])? });
+        }
         let kind =
             [PIPELINE, STORE, CLUSTER, FUNCTION, program::NAME].into_iter().find(|kind| keys.contains(kind));
         let Some(kind) = kind else {
@@ -76,6 +80,7 @@ impl ClientSettings {
             Self::Null => return json!(SubjectConfig::Null),
             Self::Queue(queue) => return json!(queue),
             Self::Custom(custom, settings) => return json!({ custom.name: settings }),
+            Self::Service { config, queue } => json!({ service::NAME: config, service::BROKER: queue }),
             Self::Function => json!({ FUNCTION: {} }),
             Self::Cluster(config) => json!({ CLUSTER: config }),
             Self::Store { config, access } if access.is_external => {

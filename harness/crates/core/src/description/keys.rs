@@ -18,6 +18,9 @@ impl SubjectRequest {
     #[doc(hidden)]
     pub fn has_setting(&self, key: &str) -> bool {
         let backend = self.backend;
+        if backend.is_service() {
+            return super::service::keys().contains(&key) || self.broker_of_service().has_setting(key);
+        }
         match key {
             "replicas" => backend.takes_replicas(),
             "image" | "program" => backend.server_kinds().len() == 1,

@@ -119,8 +119,9 @@ impl FromStr for BackendName {
     type Err = String;
 
     fn from_str(word: &str) -> Result<Self, String> {
-        // It comes last, since a user's own backend may be called `program`.
-        let known: Vec<_> = Self::all().chain([super::program::WITHOUT_SERVER.into()]).collect();
+        // They come last, since a user's own backend may be called `program` or `service`.
+        let last = [super::program::WITHOUT_SERVER, super::service::WITHOUT_SERVER];
+        let known: Vec<_> = Self::all().chain(last.map(Self::from)).collect();
         find(word, &known).or_else(|unknown| {
             if word.contains('+') {
                 return Self::composite(word);

@@ -109,6 +109,9 @@ pub(super) fn configure_from(
     name: &str,
 ) -> Result<Configured, SettingsError> {
     let Source { request, profile, .. } = source;
+    if request.backend.is_service() {
+        return super::service::configure(source, endpoints, name);
+    }
     let deployment = Deployment::check(source)?;
     super::deployment::setup::check(source, deployment.at.is_some() || endpoints.has_given())?;
     super::ids::check(source)?;

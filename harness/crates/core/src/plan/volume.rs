@@ -14,11 +14,14 @@ impl Profile {
     /// The bytes that an open phase sends. Those of a closed one depend on the server.
     #[doc(hidden)]
     pub fn planned_bytes(&self, phase: &Phase) -> Option<f64> {
-        let (rate, bytes) = (phase.rate.as_ref()?, self.message_bytes(phase)?);
+        Some(self.planned_messages(phase)? * self.message_bytes(phase)? as f64)
+    }
+
+    /// The same as a number of messages.
+    #[doc(hidden)]
+    pub fn planned_messages(&self, phase: &Phase) -> Option<f64> {
+        let rate = phase.rate.as_ref()?;
         let trace = self.read_trace(&mut |_| ()).ok()?;
-        Some(
-            Schedule::of(rate, phase.duration.0, None, trace.as_ref(), Shard::WHOLE).slots() as f64
-                * bytes as f64,
-        )
+        Some(Schedule::of(rate, phase.duration.0, None, trace.as_ref(), Shard::WHOLE).slots() as f64)
     }
 }

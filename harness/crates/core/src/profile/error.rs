@@ -95,6 +95,11 @@ impl Source {
         table.is_some_and(|table| table.contains_key(key))
     }
 
+    /// The same for a key outside all tables.
+    pub(super) fn has_at_top(&self, key: &str) -> bool {
+        toml::de::DeTable::parse(&self.text).is_ok_and(|parsed| parsed.get_ref().contains_key(key))
+    }
+
     /// The key's full path, preceded by file and line if they are known.
     pub(super) fn place_of(&self, path: &[&str]) -> String {
         let path: Vec<_> = path.iter().map(|key| Step::Key((*key).to_owned())).collect();

@@ -43,6 +43,7 @@ pub(super) fn profile(name: &str, description: String, workload: Workload) -> Pr
         drain_deadline: super::default_drain_deadline(),
         workload,
         stamp: crate::envelope::Stamp::default(),
+        message: None,
         consumer: None,
         phases: Vec::new(),
         drain_first: Default::default(),

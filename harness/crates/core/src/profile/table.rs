@@ -38,6 +38,7 @@ pub(super) struct ProfileTable {
     window: Span,
     #[serde(default = "default_drain_deadline")]
     drain_deadline: Span,
+    #[serde(deserialize_with = "WorkloadTable::deserialize_whole")]
     workload: WorkloadTable,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     consumer: Option<Consumer>,
@@ -56,7 +57,7 @@ pub(super) struct ProfileTable {
 
 impl From<ProfileTable> for Profile {
     fn from(table: ProfileTable) -> Self {
-        let (workload, stamp) = table.workload.split();
+        let (workload, stamp, message) = table.workload.split();
         let drained = table.phase.iter().filter(|phase| phase.drain_first);
         let drain_first = drained.map(|phase| phase.name.clone()).collect();
         let mut profile = Self {
@@ -73,6 +74,7 @@ impl From<ProfileTable> for Profile {
             drain_deadline: table.drain_deadline,
             workload,
             stamp,
+            message,
             consumer: table.consumer,
             phases: table.phase.into_iter().map(PhaseTable::into_phase).collect(),
             drain_first,
@@ -106,7 +108,7 @@ impl From<Profile> for ProfileTable {
             stop_when_behind: profile.stop_when_behind,
             window: profile.window,
             drain_deadline: profile.drain_deadline,
-            workload: WorkloadTable::join(profile.workload, profile.stamp),
+            workload: WorkloadTable::join(profile.workload, profile.stamp, profile.message),
             consumer: profile.consumer,
             judge_growth: profile.judge_growth,
             gates: profile.gates,

@@ -88,6 +88,18 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
     if let Some(message) = payload_problem(&workload.payload, workload.trace.is_some()) {
         check(false, &["workload", "payload"], &message);
     }
+    if let Some(message) = profile.message() {
+        if let Some(problem) = message.problem() {
+            check(false, &["workload", "message"], &problem);
+        }
+        check(
+            profile.stamp().is_in_body(),
+            &["workload", "stamp"],
+            "has no effect: a service's messages have no stamp",
+        );
+        let has_payloads = profile.phases.iter().any(|phase| phase.payload.is_some());
+        check(!has_payloads, &["workload", "message"], "does not go with a phase's `payload`");
+    }
     match workload.keys {
         Keys::None => {}
         Keys::Trace => check(workload.trace.is_some(), &["workload", "keys"], "needs a [workload.trace]"),

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Keys, MessageIds, Payload, TraceSource};
+use super::message::NO_PAYLOAD;
+use super::{Keys, MessageIds, MessageSource, Payload, TraceSource};
 use crate::envelope::Stamp;
 
 /// The messages, topics, producers and consumers of a load.
@@ -39,11 +40,14 @@ pub struct Workload {
     pub trace: Option<TraceSource>,
 }
 
-/// The TOML form of `[workload]`, which has a key more than the released struct.
+/// The TOML form of `[workload]`, which has more keys than the released struct.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Workload", expecting = "struct Workload", deny_unknown_fields)]
 pub(super) struct WorkloadTable {
-    payload: Payload,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    payload: Option<Payload>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    message: Option<MessageSource>,
     #[serde(default = "one")]
     topics: u16,
     #[serde(default = "one")]
@@ -65,15 +69,42 @@ pub(super) struct WorkloadTable {
 }
 
 impl WorkloadTable {
-    pub(super) fn join(workload: Workload, stamp: Stamp) -> Self {
-        let Workload { payload, topics, producers, consumers, groups, partitions, keys, message_ids, trace } =
-            workload;
-        Self { payload, topics, producers, consumers, groups, partitions, keys, message_ids, stamp, trace }
+    /// Reads a table that says what its messages are, and says it once.
+    pub(super) fn deserialize_whole<'de, D: serde::Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Self, D::Error> {
+        use serde::de::Error as _;
+        let table = Self::deserialize(deserializer)?;
+        match (table.payload.is_some(), table.message.is_some()) {
+            (false, false) => Err(D::Error::missing_field("payload")),
+            (true, true) => Err(D::Error::custom("give either `payload` or `message`")),
+            _ => Ok(table),
+        }
     }
 
-    pub(super) fn split(self) -> (Workload, Stamp) {
+    pub(super) fn join(workload: Workload, stamp: Stamp, message: Option<MessageSource>) -> Self {
+        let Workload { payload, topics, producers, consumers, groups, partitions, keys, message_ids, trace } =
+            workload;
+        let payload = message.is_none().then_some(payload);
+        Self {
+            payload,
+            message,
+            topics,
+            producers,
+            consumers,
+            groups,
+            partitions,
+            keys,
+            message_ids,
+            stamp,
+            trace,
+        }
+    }
+
+    pub(super) fn split(self) -> (Workload, Stamp, Option<MessageSource>) {
         let Self {
             payload,
+            message,
             topics,
             producers,
             consumers,
@@ -84,9 +115,11 @@ impl WorkloadTable {
             stamp,
             trace,
         } = self;
+        let payload = payload.unwrap_or(NO_PAYLOAD);
         (
             Workload { payload, topics, producers, consumers, groups, partitions, keys, message_ids, trace },
             stamp,
+            message,
         )
     }
 }

@@ -163,7 +163,8 @@ impl WaitRecorder {
             bin.note(wait_us);
         }
         match self.ticks.last_mut() {
-            Some((_, done)) if now < self.tick_end => *done += 1,
+            // The times of a watched group may go back.
+            Some((_, done)) if now < self.tick_end && now + self.tick_ns >= self.tick_end => *done += 1,
             _ => {
                 let tick = now / self.tick_ns;
                 self.tick_end = (tick + 1) * self.tick_ns;

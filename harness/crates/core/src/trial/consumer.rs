@@ -16,7 +16,7 @@ use super::first_receipts::FirstReceipts;
 use super::jobs::{Jobs, program, worker};
 use super::phase::ReplySender;
 use super::resubscribe::Resubscriber;
-use super::{Topic, TrialConfig, TrialError};
+use super::{Topic, TrialConfig, TrialError, service};
 use crate::clock::{self, Nanos};
 use crate::envelope::{Envelope, Received, Stamp};
 use crate::ledger::{ConsumerLedger, Unusual};
@@ -58,6 +58,14 @@ pub(crate) struct ConsumerResult {
     pub(super) recorder: ReceiveRecorder,
     /// Acknowledgements that did not reach the backend.
     pub(super) failed_acks: u64,
+    /// Present if it has watched a service.
+    pub(super) of_service: Option<service::Seen>,
+}
+
+impl ConsumerResult {
+    pub(super) fn new(ledger: ConsumerLedger, recorder: ReceiveRecorder, failed_acks: u64) -> Self {
+        Self { ledger, recorder, failed_acks, of_service: None }
+    }
 }
 
 /// The coordinator's end of a consumer.
@@ -111,7 +119,10 @@ pub(super) fn start(
         let consuming = match (&jobs, topic.program()) {
             (Some(jobs), Some(own)) => Box::pin(async { Ok(program::run(own, jobs, task).await) }) as _,
             (Some(jobs), None) => Box::pin(worker::run(&*topic, jobs, task)) as _,
-            (None, _) => topic.consume(task),
+            (None, _) => match topic.service() {
+                Some(own) => Box::pin(async { Ok(service::run(own, task).await) }),
+                None => topic.consume(task),
+            },
         };
         runtime::block_on(&driver, consuming)
     };
@@ -158,7 +169,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         let declared = queue.declare_group(&options.group).await;
         let _ = ready.take().map(|ready| ready.send(declared.map_err(Into::into)));
         tokio::select! {
-            () = stop.cancelled() => return Ok(ConsumerResult { ledger: ledger.take(), recorder, failed_acks: 0 }),
+            () = stop.cancelled() => return Ok(ConsumerResult::new(ledger.take(), recorder, 0)),
             _ = paused.wait_for(|paused| !paused) => {}
         }
     }
@@ -166,7 +177,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
     let subscribed = if absent && trial.profile.has_faults() {
         match stop.run_until_cancelled(Box::pin(resubscriber.subscribe(subscribe))).await {
             Some(subscribed) => subscribed,
-            None => return Ok(ConsumerResult { ledger: ledger.take(), recorder, failed_acks: 0 }),
+            None => return Ok(ConsumerResult::new(ledger.take(), recorder, 0)),
         }
     } else {
         subscribe().await
@@ -248,7 +259,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
     if let Some(clock) = receipts.clock {
         clock.finish();
     }
-    Ok(ConsumerResult { ledger: receipts.ledger.take(), recorder: receipts.recorder, failed_acks })
+    Ok(ConsumerResult::new(receipts.ledger.take(), receipts.recorder, failed_acks))
 }
 
 /// Where a consumer records what it receives.

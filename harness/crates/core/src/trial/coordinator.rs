@@ -1,6 +1,7 @@
 //! A trial of a queue: starts its threads, has the driver take them through the phases, drains, and collects what
 //! everyone recorded.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -66,9 +67,13 @@ pub(crate) fn run_erased(
     let coordinator = Coordinator { topics, plan, spec, stop: &stop.child_token(), clocks };
     let runtime = runtime::on_this_thread()?;
     let mut samples = Vec::new();
+    let events = RefCell::new(events);
+    let emit = |event| events.borrow_mut()(event);
+    let mut emit_of_run = &emit;
     let mut outcome = runtime::block_on(&runtime, async {
         tokio::select! {
-            outcome = coordinator.run(Barrier::new(orders), events) => outcome,
+            outcome = coordinator.run(Barrier::new(orders), &mut emit_of_run) => outcome,
+            never = coordinator.pass_on_warnings(&emit) => never,
             never = coordinator.sample_storage(&mut samples) => never,
         }
     })?;
@@ -98,6 +103,15 @@ impl Coordinator<'_> {
         }
     }
 
+    /// The user should hear of a dead service while the load runs.
+    async fn pass_on_warnings(&self, emit: &dyn Fn(Event)) -> ! {
+        loop {
+            let Some(service) = self.topics[0].service() else { std::future::pending().await };
+            service.notices.take_warnings().into_iter().for_each(|text| emit(Event::Warning { text }));
+            tokio::time::sleep(QUEUE_POLL_INTERVAL).await;
+        }
+    }
+
     async fn run(
         &self,
         mut barrier: Barrier,
@@ -124,7 +138,8 @@ impl Coordinator<'_> {
         let errors = [drain::client_errors(topics), pool.subscription_errors.lock().clone()];
         let errors: ClientErrors = errors.into_iter().sum();
         let usage_after = OwnUsage::now().with_network();
-        let (producers, consumers) = pool.join().await?;
+        let (producers, mut consumers) = pool.join().await?;
+        let of_service = consumers.iter_mut().find_map(|consumer| consumer.of_service.take());
         if let Some(error) = driven.failure {
             return Err(error);
         }
@@ -152,7 +167,10 @@ impl Coordinator<'_> {
         outcome.trial.doubt = drained.doubt;
         outcome.trial.queue_gone = drained.gone;
         outcome.ledger.give_verdict(&mut outcome.trial, promise, groups);
-        super::evidence::add(&mut outcome, plan, spec, topics[0].program());
+        if let Some((seen, service)) = of_service.zip(topics[0].service()) {
+            seen.describe(&mut outcome.trial, service, &spec.profile);
+        }
+        super::evidence::add(&mut outcome, plan, spec, &*topics[0]);
         Ok(outcome)
     }
 

@@ -2,20 +2,27 @@
 
 use queuebench_model::{DeliveryEvidence, MessageEvidence};
 
-use super::{Measurement, TrialConfig};
-use crate::client::program::{History, Program};
+use super::{Measurement, Topic, TrialConfig};
+use crate::client::program::History;
 use crate::clock::{self, Nanos};
 use crate::plan::Plan;
 
 /// One shard of several keeps what it noted, since only the merged ledger shows which messages are missing.
-pub(super) fn add(outcome: &mut Measurement, plan: &Plan, spec: &TrialConfig, program: Option<&Program>) {
+pub(super) fn add(outcome: &mut Measurement, plan: &Plan, spec: &TrialConfig, queue: &dyn Topic) {
     let Measurement { trial, ledger, started_ns, .. } = outcome;
     ledger.shift(-clock::seconds(*started_ns));
     if spec.shard.of > 1 {
         return;
     }
     let mut evidence = ledger.take_evidence(trial, spec.profile.workload.groups, || Some(plan));
-    if let Some(program) = program {
+    if let Some(service) = queue.service() {
+        for message in &mut evidence.messages {
+            let sender = message.producer.zip(message.sequence);
+            message.id = sender
+                .map(|(producer, sequence)| service.under_way.ids.id_of(producer, sequence).to_string());
+        }
+    }
+    if let Some(program) = queue.program() {
         let history = program.history.lock();
         evidence.messages.iter_mut().for_each(|job| add_history(job, &history, *started_ns));
     }

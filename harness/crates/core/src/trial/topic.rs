@@ -19,6 +19,7 @@ use super::consumer::{self, ConsumerResult, ConsumerTask};
 use super::jobs::client::{Sink, Source};
 use super::producer::{self, ProducerResult, ProducerTask};
 use crate::client::program::Program;
+use crate::client::service::Service;
 
 /// Workers wait while so many dead letters have no acknowledgement.
 const DEAD_LETTERS_IN_FLIGHT: usize = 256;
@@ -29,6 +30,8 @@ type Pending<'a, T, E = QueueError> = LocalBoxFuture<'a, Result<T, E>>;
 pub(crate) trait Topic: Send + Sync {
     /// The queue, if a user's program has its consumers.
     fn program(&self) -> Option<&Program>;
+    /// The queue, if it stands for somebody's service.
+    fn service(&self) -> Option<&Service>;
     /// The queue, if it writes to several children.
     fn composite(&self) -> Option<&Composite<SingleQueue>>;
     fn promise(&self) -> Promise;
@@ -77,6 +80,10 @@ struct Erased<Q>(Arc<Q>, Abilities);
 
 impl<Q: Queue> Topic for Erased<Q> {
     fn program(&self) -> Option<&Program> {
+        (&*self.0 as &dyn std::any::Any).downcast_ref()
+    }
+
+    fn service(&self) -> Option<&Service> {
         (&*self.0 as &dyn std::any::Any).downcast_ref()
     }
 

@@ -87,7 +87,7 @@ pub(in crate::trial) async fn run(program: &Program, jobs: &Jobs, task: Consumer
     supervisor.spec.stop.cancelled().await;
     program.end_consumer().await;
     let ConsumerSpec { ledger, recorder, .. } = supervisor.spec;
-    ConsumerResult { ledger: ledger.take(), recorder, failed_acks: 0 }
+    ConsumerResult::new(ledger.take(), recorder, 0)
 }
 
 impl Supervisor<'_> {

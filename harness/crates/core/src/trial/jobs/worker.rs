@@ -114,7 +114,7 @@ pub(in crate::trial) async fn run(
     if let Some(clock) = clock {
         clock.finish();
     }
-    Ok(ConsumerResult { ledger: ledger.take(), recorder, failed_acks })
+    Ok(ConsumerResult::new(ledger.take(), recorder, failed_acks))
 }
 
 impl<'a> Workers<'a> {

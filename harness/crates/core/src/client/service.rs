@@ -1,0 +1,184 @@
+//! Somebody's service as a queue: messages go to its broker, and count as received when the service is done with them.
+//!
+//! The sender hands over an envelope without a body. The publisher here keeps that, and sends the user's message in its
+//! place. `trial::service` then watches the group or reads the results, and finds each envelope again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use queuebench_queue::service::{self, Group, GroupState, Results};
+use queuebench_queue::{
+    Bound, ClientErrors, Completions, DeliveryPromise, Depth, Durability, Holder, Promise, Queue,
+    QueueConfig, QueueError, SingleQueue, Statistics, SubscribeOptions,
+};
+
+use super::program::{Failure, Role};
+use crate::clock::{self, Nanos};
+use crate::description::service::{NAME, ServiceConfig};
+use crate::profile::{MessageSet, Profile};
+
+mod ids;
+mod passing;
+mod publisher;
+mod under_way;
+
+pub(crate) use ids::Ids;
+pub use ids::show;
+pub(crate) use passing::Passed;
+use publisher::ServicePublisher;
+pub(crate) use under_way::UnderWay;
+
+/// What the trial must know of a message when the service is done with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Sent {
+    pub(crate) producer: u16,
+    pub(crate) sequence: u64,
+    pub(crate) phase: u16,
+    pub(crate) due: Nanos,
+}
+
+/// The connections that see what the service does.
+#[derive(Default)]
+pub(crate) struct Observers {
+    /// With its state before the load.
+    pub(crate) group: Option<(Box<dyn Group>, GroupState)>,
+    pub(crate) results: Option<Box<dyn Results>>,
+}
+
+/// What the trial's consumer has to say while the load runs.
+pub(crate) struct Notices {
+    warnings: Mutex<Vec<String>>,
+    failure: Failure,
+}
+
+impl Notices {
+    /// Each kind of trouble is said once, so there are only a few.
+    pub(crate) fn warn(&self, text: String) {
+        self.warnings.lock().push(text);
+    }
+
+    pub(crate) fn take_warnings(&self) -> Vec<String> {
+        std::mem::take(&mut self.warnings.lock())
+    }
+
+    /// Ends the trial without a result.
+    pub(crate) fn fail(&self, reason: String) {
+        self.failure.report(Role::Worker, reason);
+    }
+}
+
+pub(crate) struct Service {
+    pub(crate) notices: Notices,
+    pub(crate) config: ServiceConfig,
+    pub(crate) under_way: Arc<UnderWay>,
+    /// The trial's one consumer takes them.
+    pub(crate) observers: Mutex<Observers>,
+    queue: SingleQueue,
+    messages: Arc<MessageSet>,
+    trial_id: u64,
+}
+
+impl Service {
+    /// Finds all that the settings name. It sends nothing yet.
+    pub(crate) async fn open(
+        config: &ServiceConfig,
+        broker: &QueueConfig,
+        profile: &Profile,
+        trial_id: u64,
+        failure: Failure,
+    ) -> anyhow::Result<Self> {
+        let source =
+            profile.message().ok_or_else(|| anyhow::anyhow!("a service needs `workload.message`"))?;
+        let messages = source.read()?;
+        let to = config.destination(messages.has_keys() || profile.workload.has_keys());
+        let queue = service::attach(broker, &to).await?;
+        let mut observers = Observers::default();
+        if let Some(name) = &config.group {
+            let mut group = service::watch(broker, &to, name).await?;
+            let first = group.look().await?;
+            observers.group = Some((group, first));
+        }
+        if let Some(from) = config.destination_of_results() {
+            observers.results = Some(service::read(broker, &from).await?);
+        }
+        let sight = observers.group.as_ref().map(|(group, _)| group.sight());
+        let ids = Ids::new(trial_id, profile.workload.all_producers());
+        Ok(Self {
+            notices: Notices { warnings: Mutex::default(), failure },
+            config: config.clone(),
+            under_way: Arc::new(UnderWay::new(ids, sight, observers.results.is_some())),
+            observers: Mutex::new(observers),
+            queue,
+            messages: Arc::new(messages),
+            trial_id,
+        })
+    }
+}
+
+impl Queue for Service {
+    type Publisher = ServicePublisher;
+    type Subscriber = <SingleQueue as Queue>::Subscriber;
+
+    fn backend(&self) -> &'static str {
+        NAME
+    }
+
+    /// A result may come twice, and in any order. We do not examine the broker.
+    fn promise(&self) -> Promise {
+        Promise {
+            delivery: DeliveryPromise::AtLeastOnce,
+            ordered_per_key: false,
+            ordered_among_consumers: false,
+            durability: Durability::Volatile,
+        }
+    }
+
+    async fn publisher(&self, completions: Arc<dyn Completions>) -> Result<ServicePublisher, QueueError> {
+        ServicePublisher::open(self, completions).await
+    }
+
+    async fn subscriber(&self, _: SubscribeOptions) -> Result<Self::Subscriber, QueueError> {
+        Err(QueueError::Failed { backend: NAME, reason: "only the service reads its messages".to_owned() })
+    }
+
+    /// The messages that the service may still finish.
+    async fn depth(&self) -> Result<Depth, QueueError> {
+        let open = self.under_way.may_still_come(clock::now(), clock::nanos(self.config.timeout.0));
+        Ok(Depth { ready: Some(open), unacknowledged: Some(0) })
+    }
+
+    fn bounds(&self) -> Vec<Bound> {
+        let mut bounds = self.queue.bounds();
+        bounds.retain(|bound| {
+            matches!(
+                bound,
+                Bound::Requests { .. }
+                    | Bound::RoundTrip { holder: Holder::Publisher | Holder::AllPublishers, .. }
+            )
+        });
+        bounds
+    }
+
+    fn statistics(&self) -> Statistics {
+        self.queue.statistics()
+    }
+
+    fn client_errors(&self) -> ClientErrors {
+        self.queue.client_errors()
+    }
+
+    async fn effective_settings(&self) -> Result<BTreeMap<String, String>, QueueError> {
+        Ok(BTreeMap::new())
+    }
+
+    async fn close(&self, deadline: Duration) -> Result<(), QueueError> {
+        self.queue.close(deadline).await
+    }
+
+    /// The trial has created nothing that outlasts its connections.
+    async fn remove(&self) -> Result<(), QueueError> {
+        Ok(())
+    }
+}

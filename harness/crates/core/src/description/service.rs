@@ -1,0 +1,327 @@
+//! The backend `service`: somebody's application behind a broker that runs already.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use queuebench_queue::service::{self, Destination, Terms};
+use queuebench_queue::{QueueConfig, fields};
+use queuebench_testcontainers::Server;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::overrides::Source;
+use super::settings::configure_from;
+use super::{
+    Backend, ClientSettings, Configured, Deployment, Endpoints, Kind, SettingsError, SubjectRequest,
+};
+use crate::profile::{Consumers, MessageSet, Model, Profile};
+use crate::units::Span;
+
+pub(crate) const NAME: &str = "service";
+/// The key beside its table in JSON, with the settings of the broker's client.
+pub(super) const BROKER: &str = "broker";
+/// A service until its table has named the broker.
+pub(super) const WITHOUT_SERVER: Backend = Backend(Kind::Service(None));
+
+/// The keys of the brokers' clients that would name or change what belongs to the service.
+const NOT_FOR_GUESTS: [&str; 11] = [
+    "amend",
+    "consumer",
+    "durability",
+    "exchange",
+    "image",
+    "program",
+    "replicas",
+    "stream",
+    "subject",
+    "topic",
+    "transactions",
+];
+
+/// The keys of a service's table. All others are those of its broker's client.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[doc(hidden)]
+pub struct ServiceConfig {
+    pub server: String,
+    pub to: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) field: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub results: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) results_key: Option<String>,
+    #[serde(default, rename = "match", skip_serializing_if = "Option::is_none")]
+    pub id_place: Option<IdPlace>,
+    #[serde(default = "default_timeout")]
+    pub timeout: Span,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) allow_harm: bool,
+}
+
+fn default_timeout() -> Span {
+    Span(Duration::from_secs(10))
+}
+
+/// Where a result has the `{{id}}` of its message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+#[doc(hidden)]
+pub enum IdPlace {
+    Key,
+    Header(String),
+    /// A path into JSON. Without one, the id may be anywhere in the body.
+    Body(Vec<String>),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("want `key`, `header.NAME`, `body.FIELD`, or `body` for anywhere in it")]
+#[doc(hidden)]
+pub struct UnknownIdPlace;
+
+impl FromStr for IdPlace {
+    type Err = UnknownIdPlace;
+
+    fn from_str(text: &str) -> Result<Self, UnknownIdPlace> {
+        match text.split_once('.') {
+            None if text == "key" => Ok(Self::Key),
+            None if text == "body" => Ok(Self::Body(Vec::new())),
+            Some(("header", name)) if !name.is_empty() => Ok(Self::Header(name.to_owned())),
+            Some(("body", path)) if !path.split('.').any(str::is_empty) => {
+                Ok(Self::Body(path.split('.').map(str::to_owned).collect()))
+            }
+            _ => Err(UnknownIdPlace),
+        }
+    }
+}
+
+impl fmt::Display for IdPlace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Key => f.write_str("key"),
+            Self::Header(name) => write!(f, "header.{name}"),
+            Self::Body(path) => {
+                f.write_str("body")?;
+                path.iter().try_for_each(|step| write!(f, ".{step}"))
+            }
+        }
+    }
+}
+
+impl TryFrom<String> for IdPlace {
+    type Error = UnknownIdPlace;
+
+    fn try_from(text: String) -> Result<Self, UnknownIdPlace> {
+        text.parse()
+    }
+}
+
+impl From<IdPlace> for String {
+    fn from(place: IdPlace) -> Self {
+        place.to_string()
+    }
+}
+
+impl Backend {
+    /// Whether it is somebody's service, which the run loads through its broker.
+    pub fn is_service(self) -> bool {
+        matches!(self.0, Kind::Service(_))
+    }
+
+    /// `None` unless a service can be loaded through this server.
+    #[doc(hidden)]
+    pub fn service_on(server: Server) -> Option<Self> {
+        service::terms(server.name()).map(|_| Self(Kind::Service(Some(server))))
+    }
+
+    /// The names of the servers for which [`service_on`](Self::service_on) has one.
+    #[doc(hidden)]
+    pub fn brokers_of_services() -> String {
+        let brokers = Server::ALL.into_iter().filter(|server| Self::service_on(*server).is_some());
+        brokers.map(Server::name).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// The backend of a service with these settings; `None` unless they name a broker.
+pub(super) fn on_server(settings: &toml::Table) -> Option<Backend> {
+    let broker: Backend = settings.get("server")?.as_str()?.parse().ok()?;
+    Backend::service_on(Server::ALL.into_iter().find(|server| server.name() == broker.name())?)
+}
+
+pub(super) fn keys() -> &'static [&'static str] {
+    fields::of::<ServiceConfig>().unwrap_or_default()
+}
+
+impl ServiceConfig {
+    pub fn terms(&self) -> Terms {
+        service::terms(&self.server).expect("validated: the server is a broker of services")
+    }
+
+    pub(crate) fn destination(&self, has_keys: bool) -> Destination {
+        Destination { name: self.to.clone(), field: self.field.clone(), has_keys, ..Destination::default() }
+    }
+
+    pub(crate) fn destination_of_results(&self) -> Option<Destination> {
+        Some(Destination {
+            name: self.results.clone()?,
+            field: self.field.clone(),
+            has_keys: false,
+            key: self.results_key.clone(),
+            may_take: self.allow_harm,
+        })
+    }
+
+    /// The first key that cannot be as it is, and why.
+    pub fn problem(&self, profile: &Profile) -> Option<(&'static str, String)> {
+        // The check of the profile's files reports one that cannot be read.
+        let messages = profile.message().and_then(|message| message.read().ok());
+        let messages = messages.as_ref();
+        let Self { server, group, results, id_place, timeout, .. } = self;
+        let terms = self.terms();
+        let has_keys = profile.workload.has_keys() || messages.is_some_and(MessageSet::has_keys);
+        let is_empty = |name: &Option<String>| name.as_deref() == Some("");
+        let deadline = profile.drain_deadline;
+        let rules = [
+            (self.to.is_empty(), "to", format!("must name the {} that the service reads", terms.destination)),
+            (
+                group.is_none() && results.is_none(),
+                "group",
+                "must be given unless results are read, or nothing shows what the service does".to_owned(),
+            ),
+            (is_empty(group), "group", "must be a name".to_owned()),
+            (is_empty(results), "results", "must be a name".to_owned()),
+            (is_empty(&self.field), "field", "must be a name".to_owned()),
+            (
+                results.as_ref() == Some(&self.to) && self.results_key.is_none(),
+                "results",
+                "is where the messages go, so each would pass for its own result".to_owned(),
+            ),
+            (
+                results.is_some() != id_place.is_some(),
+                "match",
+                "is for results, which need it: it says where each has the {{id}}, like `body.order_id`"
+                    .to_owned(),
+            ),
+            (
+                results.is_some() && messages.is_some_and(|messages| !messages.has_ids()),
+                "match",
+                "needs {{id}} in every message: put it into the body, the key or a header".to_owned(),
+            ),
+            (
+                *id_place == Some(IdPlace::Key) && !terms.has_keys,
+                "match",
+                format!("cannot be `key`, since a message of {server} has none"),
+            ),
+            (
+                has_keys && !terms.has_keys,
+                "server",
+                format!("is {server}, whose messages have no key; use a header"),
+            ),
+            (
+                self.field.is_some() && !terms.has_fields,
+                "field",
+                format!("has no effect: a message of {server} has no fields"),
+            ),
+            (
+                self.results_key.is_some() && (!terms.routes_results || results.is_none()),
+                "results_key",
+                "is only for results from an exchange".to_owned(),
+            ),
+            (
+                timeout.0 < Duration::from_secs(1) || results.is_some() && timeout.0 >= deadline.0,
+                "timeout",
+                format!("must be at least 1s, and below the drain deadline of {deadline}"),
+            ),
+        ];
+        rules.into_iter().find_map(|(is_broken, key, reason)| is_broken.then_some((key, reason)))
+    }
+}
+
+impl SubjectRequest {
+    /// The keys of its table that describe the service; `None` unless it is one, and they can be read.
+    #[doc(hidden)]
+    pub fn service(&self) -> Option<ServiceConfig> {
+        let server = self.backend.server_kinds().first().filter(|_| self.backend.is_service())?;
+        let mut own = self.overrides.clone();
+        own.retain(|key, _| keys().contains(&key));
+        Some(ServiceConfig { server: server.name().to_owned(), ..own.try_into().ok()? })
+    }
+
+    /// The same subject as a client of its broker.
+    pub(super) fn broker_of_service(&self) -> Self {
+        let mut overrides = self.overrides.clone();
+        overrides.retain(|key, _| !keys().contains(&key));
+        let broker = self.backend.server_kinds().first().map_or(NAME, |server| server.name());
+        Self { name: self.name.clone(), backend: Backend::named(broker), durability: None, overrides }
+    }
+}
+
+/// Why a subject cannot run `profile`, where one of the two is for services.
+pub(super) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<&'static str> {
+    if !request.backend.is_service() {
+        return profile.message().map(|_| "`workload.message` is for a subject with `backend = \"service\"`");
+    }
+    let workload = &profile.workload;
+    let obstacles = [
+        (
+            profile.message().is_none(),
+            "a service needs its own messages: give `workload.message` in place of `payload`",
+        ),
+        (
+            profile.shards > 1,
+            "one process follows the messages of a service, so it has one shard; raise `producers`",
+        ),
+        (workload.topics > 1 || workload.groups > 1, "a service has one destination and one group"),
+        (
+            workload.consumers > 1
+                || profile.consumer().is_some()
+                || profile.phases.iter().any(|phase| phase.consumers != Consumers::Running),
+            "a service has its own consumers, which the run does not control",
+        ),
+        (profile.has_faults(), "the run breaks neither a service nor its broker"),
+        (
+            profile.phases.iter().any(|phase| phase.model == Model::Closed),
+            "a closed phase would send as fast as the broker takes messages; give each phase a rate",
+        ),
+    ];
+    obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+}
+
+pub(super) fn configure(
+    source: Source<'_>,
+    endpoints: &Endpoints<'_>,
+    name: &str,
+) -> Result<Configured, SettingsError> {
+    let Source { request, profile, .. } = source;
+    let setup_keys = Deployment::SETUP_KEYS.iter();
+    if let Some(key) =
+        NOT_FOR_GUESTS.iter().chain(setup_keys).find(|key| request.overrides.contains_key(**key))
+    {
+        return Err(source.refuse_key(&[key], "has no effect: the run takes a service's broker as it is"));
+    }
+    if request.durability.is_some() {
+        return Err(source.refuse("--durability has no effect: the run takes a service's broker as it is"));
+    }
+    if on_server(&request.overrides) != Some(request.backend) {
+        return Err(source.refuse_key(&["server"], "cannot be swept; write a subject for each server"));
+    }
+    let broker = request.broker_of_service();
+    let mut table = json!({ "server": broker.backend.name(), "to": "" });
+    for (key, value) in
+        request.overrides.iter().filter(|(key, _)| keys().contains(&key.as_str()) && *key != "server")
+    {
+        table[key] = json!(value);
+        ServiceConfig::deserialize(&table).map_err(|error| source.refuse_key(&[key], error))?;
+    }
+    let config = ServiceConfig::deserialize(&table).map_err(|error| source.refuse(error))?;
+    if let Some((key, reason)) = config.problem(profile) {
+        return Err(source.refuse_key(&[key], reason));
+    }
+    let client = configure_from(Source { request: &broker, ..source }, endpoints, name)?;
+    let queue: QueueConfig = client.client.into_queue().ok_or_else(|| source.refuse("has no broker"))?;
+    let json: Value = json!({ NAME: config, BROKER: client.json });
+    Ok(Configured { client: ClientSettings::Service { config: Box::new(config), queue }, json })
+}

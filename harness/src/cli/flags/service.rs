@@ -1,0 +1,78 @@
+//! The flags of `queuebench load`.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+
+use crate::run::experiment::service::ServiceOptions;
+use crate::subject::service::IdPlace;
+use crate::units::Span;
+
+/// The messages of a service, where they go, and what shows that it is done with them.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("seen").args(["group", "results"]).required(true).multiple(true)))]
+pub(crate) struct ServiceFlags {
+    /// The topic, subject, stream, queue or exchange that the service reads. It must exist
+    #[arg(long, value_name = "NAME")]
+    to: String,
+    /// A template, a file of JSON lines, a dump of `kcat -J`, or a folder of binary files. Text may have {{id}}, {{uuid}} and
+    /// {{now}}
+    #[arg(long, value_name = "PATH")]
+    message: PathBuf,
+    /// The key of each message, or its routing key; it may have placeholders
+    #[arg(long, visible_alias = "routing-key", value_name = "TEXT")]
+    key: Option<String>,
+    /// A header of each message; it may have placeholders, and may be given more than once
+    #[arg(long, value_name = "NAME=TEXT", value_parser = header)]
+    header: Vec<(String, String)>,
+    /// The field of a stream's entry that has the body [default: payload]
+    #[arg(long, value_name = "NAME")]
+    field: Option<String>,
+    /// The service's consumer group, durable consumer or queue. The run only asks the broker how far it has come
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
+    /// Where the service publishes a result for each message
+    #[arg(long, value_name = "NAME", requires = "id_place")]
+    results: Option<String>,
+    /// Where a result has the {{id}}: `key`, `header.NAME` or `body.FIELD`; `body` is anywhere in it
+    #[arg(long = "match", value_name = "PLACE", requires = "results")]
+    id_place: Option<IdPlace>,
+    /// The routing key of the results, if they go to an exchange [default: all of a fanout or topic exchange]
+    #[arg(long, value_name = "KEY", requires = "results")]
+    results_key: Option<String>,
+    /// A result that takes longer is late. After so long without any, the remaining ones are missing [default: 10s]
+    #[arg(long, value_name = "SPAN", requires = "results")]
+    timeout: Option<Span>,
+    /// How long the service may take to catch up after the load [default: the profile's; without one, 45s]
+    #[arg(long, value_name = "SPAN")]
+    drain_deadline: Option<Span>,
+}
+
+impl ServiceFlags {
+    pub(crate) fn into_options(self) -> ServiceOptions {
+        let Self {
+            to,
+            message,
+            key,
+            header,
+            field,
+            group,
+            results,
+            id_place,
+            results_key,
+            timeout,
+            drain_deadline,
+        } = self;
+        let message =
+            crate::profile::MessageSource { path: message, key, headers: header.into_iter().collect() };
+        ServiceOptions { to, message, field, group, results, id_place, results_key, timeout, drain_deadline }
+    }
+}
+
+/// kcat writes `NAME=TEXT`, and curl `NAME: TEXT`.
+fn header(text: &str) -> Result<(String, String), &'static str> {
+    let at = text.find(['=', ':']).filter(|at| *at > 0).ok_or("want NAME=TEXT, like trace-id={{uuid}}")?;
+    let value = &text[at + 1..];
+    let value = if text[at..].starts_with(':') { value.trim_start() } else { value };
+    Ok((text[..at].to_owned(), value.to_owned()))
+}

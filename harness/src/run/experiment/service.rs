@@ -1,0 +1,222 @@
+//! `queuebench load`, and what a run checks and says about the services of a profile.
+
+use queuebench_model::{Subject, Trial};
+use queuebench_reports::gate::Slo;
+use queuebench_testcontainers::{Server, Via};
+
+use super::compare::{external_server, rounds};
+use super::options::{RunOptions, adjust, load_profile};
+use super::resolve::Draft;
+use super::{Remarks, RunSpec, Task, Usage, quoted};
+use crate::profile::{MessageSource, Profile};
+use crate::subject::service::{IdPlace, show};
+use crate::subject::{Backend, Deployment, SubjectRequest};
+use crate::units::Span;
+
+pub(super) const COMPARED: &str = "services";
+
+/// The load without a profile. `--rate` replaces its rate.
+const ONE_PHASE: &str = r#"
+name = "load"
+[workload]
+payload = "256B"
+[[phase]]
+name = "steady"
+model = "open"
+rate = "1/s"
+duration = "1m"
+"#;
+
+/// The flags of a load that describe our own messages and consumers.
+const NOT_FOR_SERVICES: [&str; 7] =
+    ["payload", "work", "topics", "consumers", "concurrency", "prefetch", "partitions"];
+
+/// Each option but the message and the deadline sets the subject's key of the same name.
+#[derive(Debug, Default)]
+pub(crate) struct ServiceOptions {
+    pub(crate) to: String,
+    pub(crate) message: MessageSource,
+    pub(crate) field: Option<String>,
+    pub(crate) group: Option<String>,
+    pub(crate) results: Option<String>,
+    pub(crate) id_place: Option<IdPlace>,
+    pub(crate) results_key: Option<String>,
+    pub(crate) timeout: Option<Span>,
+    pub(crate) drain_deadline: Option<Span>,
+}
+
+impl ServiceOptions {
+    fn keys(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let keys = [
+            ("to", Some(self.to.clone())),
+            ("field", self.field.clone()),
+            ("group", self.group.clone()),
+            ("results", self.results.clone()),
+            ("results_key", self.results_key.clone()),
+            ("match", self.id_place.as_ref().map(IdPlace::to_string)),
+            ("timeout", self.timeout.map(|span| span.to_string())),
+        ];
+        keys.into_iter().filter_map(|(key, value)| Some((key, value?)))
+    }
+
+    fn command(&self, profile: Option<&str>) -> String {
+        let MessageSource { path, key, headers } = &self.message;
+        let mut flags: Vec<_> = self.keys().collect();
+        flags.push(("message", path.display().to_string()));
+        flags.extend(key.iter().map(|key| ("key", key.clone())));
+        flags.extend(headers.iter().map(|(name, value)| ("header", format!("{name}={value}"))));
+        flags.extend(self.drain_deadline.map(|span| ("drain_deadline", span.to_string())));
+        flags.extend(profile.map(|name| ("profile", name.to_owned())));
+        let words = flags.iter().map(|(key, value)| format!(" {} {}", flag(key), quoted(value)));
+        format!("load{}", words.collect::<String>())
+    }
+
+    /// The group's name, or else the destination's, as far as a gate can spell it.
+    fn subject_name(&self) -> String {
+        let name = self.group.as_ref().unwrap_or(&self.to).rsplit('/').next().unwrap_or_default();
+        let words =
+            name.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|word| !word.is_empty());
+        let name: String = words.collect::<Vec<_>>().join("-").to_lowercase().chars().take(40).collect();
+        // `--at` and the reports would take the name of a backend for that.
+        if name.is_empty() || name.parse::<Backend>().is_ok() { "service".to_owned() } else { name }
+    }
+}
+
+fn flag(key: &str) -> String {
+    match key {
+        "server" => "--at".to_owned(),
+        _ => format!("--{}", key.replace('_', "-")),
+    }
+}
+
+pub(super) fn load(
+    service: ServiceOptions,
+    profile_name: Option<&str>,
+    options: &RunOptions,
+    remarks: Remarks<'_>,
+) -> anyhow::Result<Draft> {
+    let mut profile = match profile_name {
+        Some(name) => load_profile(name, options, remarks)?,
+        None if options.load.rate.is_none() && !options.sweep.iter().any(|key| key.starts_with("rate=")) => {
+            return Err(Usage::new("load needs --rate, like 500/s, or a --profile with phases").into());
+        }
+        None => adjust(Profile::parse(ONE_PHASE, "load")?, options)?,
+    };
+    profile.set_message(service.message.clone());
+    profile.trials = options.trials.unwrap_or(profile.trials);
+    let longer_than_timeout =
+        profile.drain_deadline.0.max(service.timeout.map(|span| span.0 * 2).unwrap_or_default());
+    profile.drain_deadline = service.drain_deadline.unwrap_or(Span(longer_than_timeout));
+    profile.check()?;
+
+    let (server, backend) = broker(options)?;
+    // The profile's table for the broker has the settings of its client.
+    let mut overrides = SubjectRequest::new(server.name(), &profile, None).map_err(Usage::new)?.overrides;
+    overrides.insert("server".to_owned(), server.name().into());
+    overrides.extend(service.keys().map(|(key, value)| (key.to_owned(), value.into())));
+    let subject = SubjectRequest {
+        name: service.subject_name(),
+        backend,
+        durability: options.place.durability,
+        overrides,
+    };
+    if let Some((key, reason)) = subject.service().and_then(|config| config.problem(&profile)) {
+        return Err(Usage::new(format!("{} {reason}", flag(key))).into());
+    }
+    rounds(COMPARED, vec![subject], profile, service.command(profile_name), options)
+}
+
+/// The one broker that `--at` names, or else the environment.
+fn broker(options: &RunOptions) -> Result<(Server, Backend), Usage> {
+    let is_named = |server: &Server| {
+        let mut names = options.place.at.iter().filter_map(|text| text.split_once('='));
+        match options.place.at.is_empty() {
+            true => external_server(options, *server).is_some(),
+            false => names
+                .any(|(name, _)| name.parse::<Backend>().is_ok_and(|named| named.name() == server.name())),
+        }
+    };
+    let mut brokers = Server::ALL
+        .into_iter()
+        .filter(is_named)
+        .filter_map(|server| Some((server, Backend::service_on(server)?)));
+    brokers.next().filter(|_| brokers.next().is_none()).ok_or_else(|| {
+        Usage::new(format!(
+            "load needs one --at with the service's broker, like `--at kafka=127.0.0.1:9092`; it serves {}",
+            Backend::brokers_of_services()
+        ))
+    })
+}
+
+/// Refuses the flags that have no meaning for a service.
+pub(super) fn check_flags(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<(), Usage> {
+    let Some(service) = subjects.iter().find(|subject| subject.backend.is_service()) else { return Ok(()) };
+    if let Some((flag, _)) = options.load.given().find(|(flag, _)| NOT_FOR_SERVICES.contains(flag)) {
+        return Err(Usage::new(format!(
+            "--{flag} has no effect: a service has its own messages, destination and consumers"
+        )));
+    }
+    if options.via != Via::Auto {
+        return Err(Usage::new(format!(
+            "--via starts a server, and {} is at one that runs already",
+            service.name
+        )));
+    }
+    Ok(())
+}
+
+/// A broker that the run started would have no service behind it.
+pub(super) fn check_brokers(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<(), Usage> {
+    for subject in subjects.iter().filter(|subject| subject.backend.is_service()) {
+        let is_given = |server: &&Server| {
+            external_server(options, **server).is_some() || Deployment::of(subject).at.is_some()
+        };
+        if let Some(server) = subject.backend.server_kinds().iter().find(|server| !is_given(server)) {
+            let name = &subject.name;
+            return Err(Usage::new(format!(
+                "{name} needs the address of its broker: give `--at {server}=…`, or the key `at`"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// What `--dry-run` says of each service: how many messages would go where, and the first of them.
+pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest]) -> Vec<String> {
+    let Some(messages) = profile.message().and_then(|source| source.read().ok()) else { return Vec::new() };
+    let count = profile.phases.iter().map(|phase| profile.planned_messages(phase)).sum::<Option<f64>>();
+    let count = count.map_or("Its".to_owned(), |count| format!("{count:.0}"));
+    let each = if profile.trials == 1 { "" } else { " in each trial" };
+    let mut lines = Vec::new();
+    for config in subjects.iter().filter_map(SubjectRequest::service) {
+        let destination = config.terms().destination;
+        lines.push(format!(
+            "{count} messages would go to the {destination} `{}` of {}{each}.",
+            config.to, config.server
+        ));
+        if let Some(group) = &config.group {
+            lines.push(format!("The run would ask the broker how far `{group}` has come."));
+        }
+        if let Some((results, place)) = config.results.as_ref().zip(config.id_place.as_ref()) {
+            lines.push(format!("It would read `{results}` from its end, and look for each id in `{place}`."));
+        }
+    }
+    lines.push(format!("The first message, from {}:", messages.format));
+    lines.extend(show(&messages.example()).into_iter().map(|line| format!("  {line}")));
+    lines
+}
+
+/// A filter gives no result for some messages. They break no promise if a gate or the objective expects so many.
+pub(crate) fn allow_missing(spec: &RunSpec, subject: &Subject, trial: &mut Trial) {
+    let of_search = match &spec.task {
+        Task::Capacity(search) => search.slo.clone(),
+        Task::Rounds => Vec::new(),
+    };
+    let of_objective = subject.objective.iter().flat_map(|objective| &objective.conditions);
+    let mut conditions = of_objective.filter_map(|text| text.parse::<Slo>().ok()).chain(of_search);
+    let is_allowed = spec.gates.gates.iter().any(|gate| gate.allows_missing(&subject.name, trial))
+        || conditions.any(|condition| condition.allows_missing(trial));
+    if subject.is_service() && is_allowed {
+        crate::ledger::allow_loss(trial);
+    }
+}
