@@ -18,6 +18,7 @@ mod csv_rows;
 mod json_rows;
 mod key_names;
 mod number;
+mod rates;
 mod recording;
 mod row;
 mod time;

@@ -5,7 +5,8 @@ use std::io::{BufRead, Read};
 use csv::ByteRecord;
 use indexmap::IndexMap;
 
-use super::row::{DetectedFormat, Fields, Row};
+use super::rates::Values;
+use super::row::{DetectedFormat, Fields, Row, bytes_of};
 use crate::profile::error::did_you_mean;
 
 /// The supported separators and their names.
@@ -38,13 +39,7 @@ pub(super) fn read(
     let layout = Layout::find(&head, fields)?;
     let place = |wanted: Option<&str>| wanted.and_then(|name| position(&layout.names, name));
     let [time, key, payload] = [place(fields.time), place(fields.key), place(fields.payload)];
-    let detected = DetectedFormat {
-        format: format!(
-            "a table whose columns are separated by {}, with its header in line {}",
-            layout.separator_name, layout.line
-        ),
-        has_times: time.is_some(),
-    };
+    let mut values = if fields.needs_time { Values::Unseen } else { Values::Other };
 
     let rest = head.split_off(layout.offset);
     let text =
@@ -61,10 +56,26 @@ pub(super) fn read(
             continue;
         }
         let line = record.position().map_or(0, csv::Position::line) + layout.line - 1;
+        values.note(
+            record.iter().enumerate().filter(|(place, _)| Some(*place) != time).map(|(_, field)| field),
+        );
         let row = layout.row(&record, [time, key, payload]);
         row.and_then(&mut *each).map_err(|e| format!("line {line}: {e}"))?;
     }
-    Ok(detected)
+    if let Values::Rates { example } = values {
+        return Err(format!(
+            "its rows hold rates like `{example}`, and a trace has one message a row. Give a phase those rates instead: \
+             `rate = {{ steps = [\"600/s\", \"3k/s\"] }}`"
+        ));
+    }
+    Ok(DetectedFormat {
+        format: format!(
+            "a table whose columns are separated by {}, with its header in line {}",
+            layout.separator_name, layout.line
+        ),
+        has_times: time.is_some(),
+        has_only_numbers: values == Values::Numbers,
+    })
 }
 
 impl Layout {
@@ -161,8 +172,8 @@ impl Layout {
         Ok(Row {
             time: time.map(text).transpose()?.map(Into::into),
             has_decimal_commas: self.separator != b',',
-            key: key.map_or(Ok(""), text)?.trim().into(),
-            body,
+            key: key.map_or(Ok(""), text)?.trim().as_bytes().into(),
+            body: bytes_of(body),
         })
     }
 }

@@ -10,8 +10,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::row::{DetectedFormat, Fields, Row};
+use super::row::{DetectedFormat, Fields, Row, bytes_of};
 use crate::profile::error::did_you_mean;
+
+/// How each line of `kcat -J` begins. kcat writes the bytes of a key or a body as they are, even if they are not UTF-8.
+const KCAT_START: &[u8] = b"{\"topic\":";
 
 /// Gives every record to `each`.
 pub(super) fn read(
@@ -33,7 +36,7 @@ pub(super) fn read(
             break first;
         }
     };
-    let mut records = Records { fields, each, detected: None };
+    let mut records = Records { fields, each, detected: None, is_binary: false };
     if first == b'[' {
         let mut array = serde_json::Deserializer::from_reader(text);
         let mut failed = None;
@@ -45,6 +48,11 @@ pub(super) fn read(
     } else {
         let mut bytes = Vec::new();
         while text.read_until(b'\n', &mut bytes).map_err(|e| e.to_string())? > 0 {
+            records.is_binary =
+                bytes.starts_with(KCAT_START) && fields.payload.is_some() && str::from_utf8(&bytes).is_err();
+            if records.is_binary {
+                bytes = bytes.iter().copied().map(char::from).collect::<String>().into_bytes();
+            }
             let values = serde_json::Deserializer::from_slice(&bytes).into_iter::<&RawValue>();
             for value in values {
                 value
@@ -65,6 +73,8 @@ struct Records<'a> {
     fields: &'a Fields<'a>,
     each: &'a mut dyn FnMut(Row<'_>) -> Result<(), String>,
     detected: Option<DetectedFormat>,
+    /// Whether each character of this record stands for one byte.
+    is_binary: bool,
 }
 
 impl Records<'_> {
@@ -79,9 +89,11 @@ impl Records<'_> {
             let names = serde_json::from_str::<serde_json::Map<String, Value>>(text).unwrap_or_default();
             format!("the field `{name}` is missing{}", did_you_mean(name, names.keys().map(String::as_str)))
         };
-        let detected = self
-            .detected
-            .get_or_insert_with(|| DetectedFormat { format: format.to_owned(), has_times: time.is_some() });
+        let detected = self.detected.get_or_insert_with(|| DetectedFormat {
+            format: format.to_owned(),
+            has_times: time.is_some(),
+            has_only_numbers: false,
+        });
         let time = match (self.fields.time, time) {
             (Some(name), None) if self.fields.needs_time || detected.has_times => return Err(missing(name)),
             (_, time) => time.filter(|_| detected.has_times),
@@ -92,16 +104,23 @@ impl Records<'_> {
         if let (Some(name), None) = (self.fields.payload, payload) {
             return Err(missing(name));
         }
+        let body = match payload {
+            Some(payload) => text_of(payload).unwrap_or_default(),
+            None => serde_json::from_str::<InOrder>(text).map_err(|e| e.to_string())?.to_json().into(),
+        };
+        let bytes = if self.is_binary { byte_for_each_char } else { bytes_of };
         (self.each)(Row {
             time: time.map(text_of).map(|text| text.unwrap_or_default()),
             has_decimal_commas: false,
-            key: key.and_then(text_of).unwrap_or_default(),
-            body: match payload {
-                Some(payload) => text_of(payload).unwrap_or_default(),
-                None => serde_json::from_str::<InOrder>(text).map_err(|e| e.to_string())?.to_json().into(),
-            },
+            key: bytes(key.and_then(text_of).unwrap_or_default()),
+            body: bytes(body),
         })
     }
+}
+
+/// kcat escapes only control characters, so every character fits.
+fn byte_for_each_char(text: Cow<'_, str>) -> Cow<'_, [u8]> {
+    text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect()
 }
 
 /// JSON whose keys keep their order. A `Value` sorts them in a build without serde_json's `preserve_order`.

@@ -360,8 +360,8 @@ impl RecordingBuilder<'_> {
             return Err("its messages take more than 4 GiB; `payload` in [workload.trace] chooses one field"
                 .to_owned());
         }
-        let key = self.index.number_of(row.key.as_bytes());
-        self.recording.push(at_ns, key, row.body.as_bytes());
+        let key = self.index.number_of(&row.key);
+        self.recording.push(at_ns, key, &row.body);
         let count = self.recording.len();
         if count.is_multiple_of(CLOCK_CHECK_RECORDS) && Instant::now() >= self.next_progress {
             self.next_progress = Instant::now() + PROGRESS_INTERVAL;
@@ -384,6 +384,15 @@ impl RecordingBuilder<'_> {
             say(&format!(
                 "{origin}: the times are read as seconds, but may be dates that a spreadsheet saved as numbers; \
                  `time_format` decides: \"spreadsheet-days\" or \"unix-s\""
+            ));
+        }
+        let gap_ns = |pair: &[Record]| pair[1].at_ns.saturating_sub(pair[0].at_ns);
+        let is_regular =
+            records.len() > 2 && records.windows(2).all(|pair| gap_ns(pair) == gap_ns(&records[..2]));
+        if detected.has_only_numbers && is_regular {
+            say(&format!(
+                "{origin}: each row is replayed as one message. It has only numbers at regular times, so if those are \
+                 rates, give them to a phase instead: `rate = {{ steps = [\"600/s\", \"3k/s\"] }}`"
             ));
         }
         for record in records.iter_mut() {

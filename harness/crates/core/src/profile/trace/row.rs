@@ -29,6 +29,8 @@ pub(super) struct DetectedFormat {
     pub(super) format: String,
     /// Whether its records have a time.
     pub(super) has_times: bool,
+    /// Whether it is a table with nothing but numbers beside the time.
+    pub(super) has_only_numbers: bool,
 }
 
 /// One record.
@@ -37,6 +39,13 @@ pub(super) struct Row<'a> {
     /// Whether the decimal mark may be a comma, so that a point may separate thousands.
     pub(super) has_decimal_commas: bool,
     /// Empty for none.
-    pub(super) key: Cow<'a, str>,
-    pub(super) body: Cow<'a, str>,
+    pub(super) key: Cow<'a, [u8]>,
+    pub(super) body: Cow<'a, [u8]>,
+}
+
+pub(super) fn bytes_of(text: Cow<'_, str>) -> Cow<'_, [u8]> {
+    match text {
+        Cow::Borrowed(text) => text.as_bytes().into(),
+        Cow::Owned(text) => text.into_bytes().into(),
+    }
 }

@@ -259,3 +259,30 @@ fn a_separator_after_the_last_column_adds_nothing_to_a_whole_record() {
     let trace = TraceSource { payload: None, ..TraceSource::at(&path, false).unwrap() }.load().unwrap();
     assert_eq!(trace.records[0].body, r#"{"timestamp":"1"}"#);
 }
+
+#[test]
+fn a_kcat_dump_keeps_the_bytes_of_its_keys_and_bodies() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("dump.json");
+    let line =
+        b"{\"topic\":\"t\",\"ts\":1773748800000,\"key\":\"\xff\",\"payload\":\"\\b\x96\\u0001\xc3\xa4\"}\n";
+    std::fs::write(&path, line).unwrap();
+    let source = TraceSource {
+        path,
+        format: TraceFormat::Json,
+        timestamp: "ts".to_owned(),
+        time_format: "auto".to_owned(),
+        key: Some("key".to_owned()),
+        payload: Some("payload".to_owned()),
+    };
+    let trace = source.load().unwrap();
+    assert_eq!(trace.keys, [&b"\xff"[..]]);
+    assert_eq!(trace.records[0].body, b"\x08\x96\x01\xc3\xa4"[..]);
+}
+
+#[test]
+fn a_table_of_rates_is_no_trace() {
+    let rates = "at,who\n2026-03-17 12:00:00,600 req/s\n2026-03-17 12:00:05,3.00K req/s\n";
+    let error = load(rates, TraceFormat::Csv, "auto").unwrap_err().to_string();
+    assert!(error.contains("its rows hold rates like `600 req/s`"), "{error}");
+}
