@@ -9,7 +9,7 @@ use queuebench_reports::run::{Warning, WarningCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::envelope::{Envelope, Received};
+use crate::envelope::is_of_a_run;
 use crate::profile::Profile;
 use crate::shard::recorded_durability;
 use crate::subject::{ClientSettings, Deployment, SubjectRequest};
@@ -126,12 +126,6 @@ pub(crate) fn queue_of(config: &Value) -> Option<QueueConfig> {
 pub(crate) async fn examine(queue: &QueueConfig) -> Result<Vec<Findings>, String> {
     let examined = tokio::time::timeout(TIME_LIMIT, guest::examine(queue, is_of_a_run)).await;
     examined.map_err(|_| format!("no answer within {TIME_LIMIT:?}"))?.map_err(|error| error.to_string())
-}
-
-/// Whether a payload is an intact message of the trial that it names.
-fn is_of_a_run(payload: &[u8]) -> bool {
-    let trial_id = payload.get(8..).and_then(<[u8]>::first_chunk).map(|id| u64::from_le_bytes(*id));
-    trial_id.is_some_and(|id| matches!(Envelope::open(payload, id), Received::Whole(_)))
 }
 
 /// Why a run refuses the server.

@@ -24,6 +24,8 @@ use crate::clock::Nanos;
 
 mod stamp;
 
+#[doc(hidden)]
+pub use stamp::is_of_a_run;
 pub use stamp::{HEADER_NAME, Stamp};
 
 /// Bytes in front of every body; no payload can be smaller.

@@ -1,5 +1,6 @@
 //! What an account has on the server.
 
+use async_nats::HeaderMap;
 use async_nats::jetstream::Context;
 use bytes::Bytes;
 use serde_json::Value;
@@ -15,10 +16,11 @@ pub fn ask(js: &Context, subject: String) -> Answer<'_, Value> {
     })
 }
 
-/// The payload of a stored message. Reading it changes nothing.
-pub fn payload<'a>(js: &'a Context, stream: &'a str, sequence: u64) -> Answer<'a, Bytes> {
+/// The headers and the payload of a stored message. Reading it changes nothing.
+pub fn message<'a>(js: &'a Context, stream: &'a str, sequence: u64) -> Answer<'a, (HeaderMap, Bytes)> {
     Box::pin(async move {
         let stream = js.get_stream_no_info(stream).await.map_err(|error| with_causes(&error))?;
-        Ok(stream.get_raw_message(sequence).await.map_err(|error| with_causes(&error))?.payload)
+        let message = stream.get_raw_message(sequence).await.map_err(|error| with_causes(&error))?;
+        Ok((message.headers, message.payload))
     })
 }

@@ -3,10 +3,10 @@
 //! Each backend only reads its server ([`Findings`]). The rules are here, and are the same for all: which server is too
 //! old, which queue belongs to somebody else, and which durability class is proven. Examining leaves nothing behind.
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
+use crate::message::Message;
 use crate::{Client, Options, QueueConfig, QueueError};
 
 mod proof;
@@ -15,6 +15,12 @@ pub use proof::{Flushing, Proof, Replication};
 
 /// The names of all that runs create on a server begin with this.
 pub const RUN_PREFIX: &str = "qb-";
+
+/// Whether a run's group reads a queue that the user named. It then begins where the queue ended when it was opened, since
+/// older messages would delay those of the load.
+pub(crate) fn skips_old_messages(queue: &str, group: &str) -> bool {
+    group.starts_with(RUN_PREFIX) && !queue.starts_with(RUN_PREFIX)
+}
 
 /// Messages that are kept for less than this may expire during a trial.
 pub(crate) const SHORT_RETENTION_MS: u64 = 3_600_000;
@@ -50,8 +56,8 @@ pub struct Findings {
 pub(crate) struct Existing {
     /// Such as "the stream `orders`".
     pub(crate) what: String,
-    /// The payload of its oldest message, empty if that cannot be read; `None` without messages.
-    pub(crate) oldest: Option<Bytes>,
+    /// Its oldest message, empty if that cannot be read; `None` without messages.
+    pub(crate) oldest: Option<Message>,
     /// Who reads it.
     pub(crate) readers: Vec<String>,
     /// Whether our consumers would take messages away.
@@ -107,21 +113,25 @@ impl Findings {
         self.cautions.extend(unused.map(|name| format!("the address's parameter `{name}` has no effect")));
     }
 
-    /// Refuses a queue that belongs to somebody else. `is_ours` recognises the payloads of runs.
-    fn judge_existing(&mut self, is_ours: fn(&[u8]) -> bool) {
+    /// Refuses a queue that belongs to somebody else. `is_ours` recognises the messages of runs.
+    fn judge_existing(&mut self, is_ours: fn(&Message) -> bool) {
         let Some(Existing { what, oldest, mut readers, is_consumed }) = self.existing.take() else { return };
         readers.retain(|reader| !reader.starts_with(RUN_PREFIX));
         match oldest {
             Some(_) if is_consumed => self.obstacles.push(format!(
                 "{what} holds messages that this run did not send and would remove: name an empty one, or none"
             )),
-            Some(payload) if !is_ours(&payload) => {
+            Some(message) if !is_ours(&message) => {
                 self.hazards.push(format!("{what} holds the messages of others, and the load would be added to them"));
             }
             _ => {}
         }
         if !readers.is_empty() {
-            self.hazards.push(format!("the load would reach the readers of {what}: {}", readers.join(", ")));
+            self.hazards.push(format!(
+                "the load would reach the readers of {what}: {}. They get our stamp in each message, and the run measures only \
+                 its own consumers. `queuebench load` sends their messages as they are, and measures them",
+                readers.join(", ")
+            ));
         }
     }
 }
@@ -164,8 +174,8 @@ pub(crate) trait Guest: Client {
 
 macro_rules! guests {
     ($($(#[cfg($gate:meta)])? $variant:ident($client:ty)),+ $(,)?) => {
-        /// Asks the server of each part of a queue what it is and allows. `is_ours` recognises the payloads of runs.
-        pub async fn examine(queue: &QueueConfig, is_ours: fn(&[u8]) -> bool) -> Result<Vec<Findings>, QueueError> {
+        /// Asks the server of each part of a queue what it is and allows. `is_ours` recognises the messages of runs.
+        pub async fn examine(queue: &QueueConfig, is_ours: fn(&Message) -> bool) -> Result<Vec<Findings>, QueueError> {
             let mut all: Vec<Findings> = Vec::new();
             for (part, options) in parts(queue).iter().map(QueueConfig::split) {
                 match part {

@@ -186,6 +186,17 @@ impl Kafka {
         Ok(Some(ShareState::new(share.lock, accepted)))
     }
 
+    /// A share group has no offsets to commit, and reads the old messages too.
+    async fn place_group(&self, group: &str) -> Result<(), QueueError> {
+        if self.0.share.is_some() || !crate::guest::skips_old_messages(&self.0.config.topic, group) {
+            return Ok(());
+        }
+        self.0.groups.lock().insert(group.to_owned());
+        let inner = Arc::clone(&self.0);
+        let group = group.to_owned();
+        blocking::run("group", move || inner.admin.skip_old_messages(&group)).await?
+    }
+
     fn check_open(&self) -> Result<(), QueueError> {
         if self.0.closed.load(SeqCst) { Err(QueueError::Closed(BACKEND)) } else { Ok(()) }
     }
@@ -255,6 +266,7 @@ impl Queue for Kafka {
             );
             shared.topic_id = inner.admin.pinned().cloned();
             shared.share = self.prepare_share(&options).await?;
+            self.place_group(&options.group).await?;
             let shared = Arc::new(shared);
             // Create the subscriber before waiting, so that cancelling the wait drops it and stops the thread.
             let subscriber = KafkaSubscriber::new(Arc::clone(&shared));
@@ -304,7 +316,7 @@ impl Queue for Kafka {
         {
             groups.entry(&member.group).or_default().push(member.tracker.lock().assigned());
         }
-        let partitions = self.0.config.partitions as usize;
+        let partitions = self.0.admin.config().partitions as usize;
         groups.into_values().map(|members| crate::Assignment { partitions, members }).collect()
     }
 

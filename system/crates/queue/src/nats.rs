@@ -93,6 +93,8 @@ pub(crate) struct Inner {
     /// For JetStream API requests, not for messages.
     js: Context,
     stream_created: bool,
+    /// The end of the stream when it was opened.
+    last_old_sequence: u64,
     /// `None` unless the stream's identity is pinned.
     identity: Mutex<Option<identity::Identity>>,
     has_schedules: bool,
@@ -148,7 +150,16 @@ impl Nats {
             config.durability = settings::durability(&config, &mut crate::guest::Findings::default()).await?;
             let js = jetstream::new(client);
             let stream_created = stream::ensure_stream(&js, &mut config, has_schedules).await?;
-            Ok(Self { inner: Arc::new(Inner { stream_created, has_schedules, ..Inner::new(config, js) }) })
+            let last_old_sequence =
+                if stream_created { 0 } else { stream::last_sequence(&js, &config.stream).await? };
+            Ok(Self {
+                inner: Arc::new(Inner {
+                    stream_created,
+                    last_old_sequence,
+                    has_schedules,
+                    ..Inner::new(config, js)
+                }),
+            })
         })
     }
 }
@@ -160,6 +171,7 @@ impl Inner {
             config: Arc::new(config),
             js,
             stream_created: false,
+            last_old_sequence: 0,
             identity: Mutex::default(),
             has_schedules: false,
             delay: Mutex::default(),
@@ -287,8 +299,7 @@ impl Queue for Nats {
             if options.prefetch == 0 {
                 return Err(config::setting("prefetch", "must be at least 1"));
             }
-            let (created, consumer) =
-                stream::ensure_consumer(&inner.js, &inner.config, &group, options.acknowledge).await?;
+            let (created, consumer) = stream::ensure_consumer(inner, &group, options.acknowledge).await?;
             inner.pin_consumer(&group).await?;
             let ack_policy = stream::ack_policy(&inner.config, options.acknowledge);
             let history = {

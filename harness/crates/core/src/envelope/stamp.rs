@@ -56,6 +56,16 @@ impl Stamp {
     }
 }
 
+/// Whether a message is an intact one of the trial that it names, wherever its stamp is.
+pub fn is_of_a_run(message: &Message) -> bool {
+    [Stamp::Body, Stamp::Header].into_iter().any(|stamp| {
+        let stamped = stamp.find(message);
+        let trial_id =
+            stamped.head().get(8..).and_then(<[u8]>::first_chunk).map(|id| u64::from_le_bytes(*id));
+        trial_id.is_some_and(|id| matches!(stamped.open(id), Received::Whole(_)))
+    })
+}
+
 fn find_in_header(message: &Message) -> Stamped<'_> {
     // Some client libraries change the case of a name.
     let header = message.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(HEADER_NAME.as_bytes()));
@@ -134,6 +144,7 @@ mod tests {
             Message { headers: envelope.seal_in_header(b"{}", BytesMut::new()), ..Message::new("{}") };
         let open = |message: &Message| Stamp::Header.find(message).open(7);
         assert_eq!(open(&message), Received::Whole(envelope));
+        assert!(is_of_a_run(&message) && !is_of_a_run(&Message::new("{}")));
         assert_eq!(Stamp::Header.find(&message).open(8), Received::Stray);
         assert_eq!(open(&Message::new("{}")), Received::Stray);
         assert_eq!(open(&Message { payload: "[]".into(), ..message.clone() }), Received::Corrupted);

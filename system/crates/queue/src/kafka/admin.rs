@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rdkafka::ClientContext;
+use rdkafka::Offset;
 use rdkafka::admin::{
     AdminClient, AdminOptions, ConfigResource, NewTopic, ResourceSpecifier, TopicReplication,
 };
@@ -89,6 +90,8 @@ pub(super) struct Admin {
     probe: BaseConsumer<Probe>,
     status: Arc<ClientStatus>,
     created: bool,
+    /// The end of each partition when the topic was opened.
+    first_ends: Vec<Offset>,
     pinned: OnceLock<TopicId>,
     /// One client per group to read its committed offsets. These clients do not join the group.
     readers: Mutex<HashMap<String, Arc<BaseConsumer<NoStatistics>>>>,
@@ -121,8 +124,12 @@ impl Admin {
         if admin.find_topic(until)?.is_none() {
             admin.created = admin.create_topic(until, false)?;
         }
-        let Err(error) = admin.check_topic(until).and_then(|()| admin.await_partitions().map(drop)) else {
-            return Ok(admin);
+        let error = match admin.check_topic(until).and_then(|()| admin.await_partitions()) {
+            Ok(ends) => {
+                admin.first_ends = ends.elements().iter().map(|end| end.offset()).collect();
+                return Ok(admin);
+            }
+            Err(error) => error,
         };
         // Processes that take any topic share it, and another one may have published to ours already.
         if !admin.config.any_partitions || matches!(error, QueueError::Clash { .. }) {
@@ -139,7 +146,15 @@ impl Admin {
             .set("isolation.level", "read_uncommitted")
             .create_with_context(Probe(Arc::clone(&status)))
             .map_err(|error| failed("client", &error))?;
-        Ok(Self { config, probe, status, created: false, pinned: OnceLock::new(), readers: Mutex::default() })
+        Ok(Self {
+            config,
+            probe,
+            status,
+            created: false,
+            first_ends: Vec::new(),
+            pinned: OnceLock::new(),
+            readers: Mutex::default(),
+        })
     }
 
     /// The settings, with the size limit and the durability class that the topic has.

@@ -133,6 +133,7 @@ impl Driver for StockKafka {
     ) -> impl Future<Output = DriverResult<Self::Consumer>> + Send {
         let group = options.group.clone();
         crate::compiled_here(async move {
+            self.0.place_group(&group).await?;
             let config = self.0.config();
             let consumer: StreamConsumer<_> =
                 config.stock_member(&group).create_with_context(NoStatistics)?;

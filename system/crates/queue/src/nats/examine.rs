@@ -113,7 +113,11 @@ async fn examine(config: &NatsConfig, options: &Options) -> Result<Findings, Que
         let consumers =
             account::ask(&js, format!("CONSUMER.NAMES.{}", config.stream)).await.map_err(failed)?;
         let oldest = match info["state"]["first_seq"].as_u64().filter(|_| info["state"]["messages"] != 0) {
-            Some(first) => Some(account::payload(&js, &config.stream, first).await.unwrap_or_default()),
+            Some(first) => {
+                let (headers, payload) =
+                    account::message(&js, &config.stream, first).await.unwrap_or_default();
+                Some(super::headers::read(Some(&headers), payload))
+            }
             None => None,
         };
         findings.existing = Some(Existing {

@@ -128,8 +128,7 @@ impl Driver for StockNats {
         crate::compiled_here(async move {
             let inner = &self.0.inner;
             let group = inner.config.consumer.as_ref().unwrap_or(&group);
-            let (created, _) =
-                stream::ensure_consumer(&inner.js, &inner.config, group, Acknowledge::Explicit).await?;
+            let (created, _) = stream::ensure_consumer(inner, group, Acknowledge::Explicit).await?;
             inner.groups.lock().entry(group.clone()).or_default().created |= created;
             let consumer: PullConsumer =
                 self.connect().await?.get_consumer_from_stream(group, &inner.config.stream).await?;

@@ -10,8 +10,10 @@ use async_nats::jetstream::stream::{Config, DiscardPolicy, RetentionPolicy, Stor
 use queuebench_nats_admin as admin;
 use queuebench_nats_admin::stream::Ensured;
 
+use super::Inner;
 use super::connect::failed;
 use super::{BACKEND, NatsConfig, NatsRetention, NatsStorage, amend, schedule};
+use crate::guest::skips_old_messages;
 use crate::{Acknowledge, QueueError};
 
 /// Ensures that the stream exists as configured, and returns true if this call created it. Adjusts `config` to the
@@ -35,6 +37,12 @@ pub(super) async fn ensure_stream(
             Err(clash(&config.stream, format!("subjects: another stream already takes `{}`", config.subject)))
         }
     }
+}
+
+/// The sequence of the stream's last message; 0 if it never had one.
+pub(super) async fn last_sequence(js: &Context, stream: &str) -> Result<u64, QueueError> {
+    let info = admin::account::ask(js, format!("STREAM.INFO.{stream}")).await.map_err(failed)?;
+    Ok(info["state"]["last_seq"].as_u64().unwrap_or(0))
 }
 
 /// Compares an existing stream with `wanted`, and updates it if `amend` is set.
@@ -106,7 +114,13 @@ fn compare_stream(wanted: &Config, found: &Config) -> Result<(), QueueError> {
     differences.note("subjects", &found.subjects, &wanted.subjects);
     differences.note("storage", &found.storage, &wanted.storage);
     differences.note("retention", &found.retention, &wanted.retention);
-    differences.note("discard", &found.discard, &wanted.discard);
+    // The policy has no effect without a limit.
+    if ![found.max_messages, found.max_bytes, wanted.max_messages, wanted.max_bytes]
+        .into_iter()
+        .all(unlimited)
+    {
+        differences.note("discard", &found.discard, &wanted.discard);
+    }
     for (name, found, wanted) in [
         ("max_messages", found.max_messages, wanted.max_messages),
         ("max_bytes", found.max_bytes, wanted.max_bytes),
@@ -129,16 +143,24 @@ fn compare_stream(wanted: &Config, found: &Config) -> Result<(), QueueError> {
 /// Ensures that the group's consumer exists as configured. Returns whether this call created it, and its configuration
 /// on the server.
 pub(super) async fn ensure_consumer(
-    js: &Context,
-    config: &NatsConfig,
+    Inner { js, config, last_old_sequence, .. }: &Inner,
     group: &str,
     acknowledge: Acknowledge,
 ) -> Result<(bool, consumer::Config), QueueError> {
     let stream = &config.stream;
     let mut wanted = wanted_consumer(config, group, acknowledge);
+    // A work queue allows no other start.
+    let skips = skips_old_messages(stream, group) && config.retention == NatsRetention::Limits;
+    if skips && *last_old_sequence > 0 {
+        wanted.deliver_policy = DeliverPolicy::ByStartSequence { start_sequence: last_old_sequence + 1 };
+    }
     let (created, found) = admin::consumer::ensure(js, stream, group, &wanted).await.map_err(failed)?;
     if created {
         return Ok((true, found));
+    }
+    if skips {
+        // Another process of the run has created it, and may have found another end.
+        wanted.deliver_policy = found.deliver_policy;
     }
     if config.amend {
         wanted = amend::target_consumer(config, &wanted, &found);
@@ -215,6 +237,12 @@ fn clash(name: &str, differences: String) -> QueueError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_discard_policy_of_a_stream_without_limits_is_no_clash() {
+        let wanted = wanted_stream(&NatsConfig::default());
+        compare_stream(&wanted, &Config { discard: DiscardPolicy::Old, ..wanted.clone() }).unwrap();
+    }
 
     #[test]
     fn a_clash_names_every_setting_that_differs() {

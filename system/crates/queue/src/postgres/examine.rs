@@ -193,7 +193,7 @@ async fn table(
         let query = format!(
             "SELECT 1 FROM {found} AS it WHERE to_jsonb(it) ->> 'done' IS DISTINCT FROM 'true' LIMIT 1"
         );
-        let oldest = control.query(config, &query).await?.first().map(|_| bytes::Bytes::new());
+        let oldest = control.query(config, &query).await?.first().map(|_| crate::message::Message::default());
         let what = format!("the table `{}`", config.table);
         findings.existing = Some(Existing { what, oldest, readers: Vec::new(), is_consumed: true });
         findings.unused.push("partitions");

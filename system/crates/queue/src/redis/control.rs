@@ -1,7 +1,7 @@
 //! Administrative commands: the stream, its groups, its depth and the server's settings.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Mutex;
 
@@ -9,6 +9,7 @@ use super::connection::{Connection, ConnectionError, within};
 use super::entry::EntryId;
 use super::resp::{Item, Malformed, Reply};
 use super::{BACKEND, RedisConfig, failed};
+use crate::guest::skips_old_messages;
 use crate::{Depth, DepthError, QueueError};
 
 /// Server settings that determine durability and the memory limit.
@@ -63,6 +64,8 @@ pub fn other_product(info: &BTreeMap<String, String>) -> Option<(&'static str, &
 pub(super) struct Control {
     config: Arc<RedisConfig>,
     connection: Mutex<Option<Connection>>,
+    /// The last id of a stream that was there before, and how many entries it had been given.
+    old_end: OnceLock<(EntryId, i64)>,
 }
 
 /// One group in the reply to `XINFO GROUPS`.
@@ -81,13 +84,13 @@ pub(super) struct Group {
 impl Control {
     pub(super) async fn open(config: Arc<RedisConfig>) -> Result<Self, QueueError> {
         let connection = Connection::open(&config).await?;
-        Ok(Self { config, connection: Mutex::new(Some(connection)) })
+        Ok(Self { config, connection: Mutex::new(Some(connection)), old_end: OnceLock::new() })
     }
 
     /// Asks one node of a cluster, whichever keys it has.
     pub(super) async fn of_node(host: &str, config: Arc<RedisConfig>) -> Result<Self, ConnectionError> {
         let connection = within(config.answer_timeout(), Connection::handshake(host, &config)).await?;
-        Ok(Self { config, connection: Mutex::new(Some(connection)) })
+        Ok(Self { config, connection: Mutex::new(Some(connection)), old_end: OnceLock::new() })
     }
 
     pub(super) async fn request(&self, words: &[&[u8]]) -> Result<Reply, ConnectionError> {
@@ -163,7 +166,12 @@ impl Control {
         let stream = self.config.stream.as_bytes();
         let mut kind = self.request_with_context("asking for the stream", &[b"TYPE", stream]).await?;
         match &*kind.text().map_err(|error| failed(&error.to_string()))? {
-            b"stream" => return Ok(false),
+            b"stream" => {
+                if let Some(end) = self.end().await {
+                    self.old_end.get_or_init(|| end);
+                }
+                return Ok(false);
+            }
             b"none" => {}
             other => {
                 return Err(QueueError::Clash {
@@ -195,7 +203,18 @@ impl Control {
     /// A stream that the server has evicted is created too. One that somebody has deleted is an error.
     pub(super) async fn ensure_group(&self, group: &str) -> Result<bool, QueueError> {
         let stream = self.config.stream.as_bytes();
-        let create: &[&[u8]] = &[b"XGROUP", b"CREATE", stream, group.as_bytes(), b"0", b"ENTRIESREAD", b"0"];
+        let old_end = self.old_end.get().filter(|_| skips_old_messages(&self.config.stream, group));
+        let (id, entries_read) = old_end.copied().unwrap_or((EntryId(0, 0), 0));
+        let [id, entries_read] = [id.to_string(), entries_read.to_string()];
+        let create: &[&[u8]] = &[
+            b"XGROUP",
+            b"CREATE",
+            stream,
+            group.as_bytes(),
+            id.as_bytes(),
+            b"ENTRIESREAD",
+            entries_read.as_bytes(),
+        ];
         let mut made = self.request(create).await;
         if matches!(&made, Err(ConnectionError::Refused(reason)) if reason.contains("key to exist"))
             && self.has_evicted().await
@@ -206,6 +225,21 @@ impl Control {
             Err(ConnectionError::Refused(reason)) if reason.starts_with("BUSYGROUP") => Ok(false),
             made => made.map(|_| true).map_err(|error| failed(&format!("creating group `{group}`: {error}"))),
         }
+    }
+
+    /// The stream's last id, and how many entries it has been given. `None` if the server does not tell.
+    async fn end(&self) -> Option<(EntryId, i64)> {
+        let mut info = self.request(&[b"XINFO", b"STREAM", self.config.stream.as_bytes()]).await.ok()?;
+        let mut last = None;
+        // Both come before the fields whose values are lists.
+        for _ in 0..info.list().ok()? / 2 {
+            match (&*info.text().ok()?, info.next().ok()?) {
+                (b"last-generated-id", Item::Text(id)) => last = EntryId::read(&id),
+                (b"entries-added", Item::Number(added)) => return Some((last?, added)),
+                _ => {}
+            }
+        }
+        None
     }
 
     pub(super) async fn groups(&self) -> Result<Vec<Group>, ConnectionError> {

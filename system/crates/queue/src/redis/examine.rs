@@ -214,7 +214,7 @@ async fn existing(control: &Control, config: &RedisConfig) -> Result<Option<Exis
     let oldest = (reply.list()? > 0).then(|| {
         let mut entries = VecDeque::new();
         let first = entry::read(&mut reply, None, &mut entries).ok().and_then(|()| entries.pop_front());
-        first.map(|entry| entry.message.payload).unwrap_or_default()
+        first.map(|entry| entry.message).unwrap_or_default()
     });
     Ok(Some(Existing {
         what: format!("the stream `{}`", config.stream),

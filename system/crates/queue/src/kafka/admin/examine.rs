@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use rdkafka::admin::ResourceSpecifier;
 use rdkafka::consumer::Consumer as _;
-use rdkafka::{Message as _, Offset, TopicPartitionList};
+use rdkafka::{Offset, TopicPartitionList};
 use serde_json::{Value, json};
 
 use super::{Admin, FoundTopic, failed};
 use crate::guest::{
     Choices, Existing, Findings, Flushing, Guest, Proof, Replication, SHORT_RETENTION_MS, UNREAD,
 };
-use crate::kafka::native::Change;
+use crate::kafka::native::{self, Change};
 use crate::kafka::options::{ShareGroups, asks_leader_only, with_acks};
 use crate::kafka::stats::ClientStatus;
 use crate::kafka::{BACKEND, Kafka, KafkaConfig, blocking};
@@ -210,7 +209,7 @@ impl Admin {
             assigned.map_err(|error| failed("reading the topic", &error))?;
             let record = reader.poll(limit).and_then(Result::ok);
             oldest = Some(
-                record.and_then(|record| record.payload().map(Bytes::copy_from_slice)).unwrap_or_default(),
+                record.and_then(|record| native::convert_borrowed(&record).record.ok()).unwrap_or_default(),
             );
         }
         // A member's subscription has the name of each topic behind its length.

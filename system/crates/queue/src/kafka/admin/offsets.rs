@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rdkafka::config::RDKafkaLogLevel;
-use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::error::KafkaResult;
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{Offset, TopicPartitionList};
@@ -99,6 +99,23 @@ impl Admin {
             }
         }
         Ok(all)
+    }
+
+    /// Lets a new group of a run begin where the topic ended when it was opened.
+    pub(in crate::kafka) fn skip_old_messages(&self, group: &str) -> Result<(), QueueError> {
+        if self.lag(Some(group))?.iter().any(|lag| lag.committed.is_some()) {
+            return Ok(());
+        }
+        let cannot = |error| failed("moving the group to the end of the topic", &error);
+        let mut ends = TopicPartitionList::new();
+        for (partition, end) in (0..).zip(&self.first_ends) {
+            ends.add_partition_offset(&self.config.topic, partition, *end).map_err(cannot)?;
+        }
+        match self.reader(group)?.commit(&ends, CommitMode::Sync) {
+            // Another consumer of the run was faster, and has joined the group.
+            Err(error) if error.rdkafka_error_code() == Some(RDKafkaErrorCode::UnknownMemberId) => Ok(()),
+            committed => committed.map_err(cannot),
+        }
     }
 
     /// A broker names itself as the leader of a new partition before it serves that. It is asked again up to `until`.
