@@ -285,7 +285,12 @@ impl TrialBar {
                 if of.count == 0 {
                     return format!("{} has no latency", p.name);
                 }
-                format!("{} {metric} p95 {} at {}/s", p.name, latency(of.p95), count(p.achieved_per_s))
+                let bound = match p.watched {
+                    Some(watched) if watched.hides_work => "until handed out ",
+                    Some(_) => "at most ",
+                    None => "",
+                };
+                format!("{} {metric} p95 {bound}{} at {}/s", p.name, latency(of.p95), count(p.achieved_per_s))
             })
             .collect();
         if phases.is_empty() {
@@ -303,6 +308,8 @@ impl TrialBar {
             Outcome::Kept if trial.delivery.lost > 0 => {
                 format!("{} missing, which breaks no promise", trial.delivery.lost)
             }
+            Outcome::Kept if trial.has_results() => "✓ no result missing".to_owned(),
+            Outcome::Kept if trial.service.is_some() => "the group has passed all messages".to_owned(),
             Outcome::Kept => "✓ promise kept".to_owned(),
             Outcome::NotVerified(cause) => format!("? not verified: {cause}"),
             _ => format!("✗ {}", trial.delivery.violations.join(", ")),

@@ -25,6 +25,7 @@ mod released;
 mod rounds;
 mod server_settings;
 mod servers;
+mod services;
 mod shards;
 mod ssh;
 mod stores;

@@ -18,6 +18,7 @@ mod guest;
 mod host;
 mod jobs;
 mod postgres;
+mod service;
 mod stages;
 
 /// What `backends --json` says about starting this server as a child process.

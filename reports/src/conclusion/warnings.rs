@@ -64,7 +64,9 @@ impl Warnings {
         self.about_disturbance(run);
         self.about_cpu_steal(run);
         let trials = run.subjects.iter().map(|subject| subject.trials.len()).min().unwrap_or(0);
-        if trials < TRIALS_MIN && !run.subjects.is_empty() {
+        // Each further trial would make a service act again, and alone it is ranked against nobody.
+        let is_one_service = matches!(&run.subjects[..], [only] if only.is_service());
+        if trials < TRIALS_MIN && !run.subjects.is_empty() && !is_one_service {
             let text = format!(
                 "{}: intervals and rankings need at least {TRIALS_MIN} trials of each subject.",
                 plural(trials, "trial")

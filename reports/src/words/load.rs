@@ -31,7 +31,7 @@ pub(crate) fn range_cell(run: &Concluded, subject: &Subject, phase: &str, metric
     let scale = column_scale(run, phase, metric);
     let number = |median| scale.figure(&Interval { median, ci95: None, trials: 1 }).value;
     Some(match subject.row(phase).range(metric)? {
-        [..1.0, f64::INFINITY] => "≥0".to_owned(),
+        [..1.0, f64::INFINITY] => "?".to_owned(),
         [..1.0, highest] => format!("≤{}", number(highest)),
         [lowest, f64::INFINITY] => format!("≥{}", number(lowest)),
         [lowest, highest] => format!("{}–{}", number(lowest), number(highest)),

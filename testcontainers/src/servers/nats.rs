@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_nats::rustls::crypto::ring;
@@ -307,9 +309,18 @@ async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
         #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
         let _ = ring::default_provider().install_default();
     }
+    let is_denied = Arc::new(AtomicBool::new(false));
+    let noted = Arc::clone(&is_denied);
     let client = options(target.credentials)
         .await
         .map_err(NotReady::Never)?
+        .event_callback(move |event| {
+            noted.fetch_or(
+                event.to_string().to_lowercase().contains("permissions violation"),
+                Ordering::Relaxed,
+            );
+            std::future::ready(())
+        })
         .connection_timeout(ATTEMPT)
         .max_reconnects(0)
         .connect(servers)
@@ -332,6 +343,10 @@ async fn attempt(target: &Target<'_>) -> Result<Ready, NotReady> {
     let _ = client.drain().await;
     match account {
         Ok(()) => Ok(Ready { version: Some(info.version) }),
+        // A user who only loads a service need not ask about the account.
+        Err(_) if info.jetstream && is_denied.load(Ordering::Relaxed) => {
+            Ok(Ready { version: Some(info.version) })
+        }
         Err(reason) if !info.jetstream && target.identity.is_none() => {
             Err(NotReady::Never(format!("JetStream is not enabled: {reason}")))
         }

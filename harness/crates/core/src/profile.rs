@@ -184,8 +184,8 @@ impl Profile {
         let mut profile: Self = toml::from_str(text).map_err(|e| ProfileError::of_toml(origin, text, &e))?;
         profile.source = error::Source::new(origin, text);
         profile.workload.adopt_trace(profile.source.has("workload", "keys"));
-        if profile.message.is_some() && !profile.source.has_at_top("trials") {
-            profile.trials = 1;
+        if profile.message.is_some() {
+            profile.take_defaults_of_services();
         }
         match validate::first_problem(&profile) {
             Some(problem) => Err(ProfileError::of_problem(origin, text, &problem)),

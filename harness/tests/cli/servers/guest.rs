@@ -38,6 +38,7 @@ fn our_own_postgres_flushes_unless_a_class_is_asked_for() {
 fn a_guest_of_nats_does_no_harm() {
     let host = Host::start("nats", ProcessCrash, "");
     host.conforms("process-crash", "unknown", "stream = 'orders'\nsubject = 'orders.messages'", true);
+    host.loads_a_service("--to carts.messages --group shop", "bills.messages");
     assert_fails(&host.run("client = 'stock'\nconnections = 2", ""), 0, "`connections` has no effect");
     assert_eq!(host.subject()["settings"].get("connections"), None);
 
@@ -52,10 +53,13 @@ fn a_guest_of_nats_does_no_harm() {
 fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
     let host = Host::start("kafka", ProcessCrash, "");
     host.conforms("process-crash", "after-ack", "topic = 'orders'", true);
+    host.loads_a_service("--to carts --group shop --key {{id}}", "bills");
     let settings =
         json!({ "max.message.bytes": "1048588", "compression.type": "zstd", "flush.messages": "1" });
     let given = host.create("given", &json!({ "partitions": 2, "topic_settings": settings }));
-    assert_exit(&host.run("topic = 'given'", ""), 0);
+    let on_two_partitions = host.run("topic = 'given'", "");
+    assert_exit(&on_two_partitions, 0);
+    assert!(!text(&on_two_partitions.stderr).contains("even shares"), "{}", text(&on_two_partitions.stderr));
     assert_eq!(host.subject()["durability"], "power-loss");
 
     // The first run's messages are no reason to refuse the topic.
@@ -80,6 +84,7 @@ fn a_guest_of_rabbitmq_does_no_harm_and_counts_its_nodes() {
     host.listing
         .push_str(&format!("?heartbeat=30&auth_mechanism=amqplain&management=http://127.0.0.1:{port}"));
     host.conforms("power-loss", "before-ack", "exchange = 'orders'", true);
+    host.loads_a_service("--to carts --group carts.shop", "bills");
 
     let policy =
         json!({ "pattern": "^qb-", "apply-to": "queues", "definition": { "max-length": 10 } }).to_string();
@@ -119,6 +124,7 @@ fn a_guest_of_redis_does_no_harm() {
     let script = r#"set -- "$@" --unixsocket "${0%/*}/socket""#;
     let mut host = Host::start("redis", PowerLoss, script);
     host.conforms("power-loss", "before-ack", "stream = 'orders'\ntrim = false", true);
+    host.loads_a_service("--to carts --group shop", "bills");
     let groups = host.tell("XINFO GROUPS orders");
     assert!(groups.contains("shop") && !groups.contains("qb-"), "{groups}");
     assert_fails(&host.run("stream = 'orders'", "--allow-harm"), 1, "would remove");

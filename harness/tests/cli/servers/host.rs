@@ -31,7 +31,7 @@ pub(super) struct Host {
     /// An address at which the server lists its queues.
     pub(super) listing: String,
     pub(super) dir: Folder,
-    runtime: Runtime,
+    pub(super) runtime: Runtime,
 }
 
 impl Host {
@@ -171,6 +171,9 @@ impl Host {
         });
         assert_fails(&self.run(orders, ""), 1, if may_share { "--allow-harm" } else { "would remove" });
         assert_fails(&self.run(orders, "--allow-harm"), i32::from(!may_share), "`orders`");
+        if may_share {
+            assert_eq!(self.subject()["trials"][0]["delivery"]["stray"], 0, "the run read the old message");
+        }
         let queue = self.create("orders", &json!({}));
         let mut subscriber = self.subscribe(&queue);
         let first = self.runtime.block_on(async { tokio::time::timeout(PATIENCE, subscriber.recv()).await });

@@ -218,7 +218,7 @@ impl ServiceConfig {
             (
                 has_keys && !terms.has_keys,
                 "server",
-                format!("is {server}, whose messages have no key; use a header"),
+                format!("names {server}, whose messages have no key; send it as a header"),
             ),
             (
                 self.field.is_some() && !terms.has_fields,

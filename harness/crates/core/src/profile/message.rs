@@ -9,7 +9,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{Payload, Profile, ProfileError};
+use super::{Keys, Payload, Profile, ProfileError};
 use crate::envelope::{self, Stamp};
 use crate::units::Size;
 
@@ -171,15 +171,24 @@ impl Profile {
         self.message.as_ref()
     }
 
-    /// Makes it a profile for services. Each message makes a service act, so it has one trial unless its file says otherwise.
+    /// Makes it a profile for services.
     #[doc(hidden)]
     pub fn set_message(&mut self, message: MessageSource) {
         self.message = Some(message);
         self.workload.payload = NO_PAYLOAD;
         self.workload.consumers = 1;
         self.stamp = Stamp::Body;
-        if self.source.is_built_in() || !self.source.has_at_top("trials") {
+        self.take_defaults_of_services();
+    }
+
+    /// Each message makes a service act, and goes out as it was given. So only the user's own file adds trials or keys.
+    pub(super) fn take_defaults_of_services(&mut self) {
+        let is_built_in = self.source.is_built_in();
+        if is_built_in || !self.source.has_at_top("trials") {
             self.trials = 1;
+        }
+        if self.workload.keys != Keys::Trace && (is_built_in || !self.source.has("workload", "keys")) {
+            self.workload.keys = Keys::None;
         }
     }
 }

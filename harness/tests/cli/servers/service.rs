@@ -1,0 +1,125 @@
+//! `queuebench load` against a service whose every step the test knows.
+
+use std::process::Output;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use queuebench_queue::Durability::ProcessCrash;
+use queuebench_queue::message::Message;
+use queuebench_queue::{Delivery as _, Producer, Subscriber as _};
+use serde_json::{Value, json};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::host::Host;
+use crate::{assert_exit, assert_fails, page, queuebench, record, text, words};
+
+/// Reads `carts` as the group `shop`, and copies each message to `bills`.
+struct Service {
+    /// The bodies that it has read.
+    read: Arc<Mutex<Vec<String>>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Host {
+    fn serve(&self, work: Duration, drops_every: usize) -> Service {
+        let settings =
+            if self.server.backend().name() == "redis" { json!({ "trim": false }) } else { json!({}) };
+        let [carts, bills] = ["carts", "bills"].map(|name| self.create(name, &settings));
+        let mut subscriber = self.subscribe(&carts);
+        let read = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&read);
+        let task = self.runtime.spawn(async move {
+            let _open = carts;
+            let producer = Producer::open(&bills, 16).await.expect("a producer");
+            for number in 1.. {
+                let Ok(delivery) = subscriber.recv().await else { return };
+                let body = delivery.message().payload.clone();
+                log.lock().expect("no panic").push(text(&body));
+                tokio::time::sleep(work).await;
+                if number % drops_every != 0 {
+                    producer.publish(Message::new(body)).await.expect("sent").await;
+                }
+                delivery.ack().await.expect("acknowledged");
+            }
+        });
+        Service { read, _task: AbortOnDropHandle::new(task) }
+    }
+
+    fn load_service(&self, flags: &str) -> Output {
+        std::fs::write(self.dir.path().join("cart.json"), "{\"cart\":{{id}}}").expect("the file is written");
+        let at = format!("{}={}", self.server.backend(), self.address);
+        queuebench(self.dir.path(), &words(&format!("load --at {at} --message cart.json {flags}")))
+    }
+
+    fn concluded(&self) -> Value {
+        record(self.dir.path())["conclusion"]["subjects"][0].take()
+    }
+
+    /// What must hold on every broker. `input` has the flags that name the service's queue and group.
+    pub(super) fn loads_a_service(&self, input: &str, results: &str) {
+        let service = self.serve(Duration::ZERO, 10);
+        let load = format!("{input} --rate 20/s --duration 1s");
+        let with_results =
+            self.load_service(&format!("{load} --results {results} --match body.cart --timeout 3s"));
+        assert_exit(&with_results, 4);
+        assert!(
+            text(&with_results.stdout).contains("gave no result for 2 of 20"),
+            "{}",
+            text(&with_results.stdout)
+        );
+
+        // It drops messages here too, which nothing shows.
+        let watched = self.load_service(&format!("{load} --gate *.delivery.lost==0"));
+        assert_exit(&watched, 3);
+        assert_eq!(self.concluded()["counts"]["received"], 20);
+        for said in [text(&watched.stdout), page(self.dir.path())] {
+            assert!(said.contains("results not read") && !said.contains("none lost"), "{said}");
+        }
+
+        // It got each message once, as it was given, with an id of its own.
+        crate::wait_until("it has read all", || service.read.lock().expect("no panic").len() >= 40);
+        let mut read = service.read.lock().expect("no panic").clone();
+        assert!(read.iter().all(|body| body.starts_with("{\"cart\":") && body.len() == 25), "{read:?}");
+        assert_eq!(read.len(), 40);
+        read.sort();
+        read.dedup();
+        assert_eq!(read.len(), 40);
+    }
+}
+
+const CARTS: &str = "--to carts --group shop";
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_slow_service_and_a_dead_one_are_caught_by_their_group_alone() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let service = host.serve(Duration::from_millis(50), usize::MAX);
+    let slow = host.load_service(&format!("{CARTS} --rate 40/s --duration 2s --slo p99<1s"));
+    assert_exit(&slow, 3);
+    assert!(text(&slow.stdout).contains("shop does not keep up"), "{}", text(&slow.stdout));
+    // It finishes at most 20 a second, so half of the 80 are left, which take it 2 s.
+    let concluded = host.concluded();
+    assert_eq!(concluded["verdict"], "missed");
+    assert!(concluded["service"]["group"]["largest_lag"].as_u64() >= Some(38), "{concluded}");
+    assert!(concluded["service"]["catch_up_s"].as_f64() > Some(1.9), "{concluded}");
+
+    drop(service);
+    let dead = host.load_service(&format!("{CARTS} --rate 10/s --duration 1s --drain-deadline 4s"));
+    assert_fails(&dead, 1, "the group `shop` has");
+    assert!(text(&dead.stdout).contains("not done with 10 of 10 messages"), "{}", text(&dead.stdout));
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_gate_allows_a_filter_and_a_wrong_place_of_the_id_ends_the_run_early() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let _service = host.serve(Duration::ZERO, 2);
+    let filtered =
+        format!("{CARTS} --rate 20/s --duration 1s --results bills --match body.cart --timeout 1s");
+    assert_exit(&host.load_service(&format!("{filtered} --gate *.*.missing_share<=60%")), 0);
+    assert_exit(&host.load_service(&format!("{filtered} --gate *.*.missing_share<=40%")), 4);
+
+    let misplaced =
+        host.load_service("--to carts --rate 20/s --duration 10m --results bills --match body.id");
+    assert_fails(&misplaced, 1, "give `--match body.cart`");
+}

@@ -1,0 +1,40 @@
+//! What `queuebench load` says before it reaches a broker.
+
+use crate::{assert_exit, assert_fails, queuebench, text, with_profile, words};
+
+const LOAD: &str =
+    "load --to orders --group billing --message quick.toml --rate 500/s --duration 1m --dry-run";
+
+#[test]
+fn a_dry_run_shows_the_first_message_as_it_was_given() {
+    let dir = with_profile("{\"id\":{{id}}}");
+    let shown = queuebench(dir.path(), &words(&format!("{LOAD} --at nats=127.0.0.1:1 --header kind=test")));
+    assert_exit(&shown, 0);
+    let shown = text(&shown.stdout);
+    assert!(shown.contains("30000 messages would go to the subject `orders` of nats."), "{shown}");
+    assert!(shown.contains(":\n  header.kind: test\n  body: {\"id\":"), "{shown}");
+}
+
+#[test]
+fn an_error_names_the_flag() {
+    let dir = with_profile("{}");
+    for (flags, wanted) in [
+        ("--at postgres=127.0.0.1:1", "load needs one --at"),
+        ("--at nats=127.0.0.1:1 --results bills --match body.id", "--match needs {{id}} in every message"),
+        ("--at nats=127.0.0.1:1 --results orders --match body.id", "--results is where the messages go"),
+        ("--at nats=127.0.0.1:1 --field body", "--field has no effect"),
+        ("--at nats=127.0.0.1:1 --work 5ms", "--work has no effect"),
+        ("--at nats=127.0.0.1:1 --shards 2", "it has one shard"),
+    ] {
+        assert_fails(&queuebench(dir.path(), &words(&format!("{LOAD} {flags}"))), 2, wanted);
+    }
+}
+
+#[test]
+fn a_run_starts_no_broker_for_a_service() {
+    let dir = with_profile(
+        "name = 'two'\nworkload.message = 'quick.toml'\nphase = [{ name = 'a', model = 'open', rate = '1/s', duration = '1s' }]\n\
+         subjects.old = { backend = 'service', server = 'nats', to = 'orders', group = 'old' }",
+    );
+    assert_fails(&queuebench(dir.path(), &words("run quick.toml")), 2, "old needs the address of its broker");
+}
