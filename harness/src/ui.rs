@@ -285,7 +285,7 @@ impl TrialBar {
                 if of.count == 0 {
                     return format!("{} has no latency", p.name);
                 }
-                let bound = match p.watched {
+                let bound = match p.watched.filter(|_| metric == "end-to-end") {
                     Some(watched) if watched.hides_work => "until handed out ",
                     Some(_) => "at most ",
                     None => "",

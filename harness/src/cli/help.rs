@@ -66,8 +66,8 @@ fn examples(command: &str) -> &'static [&'static str] {
         "compare kv" => &["--rate 500 --slo 'p99<50ms'", "--backends kv --faults kill-leader"],
         "run" => &["jobs", "mine.toml --gate '*.delivery.lost == 0'"],
         "load" => &[
-            "--at kafka=localhost:9092 --to orders --group billing --message order.json --rate 500/s",
-            "… --results invoices --match body.order_id --slo 'p99<2s'",
+            "--to orders --group billing --message order.json --rate 500",
+            "--to in --message a.json --results out --match key --rate 50",
         ],
         "capacity" => {
             &["--slo 'p99<10ms' --backends nats,kafka", "--slo 'p99<1s' --work 20ms --consumers 16"]

@@ -130,8 +130,7 @@ pub(crate) fn sentences(run: &Concluded) -> Sentences {
     // No limit on the headline's length may drop these.
     all.headline.extend(faults::unrecovered(run));
     all.headline.extend(faults::undecided(run));
-    all.reservations.extend(service::results(run));
-    all.reservations.extend(service::reservations(run));
+    all.comparisons.extend(service::remarks(run));
     all.reservations.extend(drift::headline(run));
     all.reservations.extend(run.curves().into_iter().flat_map(curve::reservations));
     all.reservations.extend(missing(run));
@@ -153,7 +152,9 @@ fn of_trials(run: &Concluded) -> Sentences {
             ..Sentences::default()
         };
     }
-    let (events, usual) = run.ranking_metrics();
+    let (events, mut usual) = run.ranking_metrics();
+    // The response time is that of a service's broker.
+    usual.retain(|(metric, _)| !run.has_services() || !metric.is_response_time());
     let mut all = Sentences {
         headline: Vec::from_iter(faults::nothing_lost_in_power_cut(run)),
         ..Sentences::default()

@@ -20,7 +20,12 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
 }
 
 pub(crate) fn where_messages_lie(subject: &Subject) -> Option<String> {
-    messages::sentences(&subject.name, subject.is_program, &subject.trials)
+    let owner = messages::Owner {
+        name: &subject.name,
+        is_program: subject.is_program,
+        is_service: subject.is_service(),
+    };
+    messages::sentences(owner, &subject.trials)
 }
 
 /// Points to the evidence of a warm-up, probe or hold whose trial is not in this record.

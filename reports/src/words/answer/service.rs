@@ -47,6 +47,9 @@ fn line(run: &Concluded, carried: &Carried<'_>) -> Option<Line> {
         (Some(seconds), _) if hides_work => {
             format!("it has taken all messages {} after the load", span(seconds))
         }
+        (Some(seconds), _) if subject.is_only_watched() => {
+            format!("it has caught up at most {} after the load", span(seconds))
+        }
         (Some(seconds), _) => format!("it has caught up {} after the load", span(seconds)),
         (None, Some(seconds)) => {
             format!("at its pace it needs about {} after the load to catch up", span(seconds))
@@ -68,8 +71,13 @@ fn services(run: &Concluded) -> impl Iterator<Item = (&Subject, Service)> {
     run.subjects.iter().filter_map(|subject| Some((subject, run.about(subject).service?)))
 }
 
-/// What a reader must know before trusting those lines.
-pub(super) fn reservations(run: &Concluded) -> Vec<String> {
+/// What belongs beside the answer, and does not stand out.
+pub(super) fn remarks(run: &Concluded) -> impl Iterator<Item = Line> {
+    results(run).into_iter().chain(reservations(run)).map(|rest| Line { rest, ..Line::default() })
+}
+
+/// What a reader must know before trusting the answer.
+fn reservations(run: &Concluded) -> Vec<String> {
     let mut all = Vec::new();
     for (subject, service) in services(run) {
         all.extend(service.figures.group.into_iter().flat_map(|group| of_group(&subject.name, group)));
@@ -109,7 +117,7 @@ fn of_group(name: &str, group: GroupFigures) -> Vec<String> {
 }
 
 /// The counts of each service whose results were read.
-pub(super) fn results(run: &Concluded) -> Vec<String> {
+fn results(run: &Concluded) -> Vec<String> {
     let sentence = |(subject, service): (&Subject, Service)| {
         let ResultFigures { timeout_s, late, of_others } = service.figures.results?;
         let concluded = run.about(subject);

@@ -31,7 +31,7 @@ pub(crate) struct Seen {
     /// Why the group could not be seen at the end, or why results may have passed unseen.
     blind: Option<String>,
     done: u64,
-    /// When the service was last done with a message, and when we stopped watching.
+    /// When we last saw the service done with a message, and when we stopped watching.
     last_done: Nanos,
     ended: Nanos,
 }
@@ -53,6 +53,7 @@ impl Records {
         self.last_received.store(now, Ordering::Relaxed);
         Progress::add(&self.received.done, 1);
         self.seen.done += 1;
+        self.seen.last_done = now;
     }
 
     /// The backlog follows the likely times, and the latencies the two bounds.
@@ -62,7 +63,6 @@ impl Records {
             let phase = usize::from(message.phase);
             self.recorder.take(phase, message.due, likely);
             self.seen.earliest[phase].saturating_record(earliest.saturating_sub(message.due).max(1));
-            self.seen.last_done = self.seen.last_done.max(likely);
             self.finish(message, now);
         }
     }

@@ -15,6 +15,14 @@ const STRIKE_S: f64 = 0.1;
 /// A sentence names no more places than this.
 const PLACES_MAX: usize = 3;
 
+/// The subject whose messages they are.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Owner<'a> {
+    pub(super) name: &'a str,
+    pub(super) is_program: bool,
+    pub(super) is_service: bool,
+}
+
 /// The messages that lie nearest to one fault, in all trials.
 struct Place {
     /// Like `the power cut`; `None` without faults.
@@ -25,10 +33,9 @@ struct Place {
 }
 
 /// One sentence for each fate in these trials of a subject. The last names the file.
-pub(super) fn sentences(name: &str, is_program: bool, trials: &[TrialSeries]) -> Option<String> {
+pub(super) fn sentences(subject: Owner<'_>, trials: &[TrialSeries]) -> Option<String> {
     let found: Vec<_> = trials.iter().filter_map(|trial| Some((trial, trial.evidence.as_ref()?))).collect();
-    let mut all: Vec<_> =
-        Fate::ALL.into_iter().filter_map(|fate| sentence(name, is_program, fate, &found)).collect();
+    let mut all: Vec<_> = Fate::ALL.into_iter().filter_map(|fate| sentence(subject, fate, &found)).collect();
     let gravest = found.iter().min_by_key(|(_, it)| it.gravest());
     all.extend(gravest?.1.file.as_ref().map(|file| match found.len() - 1 {
         0 => format!("See {file}."),
@@ -38,10 +45,12 @@ pub(super) fn sentences(name: &str, is_program: bool, trials: &[TrialSeries]) ->
 }
 
 /// It leaves the total to the sentence that reports these messages.
-fn sentence(name: &str, is_program: bool, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> Option<String> {
+fn sentence(subject: Owner<'_>, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> Option<String> {
+    let Owner { name, is_program, is_service } = subject;
     let noun = if is_program { "job" } else { "message" };
     let total: u64 = found.iter().map(|(_, evidence)| evidence.count(fate)).sum();
-    let (word, verb) = (fate.word(), if fate.is_acknowledged() { "acknowledged" } else { "sent" });
+    let word = if fate == Fate::Lost && is_service { "unanswered" } else { fate.word() };
+    let verb = if fate.is_acknowledged() { "acknowledged" } else { "sent" };
     let were = |messages| if messages == 1 { "was" } else { "were" };
     Some(match &places(is_program, fate, found)[..] {
         [] if total == 0 => return None,
@@ -120,7 +129,11 @@ mod tests {
         trial.edit(|trial| {
             trial.add_evidence(Evidence { stretches: stretches.collect(), ..Evidence::default() })
         });
-        sentences("nats", false, &[TrialSeries::of(&Default::default(), &trial.decode())]).unwrap()
+        sentences(
+            Owner { name: "nats", ..Owner::default() },
+            &[TrialSeries::of(&Default::default(), &trial.decode())],
+        )
+        .unwrap()
     }
 
     #[test]

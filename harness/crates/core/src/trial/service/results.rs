@@ -85,7 +85,6 @@ impl Reader<'_> {
         if let Some(message) = under_way.take_awaited(number, now) {
             self.figures.late +=
                 u64::from(clock::seconds(now.saturating_sub(message.due)) > self.figures.timeout_s);
-            records.seen.last_done = now;
             records.finish(message, now);
         } else {
             // The ledger counts it as repeated, or as the result of a rejected message.
