@@ -21,7 +21,11 @@ fn an_error_names_the_flag() {
     for (flags, wanted) in [
         ("--at postgres=127.0.0.1:1", "load needs one --at"),
         ("--at nats=127.0.0.1:1 --results bills --match body.id", "--match needs {{id}} in every message"),
-        ("--at nats=127.0.0.1:1 --results orders --match body.id", "--results is where the messages go"),
+        ("--at nats=127.0.0.1:1 --results * --match body.id", "--results covers where the messages go"),
+        (
+            "--at rabbitmq=127.0.0.1:1 --key a.{{id}} --results orders --results-key a.# --match key",
+            "--results-key covers",
+        ),
         ("--at nats=127.0.0.1:1 --field body", "--field has no effect"),
         ("--at nats=127.0.0.1:1 --work 5ms", "--work has no effect"),
         ("--at nats=127.0.0.1:1 --shards 2", "it has one shard"),

@@ -30,6 +30,7 @@ impl Service {
             group: group(&Vec::from_iter(all.iter().filter_map(|one| one.group))),
             results: all.iter().filter_map(|one| one.results).reduce(|sum, one| ResultFigures {
                 late: sum.late + one.late,
+                missing_at_end: sum.missing_at_end.max(one.missing_at_end),
                 of_others: sum.of_others + one.of_others,
                 ..sum
             }),

@@ -152,9 +152,7 @@ fn of_trials(run: &Concluded) -> Sentences {
             ..Sentences::default()
         };
     }
-    let (events, mut usual) = run.ranking_metrics();
-    // The response time is that of a service's broker.
-    usual.retain(|(metric, _)| !run.has_services() || !metric.is_response_time());
+    let (events, usual) = run.ranking_metrics();
     let mut all = Sentences {
         headline: Vec::from_iter(faults::nothing_lost_in_power_cut(run)),
         ..Sentences::default()

@@ -39,7 +39,9 @@ pub(crate) fn plan(Experiment { spec, axes, points, .. }: &Experiment) -> String
                 ));
             }
         }
-        lines.extend(service::preview(profile, subjects));
+        let has_more =
+            curve.is_some() || headroom.is_some() || !holds.is_empty() || !matches!(spec.task, Task::Rounds);
+        lines.extend(service::preview(profile, subjects, has_more));
         if let Some(curve) = curve {
             let first = per_second(curve.first_per_s);
             let step = Span(curve.step_at(curve.first_per_s));

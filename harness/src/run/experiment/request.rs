@@ -65,7 +65,7 @@ impl Request {
             Kind::Functions => compare::functions(&backends, profile, &mut options, remarks),
             Kind::Profile => compare::file(profile.unwrap_or("standard"), &options, remarks),
             Kind::Capacity => capacity::search(&backends, profile, search, &mut options, remarks),
-            Kind::Service => service::load(service, profile, &options, remarks),
+            Kind::Service => service::load(&service, profile, &options, remarks),
         }?;
         draft.resolve(options, remarks)
     }

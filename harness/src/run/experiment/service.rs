@@ -90,7 +90,7 @@ fn flag(key: &str) -> String {
 }
 
 pub(super) fn load(
-    service: ServiceOptions,
+    service: &ServiceOptions,
     profile_name: Option<&str>,
     options: &RunOptions,
     remarks: Remarks<'_>,
@@ -181,8 +181,9 @@ pub(super) fn check_brokers(options: &RunOptions, subjects: &[SubjectRequest]) -
     Ok(())
 }
 
-/// What `--dry-run` says of each service: how many messages would go where, and the first of them.
-pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest]) -> Vec<String> {
+/// What `--dry-run` says of each service: how many messages would go where, and the first of them. `has_more` says
+/// that the run goes on after the profile's own phases.
+pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: bool) -> Vec<String> {
     let Some(messages) = profile.message().and_then(|source| source.read().ok()) else { return Vec::new() };
     let count = profile.phases.iter().map(|phase| profile.planned_messages(phase)).sum::<Option<f64>>();
     let count = count.map_or("Its".to_owned(), |count| format!("{count:.0}"));
@@ -201,6 +202,9 @@ pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest]) -> Vec<Str
             lines.push(format!("It would read `{results}` from its end, and look for each id in `{place}`."));
         }
     }
+    if has_more {
+        lines.push("That count leaves out the curve, search or hold, which may send far more.".to_owned());
+    }
     lines.push(format!("The first message, from {}:", messages.format));
     lines.extend(show(&messages.example()).into_iter().map(|line| format!("  {line}")));
     lines
@@ -216,7 +220,9 @@ pub(crate) fn allow_missing(spec: &RunSpec, subject: &Subject, trial: &mut Trial
     let mut conditions = of_objective.filter_map(|text| text.parse::<Slo>().ok()).chain(of_search);
     let is_allowed = spec.gates.gates.iter().any(|gate| gate.allows_missing(&subject.name, trial))
         || conditions.any(|condition| condition.allows_missing(trial));
-    if subject.is_service() && is_allowed {
+    let is_filter =
+        trial.service.and_then(|service| service.results).is_some_and(|results| results.missing_at_end == 0);
+    if is_filter && is_allowed {
         crate::ledger::allow_loss(trial);
     }
 }

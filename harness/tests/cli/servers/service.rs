@@ -123,3 +123,31 @@ fn a_gate_allows_a_filter_and_a_wrong_place_of_the_id_ends_the_run_early() {
         host.load_service("--to carts --rate 20/s --duration 10m --results bills --match body.id");
     assert_fails(&misplaced, 1, "give `--match body.cart`");
 }
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_trimmed_stream_gives_no_pass_and_a_misspelt_one_is_not_created() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let _service = host.serve(Duration::from_millis(200), usize::MAX);
+    let run = std::thread::scope(|scope| {
+        let run = scope.spawn(|| host.load_service(&format!("{CARTS} --rate 40/s --duration 2s")));
+        while !run.is_finished() {
+            host.tell("XTRIM carts MAXLEN 2");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        run.join().expect("no panic")
+    });
+    assert_fails(&run, 1, "its broker removed messages");
+
+    // A user who may only write creates no stream under a misspelt name.
+    host.tell("ACL SETUSER app on >hunter2 ~* +xadd +xread +xrevrange +ping");
+    let address = host.address.trim_start_matches("redis://");
+    let flags =
+        "--to cards --results bills --match body --timeout 1s --rate 5/s --duration 1s --message cart.json";
+    let misspelt = queuebench(
+        host.dir.path(),
+        &words(&format!("load --at redis=redis://app:hunter2@{address} {flags}")),
+    );
+    assert!(text(&misspelt.stdout).contains("there is no such stream"), "{}", text(&misspelt.stderr));
+    assert!(host.tell("EXISTS cards").starts_with(":0"));
+}

@@ -126,7 +126,7 @@ pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<K
     };
     let kept_up = match shortfall {
         Some(_) => KeptUp::No,
-        None if growth == Growth::None && is_about_speed && !phase.may_hide_backlog() => KeptUp::Yes,
+        None if growth == Growth::None && is_about_speed && !phase.may_hide_backlog(trial) => KeptUp::Yes,
         None => KeptUp::NotDecided,
     };
     let peak_of = |stretch: Range<usize>| BacklogPeak {

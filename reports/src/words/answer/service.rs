@@ -5,7 +5,7 @@ use queuebench_model::{GroupFigures, ResultFigures};
 use super::Line;
 use crate::{
     conclusion::{Carried, Concluded, LoadOutcome, Service, Subject},
-    text::{count, rate, span},
+    text::{capitalized, count, rate, span},
 };
 
 /// A shorter standstill may be the time between two commits.
@@ -22,6 +22,10 @@ fn line(run: &Concluded, carried: &Carried<'_>) -> Option<Line> {
     let name = &subject.name;
     let place =
         |phase: &str| if run.measured_phases().len() > 1 { format!(" in {phase}") } else { String::new() };
+    if let Some(missing @ 1..) = figures.results.map(|results| results.missing_at_end) {
+        let rest = format!(" The last {} have none.", messages(missing));
+        return Some(Line { rest, ..Line::from(format!("{name} gives no results by the end of the load.")) });
+    }
     let mut rest = String::new();
     let result = match outcome {
         LoadOutcome::KeptUp => format!("{name} keeps up with the load."),
@@ -43,6 +47,7 @@ fn line(run: &Concluded, carried: &Carried<'_>) -> Option<Line> {
         }
         LoadOutcome::NotDecided => format!("The run does not decide whether {name} keeps up."),
     };
+    let has_caught_up = figures.catch_up_s.is_some();
     let end = match (figures.catch_up_s, figures.estimated_catch_up_s) {
         (Some(seconds), _) if hides_work => {
             format!("it has taken all messages {} after the load", span(seconds))
@@ -57,8 +62,14 @@ fn line(run: &Concluded, carried: &Carried<'_>) -> Option<Line> {
         (None, None) => "it has not caught up".to_owned(),
     };
     rest += &match figures.group.map(|group| group.largest_lag).or(backlog.map(|backlog| backlog.messages)) {
+        Some(0) if hides_work => {
+            " Its queue was always empty: it takes messages at once, or gets none.".to_owned()
+        }
+        // Its broker has removed messages.
+        _ if !has_caught_up && run.about(subject).not_received() == 0 => String::new(),
         Some(lag) => format!(" Its largest lag is {}, and {end}.", messages(lag)),
-        None => format!(" It has no lag to speak of, and {end}."),
+        None if *outcome == LoadOutcome::KeptUp => format!(" It has no lag to speak of, and {end}."),
+        None => format!(" {}.", capitalized(&end)),
     };
     Some(Line { rest, ..Line::from(result) })
 }
@@ -119,7 +130,7 @@ fn of_group(name: &str, group: GroupFigures) -> Vec<String> {
 /// The counts of each service whose results were read.
 fn results(run: &Concluded) -> Vec<String> {
     let sentence = |(subject, service): (&Subject, Service)| {
-        let ResultFigures { timeout_s, late, of_others } = service.figures.results?;
+        let ResultFigures { timeout_s, late, of_others, .. } = service.figures.results?;
         let concluded = run.about(subject);
         let counts = concluded.in_trials;
         let open = match concluded.not_received() {

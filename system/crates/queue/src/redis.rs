@@ -91,7 +91,7 @@ pub struct Redis {
     #[cfg_attr(not(feature = "stock-clients"), expect(dead_code, reason = "it is always the tuned one"))]
     client: ClientKind,
     control: Arc<Control>,
-    layout: Layout,
+    layout: Arc<Layout>,
     /// Whether this queue created the stream.
     created: bool,
     /// The groups that were subscribed to, and whether this queue created each.
@@ -128,7 +128,7 @@ impl Redis {
             config,
             client: ClientKind::Tuned,
             control,
-            layout: Layout::OURS,
+            layout: Arc::new(Layout::OURS),
             created: false,
             groups: Mutex::default(),
             subscribers: AtomicUsize::new(0),
@@ -183,7 +183,7 @@ impl Queue for Redis {
                 let send = |outbox, stop| library.publish(config, outbox, stop);
                 return self.connections.publisher(most, longest, completions, send);
             }
-            let layout = self.layout.clone();
+            let layout = Arc::clone(&self.layout);
             let send = |outbox, stop| Sender { config, layout, outbox, stop }.run(connection);
             self.connections.publisher(most, longest, completions, send)
         })

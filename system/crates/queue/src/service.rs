@@ -79,6 +79,10 @@ pub struct GroupState {
     pub lag: u64,
     /// The messages that anybody has added for it since the first look; `None` if the broker does not tell.
     pub added: Option<u64>,
+    /// Whether the broker has removed messages since the first look that it had not handed to the group.
+    pub has_removed: bool,
+    /// How many times it has handed the group a message since the first look; `None` if it does not tell.
+    pub deliveries: Option<u64>,
     /// Empty where messages have no [`Place`].
     pub partitions: Vec<PartitionState>,
 }
@@ -105,6 +109,22 @@ pub trait Results: Send {
     /// Waits for at least one, and appends all that are there. After an error, some may have passed unseen. A further call
     /// goes on if the connection allows that. Cancel it only to stop for good.
     fn receive<'a>(&'a mut self, into: &'a mut Vec<Message>) -> BoxFuture<'a, Result<(), QueueError>>;
+}
+
+/// Whether a subject or a routing key fits a pattern. `*` stands for one word, `>` for one or more, and `#` for any number.
+pub fn matches(pattern: &str, name: &str) -> bool {
+    let words: Vec<&str> = name.split('.').collect();
+    // Whether the pattern so far fits the first words, for each number of them.
+    let mut fits: Vec<bool> = (0..=words.len()).map(|count| count == 0).collect();
+    for wanted in pattern.split('.') {
+        let fits_after = |count: usize| match wanted {
+            "#" => fits[..=count].contains(&true),
+            ">" => fits[..count].contains(&true),
+            _ => count > 0 && fits[count - 1] && (wanted == "*" || wanted == words[count - 1]),
+        };
+        fits = (0..=words.len()).map(fits_after).collect();
+    }
+    fits[words.len()]
 }
 
 pub(crate) type Opening<'a, T> = BoxFuture<'a, Result<T, QueueError>>;
@@ -172,3 +192,18 @@ macro_rules! brokers {
 }
 
 with_clients!(brokers);
+
+#[cfg(test)]
+mod tests {
+    use super::matches;
+
+    #[test]
+    fn a_pattern_fits_as_it_does_in_nats_and_rabbitmq() {
+        for pattern in ["order.new", "*.new", "#", ">", "order.>", "order.new.#", "#.new"] {
+            assert!(matches(pattern, "order.new"), "{pattern}");
+        }
+        for pattern in ["order", "*", "order.new.>", "*.paid", "#.paid"] {
+            assert!(!matches(pattern, "order.new"), "{pattern}");
+        }
+    }
+}

@@ -174,6 +174,13 @@ impl ServiceConfig {
         })
     }
 
+    fn reads_own_messages(&self, messages: Option<&MessageSet>) -> bool {
+        let Some(results) = &self.results else { return false };
+        let Some(pattern) = &self.results_key else { return service::matches(results, &self.to) };
+        let key = messages.map(|messages| messages.example().key).unwrap_or_default();
+        *results == self.to && service::matches(pattern, &String::from_utf8_lossy(&key))
+    }
+
     /// The first key that cannot be as it is, and why.
     pub fn problem(&self, profile: &Profile) -> Option<(&'static str, String)> {
         // The check of the profile's files reports one that cannot be read.
@@ -195,9 +202,9 @@ impl ServiceConfig {
             (is_empty(results), "results", "must be a name".to_owned()),
             (is_empty(&self.field), "field", "must be a name".to_owned()),
             (
-                results.as_ref() == Some(&self.to) && self.results_key.is_none(),
-                "results",
-                "is where the messages go, so each would pass for its own result".to_owned(),
+                self.reads_own_messages(messages),
+                if self.results_key.is_some() { "results_key" } else { "results" },
+                "covers where the messages go, so each would pass for its own result".to_owned(),
             ),
             (
                 results.is_some() != id_place.is_some(),

@@ -30,6 +30,8 @@ pub(crate) struct Seen {
     hides_work: bool,
     /// Why the group could not be seen at the end, or why results may have passed unseen.
     blind: Option<String>,
+    /// Whether the broker removed messages before the service got them.
+    has_removed: bool,
     done: u64,
     /// When we last saw the service done with a message, and when we stopped watching.
     last_done: Nanos,
@@ -120,7 +122,12 @@ impl Seen {
         let missing = trial.delivery.lost;
         let was_lost = trial.violation_kinds.contains(&ViolationKind::Lost);
         trial.withdraw_violations(|kind| kind == ViolationKind::Lost);
-        if let Some(blind) = self.blind.as_ref().filter(|_| missing + trial.not_received > 0) {
+        if self.has_removed {
+            trial.not_received += std::mem::take(&mut trial.delivery.lost);
+            trial.set_not_verified(
+                "its broker removed messages before it got them, as a limit on length or age does",
+            );
+        } else if let Some(blind) = self.blind.as_ref().filter(|_| missing + trial.not_received > 0) {
             trial.not_received += std::mem::take(&mut trial.delivery.lost);
             trial.doubt = Some(Doubt::Unreadable(blind.clone()));
             trial.set_not_verified(format!(
@@ -140,12 +147,19 @@ impl Seen {
             ));
         } else if was_lost {
             let timeout = service.config.timeout;
-            let sentence = format!("{missing} messages had no result, after {timeout} without any");
+            let results = service.config.results.as_deref().unwrap_or_default();
+            let sentence =
+                format!("{missing} messages had no result in `{results}`, after {timeout} without any");
             trial.add_violation(ViolationKind::Lost, sentence);
         }
 
         let mut figures = self.figures;
-        if let Some(load) = service.under_way.load() {
+        let mut has_stopped = false;
+        if let Some(results) = figures.results.as_mut().filter(|_| was_lost) {
+            results.missing_at_end = service.under_way.missing_at_end();
+            has_stopped = results.missing_at_end > 0;
+        }
+        if let Some(load) = service.under_way.load().filter(|_| !has_stopped && !self.has_removed) {
             let after_load_s = |at: Nanos| clock::seconds(at.saturating_sub(*load.end()));
             if !trial.lacks_messages() {
                 figures.catch_up_s = (self.done > 0).then(|| after_load_s(self.last_done));
@@ -153,7 +167,10 @@ impl Seen {
                 #[expect(clippy::cast_precision_loss, reason = "counts of messages")]
                 let left_per_done = trial.not_received as f64 / self.done as f64;
                 let worked_s = clock::seconds(self.last_done.saturating_sub(*load.start()));
-                figures.estimated_catch_up_s = Some(after_load_s(self.last_done) + left_per_done * worked_s);
+                let estimate_s = after_load_s(self.last_done) + left_per_done * worked_s;
+                // It has lost its pace if it should have been done by now.
+                figures.estimated_catch_up_s =
+                    Some(estimate_s).filter(|seconds| *seconds > after_load_s(self.ended));
             }
         }
         trial.service = Some(figures);

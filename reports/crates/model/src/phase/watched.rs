@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Latency, Phase};
+use crate::Trial;
 
 /// A phase must last so many times as long as its latencies are uncertain, or a growing backlog could hide in that.
 const LENGTH_FACTOR: f64 = 3.0;
@@ -18,11 +19,13 @@ pub struct Watched {
 }
 
 impl Phase {
-    /// Whether a backlog could have grown without showing in the latencies.
-    pub fn may_hide_backlog(&self) -> bool {
-        self.watched.is_some_and(|watched| {
-            let range_s = (self.end_to_end_us.p99 - watched.earliest_us.p99) / 1e6;
-            watched.hides_work || range_s * LENGTH_FACTOR > self.length_s()
-        })
+    /// Whether the backlog of a service could have grown without showing. We do not know how long its work takes.
+    pub fn may_hide_backlog(&self, trial: &Trial) -> bool {
+        let is_too_short = trial.service.is_some() && self.end_to_end_us.p99 / 1e6 > self.length_s();
+        is_too_short
+            || self.watched.is_some_and(|watched| {
+                let range_s = (self.end_to_end_us.p99 - watched.earliest_us.p99) / 1e6;
+                watched.hides_work || range_s * LENGTH_FACTOR > self.length_s()
+            })
     }
 }

@@ -40,6 +40,8 @@ pub struct ResultFigures {
     pub timeout_s: f64,
     /// The results that took longer than that.
     pub late: u64,
+    /// The last messages in a row that have none, if the service stopped giving results. Otherwise 0.
+    pub missing_at_end: u64,
     /// Those that belong to none of the trial's messages.
     pub of_others: u64,
 }

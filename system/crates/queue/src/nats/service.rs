@@ -138,6 +138,7 @@ struct Consumer {
     sight: Sight,
     /// The two counts of [`totals`] at the first look.
     first_totals: [u64; 2],
+    first_deliveries: u64,
 }
 
 impl Consumer {
@@ -163,12 +164,13 @@ impl Consumer {
             name: name.to_owned(),
             sight: Sight::Acknowledgements,
             first_totals: [0; 2],
+            first_deliveries: 0,
         };
         let info = this.info().await?;
         let settings = &info.config;
         let filters = settings.filter_subjects.iter().chain([&settings.filter_subject]);
         let filters: Vec<&str> = filters.map(String::as_str).filter(|filter| !filter.is_empty()).collect();
-        if !filters.is_empty() && !filters.iter().any(|filter| covers(filter, subject)) {
+        if !filters.is_empty() && !filters.iter().any(|filter| crate::service::matches(filter, subject)) {
             return Err(failed(format!(
                 "the consumer `{name}` takes {}, and not `{subject}`",
                 filters.join(", ")
@@ -178,6 +180,7 @@ impl Consumer {
             this.sight = Sight::Deliveries;
         }
         this.first_totals = totals(&info);
+        this.first_deliveries = info.delivered.consumer_sequence;
         Ok(this)
     }
 
@@ -189,19 +192,6 @@ impl Consumer {
             .map_err(failed)?
             .ok_or_else(|| failed(format!("the stream `{stream}` has no consumer `{name}`")))
     }
-}
-
-/// Whether a filter with wildcards takes a subject.
-fn covers(filter: &str, subject: &str) -> bool {
-    let mut tokens = subject.split('.');
-    for wanted in filter.split('.') {
-        match tokens.next() {
-            Some(_) if wanted == ">" => return true,
-            Some(token) if wanted == "*" || wanted == token => {}
-            _ => return false,
-        }
-    }
-    tokens.next().is_none()
 }
 
 /// Two counts that rise with each message for the consumer. The first also rises with the stream's other subjects, and the
@@ -233,6 +223,8 @@ impl Group for Consumer {
                 .zip(self.first_totals)
                 .map(|(now, first)| now.saturating_sub(first));
             Ok(GroupState {
+                has_removed: false,
+                deliveries: Some(info.delivered.consumer_sequence.saturating_sub(self.first_deliveries)),
                 members: is_deserted.then_some(0),
                 lag: info.num_pending + unacknowledged,
                 added: added.min(),
@@ -267,19 +259,4 @@ fn with_all_headers(result: async_nats::Message) -> Message {
         }
     }
     message
-}
-
-#[cfg(test)]
-mod tests {
-    use super::covers;
-
-    #[test]
-    fn a_filter_takes_the_subjects_that_its_wildcards_match() {
-        for filter in ["orders.new", "orders.*", "*.new", "orders.>", ">"] {
-            assert!(covers(filter, "orders.new"), "{filter}");
-        }
-        for filter in ["orders", "*", "orders.old", "orders.new.>", "orders.new.*"] {
-            assert!(!covers(filter, "orders.new"), "{filter}");
-        }
-    }
 }

@@ -17,7 +17,7 @@ use super::variant::Variant;
 use super::{BACKEND, Rabbitmq, RabbitmqConfig, properties};
 use crate::guest::RUN_PREFIX;
 use crate::message::Message;
-use crate::service::{Broker, Destination, Group, GroupState, Opening, Results, Sight, Terms};
+use crate::service::{Broker, Destination, Group, GroupState, Opening, Results, Sight, Terms, matches};
 use crate::{Options, QueueError};
 
 const EXCLUSIVE: u8 = 4;
@@ -80,7 +80,13 @@ impl Broker for Rabbitmq {
                 to.u16(0).short(&queue).short(CONSUMER_TAG).u8(NO_ACK).u32(0)
             });
             consume.await?;
-            Ok(Box::new(Tail { connection, key: Bytes::new(), incoming: None, is_broken: false }) as _)
+            Ok(Box::new(Tail {
+                connection,
+                pattern: from.key.clone(),
+                key: Bytes::new(),
+                incoming: None,
+                is_broken: false,
+            }) as _)
         })
     }
 }
@@ -152,6 +158,8 @@ impl Group for Depth {
 
 struct Tail {
     connection: Connection,
+    /// What the routing key of a result must fit. Not every type of exchange looks at that.
+    pattern: Option<String>,
     /// The routing key of the result that is coming in.
     key: Bytes,
     incoming: Option<Incoming>,
@@ -165,7 +173,14 @@ impl Tail {
         loop {
             while let Some(frame) = self.connection.next_frame()? {
                 self.take(frame)?;
-                into.extend(self.incoming.take_if(|incoming| incoming.is_whole()).map(|whole| whole.message));
+                if let Some(Incoming { message, .. }) = self.incoming.take_if(|incoming| incoming.is_whole())
+                    && self
+                        .pattern
+                        .as_ref()
+                        .is_none_or(|pattern| matches(pattern, &String::from_utf8_lossy(&message.key)))
+                {
+                    into.push(message);
+                }
             }
             if into.len() > before {
                 return Ok(());

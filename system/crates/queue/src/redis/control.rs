@@ -64,8 +64,17 @@ pub fn other_product(info: &BTreeMap<String, String>) -> Option<(&'static str, &
 pub(super) struct Control {
     config: Arc<RedisConfig>,
     connection: Mutex<Option<Connection>>,
-    /// The last id of a stream that was there before, and how many entries it had been given.
-    old_end: OnceLock<(EntryId, i64)>,
+    /// That of a stream which was there before.
+    old_end: OnceLock<End>,
+}
+
+/// The end of a stream.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct End {
+    last: EntryId,
+    /// The entries that it has ever had, and those of them that are gone.
+    added: u64,
+    pub(super) removed: u64,
 }
 
 /// One group in the reply to `XINFO GROUPS`.
@@ -204,7 +213,7 @@ impl Control {
     pub(super) async fn ensure_group(&self, group: &str) -> Result<bool, QueueError> {
         let stream = self.config.stream.as_bytes();
         let old_end = self.old_end.get().filter(|_| skips_old_messages(&self.config.stream, group));
-        let (id, entries_read) = old_end.copied().unwrap_or((EntryId(0, 0), 0));
+        let (id, entries_read) = old_end.map_or((EntryId(0, 0), 0), |end| (end.last, end.added));
         let [id, entries_read] = [id.to_string(), entries_read.to_string()];
         let create: &[&[u8]] = &[
             b"XGROUP",
@@ -227,15 +236,20 @@ impl Control {
         }
     }
 
-    /// The stream's last id, and how many entries it has been given. `None` if the server does not tell.
-    async fn end(&self) -> Option<(EntryId, i64)> {
+    /// `None` if the server does not tell.
+    pub(super) async fn end(&self) -> Option<End> {
         let mut info = self.request(&[b"XINFO", b"STREAM", self.config.stream.as_bytes()]).await.ok()?;
+        let mut length = None;
         let mut last = None;
-        // Both come before the fields whose values are lists.
+        // All three come before the fields whose values are lists.
         for _ in 0..info.list().ok()? / 2 {
             match (&*info.text().ok()?, info.next().ok()?) {
+                (b"length", Item::Number(count)) => length = u64::try_from(count).ok(),
                 (b"last-generated-id", Item::Text(id)) => last = EntryId::read(&id),
-                (b"entries-added", Item::Number(added)) => return Some((last?, added)),
+                (b"entries-added", Item::Number(count)) => {
+                    let added = u64::try_from(count).ok()?;
+                    return Some(End { last: last?, added, removed: added.saturating_sub(length?) });
+                }
                 _ => {}
             }
         }

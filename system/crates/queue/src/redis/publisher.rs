@@ -27,23 +27,25 @@ const BUSY: usize = 128;
 /// How often the reply timeout is checked.
 const CHECK: Duration = Duration::from_millis(250);
 
-/// How the fields of an entry are named.
+/// How an entry is added, and how its fields are named.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     pub(super) payload: Bytes,
     pub(super) before_header: &'static [u8],
+    /// The words between the stream and the id.
+    pub(super) options: &'static [&'static [u8]],
 }
 
 impl Layout {
     pub(super) const OURS: Self =
-        Self { payload: Bytes::from_static(super::PAYLOAD), before_header: super::HEADER };
+        Self { payload: Bytes::from_static(super::PAYLOAD), before_header: super::HEADER, options: &[] };
 }
 
 /// The task of one publishing connection. It ends when the outbox is closed and every accepted message has an outcome,
 /// or at once when `stop` is cancelled.
 pub(super) struct Sender {
     pub(super) config: Arc<RedisConfig>,
-    pub(super) layout: Layout,
+    pub(super) layout: Arc<Layout>,
     pub(super) outbox: Arc<Outbox>,
     pub(super) stop: CancellationToken,
 }
@@ -76,7 +78,7 @@ impl Sender {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut taken = Vec::with_capacity(BATCH);
         let mut outcomes = Vec::with_capacity(BATCH);
-        let prefix = prefix(&self.config.stream, &self.layout.payload);
+        let prefix = prefix(&self.config.stream, &self.layout);
         let mut check = interval(CHECK);
         let mut waiting_since = Instant::now();
         let mut backlog = Backlog::default();
@@ -102,7 +104,7 @@ impl Sender {
                     }
                 }
                 for (message, token) in taken.drain(..) {
-                    add(&mut output, &prefix, self.layout.before_header, &message);
+                    add(&mut output, &prefix, &self.layout, &message);
                     pending.push_back(token);
                 }
             }
@@ -163,6 +165,7 @@ fn settle(
                 outbox.note_error(&words);
                 outbox.rejected(RejectReason::Refused, &words)
             }
+            [b'$', b'-', ..] => outbox.rejected(RejectReason::Refused, &"there is no such stream"),
             _ => Outcome::Acknowledged,
         };
         let token = pending.pop_front().ok_or_else(|| malformed(resp::Malformed))?;
@@ -184,22 +187,23 @@ fn id_in(reply: &[u8]) -> Option<EntryId> {
 }
 
 /// The encoded words that are the same in every `XADD` to `stream`, up to the payload.
-fn prefix(stream: &str, field: &[u8]) -> BytesMut {
+fn prefix(stream: &str, layout: &Layout) -> BytesMut {
     let mut prefix = BytesMut::new();
-    for word in [b"XADD", stream.as_bytes(), b"*", field] {
+    for word in [&[b"XADD", stream.as_bytes()], layout.options, &[b"*", &layout.payload]].concat() {
         resp::word(&mut prefix, word);
     }
     prefix
 }
 
 /// Appends the command that adds `message` to the stream.
-fn add(into: &mut BytesMut, prefix: &[u8], before_header: &[u8], message: &Message) {
+fn add(into: &mut BytesMut, prefix: &[u8], layout: &Layout, message: &Message) {
+    let before_header = layout.before_header;
     let fields = 1
         + usize::from(!message.key.is_empty())
         + usize::from(!message.id.is_empty())
         + message.headers.len();
     into.reserve(message.payload.len() + 128);
-    resp::begin(into, 3 + 2 * fields);
+    resp::begin(into, 3 + layout.options.len() + 2 * fields);
     into.extend_from_slice(prefix);
     resp::word(into, &message.payload);
     if !message.key.is_empty() {

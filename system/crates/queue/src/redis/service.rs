@@ -33,13 +33,14 @@ impl Broker for Redis {
             ClientKind::of(options, super::BACKEND)?.expect_tuned(super::BACKEND)?;
             let config = of_stream(config, to);
             let control = Arc::new(Control::open(Arc::clone(&config)).await?);
-            // `XADD` would create a stream under a misspelt name. A user who may only write cannot ask.
+            // A user who may only write cannot ask, and learns of a misspelt name from the rejections.
             if let Ok(mut kind) = control.request(&[b"TYPE", to.name.as_bytes()]).await
                 && kind.text().is_ok_and(|kind| kind != "stream")
             {
                 return Err(failed(&format!("there is no stream `{}`", to.name)));
             }
-            let layout = Layout { payload: field_of(to), before_header: b"" };
+            let layout =
+                Arc::new(Layout { payload: field_of(to), before_header: b"", options: &[b"NOMKSTREAM"] });
             Ok(Self { layout, ..Self::new(config, control) })
         })
     }
@@ -51,8 +52,13 @@ impl Broker for Redis {
     ) -> Opening<'a, Box<dyn Group>> {
         Box::pin(async move {
             let control = Control::open(of_stream(config, to)).await?;
-            let group =
-                ConsumerGroup { control, stream: to.name.clone(), name: group.to_owned(), first_total: None };
+            let group = ConsumerGroup {
+                control,
+                stream: to.name.clone(),
+                name: group.to_owned(),
+                first_total: None,
+                first_removed: None,
+            };
             // The right to list pending entries is needed later, when there are some.
             group.pending().await.map_err(|error| group.cannot_ask(&error))?;
             Ok(Box::new(group) as _)
@@ -89,6 +95,8 @@ struct ConsumerGroup {
     name: String,
     /// The entries that the stream had ever had at the first look.
     first_total: Option<u64>,
+    /// Those of them that were gone.
+    first_removed: Option<u64>,
 }
 
 impl ConsumerGroup {
@@ -126,6 +134,9 @@ impl Group for ConsumerGroup {
 
     fn look(&mut self) -> BoxFuture<'_, Result<GroupState, QueueError>> {
         Box::pin(async move {
+            // Asked first, so that an entry which was read and then removed counts as read.
+            let removed = self.control.end().await.map(|end| end.removed);
+            self.first_removed = self.first_removed.or(removed);
             let groups = self.control.groups().await.map_err(|error| self.cannot_ask(&error))?;
             let group =
                 groups.into_iter().find(|group| group.name == self.name).ok_or_else(|| self.absent())?;
@@ -141,6 +152,9 @@ impl Group for ConsumerGroup {
             self.first_total = self.first_total.or(total);
             Ok(GroupState {
                 members: Some(group.consumers),
+                has_removed: removed > self.first_removed
+                    && group.entries_read.is_some_and(|read| removed > Some(read)),
+                deliveries: None,
                 lag: group.pending + group.lag.unwrap_or(0),
                 added: total.zip(self.first_total).map(|(total, first)| total.saturating_sub(first)),
                 partitions: vec![PartitionState {

@@ -118,11 +118,46 @@ impl UnderWay {
         Some(sent)
     }
 
+    /// How many of the last messages in a row have no result, if a filter does not explain that. Otherwise 0.
+    pub(crate) fn missing_at_end(&self) -> u64 {
+        let awaited = self.awaited.iter().flat_map(|awaited| Vec::from_iter(awaited.lock().keys().copied()));
+        unexplained_tail(awaited.collect(), self.numbers_end())
+    }
+
     /// A result is missing once the group has passed all messages, and nothing has happened for `timeout_ns`.
     pub(super) fn may_still_come(&self, now: Nanos, timeout_ns: Nanos) -> u64 {
         let Some(awaited) = &self.awaited else { return self.not_passed() };
         let awaited = awaited.lock().len() as u64;
         let is_quiet = now.saturating_sub(self.last_change.load(Relaxed)) >= timeout_ns;
         if is_quiet { awaited.min(self.not_passed()) } else { awaited }
+    }
+}
+
+/// A filter leaves gaps all along. The last one is something else if it is long, and far longer than any before it.
+fn unexplained_tail(mut missing: Vec<u64>, end: u64) -> u64 {
+    const LENGTH_MIN: usize = 10;
+    const FACTOR: usize = 4;
+    missing.sort_unstable();
+    let mut gaps = missing.chunk_by(|one, next| one + 1 == *next);
+    let Some(last) = gaps.next_back().filter(|gap| gap.last() == end.checked_sub(1).as_ref()) else {
+        return 0;
+    };
+    let usual = gaps.map(<[u64]>::len).max().unwrap_or(0);
+    if last.len() >= LENGTH_MIN.max(FACTOR * usual) { last.len() as u64 } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::unexplained_tail;
+
+    #[test]
+    fn a_service_that_stops_is_told_from_a_filter() {
+        assert_eq!(unexplained_tail((60..120).collect(), 120), 60);
+        assert_eq!(
+            unexplained_tail((0..120).filter(|number| number % 2 == 0 || *number >= 100).collect(), 120),
+            20
+        );
+        assert_eq!(unexplained_tail((0..120).filter(|number| number % 20 != 0).collect(), 120), 0);
+        assert_eq!(unexplained_tail((60..119).collect(), 120), 0);
     }
 }

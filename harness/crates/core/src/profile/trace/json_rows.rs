@@ -78,7 +78,7 @@ struct Records<'a> {
 }
 
 impl Records<'_> {
-    fn take(&mut self, text: &str, format: &str) -> Result<(), String> {
+    fn take<'t>(&mut self, text: &'t str, format: &str) -> Result<(), String> {
         if !text.starts_with('{') {
             return Err("it is not an object with the fields of a record".to_owned());
         }
@@ -108,7 +108,12 @@ impl Records<'_> {
             Some(payload) => text_of(payload).unwrap_or_default(),
             None => serde_json::from_str::<InOrder>(text).map_err(|e| e.to_string())?.to_json().into(),
         };
-        let bytes = if self.is_binary { byte_for_each_char } else { bytes_of };
+        // kcat escapes only control characters, so each one fits a byte.
+        let is_binary = self.is_binary;
+        let bytes = |text: Cow<'t, str>| match is_binary {
+            true => text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect(),
+            false => bytes_of(text),
+        };
         (self.each)(Row {
             time: time.map(text_of).map(|text| text.unwrap_or_default()),
             has_decimal_commas: false,
@@ -116,11 +121,6 @@ impl Records<'_> {
             body: bytes(body),
         })
     }
-}
-
-/// kcat escapes only control characters, so every character fits.
-fn byte_for_each_char(text: Cow<'_, str>) -> Cow<'_, [u8]> {
-    text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect()
 }
 
 /// JSON whose keys keep their order. A `Value` sorts them in a build without serde_json's `preserve_order`.

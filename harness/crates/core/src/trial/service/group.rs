@@ -31,21 +31,26 @@ pub(super) async fn watch(
     let gives_latencies = service.config.results.is_none();
     let mut movement = Movement::new(group.sight(), first, clock::now());
     let mut has_failed = false;
+    let mut passed_count = 0;
     loop {
         let asked = clock::now();
         let look = under_way.begin_look(asked);
         let answer = group.look().await;
         let now = clock::now();
-        let mut records = records.borrow_mut();
         match answer {
             Ok(state) => {
                 let passed = under_way.end_look(look, &state, now);
+                passed_count += passed.len() as u64;
                 let is_waited_for = under_way.not_passed() > 0;
                 if let Some(words) = movement.note(&state, !passed.is_empty(), is_waited_for, now) {
                     service.notices.warn(format!("the group `{name}` {words}"));
                 }
                 let of_others = state.added.map(|added| added.saturating_sub(under_way.sent()));
+                let mut records = records.borrow_mut();
                 records.seen.figures.group = Some(GroupFigures { of_others, ..movement.figures });
+                // A broker moves a group beyond the messages that it removes.
+                records.seen.has_removed |=
+                    state.has_removed || state.deliveries.is_some_and(|count| count < passed_count);
                 if gives_latencies {
                     records.seen.blind = None;
                     records.pass(passed, now);
@@ -58,11 +63,10 @@ pub(super) async fn watch(
                         .warn(format!("the group `{name}` could not be seen for a while: {error}"));
                 }
                 if gives_latencies {
-                    records.seen.blind = Some(error.to_string());
+                    records.borrow_mut().seen.blind = Some(error.to_string());
                 }
             }
         }
-        drop(records);
         tokio::time::sleep(Duration::from_nanos(2 * (now - asked)).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }

@@ -116,15 +116,15 @@ impl Reader<'_> {
         let first = service.under_way.ids.first;
         let last = first + service.under_way.numbers_end().saturating_sub(1);
         let advice = match &unmatched.misplaced {
-            Some((found, _)) => format!("This one has it in `{found}`, so give `--match {found}`"),
+            Some((found, _)) => format!("The one below has it in `{found}`, so give `--match {found}`"),
             None => format!(
                 "The service must copy the {{{{id}}}} into its result. If it needs more than {} for the first, raise \
-                 `--timeout`. This one has none",
+                 `--timeout`. The one below has none",
                 service.config.timeout
             ),
         };
         format!(
-            "none of {} results has an id from {first} to {last} in `{place}`. {advice}:\n    {}",
+            "none of {} results has an id from {first} to {last} in `{place}`. {advice}\n    {}",
             figures.of_others,
             show(&unmatched.result).join("\n    ")
         )
