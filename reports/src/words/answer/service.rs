@@ -4,7 +4,7 @@ use queuebench_model::{GroupFigures, ResultFigures};
 
 use super::Line;
 use crate::{
-    conclusion::{Carried, Concluded, LoadOutcome, Service, Subject},
+    conclusion::{Backlog, Carried, CatchUp, Concluded, LoadOutcome, Service, Subject},
     text::{capitalized, count, rate, span},
 };
 
@@ -17,7 +17,7 @@ pub(super) fn lines(run: &Concluded) -> Vec<Line> {
 }
 
 fn line(run: &Concluded, carried: &Carried<'_>) -> Option<Line> {
-    let Carried { subject, outcome, backlog, .. } = carried;
+    let Carried { subject, outcome, backlog, behind_by, .. } = carried;
     let Service { figures, hides_work } = run.about(subject).service?;
     let name = &subject.name;
     let place =
@@ -49,6 +49,10 @@ fn line(run: &Concluded, carried: &Carried<'_>) -> Option<Line> {
     };
     let has_caught_up = figures.catch_up_s.is_some();
     let end = match (figures.catch_up_s, figures.estimated_catch_up_s) {
+        // The backlog of a rush may be gone before the load ends.
+        (Some(_), _) if let Some(Backlog { catch_up: CatchUp::AfterSeconds(seconds), .. }) = behind_by => {
+            format!("it needs {} to catch up", span(*seconds))
+        }
         (Some(seconds), _) if hides_work => {
             format!("it has taken all messages {} after the load", span(seconds))
         }

@@ -114,7 +114,7 @@ pub struct Rabbitmq {
     keeps_dead_letters: bool,
     /// Whether the server is RabbitMQ itself, whose kinds of queues we know.
     is_rabbitmq: bool,
-    queues: Mutex<Queues>,
+    queues: Box<Mutex<Queues>>,
     /// A stream has one reader for each group.
     readers: Box<tokio::sync::Mutex<BTreeMap<String, Arc<DeliveryContext<u64>>>>>,
     /// AMQP does not report unacknowledged messages, so the consumers count theirs here.
@@ -164,7 +164,7 @@ impl Rabbitmq {
             created: false,
             keeps_dead_letters: false,
             is_rabbitmq: false,
-            queues: Mutex::default(),
+            queues: Box::default(),
             readers: Box::default(),
             unacknowledged: Arc::default(),
             connections: Connections::new(BACKEND),
