@@ -199,6 +199,15 @@ fn slow_is_not_behind_and_lowers_no_rate() {
 }
 
 #[test]
+fn a_phase_that_is_shorter_than_the_latency_of_a_service_is_not_decided() {
+    let mut slow = trial(&pool(&due_times(&[(100.0, 1.0)]), 1_000, |_, _| 4.0), &[1.0]);
+    slow.phases[0].end_to_end_us.p99 = 4e6;
+    assert_eq!(judge(&slow, 0).kept_up, KeptUp::Yes);
+    slow.service = Some(crate::ServiceFigures::default());
+    assert_eq!(judge(&slow, 0).kept_up, KeptUp::NotDecided);
+}
+
+#[test]
 fn work_that_becomes_slower_is_no_backlog_and_a_stall_is_one() {
     let due = due_times(&[(20.0, 15.0), (60.0, 5.0)]);
     let slower = trial(&pool(&due, 1_000, |_, at_s| if at_s < 5.0 { 0.02 } else { 2.0 }), &[5.0, 10.0, 5.0]);
