@@ -170,7 +170,7 @@ impl Consumer {
         let settings = &info.config;
         let filters = settings.filter_subjects.iter().chain([&settings.filter_subject]);
         let filters: Vec<&str> = filters.map(String::as_str).filter(|filter| !filter.is_empty()).collect();
-        if !filters.is_empty() && !filters.iter().any(|filter| crate::service::matches(filter, subject)) {
+        if !filters.is_empty() && !filters.iter().any(|filter| super::config::covers(filter, subject)) {
             return Err(failed(format!(
                 "the consumer `{name}` takes {}, and not `{subject}`",
                 filters.join(", ")
