@@ -10,9 +10,6 @@ use queuebench_raft::{
     types::NodeId,
 };
 
-/// How long to wait for an election after moved members reconnect.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// A node's identity, which the leader fetches before it adds the node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Whoami {
@@ -88,7 +85,7 @@ impl Kv {
         // first, and can then win an election.
         if self.node().leader().is_none() && self.node().override_address(whoami.node, url) {
             let began = Instant::now();
-            while self.node().leader().is_none() && began.elapsed() < ELECTION_TIMEOUT {
+            while self.node().leader().is_none() && began.elapsed() < self.node().write_timeout() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }

@@ -25,5 +25,7 @@ pub mod program;
 #[doc(hidden)]
 pub mod serve;
 pub mod snapshot;
+#[doc(hidden)]
+pub mod timing;
 pub mod tls;
 pub mod types;

@@ -187,6 +187,13 @@ impl LogHandle {
         self.shared.state.lock().busy_since.map(|since| since.elapsed())
     }
 
+    /// Whether the writer owes a flush. A simulated clock stands still meanwhile.
+    #[cfg(test)]
+    pub(crate) fn is_flushing(&self) -> bool {
+        let state = self.shared.state.lock();
+        state.queue.flush || state.busy_since.is_some()
+    }
+
     /// Term of the newest entry, even if that entry was purged.
     #[must_use]
     pub fn last_term(&self) -> Option<u64> {

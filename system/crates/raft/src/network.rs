@@ -1,46 +1,44 @@
 //! Connections to peers.
 //!
 //! A node reaches a peer at its public URL. A request to [`PATH`] is upgraded to a stream of frames, so one port serves
-//! clients and peers. Entries use one pipelined connection per peer, with responses in order. Votes, heartbeats and
-//! read indexes share a second, multiplexed connection, so that a large batch delays no heartbeat. Snapshots use a
-//! third, and resume after an interruption. Every connection starts with a handshake that names cluster, sender and
+//! clients and peers. Votes, heartbeats and read indexes share one multiplexed connection, the control link. Forwarded
+//! writes and the first entries of a leader share another, the data link, so that a large batch delays no heartbeat. A
+//! steady stream of entries uses a pipelined connection, with responses in order. Snapshots use a fourth, and resume after
+//! an interruption. Every connection starts with a handshake that names cluster, sender and
 //! target, and is refused if one of them is wrong.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    future::Future,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
 use bytes::{Buf, Bytes};
-use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt as _, future::BoxFuture, stream::BoxStream};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
 use parking_lot::Mutex;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     codec,
     identity::Identity,
     json_repr::{self, JsonRepr},
     snapshot::SnapshotFile,
+    timing::Timing,
     types::{NodeId, Peer, Types, Vote},
 };
+use appends::Appends;
 use commit_notify::CommitNotify;
 use heartbeats::Heartbeats;
 use link::PeerLink;
-use quorum_acks::{BootInstant, QuorumAcks};
+use quorum_acks::QuorumAcks;
 use wire::{Connection, FrameKind, WireError};
 
+mod appends;
 mod commit_notify;
 pub mod connector;
 #[cfg(any(fuzzing, test))]
@@ -63,13 +61,20 @@ pub mod dial {
 /// Upgrade endpoint for peer connections.
 pub const PATH: &str = "/raft/stream";
 
-/// The connections to all peers: one shared [`PeerLink`] for each.
+/// The multiplexed connections to one peer.
+#[derive(Debug, Clone)]
+pub(crate) struct Links {
+    pub(crate) control: Arc<PeerLink>,
+    pub(crate) data: Arc<PeerLink>,
+}
+
+/// The connections to all peers.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     identity: Arc<Identity>,
     connector: connector::PeerConnector,
-    election_timeout: Duration,
-    links: Arc<Mutex<BTreeMap<NodeId, Arc<PeerLink>>>>,
+    timing: Timing,
+    links: Arc<Mutex<BTreeMap<NodeId, Links>>>,
     /// Peers that announced a new address: the URL in the membership at that time, and the new URL.
     moved: Arc<Mutex<BTreeMap<NodeId, (String, String)>>>,
     commit_notify: Arc<CommitNotify>,
@@ -77,15 +82,11 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(
-        identity: Arc<Identity>,
-        connector: connector::PeerConnector,
-        election_timeout: Duration,
-    ) -> Self {
+    pub(crate) fn new(identity: Arc<Identity>, connector: connector::PeerConnector, timing: Timing) -> Self {
         Self {
             identity,
             connector,
-            election_timeout,
+            timing,
             links: Arc::default(),
             moved: Arc::default(),
             commit_notify: Arc::default(),
@@ -98,9 +99,13 @@ impl Network {
         &self.quorum_acks
     }
 
-    /// A copy that opens separate connections to the same peers.
-    pub(crate) fn with_own_connections(&self) -> Self {
-        Self { links: Arc::default(), ..self.clone() }
+    pub(crate) fn timing(&self) -> Timing {
+        self.timing
+    }
+
+    /// The longest round trip to any peer, as last measured.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.links.lock().values().map(|links| links.control.round_trip()).max().unwrap_or_default()
     }
 
     /// Sends the commit index to followers without delay, because a follower read waits for `index`.
@@ -114,19 +119,26 @@ impl Network {
         self.link(target, known);
     }
 
-    /// The link to a peer. An existing link is redirected to `url`.
+    /// The control link to a peer.
     pub(crate) fn link(&self, target: NodeId, url: &str) -> Arc<PeerLink> {
+        self.links(target, url).control
+    }
+
+    /// The links to a peer. Existing ones are redirected to `url`.
+    pub(crate) fn links(&self, target: NodeId, url: &str) -> Links {
         let moved =
             self.moved.lock().get(&target).filter(|(known, _)| known == url).map(|(_, now)| now.clone());
         let url = moved.as_deref().unwrap_or(url);
-        let mut links = self.links.lock();
-        let link = links.entry(target).or_insert_with(|| Arc::new(self.new_link(target, url)));
-        link.move_to(url);
-        link.clone()
+        let new_link = || Arc::new(self.new_link(target, url));
+        let mut all = self.links.lock();
+        let links = all.entry(target).or_insert_with(|| Links { control: new_link(), data: new_link() });
+        links.control.move_to(url);
+        links.data.move_to(url);
+        links.clone()
     }
 
     fn new_link(&self, target: NodeId, url: &str) -> PeerLink {
-        PeerLink::new(self.identity.clone(), self.connector.clone(), target, url.to_owned())
+        PeerLink::new(self.identity.clone(), self.connector.clone(), self.timing, target, url.to_owned())
     }
 
     /// Verifies that the peer `target` answers at `url`, and uses that URL from now on.
@@ -141,7 +153,7 @@ impl Network {
 #[derive(Debug)]
 pub(crate) struct PeerClient {
     target: NodeId,
-    link: Arc<PeerLink>,
+    links: Links,
     heartbeats: Heartbeats,
     network: Network,
 }
@@ -150,9 +162,9 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: NodeId, node: &Peer) -> PeerClient {
-        let link = self.link(target, &node.url);
-        let heartbeats = Heartbeats::new(self, target, link.clone());
-        PeerClient { target, link, heartbeats, network: self.clone() }
+        let links = self.links(target, &node.url);
+        let heartbeats = Heartbeats::new(self, target, links.control.clone());
+        PeerClient { target, links, heartbeats, network: self.clone() }
     }
 }
 
@@ -168,8 +180,12 @@ impl PeerClient {
         option: &RPCOption,
     ) -> Result<A, RPCError<Types>> {
         let request = json_repr::to_json(request).map_err(|e| Unreachable::new(&e))?;
-        let answer =
-            self.link.call(kind, request.into(), option.hard_ttl()).await.map_err(|e| unreachable(&e))?;
+        let answer = self
+            .links
+            .control
+            .call(kind, request.into(), option.hard_ttl())
+            .await
+            .map_err(|e| unreachable(&e))?;
         json_repr::from_json(&answer).map_err(|e| Unreachable::new(&e).into())
     }
 }
@@ -196,44 +212,19 @@ impl RaftNetworkV2<Types> for PeerClient {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        // A peer that answers nothing for this long is treated as unreachable.
-        let silence = self.network.election_timeout * 4;
         Box::pin(async move {
             let mut input = input.fuse();
             let Some(first) = input.next().await else { return Ok(futures_util::stream::empty().boxed()) };
             let second = input.next().now_or_never();
             if first.entries.is_empty() && matches!(second, Some(None)) {
-                // A heartbeat, or a confirmation for reads: it needs no connection of its own.
+                // A heartbeat, or a confirmation for reads.
                 return stream_append_sequential(self, futures_util::stream::iter([first]), option).await;
             }
             let term = first.vote.leader_id.term;
             let begun = [Some(first), second.flatten()].into_iter().flatten();
-            let input = futures_util::stream::iter(begun).chain(input);
-            let connection = self.link.connect().await.map_err(|e| unreachable(&e))?;
-            let (reader, writer) = connection.split();
-            let sent = Sent::default();
-            let sender = AbortOnDropHandle::new(tokio::spawn(send_appends(
-                input,
-                writer,
-                sent.clone(),
-                self.network.commit_notify.clone(),
-            )));
-            let answers = AppendResponses { reader, sender, sent, silence };
-            let (target, quorum_acks) = (self.target, self.network.quorum_acks());
-            let stream = futures_util::stream::unfold(Some(answers), move |answers| async move {
-                let mut answers = answers?;
-                match answers.next().await {
-                    Ok(None) => None,
-                    Ok(Some((sent, answer))) => {
-                        if !matches!(answer, Err(StreamAppendError::HigherVote(_))) {
-                            quorum_acks.note(target, term, sent);
-                        }
-                        Some((Ok(answer), Some(answers)))
-                    }
-                    Err(error) => Some((Err(unreachable(&error).into()), None)),
-                }
-            });
-            Ok(stream.boxed())
+            let requests = futures_util::stream::iter(begun).chain(input).boxed();
+            let appends = Appends { network: &self.network, links: &self.links, target: self.target, term };
+            Ok(appends.send(requests).map_err(|error| unreachable(&error).into()).boxed())
         })
     }
 
@@ -260,7 +251,9 @@ impl RaftNetworkV2<Types> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let send = async { transfer::send(self.link.connect().await?, vote, snapshot).await };
+        let send = async {
+            transfer::send(self.links.data.connect().await?, self.network.timing, vote, snapshot).await
+        };
         tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = send => sent.map_err(|e| unreachable(&e).into()),
@@ -273,86 +266,6 @@ impl RaftNetworkV2<Types> for PeerClient {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         self.ask(FrameKind::Transfer, &req, &option).await
-    }
-}
-
-/// Send times of the unanswered requests, oldest first.
-type Sent = Arc<Mutex<VecDeque<BootInstant>>>;
-
-/// Sends requests as they arrive, and flushes when no more are waiting. A request without entries only carries the
-/// commit index, so it waits briefly for the next request and is then dropped. That request carries the index too, and
-/// its response counts for both.
-async fn send_appends<S>(
-    mut input: S,
-    mut writer: wire::Sender,
-    sent: Sent,
-    commit_notify: Arc<CommitNotify>,
-) -> Result<(), WireError>
-where
-    S: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
-{
-    let mut frame = Vec::new();
-    let mut flushed = true;
-    // The peer knows that all entries below this index are committed.
-    let mut notified = 0;
-    let mut next = input.next().await;
-    while let Some(request) = next {
-        let mut newer = None;
-        if request.entries.is_empty() && flushed {
-            newer = tokio::select! {
-                biased;
-                newer = input.next() => Some(newer),
-                () = commit_notify.due(notified) => None,
-            };
-            if let Some(Some(newer)) = newer {
-                next = Some(newer);
-                continue;
-            }
-        }
-        frame.clear();
-        codec::put_append(&mut frame, &request).map_err(std::io::Error::from)?;
-        sent.lock().push_back(BootInstant::now());
-        writer.send(FrameKind::Append, 0, &frame).await?;
-        notified = request.leader_commit.map_or(0, |committed| committed.index + 1);
-        let ready = newer.or_else(|| input.next().now_or_never());
-        flushed = ready.is_none();
-        next = match ready {
-            Some(ready) => ready,
-            None => {
-                writer.flush().await?;
-                input.next().await
-            }
-        };
-    }
-    writer.finish().await
-}
-
-/// Answers to appends, in order.
-struct AppendResponses {
-    reader: wire::Receiver,
-    sender: AbortOnDropHandle<Result<(), WireError>>,
-    sent: Sent,
-    silence: Duration,
-}
-
-impl AppendResponses {
-    /// The next answer, and when its request was sent.
-    async fn next(&mut self) -> Result<Option<(BootInstant, StreamAppendResult<Types>)>, WireError> {
-        loop {
-            let frame = match tokio::time::timeout(self.silence, self.reader.next()).await {
-                Ok(frame) => frame?,
-                // The timeout only counts while a request is outstanding.
-                Err(_) if !self.sent.lock().is_empty() => return Err(WireError::Silent),
-                Err(_) => continue,
-            };
-            let Some(frame) = frame else {
-                let all = self.sender.is_finished() && self.sent.lock().is_empty();
-                return if all { Ok(None) } else { Err(WireError::Closed) };
-            };
-            let sent = self.sent.lock().pop_front();
-            let sent = sent.ok_or_else(|| WireError::Refused("an answer to nothing".into()))?;
-            return decode_append_answer(frame.payload).map(|answer| Some((sent, answer)));
-        }
     }
 }
 

@@ -33,14 +33,15 @@ use reads::{ReadError, ReadIndexes};
 
 mod address_changes;
 mod bootstrap;
+mod candidacy;
 mod config;
 pub(crate) mod exclusion;
 mod force_new_cluster;
 pub mod forward;
 mod hand_over;
 pub(crate) mod leader_liveness;
-mod member_names;
 mod membership;
+mod peer_contact;
 pub mod reads;
 mod startup;
 mod status;
@@ -82,8 +83,6 @@ pub struct Node<M: Machine> {
     identity: Arc<Identity>,
     reads: ReadIndexes,
     network: Network,
-    /// Separate connections for forwarding writes to the leader.
-    forwards: Network,
     /// When the leader was last heard, while another node leads.
     liveness: LeaderLiveness,
     peers: Arc<PeerServer>,
@@ -99,6 +98,8 @@ pub struct Node<M: Machine> {
     /// Why this founder cannot initialize the cluster yet.
     bootstrap_blocker: parking_lot::Mutex<Option<String>>,
     refuses_clients: AtomicBool,
+    /// Whether this node may call an election.
+    may_stand: AtomicBool,
     stop: CancellationToken,
     fatal: watch::Receiver<Option<String>>,
     tasks: parking_lot::Mutex<Vec<AbortOnDropHandle<()>>>,
@@ -172,7 +173,8 @@ impl<M: Machine> Node<M> {
     #[doc(hidden)]
     pub async fn reaches_majority(&self) -> bool {
         let confirmed = self.read_barrier(ReadPolicy::ReadIndex);
-        matches!(tokio::time::timeout(self.election_timeout * 2, confirmed).await, Ok(Ok(())))
+        let limit = (self.election_timeout + self.network.round_trip()) * 2;
+        matches!(tokio::time::timeout(limit, confirmed).await, Ok(Ok(())))
     }
 
     /// Index that is applied next.

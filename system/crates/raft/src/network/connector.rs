@@ -1,9 +1,9 @@
 //! Opens connections to peers, plain or with TLS, and presents this node's credentials.
 //!
-//! The peer's URL selects the transport: `https://` is refused without TLS settings. The caller sets the connect
-//! timeout.
+//! The peer's URL selects the transport: `https://` is refused without TLS settings. Each round trip has a time
+//! limit of its own. So a distant peer is reached, and a silent one is given up as soon as a near one.
 
-use std::{fmt, io, sync::Arc};
+use std::{fmt, io, sync::Arc, time::Duration};
 
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::net::TcpStream;
@@ -16,7 +16,14 @@ use super::wire::{Connection, WireError};
 pub struct PeerConnector {
     tls: Option<TlsConnector>,
     authorization: Option<Arc<str>>,
+    #[cfg(test)]
+    pub(crate) simulated: Option<Arc<SimulatedDial>>,
 }
+
+/// Connects to an address in a simulated network.
+#[cfg(test)]
+pub(crate) type SimulatedDial =
+    dyn Fn(&str) -> futures_util::future::BoxFuture<'static, tokio::io::DuplexStream> + Send + Sync;
 
 impl fmt::Debug for PeerConnector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -30,35 +37,49 @@ impl PeerConnector {
     #[must_use]
     pub fn new(tls: Option<Arc<ClientConfig>>, secret: Option<&str>) -> Self {
         let authorization = secret.map(|secret| format!("authorization: Bearer {secret}\r\n").into());
-        Self { tls: tls.map(TlsConnector::from), authorization }
+        Self {
+            tls: tls.map(TlsConnector::from),
+            authorization,
+            #[cfg(test)]
+            simulated: None,
+        }
     }
 
-    /// Connects, and follows one redirect to the node's peer port.
-    pub(crate) async fn open(&self, url: &str) -> Result<Connection, WireError> {
-        match self.open_at(url).await {
-            Err(WireError::Moved(url)) => self.open_at(&url).await,
+    /// Connects, and follows one redirect to the node's peer port. `limit` is for each round trip.
+    pub(crate) async fn open(&self, url: &str, limit: Duration) -> Result<Connection, WireError> {
+        match self.open_at(url, limit).await {
+            Err(WireError::Moved(url)) => self.open_at(&url, limit).await,
             opened => opened,
         }
     }
 
-    async fn open_at(&self, url: &str) -> Result<Connection, WireError> {
+    async fn open_at(&self, url: &str, limit: Duration) -> Result<Connection, WireError> {
         let parsed = url.split_once("://").and_then(|(scheme, rest)| {
             let address = rest.split('/').next().filter(|address| address.contains(':'))?;
             matches!(scheme, "http" | "https").then_some((scheme == "https", address))
         });
         let (encrypted, address) = parsed.ok_or_else(|| WireError::Url(url.into()))?;
         let header = self.authorization.as_deref().unwrap_or_default();
-        let tcp = TcpStream::connect(address).await?;
+        #[cfg(test)]
+        if let Some(dial) = &self.simulated {
+            let (source, sink) = tokio::io::split(within(limit, dial(address)).await?);
+            return within(limit, Connection::upgrade(source, sink, address, header)).await?;
+        }
+        let tcp = within(limit, TcpStream::connect(address)).await??;
         tcp.set_nodelay(true)?;
         if !encrypted {
             let (source, sink) = tcp.into_split();
-            return Connection::upgrade(source, sink, address, header).await;
+            return within(limit, Connection::upgrade(source, sink, address, header)).await?;
         }
         let tls = self.tls.as_ref().ok_or_else(|| WireError::Url(url.into()))?;
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
-        let (source, sink) = tokio::io::split(tls.connect(name, tcp).await?);
-        Connection::upgrade(source, sink, address, header).await
+        let (source, sink) = tokio::io::split(within(limit, tls.connect(name, tcp)).await??);
+        within(limit, Connection::upgrade(source, sink, address, header)).await?
     }
+}
+
+pub(super) async fn within<T>(limit: Duration, step: impl Future<Output = T>) -> Result<T, WireError> {
+    tokio::time::timeout(limit, step).await.map_err(|_| WireError::Silent)
 }

@@ -61,7 +61,7 @@ pub(super) struct Heartbeats {
 impl Heartbeats {
     pub(super) fn new(network: &Network, target: NodeId, link: Arc<PeerLink>) -> Self {
         let quorum_acks = network.quorum_acks.clone();
-        Self { target, link, quorum_acks, timeout: network.election_timeout, late: JoinSet::new() }
+        Self { target, link, quorum_acks, timeout: network.timing.election, late: JoinSet::new() }
     }
 
     /// Sends a heartbeat. If its own response takes longer than `patience`, that to an earlier one may stand in.

@@ -17,28 +17,35 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use queuebench_service::{certificates, telemetry::throttle};
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{OwnedMutexGuard, mpsc, oneshot},
+    time::Instant,
+};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::connector::PeerConnector;
+use super::connector::{PeerConnector, within};
 use super::wire::{Connection, Frame, FrameKind, Greeting, Hello, Receiver, Sender, Welcome, WireError};
-use crate::{identity::Identity, types::NodeId};
+use crate::{identity::Identity, timing::Timing, types::NodeId};
 
 const REQUESTS_MAX: usize = 256;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// After a request times out, the connection is dropped if it has received nothing for this long.
-const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The limit for each round trip in opening a connection.
+const STEP_TIMEOUT: Duration = Duration::from_secs(1);
+/// A connection has gone silent if it has received nothing for an election timeout, and for so many round trips. TCP
+/// needs two or three of them to repair a loss.
+const SILENT_ROUND_TRIPS: u32 = 4;
 
 /// State shared by a connection's reader task and its callers.
 struct Pending {
     answers: HashMap<u64, oneshot::Sender<Result<Bytes, WireError>>>,
     last_received: Instant,
+    /// Since when a request that was given up had waited, if nothing has arrived since.
+    silent_since: Option<Instant>,
 }
 
 type Waiting = Arc<Mutex<Pending>>;
@@ -54,8 +61,11 @@ struct Multiplexed {
 impl Multiplexed {
     fn over(connection: Connection, url: String) -> Self {
         let (receiver, sender) = connection.split();
-        let waiting =
-            Arc::new(Mutex::new(Pending { answers: HashMap::new(), last_received: Instant::now() }));
+        let waiting = Arc::new(Mutex::new(Pending {
+            answers: HashMap::new(),
+            last_received: Instant::now(),
+            silent_since: None,
+        }));
         let (requests, asked) = mpsc::channel(REQUESTS_MAX);
         Self {
             url,
@@ -72,14 +82,18 @@ impl Multiplexed {
 struct Dialer {
     identity: Arc<Identity>,
     connector: PeerConnector,
+    timing: Timing,
     target: NodeId,
+    /// How long the last handshake or request took.
+    round_trip: Arc<Mutex<Duration>>,
 }
 
 impl Dialer {
     async fn connect(&self, url: &str) -> Result<Connection, WireError> {
+        let limit = self.timing.scaled(STEP_TIMEOUT);
         let greet = async {
-            let mut connection = self.connector.open(self.identity.route(url)).await?;
-            let greeted = self.greet(&mut connection).await;
+            let mut connection = self.connector.open(self.identity.route(url), limit).await?;
+            let greeted = within(limit, self.greet(&mut connection)).await?;
             match &greeted {
                 Ok(()) => self.identity.record_handshake(self.target, None),
                 Err(WireError::Refused(reason)) => {
@@ -89,7 +103,7 @@ impl Dialer {
             }
             greeted.map(|()| connection)
         };
-        let greeted = tokio::time::timeout(CONNECT_TIMEOUT, greet).await.map_err(|_| WireError::Silent)?;
+        let greeted = greet.await;
         let refusal = match &greeted {
             Err(WireError::Refused(reason)) => Some(("a peer refuses this node", reason.clone())),
             Err(WireError::Io(error)) => {
@@ -107,8 +121,10 @@ impl Dialer {
     async fn greet(&self, connection: &mut Connection) -> Result<(), WireError> {
         let hello = self.identity.hello(self.target)?;
         let greeting = serde_json::to_vec(&self.identity.greet(&hello))?;
+        let sent = Instant::now();
         connection.send(FrameKind::Hello, 0, &greeting).await?;
         let answer = connection.next().await?.ok_or(WireError::Closed)?;
+        *self.round_trip.lock() = sent.elapsed();
         if answer.kind == FrameKind::Lost {
             self.identity.record_loss(self.target, &answer.payload);
         }
@@ -133,7 +149,7 @@ pub(crate) struct PeerLink {
     url: Mutex<String>,
     /// Locked while a connection is being opened.
     multiplexed: Arc<tokio::sync::Mutex<Option<Arc<Multiplexed>>>>,
-    /// The task that opens it, for at most [`CONNECT_TIMEOUT`].
+    /// The task that opens it.
     opening: Mutex<Option<AbortOnDropHandle<()>>>,
     next_id: AtomicU64,
 }
@@ -151,11 +167,12 @@ impl PeerLink {
     pub(crate) fn new(
         identity: Arc<Identity>,
         connector: PeerConnector,
+        timing: Timing,
         target: NodeId,
         url: String,
     ) -> Self {
         Self {
-            dialer: Dialer { identity, connector, target },
+            dialer: Dialer { identity, connector, timing, target, round_trip: Arc::default() },
             url: Mutex::new(url),
             multiplexed: Arc::default(),
             opening: Mutex::default(),
@@ -177,12 +194,40 @@ impl PeerLink {
         self.dialer.connect(&url).await
     }
 
+    /// The round trip to the peer, as last measured. A slow answer counts as at most an election timeout.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.dialer.timing.election.min(*self.dialer.round_trip.lock())
+    }
+
+    fn is_usable(&self, open: &Multiplexed) -> bool {
+        let patience = self.dialer.timing.election.max(self.round_trip() * SILENT_ROUND_TRIPS);
+        // After packet loss, the network may recover long before TCP retransmits.
+        let is_silent = open.waiting.lock().silent_since.is_some_and(|since| since.elapsed() >= patience);
+        !is_silent && !open.reader.is_finished() && open.url == *self.url.lock()
+    }
+
     async fn multiplexed(&self) -> Result<Arc<Multiplexed>, WireError> {
-        let mut current = self.multiplexed.clone().lock_owned().await;
-        let here = |open: &&Arc<Multiplexed>| !open.reader.is_finished() && open.url == *self.url.lock();
-        if let Some(open) = current.as_ref().filter(here) {
-            return Ok(open.clone());
+        let current = self.multiplexed.clone().lock_owned().await;
+        match current.as_ref().filter(|open| self.is_usable(open)) {
+            Some(open) => Ok(open.clone()),
+            None => self.replace(current).await.unwrap_or(Err(WireError::Closed)),
         }
+    }
+
+    /// Opens the multiplexed connection in the background, if that is needed.
+    pub(crate) fn begin_to_open(&self) {
+        if let Ok(current) = self.multiplexed.clone().try_lock_owned()
+            && !current.as_ref().is_some_and(|open| self.is_usable(open))
+        {
+            drop(self.replace(current));
+        }
+    }
+
+    /// Opens a connection in place of the current one, which its pending requests keep.
+    fn replace(
+        &self,
+        mut current: OwnedMutexGuard<Option<Arc<Multiplexed>>>,
+    ) -> oneshot::Receiver<Result<Arc<Multiplexed>, WireError>> {
         let url = self.url.lock().clone();
         let dialer = self.dialer.clone();
         let (done, opened) = oneshot::channel();
@@ -192,19 +237,17 @@ impl PeerLink {
             *current = opened.as_ref().ok().cloned();
             let _ = done.send(opened);
         };
-        {
-            // Locked first, or this handle could replace that of a later task.
-            let mut opening = self.opening.lock();
-            *opening = Some(AbortOnDropHandle::new(tokio::spawn(open)));
-        }
-        opened.await.unwrap_or(Err(WireError::Closed))
+        // Locked first, or this handle could replace that of a later task.
+        let mut opening = self.opening.lock();
+        *opening = Some(AbortOnDropHandle::new(tokio::spawn(open)));
+        opened
     }
 
-    /// Opens the multiplexed connection if needed. An error here means that no request was sent.
-    pub(crate) async fn open(&self) -> Result<(), WireError> {
+    /// Opens the multiplexed connection if needed, to a peer at this distance. An error means that no request was sent.
+    pub(crate) async fn open(&self, round_trip: Duration) -> Result<(), WireError> {
         // Other callers may be waiting for a connection too, and they try one at a time.
-        let opened = tokio::time::timeout(CONNECT_TIMEOUT, self.multiplexed()).await;
-        opened.unwrap_or(Err(WireError::Silent)).map(drop)
+        let limit = self.dialer.timing.scaled(STEP_TIMEOUT) + round_trip * 3;
+        within(limit, self.multiplexed()).await?.map(drop)
     }
 
     /// Sends a request and waits at most `timeout` for the response.
@@ -219,34 +262,33 @@ impl PeerLink {
             let id = self.next_id.fetch_add(1, Ordering::Relaxed);
             let (answer, answered) = oneshot::channel();
             open.waiting.lock().answers.insert(id, answer);
-            let _guard = PendingGuard { waiting: open.waiting.clone(), id };
+            let sent = Instant::now();
+            let _guard = PendingGuard { waiting: open.waiting.clone(), id, sent };
             // The reader may have ended, and failed all pending requests, just before this one was registered.
             if open.reader.is_finished() {
                 return Err(WireError::Closed);
             }
             open.requests.send(Frame { kind, id, payload }).await.map_err(|_| WireError::Closed)?;
-            answered.await.unwrap_or(Err(WireError::Closed))
+            let answer = answered.await.map_err(|_| WireError::Closed)?;
+            *self.dialer.round_trip.lock() = sent.elapsed();
+            answer
         };
-        if let Ok(answer) = tokio::time::timeout(timeout, ask).await {
-            return answer;
-        }
-        // After packet loss the network may recover long before TCP retransmits, so the next request opens a new
-        // connection. Pending requests keep the old one. A held lock means that a connection is being opened.
-        if let Ok(mut open) = self.multiplexed.try_lock() {
-            open.take_if(|open| open.waiting.lock().last_received.elapsed() >= SILENCE_TIMEOUT);
-        }
-        Err(WireError::Silent)
+        within(timeout, ask).await?
     }
 }
 
 struct PendingGuard {
     waiting: Waiting,
     id: u64,
+    sent: Instant,
 }
 
 impl Drop for PendingGuard {
     fn drop(&mut self) {
-        self.waiting.lock().answers.remove(&self.id);
+        let mut pending = self.waiting.lock();
+        if pending.answers.remove(&self.id).is_some() && pending.silent_since.is_none() {
+            pending.silent_since = Some(self.sent.max(pending.last_received));
+        }
     }
 }
 
@@ -260,6 +302,7 @@ async fn read(mut receiver: Receiver, waiting: Waiting) {
         let caller = {
             let mut asked = waiting.lock();
             asked.last_received = Instant::now();
+            asked.silent_since = None;
             asked.answers.remove(&frame.id)
         };
         if let Some(caller) = caller {
@@ -318,7 +361,10 @@ mod tests {
         let own = "http://127.0.0.1:1";
         let founders = Membership::Founder(vec![own.to_owned(), peer.clone()]);
         let identity = Arc::new(Identity::open(dir, "own", own, &founders).unwrap());
-        (PeerLink::new(identity, PeerConnector::default(), founder_id(&peer), peer), opened)
+        (
+            PeerLink::new(identity, PeerConnector::default(), Timing::default(), founder_id(&peer), peer),
+            opened,
+        )
     }
 
     #[tokio::test]
@@ -344,6 +390,7 @@ mod tests {
         assert!(matches!(ask(&[100], 20).await, Err(WireError::Silent)));
         ask(&[0], 5000).await.unwrap();
         assert_eq!(opened.load(Ordering::Relaxed), 1, "a late answer cost a connection");
+        *link.dialer.round_trip.lock() = Duration::ZERO;
         assert!(matches!(ask(&[], 600).await, Err(WireError::Silent)));
         ask(&[0], 5000).await.unwrap();
         assert_eq!(opened.load(Ordering::Relaxed), 2, "a silent connection was kept");

@@ -14,7 +14,6 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rustix::{thread::ClockId, time::clock_gettime};
 use tokio::sync::Notify;
 
 use crate::types::{Membership, NodeId};
@@ -24,10 +23,24 @@ use crate::types::{Membership, NodeId};
 pub(crate) struct BootInstant(Duration);
 
 impl BootInstant {
+    #[cfg(not(test))]
     pub(crate) fn now() -> Self {
-        let now = clock_gettime(ClockId::Boottime);
+        let now = rustix::time::clock_gettime(rustix::thread::ClockId::Boottime);
         let (seconds, nanos) = (u64::try_from(now.tv_sec), u32::try_from(now.tv_nsec));
         Self(Duration::new(seconds.unwrap_or(0), nanos.unwrap_or(0)))
+    }
+
+    /// Follows the runtime's clock, which a test may simulate.
+    #[cfg(test)]
+    pub(crate) fn now() -> Self {
+        static ORIGIN: std::sync::LazyLock<std::time::Instant> =
+            std::sync::LazyLock::new(std::time::Instant::now);
+        let ahead = tokio::time::Instant::now().into_std() + Duration::from_secs(3600);
+        Self(ahead.duration_since(*ORIGIN))
+    }
+
+    pub(crate) fn elapsed(self) -> Duration {
+        Self::now().0.saturating_sub(self.0)
     }
 
     pub(crate) fn before(self, time: Duration) -> Self {
@@ -90,7 +103,14 @@ impl QuorumAcks {
         self.peers.lock().get(&peer).is_some_and(|last| *last >= (term, since))
     }
 
-    fn has_majority(&self, own: NodeId, term: u64, configs: &[BTreeSet<NodeId>], since: Since) -> bool {
+    /// Whether [`by_majorities`](Self::by_majorities) would return at once.
+    pub(crate) fn has_majority(
+        &self,
+        own: NodeId,
+        term: u64,
+        configs: &[BTreeSet<NodeId>],
+        since: Since,
+    ) -> bool {
         let since = match since {
             Since::Then(moment) => moment,
             Since::Within(time) => BootInstant::now().before(time),

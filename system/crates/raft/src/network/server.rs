@@ -32,6 +32,7 @@ use crate::{
         reads::ReadIndexes,
     },
     snapshot::{PartialSnapshot, SnapshotStore},
+    timing::Timing,
     types::Types,
 };
 
@@ -48,6 +49,7 @@ pub(crate) struct PeerServer {
     pub(crate) snapshots: SnapshotStore,
     pub(crate) reads: ReadIndexes,
     pub(crate) liveness: LeaderLiveness,
+    pub(crate) timing: Timing,
     pub(crate) instruments: Arc<Instruments>,
     pub(crate) stop: CancellationToken,
 }
@@ -76,7 +78,7 @@ impl PeerServer {
         mut connection: Connection,
         application: Arc<dyn Forwarded>,
     ) -> Result<(), WireError> {
-        let first = tokio::time::timeout(GREETING_TIMEOUT, connection.next()).await;
+        let first = tokio::time::timeout(self.timing.scaled(GREETING_TIMEOUT), connection.next()).await;
         let first = first.map_err(|_| WireError::Silent)??.ok_or(WireError::Closed)?;
         let greeting: Greeting<Hello> = serde_json::from_slice(&first.payload)?;
         if let Err(refusal) = self.identity.accept(&greeting) {

@@ -12,6 +12,7 @@ use super::wire::{Connection, FrameKind, WireError};
 use crate::{
     json_repr,
     snapshot::SnapshotFile,
+    timing::Timing,
     types::{SnapshotMeta, Types, Vote},
 };
 
@@ -48,20 +49,21 @@ pub(crate) struct SnapshotProgress {
     pub(crate) reports: bool,
 }
 
-async fn progress(connection: &mut Connection) -> Result<SnapshotProgress, WireError> {
-    Ok(serde_json::from_slice(&connection.answer(PROGRESS_TIMEOUT).await?)?)
+async fn progress(connection: &mut Connection, timing: Timing) -> Result<SnapshotProgress, WireError> {
+    Ok(serde_json::from_slice(&connection.answer(timing.scaled(PROGRESS_TIMEOUT)).await?)?)
 }
 
 pub(super) async fn send(
     mut connection: Connection,
+    timing: Timing,
     vote: Vote,
     snapshot: SnapshotOf<Types, SnapshotFile>,
 ) -> Result<SnapshotResponse<Types>, WireError> {
     let file = snapshot.snapshot;
     let offer = SnapshotOffer { vote, meta: snapshot.meta, bytes: file.bytes, reports: true };
     connection.send(FrameKind::SnapshotBegin, 0, &serde_json::to_vec(&offer)?).await?;
-    let SnapshotProgress { bytes: mut arrived, reports } = progress(&mut connection).await?;
-    let timeout = if reports { PROGRESS_TIMEOUT } else { UNREPORTED_TIMEOUT };
+    let SnapshotProgress { bytes: mut arrived, reports } = progress(&mut connection, timing).await?;
+    let timeout = timing.scaled(if reports { PROGRESS_TIMEOUT } else { UNREPORTED_TIMEOUT });
     let mut at = arrived;
     while at < file.bytes {
         let part = file.read_part(at, PART_BYTES).await?;
@@ -69,7 +71,7 @@ pub(super) async fn send(
         tokio::time::timeout(timeout, sent).await.map_err(|_| WireError::Silent)??;
         at += part.len() as u64;
         while reports && (at - arrived >= IN_FLIGHT_BYTES || (at == file.bytes && arrived < at)) {
-            arrived = progress(&mut connection).await?.bytes;
+            arrived = progress(&mut connection, timing).await?.bytes;
         }
     }
     connection.send(FrameKind::SnapshotEnd, 0, &[]).await?;
@@ -139,7 +141,7 @@ mod tests {
             let received = tokio::spawn(receive(receiver, most, vote));
             let snapshot = SnapshotOf::<Types, _> { meta: SnapshotMeta::default(), snapshot: file.clone() };
             let began = Instant::now();
-            let sent = send(Connection::new(near), vote, snapshot).await;
+            let sent = send(Connection::new(near), Timing::default(), vote, snapshot).await;
             (sent, began.elapsed(), received)
         };
         let (sent, took, received) = transfer(u64::MAX).await;

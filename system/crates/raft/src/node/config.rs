@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use openraft::{Config, SnapshotPolicy};
 
 use super::StartError;
-use crate::{identity::Membership, network::connector::PeerConnector};
+use crate::{identity::Membership, network::connector::PeerConnector, timing::ELECTION_TIMEOUT};
 use queuebench_service::telemetry::metrics::Registry;
 
 /// How a node is set up.
@@ -22,7 +22,7 @@ pub struct NodeConfig {
     /// Time between heartbeats.
     pub heartbeat: Duration,
     /// Minimum time without a leader before an election; the maximum is a third longer. A vote must be flushed and
-    /// answered within a third of this time, so a slower disk prevents any election.
+    /// answered within this time, so a slower disk or a longer round trip prevents any election.
     pub election_timeout: Duration,
     /// Entries after which a snapshot is taken.
     pub snapshot_entries: u64,
@@ -56,7 +56,7 @@ impl NodeConfig {
             membership,
             dir: dir.into(),
             heartbeat: Duration::from_millis(100),
-            election_timeout: Duration::from_millis(500),
+            election_timeout: ELECTION_TIMEOUT,
             snapshot_entries: 50_000,
             segment_bytes: 64 << 20,
             dial: PeerConnector::default(),
@@ -69,16 +69,34 @@ impl NodeConfig {
         }
     }
 
+    /// For how long a follower refuses its vote after it has heard from its leader. It spans at least three heartbeats.
+    pub(super) fn follower_lease(&self) -> Duration {
+        self.third_of_lease() * 3
+    }
+
+    /// For how long a leader trusts its followers to refuse their votes. Releases up to 0.1.6 refuse for no longer.
+    pub(super) fn read_lease(&self) -> Duration {
+        self.third_of_lease() * 2
+    }
+
+    fn third_of_lease(&self) -> Duration {
+        Duration::from_millis(
+            (millis(self.election_timeout) / 3).max(millis(self.heartbeat).saturating_add(1)),
+        )
+    }
+
     pub(super) fn raft(&self) -> Result<Config, StartError> {
-        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        // A follower waits for the leader's lease, which equals the upper bound, and then for a time between the
-        // bounds. Bounds of one third and two thirds thus give one to four thirds of the configured timeout.
-        let lower = (millis(self.election_timeout) / 3).max(millis(self.heartbeat) + 1);
+        let lease = millis(self.follower_lease());
         let config = Config {
             cluster_name: "queuebench".into(),
             heartbeat_interval: millis(self.heartbeat),
-            election_timeout_min: lower,
-            election_timeout_max: lower * 2,
+            // openraft waits for a vote as long as the lower bound, and takes the upper one as the lease. The random
+            // part of the timeout is in `candidacy`.
+            election_timeout_min: lease - 1,
+            election_timeout_max: lease,
+            // A leader without a majority pauses its heartbeats, or the followers that still hear it would never vote
+            // for another. The pause covers their lease, and two round trips for the election.
+            quorum_loss_probe_interval: Some(lease.saturating_mul(3)),
             install_snapshot_timeout: 120_000,
             max_payload_entries: 4096,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
@@ -96,4 +114,8 @@ impl NodeConfig {
         };
         config.validate().map_err(|error| StartError::Config(error.to_string()))
     }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -62,7 +62,7 @@ impl<M: Machine> Node<M> {
     /// Lets this node vote, lead and serve, unless it has lost data.
     fn start_participating(&self) {
         if self.identity.may_vote().is_ok() {
-            self.raft.runtime_config().elect(true);
+            self.allow_candidacy(true);
             self.refuses_clients.store(false, Ordering::Release);
         }
     }

@@ -1,6 +1,6 @@
 //! Forwards writes from a follower to the leader.
 //!
-//! The follower sends the write once, over a dedicated connection, and relays the leader's response. The leader treats
+//! The follower sends the write once, over the data link, and relays the leader's response. The leader treats
 //! it like a local write and never forwards it again; if it has lost leadership, it says so. A write that fails before
 //! the connection is open was not applied. After that, a failure leaves the outcome unknown. A connection has at most
 //! 256 writes in flight; further ones wait.
@@ -36,8 +36,8 @@ impl<M: Machine> Node<M> {
         let Some(leader) = self.leader().filter(|leader| leader.node != self.identity.node()) else {
             return Err(WriteError::NotLeader(None));
         };
-        let link = self.forwards.link(leader.node, &leader.url);
-        if let Err(error) = link.open().await {
+        let link = self.network.links(leader.node, &leader.url).data;
+        if let Err(error) = link.open(self.network.round_trip()).await {
             tracing::debug!(%error, leader = leader.url, "cannot connect to the leader to forward a write");
             return Err(WriteError::NotLeader(Some(leader)));
         }

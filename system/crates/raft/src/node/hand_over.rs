@@ -11,12 +11,12 @@ use crate::{
     network::quorum_acks::{BootInstant, Since},
 };
 
-/// How long a hand-over may delay the stop.
+/// How long a hand-over may delay the stop. It takes three round trips.
 const TIME_LIMIT: Duration = Duration::from_secs(1);
 
 impl<M: Machine> Node<M> {
-    /// Gives leadership to another voter, if this node leads. Returns once that voter leads, or after a second. Call it
-    /// while peers can still connect to this node.
+    /// Gives leadership to another voter, if this node leads. Returns once that voter leads, or after two election
+    /// timeouts and at least a second. Call it while peers can still connect to this node.
     #[doc(hidden)]
     pub async fn hand_over(&self) {
         if self.stop.is_cancelled() || !self.leads() {
@@ -24,13 +24,14 @@ impl<M: Machine> Node<M> {
         }
         let hand_over = async {
             let Some(successor) = self.successor().await else { return };
-            match self.transfer(successor.node).await {
+            match self.transfer_to_voter(successor.node).await {
                 Ok(()) => tracing::info!(to = successor.name, "handed over the leadership"),
                 Err(error) => tracing::warn!(%error, to = successor.name, "cannot hand over the leadership"),
             }
         };
-        if timeout(TIME_LIMIT, hand_over).await.is_err() {
-            tracing::warn!("no other member took over the leadership within {TIME_LIMIT:?}");
+        let limit = self.network.timing().scaled(TIME_LIMIT);
+        if timeout(limit, hand_over).await.is_err() {
+            tracing::warn!("no other member took over the leadership within {limit:?}");
         }
     }
 

@@ -1,12 +1,10 @@
 //! Tracks when this node last heard from its leader. Raft itself keeps naming a dead leader until another is elected,
 //! which may never happen.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// Time of the last message from the leader, shared between the peer server and the node.
 #[derive(Debug, Clone, Default)]

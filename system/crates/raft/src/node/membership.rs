@@ -90,7 +90,7 @@ impl<M: Machine> Node<M> {
     #[doc(hidden)]
     pub fn followers(&self) -> BTreeSet<NodeId> {
         let status = self.status();
-        let since = BootInstant::now().before(self.election_timeout);
+        let since = BootInstant::now().before(self.election_timeout + self.network.round_trip());
         let acks = self.network.quorum_acks();
         let members = status.members.iter().map(|member| member.node);
         members.filter(|member| acks.has_acknowledged(*member, status.term, since)).collect()
@@ -313,6 +313,11 @@ impl<M: Machine> Node<M> {
         }
         // A transfer stops writes here, so a dead target would block them until the next election.
         self.find(to, &target.url).await?;
+        self.transfer_to_voter(to).await
+    }
+
+    /// Hands leadership to a voter that has just answered.
+    pub(super) async fn transfer_to_voter(&self, to: NodeId) -> Change {
         let unknown = |error: &dyn std::fmt::Display| MembershipError::Unknown(error.to_string());
         self.raft.trigger().transfer_leader(to).await.map_err(|e| unknown(&e))?;
         let wait = self.raft.wait(Some(self.election_timeout * 4));

@@ -154,7 +154,7 @@ struct ReadRounds {
     network: Network,
     instruments: Arc<Instruments>,
     timeout: Duration,
-    /// How long followers refuse to elect another leader after they hear from theirs.
+    /// For how long followers are trusted to elect no other leader, after they hear from theirs.
     lease: Duration,
 }
 
@@ -191,6 +191,15 @@ impl ReadRounds {
         if !leads {
             return Err(ReadError::NoLeader("this node does not lead".into()));
         }
+        let own = *self.raft.node_id();
+        let quorum_acks = self.network.quorum_acks();
+        // Over a long round trip, every response arrives after the lease that it grants has ended.
+        let lease = lease && {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let configs = metrics.membership_config.membership().get_joint_config();
+            quorum_acks.has_majority(own, metrics.current_term, configs, Since::Within(self.lease))
+        };
         let policy = if lease { openraft::ReadPolicy::LeaseRead } else { openraft::ReadPolicy::ReadIndex };
         self.instruments.read_rounds.increment();
         let since = if lease { Since::Within(self.lease) } else { Since::Then(BootInstant::now()) };
@@ -200,8 +209,7 @@ impl ReadRounds {
         let (index, term) = (read.log_id().index, read.log_id().leader_id.term);
         // openraft may have counted a late response for a newer request, so check the quorum again.
         let members = self.raft.metrics().borrow_watched().membership_config.clone();
-        let quorum_acks = self.network.quorum_acks();
-        quorum_acks.by_majority(*self.raft.node_id(), term, members.membership(), since).await;
+        quorum_acks.by_majority(own, term, members.membership(), since).await;
         Ok(ReadIndex { index, term: Some(term), leased: lease })
     }
 
@@ -211,7 +219,8 @@ impl ReadRounds {
             return Err(ReadError::NoLeader("there is none".into()));
         };
         let link = self.network.link(leader.node, &leader.url);
-        let asked = link.call(FrameKind::ReadIndex, bytes::Bytes::new(), self.timeout).await;
+        let timeout = self.timeout + link.round_trip();
+        let asked = link.call(FrameKind::ReadIndex, bytes::Bytes::new(), timeout).await;
         let answer = asked.map_err(|error| ReadError::NoLeader(error.to_string()))?;
         serde_json::from_slice(&answer).map_err(|error| ReadError::NoLeader(error.to_string()))
     }

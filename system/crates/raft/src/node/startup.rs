@@ -11,8 +11,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    Core, LeaderLiveness, Node, NodeConfig, WRITES_MAX, exclusion, force_new_cluster, member_names, reads,
-    status, watchdog,
+    Core, LeaderLiveness, Node, NodeConfig, WRITES_MAX, candidacy, exclusion, force_new_cluster,
+    peer_contact, reads, status, watchdog,
 };
 use crate::{
     disk::{Disk, RealDisk},
@@ -22,6 +22,7 @@ use crate::{
     machine::{AnyMachine, Machine, Replica},
     network::{Network, server::PeerServer},
     snapshot::SnapshotStore,
+    timing::Timing,
     tls::TlsError,
     types::NodeId,
 };
@@ -96,7 +97,7 @@ impl<M: Machine> Node<M> {
         if let Some(snapshot) = replica.last_applied() {
             log.follow(snapshot).await.map_err(StartError::Snapshot)?;
         }
-        let lease = Duration::from_millis(raft_config.election_timeout_max);
+        let lease = config.read_lease();
         let (forced, snapshot) = (config.force_new_cluster, replica.last_applied());
         force_new_cluster::force_once(forced, &mut log, snapshot, &identity, &config.url).await?;
         if log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != identity.node()) {
@@ -106,7 +107,8 @@ impl<M: Machine> Node<M> {
         }
         let log_state = log.get_log_state().await.map_err(|error| StartError::Raft(error.to_string()))?;
         let began_at = log_state.last_log_id.max(snapshot).map_or(0, |last| last.index + 1);
-        let network = Network::new(identity.clone(), config.dial.clone(), config.election_timeout);
+        let timing = Timing { election: config.election_timeout };
+        let network = Network::new(identity.clone(), config.dial.clone(), timing);
         let raft = start_core(identity.node(), raft_config, network.clone(), log, replica).await?;
 
         let stop = CancellationToken::new();
@@ -127,6 +129,7 @@ impl<M: Machine> Node<M> {
             snapshots,
             reads: reads.clone(),
             liveness: liveness.clone(),
+            timing,
             instruments: instruments.clone(),
             stop: stop.child_token(),
         });
@@ -137,7 +140,6 @@ impl<M: Machine> Node<M> {
             identity,
             reads,
             network: network.clone(),
-            forwards: network.with_own_connections(),
             liveness,
             peers,
             log: parking_lot::Mutex::new(Some(log_handle)),
@@ -150,16 +152,23 @@ impl<M: Machine> Node<M> {
             instruments,
             bootstrap_blocker: parking_lot::Mutex::default(),
             refuses_clients: AtomicBool::new(true),
+            may_stand: AtomicBool::new(false),
             stop,
             fatal,
             tasks: parking_lot::Mutex::new(Vec::new()),
         });
         node.prepare_greeting(began_at).await;
         status::register_gauges(&node, &config.registry);
+        let candidacy = candidacy::run(Arc::downgrade(&node), config.follower_lease());
         let watchdog = watchdog::run(Arc::downgrade(&node), config.registry, fatal_out);
-        let name_lookup = member_names::run(Arc::downgrade(&node), network);
+        let contact = peer_contact::run(Arc::downgrade(&node), network);
         let peer_check = exclusion::check_with_peers(Arc::downgrade(&node));
-        let spawned = [tokio::spawn(peer_check), tokio::spawn(watchdog), tokio::spawn(name_lookup)];
+        let spawned = [
+            tokio::spawn(peer_check),
+            tokio::spawn(watchdog),
+            tokio::spawn(contact),
+            tokio::spawn(candidacy),
+        ];
         let spawned = spawned.map(AbortOnDropHandle::new);
         node.tasks.lock().extend(spawned.into_iter().chain([read_task]));
         if let Membership::Founder(urls) = &config.membership

@@ -34,8 +34,11 @@ use cluster::{found, listen, poll, serve, stop_all, until, write};
 mod changes;
 mod cluster;
 mod late_answers;
+mod networks;
 mod released;
 mod rollback;
+mod simulated_cluster;
+mod simulated_network;
 
 /// Echoes each command and keeps the last one. Blocks while it is held.
 #[derive(Default)]

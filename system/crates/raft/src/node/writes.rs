@@ -103,7 +103,8 @@ impl<M: Machine> Node<M> {
         let within = |time| quorum_acks.by_majority(own, term, members, Since::Within(time));
         let is_new = within(Duration::MAX).now_or_never().is_none();
         let timeout = if is_new { self.election_timeout } else { Duration::ZERO };
-        let has_quorum = tokio::time::timeout(timeout, within(self.election_timeout / 2)).await.is_ok();
+        let recently = self.election_timeout / 2 + self.network.round_trip();
+        let has_quorum = tokio::time::timeout(timeout, within(recently)).await.is_ok();
         // Raft processes the same responses slightly later.
         tokio::time::sleep(Duration::from_millis(1)).await;
         has_quorum

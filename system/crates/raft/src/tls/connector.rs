@@ -21,12 +21,13 @@ use tokio_rustls::TlsConnector;
 use tower::Service;
 
 use super::Stream;
+use crate::timing::Timing;
 
 /// Timeout for connecting, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
-pub struct Connector(Option<TlsConnector>);
+pub struct Connector(Option<TlsConnector>, Duration);
 
 impl fmt::Debug for Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -36,7 +37,14 @@ impl fmt::Debug for Connector {
 
 impl Connector {
     pub fn new(tls: Option<Arc<ClientConfig>>) -> Self {
-        Self(tls.map(TlsConnector::from))
+        Self(tls.map(TlsConnector::from), CONNECT_TIMEOUT)
+    }
+
+    /// For a member that connects to other members.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_timing(self, timing: Timing) -> Self {
+        Self(self.0, timing.scaled(CONNECT_TIMEOUT))
     }
 }
 
@@ -70,9 +78,9 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let tls = self.0.clone();
+        let Self(tls, limit) = self.clone();
         Box::pin(async move {
-            let connected = tokio::time::timeout(CONNECT_TIMEOUT, connect(tls, uri)).await;
+            let connected = tokio::time::timeout(limit, connect(tls, uri)).await;
             connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
         })
     }

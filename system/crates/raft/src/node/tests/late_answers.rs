@@ -13,8 +13,6 @@ struct Proxy {
     url: String,
     there: watch::Sender<bool>,
     back: watch::Sender<bool>,
-    /// How long data takes each way, at least.
-    latency: watch::Sender<Duration>,
 }
 
 impl Proxy {
@@ -23,16 +21,15 @@ impl Proxy {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let target = target.trim_start_matches("http://").to_owned();
         let ((there, hold_there), (back, hold_back)) = (watch::channel(false), watch::channel(false));
-        let (latency, delay) = watch::channel(Duration::ZERO);
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
                 let Ok(far) = TcpStream::connect(&target).await else { continue };
                 let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-                tokio::spawn(pass(near_in, far_out, hold_there.clone(), delay.clone()));
-                tokio::spawn(pass(far_in, near_out, hold_back.clone(), delay.clone()));
+                tokio::spawn(pass(near_in, far_out, hold_there.clone()));
+                tokio::spawn(pass(far_in, near_out, hold_back.clone()));
             }
         });
-        Self { url, there, back, latency }
+        Self { url, there, back }
     }
 }
 
@@ -40,15 +37,10 @@ async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     mut held: watch::Receiver<bool>,
-    latency: watch::Receiver<Duration>,
 ) -> io::Result<()> {
     let mut buffer = vec![0; 16 << 10];
     loop {
         let read = from.read(&mut buffer).await?;
-        let latency = *latency.borrow();
-        if !latency.is_zero() {
-            tokio::time::sleep(latency).await;
-        }
         held.wait_for(|held| !held).await.map_err(io::Error::other)?;
         if read == 0 {
             return to.shutdown().await;
@@ -84,35 +76,13 @@ async fn unchallenged_leader(nodes: &[Arc<Node<Echo>>]) -> usize {
     poll("a leader that nobody challenges", async || {
         let (index, _) = write(nodes, "w").await;
         for (other, node) in nodes.iter().enumerate() {
-            node.raft.runtime_config().elect(other == index);
+            node.allow_candidacy(other == index);
         }
         let term = nodes[index].status().term;
         let still_leads = write(nodes, "w").await.0 == index;
         (still_leads && nodes.iter().all(|node| node.status().term == term)).then_some(index)
     })
     .await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idle_leader_serves_although_every_heartbeat_is_answered_late() {
-    let dir = tempfile::tempdir().unwrap();
-    let (nodes, links) = found_with_proxies(dir.path()).await;
-    let index = unchallenged_leader(&nodes).await;
-    let leader = &nodes[index];
-    let heartbeat = Duration::from_millis(leader.raft.config().heartbeat_interval);
-    for link in &links[index] {
-        link.latency.send_replace(heartbeat.mul_f64(0.6));
-    }
-
-    // Responses to entries renew the lease too, so look past the last of those.
-    let slowed = Instant::now();
-    until(leader, "heartbeats renew the lease", |metrics| {
-        metrics.last_quorum_acked.is_some_and(|at| at.elapsed() + Duration::from_secs(2) < slowed.elapsed())
-    })
-    .await;
-    poll("a read", async || leader.read_barrier(ReadPolicy::ReadIndex).await.ok()).await;
-    assert_eq!(write(&nodes, "far").await.0, index);
-    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,170 @@
+//! The cluster serves whenever a majority can reach each other, and stays linearizable. The time is simulated.
+
+use rand::{RngExt as _, SeedableRng as _, seq::IndexedRandom as _, seq::SliceRandom as _};
+use rand_pcg::Pcg64Mcg;
+use tokio::time::sleep;
+
+use super::{
+    simulated_cluster::{Call, SimulatedCluster},
+    simulated_network::Losses,
+    *,
+};
+use crate::timing::ELECTION_TIMEOUT;
+
+const fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+/// A cluster that has acknowledged a write, and has had time to settle.
+async fn serving(size: usize, round_trip: Duration, election: Duration, seed: u64) -> SimulatedCluster {
+    let cluster = SimulatedCluster::start(size, round_trip, election, seed).await;
+    assert!(cluster.time_to_serve(Call::Write, election * 40).await.is_some(), "no cluster has formed");
+    sleep(election * 2).await;
+    cluster
+}
+
+async fn assert_serves_within(cluster: SimulatedCluster, limit: Duration) {
+    assert!(cluster.time_to_serve(Call::Write, limit).await.is_some(), "no write within {limit:?}");
+    for call in [Call::Read, Call::LeaseRead] {
+        assert!(cluster.time_to_serve(call, limit).await.is_some(), "no {call:?} within {limit:?}");
+    }
+    assert_eq!(cluster.stop().await, Vec::<String>::new());
+}
+
+fn cut(losses: &mut Losses, one: usize, other: usize) {
+    losses[one][other] = 1.0;
+    losses[other][one] = 1.0;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_a_majority_lets_its_last_follower_go() {
+    let cluster = serving(5, ms(2), ELECTION_TIMEOUT, 0).await;
+    let leader = cluster.leader().unwrap();
+    let [_bridge, dead, far @ ..] = [1, 2, 3, 4].map(|step| (leader + step) % 5);
+    for member in 0..5 {
+        cut(&mut cluster.network.loss.lock(), dead, member);
+    }
+    for member in far {
+        cut(&mut cluster.network.loss.lock(), leader, member);
+    }
+    assert_serves_within(cluster, ELECTION_TIMEOUT * 5).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn distant_members_form_a_cluster_and_outlast_a_second_of_loss() {
+    for election in [ELECTION_TIMEOUT, ms(3_000)] {
+        let cluster = serving(3, ms(400), election, 0).await;
+        *cluster.network.loss.lock() = vec![vec![1.0; 3]; 3];
+        sleep(ms(1_000)).await;
+        *cluster.network.loss.lock() = vec![vec![0.0; 3]; 3];
+        assert_serves_within(cluster, ms(7_000)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_leader_stays_although_every_heartbeat_is_answered_late() {
+    let cluster = serving(3, ms(200), ELECTION_TIMEOUT, 0).await;
+    // Responses to entries renew the lease too.
+    cluster.stop_clients();
+    let leader = &cluster.nodes[cluster.leader().unwrap()];
+    let term = leader.status().term;
+    sleep(ELECTION_TIMEOUT * 8).await;
+    leader.write("far".into()).await.unwrap();
+    assert_eq!(leader.status().term, term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_distant_leader_hands_over_before_it_stops() {
+    let cluster = serving(3, ms(200), ELECTION_TIMEOUT, 0).await;
+    let old = cluster.leader().unwrap();
+    cluster.nodes[old].hand_over().await;
+    assert!(cluster.leader().is_some_and(|leader| leader != old));
+    cluster.nodes[old].shutdown(ms(1_000)).await;
+    assert_serves_within(cluster, ms(1_500)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_cut_off_serves_no_stale_read_by_its_lease() {
+    let cluster = serving(3, ms(2), ELECTION_TIMEOUT, 0).await;
+    let leader = cluster.leader().unwrap();
+    for member in 0..3 {
+        cut(&mut cluster.network.loss.lock(), leader, member);
+    }
+    sleep(ELECTION_TIMEOUT * 4).await;
+    assert_serves_within(cluster, ELECTION_TIMEOUT).await;
+}
+
+/// Gives each way its own fate: it is sound, cut, or loses some packets.
+fn draw_losses(size: usize, random: &mut Pcg64Mcg) -> Losses {
+    let mut losses = vec![vec![0.0; size]; size];
+    for one in 0..size {
+        for other in 0..one {
+            let fates = [
+                [0.0, 0.0],
+                [0.0, 0.0],
+                [1.0, 1.0],
+                [1.0, 1.0],
+                [0.0, 1.0],
+                [1.0, 0.0],
+                [0.1, 0.1],
+                [0.5, 0.5],
+            ];
+            [losses[one][other], losses[other][one]] = *fates.choose(random).unwrap();
+        }
+    }
+    losses
+}
+
+/// Draws a cluster and five networks in which a majority can reach each other. Before some, nothing is promised for a
+/// while. The members' own random timeouts do not follow the seed.
+async fn check_five_networks(seed: u64) {
+    let mut random = Pcg64Mcg::seed_from_u64(seed);
+    let size = if seed.is_multiple_of(2) { 3 } else { 5 };
+    let [round_trip, election] =
+        [[2, 500], [40, 500], [200, 500], [400, 1_000]].choose(&mut random).unwrap().map(ms);
+    let cluster = serving(size, round_trip, election, seed).await;
+    // A failover may have to outwait a dead connection, open another, and repeat its election.
+    let limit = election * 8 + round_trip * 20;
+    for _ in 0..5 {
+        if random.random() {
+            *cluster.network.loss.lock() = draw_losses(size, &mut random);
+            sleep(ms(random.random_range(100..4_000))).await;
+        }
+        let mut members: Vec<usize> = (0..size).collect();
+        members.shuffle(&mut random);
+        // A majority with the leader in it is the easy case.
+        members.sort_by_key(|member| Some(*member) == cluster.leader());
+        let majority = &members[..=size / 2];
+        let mut losses = draw_losses(size, &mut random);
+        let loss = *[0.0, 0.0, 0.01].choose(&mut random).unwrap();
+        for from in majority {
+            for to in majority {
+                losses[*from][*to] = loss;
+            }
+        }
+        cluster.network.loss.lock().clone_from(&losses);
+        let outage = cluster.time_to_serve(Call::Write, limit).await;
+        let outage = outage.unwrap_or_else(|| panic!("seed {seed}: no write within {limit:?} in {losses:?}"));
+        println!("round trip {round_trip:?}, election timeout {election:?}: a write after {outage:?}");
+        sleep(ms(random.random_range(0..1_000))).await;
+    }
+    assert_eq!(cluster.stop().await, Vec::<String>::new(), "seed {seed}");
+}
+
+fn check_drawn_networks(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        runtime.unwrap().block_on(check_five_networks(seed));
+    }
+}
+
+#[test]
+fn writes_resume_in_drawn_networks_with_a_connected_majority() {
+    check_drawn_networks(0..6);
+}
+
+#[test]
+#[ignore = "needs several minutes"]
+fn long_check_writes_resume_in_five_hundred_drawn_networks() {
+    check_drawn_networks(0..100);
+}

@@ -1,0 +1,236 @@
+//! Real members on a simulated network, with clients at each that check every answer.
+//!
+//! The state is a register, and the log's index gives the order of its writes. So the history is linearizable if no
+//! operation returns an older index than one that was returned before it began, and if the log has each acknowledged write
+//! at its index and no refused one.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    task::{AbortHandle, JoinSet},
+    time::{Instant, sleep},
+};
+
+use super::{simulated_network::SimulatedNetwork, *};
+use crate::network::connector::PeerConnector;
+
+/// Each member gets a write and two reads at this interval.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The clock waits for the logs' threads at this interval. A flush seems to take that long at most.
+const FLUSH_TIME: Duration = Duration::from_millis(5);
+
+/// Every write, by its index.
+#[derive(Default)]
+pub(super) struct Register(Mutex<BTreeMap<u64, Bytes>>);
+
+impl Register {
+    fn last_index(&self) -> u64 {
+        self.0.lock().last_key_value().map_or(0, |(index, _)| *index)
+    }
+}
+
+impl Machine for Register {
+    type Frozen = ();
+
+    fn apply(&self, index: u64, command: Bytes) -> Bytes {
+        self.0.lock().insert(index, command);
+        Bytes::new()
+    }
+
+    fn freeze(&self) {}
+
+    fn write((): &(), _out: &mut dyn Write) -> io::Result<()> {
+        unreachable!("a simulation is too short for a snapshot")
+    }
+
+    fn restore(&self, _input: &mut dyn Read) -> io::Result<()> {
+        unreachable!("a simulation is too short for a snapshot")
+    }
+}
+
+#[derive(Default)]
+struct History {
+    /// The highest index that any operation has returned.
+    newest: AtomicU64,
+    /// Each write with a known outcome, and its index unless it was refused.
+    writes: Mutex<Vec<(Bytes, Option<u64>)>>,
+    /// When the newest of the acknowledged writes began, and the newest of the answered reads of each policy.
+    served: Mutex<[Option<Instant>; 3]>,
+    violations: Mutex<Vec<String>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Call {
+    Write,
+    Read,
+    LeaseRead,
+}
+
+impl History {
+    async fn call(&self, node: &Node<Register>, call: Call, value: Bytes) {
+        let began = Instant::now();
+        let known = self.newest.load(Relaxed);
+        let index = match call {
+            Call::Write => {
+                let index = match node.write_at(value.clone()).await {
+                    Ok((index, _)) => Some(index),
+                    Err(WriteError::Unknown(_)) => return,
+                    Err(_) => None,
+                };
+                self.writes.lock().push((value, index));
+                index
+            }
+            Call::Read => {
+                node.read_barrier(ReadPolicy::ReadIndex).await.ok().map(|()| node.machine.last_index())
+            }
+            Call::LeaseRead => node.read_leased(Register::last_index).await.ok(),
+        };
+        let Some(index) = index else { return };
+        if index < known {
+            self.violations.lock().push(format!("a {call:?} returned the index {index}, after {known}"));
+        }
+        self.newest.fetch_max(index, Relaxed);
+        let served = &mut self.served.lock()[call as usize];
+        *served = (*served).max(Some(began));
+    }
+}
+
+pub(super) struct SimulatedCluster {
+    pub(super) nodes: Vec<Arc<Node<Register>>>,
+    pub(super) network: Arc<SimulatedNetwork>,
+    history: Arc<History>,
+    clients: AbortHandle,
+    tasks: JoinSet<()>,
+    _dir: tempfile::TempDir,
+}
+
+impl SimulatedCluster {
+    /// Starts the members and their clients. The runtime's clock must be paused.
+    pub(super) async fn start(size: usize, round_trip: Duration, election: Duration, seed: u64) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let network = SimulatedNetwork::new(size, round_trip, seed);
+        let urls: Vec<String> = (0..size).map(|member| format!("http://member:{member}")).collect();
+        let started: Arc<Mutex<Vec<Arc<Node<Register>>>>> = Arc::default();
+        let mut tasks = JoinSet::new();
+        tasks.spawn(hold_clock_for_flushes(Arc::clone(&started)));
+        for (member, url) in urls.iter().enumerate() {
+            let config = NodeConfig {
+                election_timeout: election,
+                dial: connector(&network, member, Arc::downgrade(&started)),
+                ..config(url, url, Membership::Founder(urls.clone()), &dir.path().join(member.to_string()))
+            };
+            let node = Node::start_on(config, Arc::default(), Arc::new(MemoryDisk::default())).await.unwrap();
+            started.lock().push(node);
+        }
+        let nodes = started.lock().clone();
+        let history = Arc::default();
+        let clients = tasks.spawn(call_all(nodes.clone(), Arc::clone(&history)));
+        Self { nodes, network, history, clients, tasks, _dir: dir }
+    }
+
+    /// How long it takes until a call that begins from now on succeeds. `None` after `limit`.
+    pub(super) async fn time_to_serve(&self, call: Call, limit: Duration) -> Option<Duration> {
+        let began = Instant::now();
+        while self.history.served.lock()[call as usize] <= Some(began) {
+            if began.elapsed() > limit {
+                return None;
+            }
+            sleep(INTERVAL / 4).await;
+        }
+        Some(began.elapsed())
+    }
+
+    pub(super) fn stop_clients(&self) {
+        self.clients.abort();
+    }
+
+    /// The member that leads in the highest term.
+    pub(super) fn leader(&self) -> Option<usize> {
+        let leaders = (0..self.nodes.len()).filter(|member| self.nodes[*member].leads());
+        leaders.max_by_key(|member| self.nodes[*member].status().term)
+    }
+
+    /// Stops all, and returns what was not linearizable.
+    pub(super) async fn stop(mut self) -> Vec<String> {
+        self.tasks.shutdown().await;
+        let mut violations = self.history.violations.lock().clone();
+        let logs: Vec<_> = self.nodes.iter().map(|node| node.machine.0.lock().clone()).collect();
+        let longest = logs.iter().max_by_key(|log| log.len()).unwrap();
+        if logs.iter().any(|log| !log.iter().eq(longest.iter().take(log.len()))) {
+            violations.push("two members have applied different writes".to_owned());
+        }
+        let indexes: BTreeMap<&Bytes, u64> = longest.iter().map(|(index, value)| (value, *index)).collect();
+        for (value, told) in self.history.writes.lock().iter() {
+            let found = indexes.get(value).copied();
+            if found != *told {
+                violations.push(format!("a write was answered with the index {told:?}, and has {found:?}"));
+            }
+        }
+        for node in self.nodes {
+            node.shutdown(Duration::from_secs(10)).await;
+        }
+        violations
+    }
+}
+
+type Members = Mutex<Vec<Arc<Node<Register>>>>;
+
+fn connector(
+    network: &Arc<SimulatedNetwork>,
+    from: usize,
+    members: std::sync::Weak<Members>,
+) -> PeerConnector {
+    let network = Arc::clone(network);
+    let dial = move |address: &str| {
+        let to: usize = address.trim_start_matches("member:").parse().unwrap();
+        let network = Arc::clone(&network);
+        let members = members.clone();
+        async move {
+            let (near, mut far) = network.connect(from, to).await;
+            let node = members.upgrade().and_then(|members| members.lock().get(to).cloned());
+            tokio::spawn(async move {
+                let mut head = Vec::new();
+                while !head.ends_with(b"\r\n\r\n") {
+                    head.push(far.read_u8().await.ok()?);
+                }
+                let node = node?;
+                far.write_all(b"HTTP/1.1 101 Switching Protocols\r\n\r\n").await.ok()?;
+                node.serve_peer(far, Arc::new(NoApplication)).await;
+                Some(())
+            });
+            near
+        }
+        .boxed()
+    };
+    let mut connector = PeerConnector::default();
+    connector.simulated = Some(Arc::new(dial));
+    connector
+}
+
+/// A paused clock jumps ahead whenever the runtime has nothing to do, also while a log's thread is at work.
+async fn hold_clock_for_flushes(members: Arc<Members>) {
+    loop {
+        sleep(FLUSH_TIME).await;
+        for node in members.lock().iter() {
+            while node.log.lock().as_ref().is_some_and(LogHandle::is_flushing) {
+                std::thread::yield_now();
+            }
+        }
+    }
+}
+
+async fn call_all(nodes: Vec<Arc<Node<Register>>>, history: Arc<History>) {
+    let mut calls = JoinSet::new();
+    let turns = [Call::Write, Call::LeaseRead, Call::Read].into_iter().cycle();
+    for (round, call) in turns.enumerate() {
+        for (member, node) in nodes.iter().enumerate() {
+            let node = Arc::clone(node);
+            let history = Arc::clone(&history);
+            calls.spawn(async move { history.call(&node, call, format!("{round} {member}").into()).await });
+        }
+        while calls.try_join_next().is_some() {}
+        sleep(INTERVAL / 3).await;
+    }
+}
