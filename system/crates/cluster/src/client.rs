@@ -10,7 +10,7 @@ use queuebench_service::telemetry::redact;
 use rustls::ClientConfig;
 use serde::{Serialize, de::DeserializeOwned};
 
-use queuebench_raft::tls::connector::Connector;
+use queuebench_raft::{timing::Timing, tls::connector::Connector};
 
 /// Maximum size of a response body.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -40,20 +40,22 @@ pub(super) struct PeerClient {
     client: Client<Connector, Full<Bytes>>,
     scheme: &'static str,
     secret: Option<String>,
+    /// Callers scale their limits with it.
+    pub(super) timing: Timing,
 }
 
-queuebench_service::redacted_debug!(PeerClient { client, scheme, secret: redact::secret });
+queuebench_service::redacted_debug!(PeerClient { client, scheme, secret: redact::secret, timing });
 
 impl PeerClient {
-    pub(super) fn new(secret: Option<String>, tls: Option<Arc<ClientConfig>>) -> Self {
+    pub(super) fn new(secret: Option<String>, tls: Option<Arc<ClientConfig>>, timing: Timing) -> Self {
         let scheme = if tls.is_some() { "https" } else { "http" };
-        let client = Client::builder(TokioExecutor::new()).build(Connector::new(tls));
-        Self { client, scheme, secret }
+        let client = Client::builder(TokioExecutor::new()).build(Connector::new(tls).with_timing(timing));
+        Self { client, scheme, secret, timing }
     }
 
     /// A client over the same connections that sends no secret.
     pub(super) fn without_secret(&self) -> Self {
-        Self { client: self.client.clone(), scheme: self.scheme, secret: None }
+        Self { secret: None, ..self.clone() }
     }
 
     async fn send(

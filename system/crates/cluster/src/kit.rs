@@ -57,6 +57,7 @@ use queuebench_raft::{
     identity::Membership,
     network::connector::PeerConnector,
     node::{Node as RaftNode, NodeConfig, Status},
+    timing::Timing,
 };
 use queuebench_service::listen::listen_at;
 
@@ -142,15 +143,16 @@ impl ClusterKit {
     ///
     /// When an option is invalid, a port or the data directory is unavailable, or Raft fails to start.
     pub async fn start(options: Options) -> Result<Self, StartError> {
-        Self::launch(options, Vec::new(), HookGroup::default()).await
+        Self::launch(options, Timing::default(), Vec::new(), HookGroup::default()).await
     }
 
     async fn launch(
         options: Options,
+        timing: Timing,
         hooks: Vec<Arc<dyn Hooks>>,
         callbacks: HookGroup,
     ) -> Result<Self, StartError> {
-        let mut settings = options.check()?;
+        let mut settings = options.check_with(timing)?;
         let tls = settings.options.tls.as_ref().map(Tls::load).transpose()?;
         let directory = settings.options.data_dir.clone();
         let mut create = std::fs::DirBuilder::new();
@@ -174,8 +176,8 @@ impl ClusterKit {
         tasks.spawn(http::serve(lazy_router.clone(), http_listener, http_port, stop.clone()));
         let url = settings.raft_url(&settings.raft_addr);
         let secret = settings.options.shared_secret.clone();
-        let client = PeerClient::new(secret.clone(), tls.as_ref().map(|tls| tls.client.clone()));
-        if let Some(member) = invitations.wait().await {
+        let client = PeerClient::new(secret.clone(), tls.as_ref().map(|tls| tls.client.clone()), timing);
+        if let Some(member) = invitations.wait(timing).await {
             settings.options.join_addrs.push(member);
             settings.options.bootstrap = false;
         }
@@ -200,6 +202,7 @@ impl ClusterKit {
         let config = NodeConfig {
             snapshot_entries: settings.options.snapshot_entries,
             segment_bytes: 4 << 20,
+            election_timeout: timing.election,
             namesakes: true,
             force_new_cluster: settings.options.force_new_cluster,
             dial: PeerConnector::new(tls.as_ref().map(|tls| tls.client.clone()), secret.as_deref()),
@@ -258,6 +261,11 @@ impl ClusterKit {
         Ok(kit)
     }
 
+    /// Stretches a limit between members in proportion to the election timeout.
+    pub(super) fn scaled(&self, limit: Duration) -> Duration {
+        self.0.client.timing.scaled(limit)
+    }
+
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.0.tasks.spawn(self.0.stop.clone().run_until_cancelled_owned(task));
     }
@@ -265,7 +273,7 @@ impl ClusterKit {
     /// Stops this node within ten seconds without leaving the cluster, and writes the export file a last time. Hooks
     /// receive their queued events for at most [`HOOKS_TIMEOUT`], and the rest after the next start. Idempotent.
     ///
-    /// A leader first hands over to another member.
+    /// A leader first hands over to another member. With a longer election timeout, that may take two of them.
     pub async fn stop(&self) {
         self.0.raft.hand_over().await;
         self.0.stop.cancel();

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
+use queuebench_raft::timing::Timing;
 use queuebench_service::telemetry::redact;
 
 use super::{
@@ -159,6 +160,10 @@ pub struct Settings {
 /// The minimum probe interval and probe timeout.
 const MIN_HEALTH: Duration = Duration::from_millis(10);
 
+/// An election timeout spans at least three heartbeats.
+const MIN_ELECTION: Duration = Duration::from_millis(300);
+const MAX_ELECTION: Duration = Duration::from_secs(60);
+
 /// The default Raft port for an HTTP port: 8080 gives 10001, 8081 gives 10002, and so on. 0 gives 0.
 fn raft_port(http_port: u16) -> Option<u16> {
     if http_port == 0 {
@@ -215,7 +220,16 @@ impl Options {
     ///
     /// Everything that is wrong.
     pub fn check(self) -> Result<Settings, OptionsError> {
+        self.check_with(Timing::default())
+    }
+
+    pub(super) fn check_with(self, Timing { election }: Timing) -> Result<Settings, OptionsError> {
         let mut problems = Vec::new();
+        if !(MIN_ELECTION..=MAX_ELECTION).contains(&election) {
+            problems.push(format!(
+                "the election timeout (ELECTION_MS) is {election:?}: want {MIN_ELECTION:?} to {MAX_ELECTION:?}"
+            ));
+        }
         let node_id = match self.node_id.as_str() {
             "" => Err("NodeID is required".to_owned()),
             text => text.parse::<NodeId>().map_err(|error| error.to_string()),

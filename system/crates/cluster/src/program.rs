@@ -54,6 +54,9 @@ pub struct Args {
     /// Replication factor of a new cluster; a non-numeric value means 3
     #[arg(long, env = "REPLICATION_FACTOR", default_value = "3")]
     replication_factor: String,
+    /// Milliseconds without a leader before an election; more than a round trip, and the same at all members
+    #[arg(long, env = "ELECTION_MS", default_value_t = 500)]
+    election_ms: u64,
     /// Remove members that do not answer
     #[arg(long, env = "HEALTH_CHECK", action = clap::ArgAction::Set, default_value = "true", value_parser = clap::builder::FalseyValueParser::new())]
     health_check: bool,
@@ -222,7 +225,12 @@ impl Hooks for Log {
 
 async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let leave = args.leave;
-    let kit = Builder::from(args.options()?).hooks(Arc::new(Log)).start().await?;
+    let election_timeout = Duration::from_millis(args.election_ms);
+    let kit = Builder::from(args.options()?)
+        .election_timeout(election_timeout)
+        .hooks(Arc::new(Log))
+        .start()
+        .await?;
     // A program that starts nodes on free ports parses their addresses from this line.
     let (scheme, http) = (kit.0.settings.scheme(), kit.node().http_addr());
     tracing::info!(raft = kit.0.settings.raft_addr, "{} listening on {scheme}://{http}", kit.node_id());
@@ -259,6 +267,8 @@ async fn shutdown_signal() {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_raft::timing::Timing;
+
     use super::*;
     use crate::client::PeerClient;
 
@@ -267,7 +277,7 @@ mod tests {
         let secret = || Some("hunter2".to_owned());
         let args = Args::parse_from(["clusternode", "--secret", "hunter2", "--admin-token", "hunter2"]);
         let options = Options { shared_secret: secret(), admin_token: secret(), ..Options::default() };
-        let shown = format!("{args:?} {options:?} {:?}", PeerClient::new(secret(), None));
+        let shown = format!("{args:?} {options:?} {:?}", PeerClient::new(secret(), None, Timing::default()));
         assert!(!shown.contains("hunter2") && shown.contains("shared_secret: Some"), "{shown}");
     }
 }

@@ -2,6 +2,8 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use queuebench_raft::timing::Timing;
+
 use super::ClusterKit;
 use crate::{
     command::ClusterConfig,
@@ -42,6 +44,7 @@ use crate::{
 #[must_use = "a builder does nothing until it is started"]
 pub struct Builder {
     options: Options,
+    timing: Timing,
     hooks: Vec<Arc<dyn Hooks>>,
     callbacks: HookGroup,
 }
@@ -54,7 +57,7 @@ impl std::fmt::Debug for Builder {
 
 impl From<Options> for Builder {
     fn from(options: Options) -> Self {
-        Self { options, hooks: Vec::new(), callbacks: HookGroup::default() }
+        Self { options, timing: Timing::default(), hooks: Vec::new(), callbacks: HookGroup::default() }
     }
 }
 
@@ -145,6 +148,12 @@ impl Builder {
         self.with(|options| options.rebalance_delay = delay)
     }
 
+    /// How long members wait for a silent leader before they elect another; 500 ms by default. It must be longer than a
+    /// round trip between members, and the same at all of them. The other limits between members grow with it.
+    pub fn election_timeout(self, timeout: Duration) -> Self {
+        Self { timing: Timing { election: timeout }, ..self }
+    }
+
     /// The number of log entries between snapshots.
     pub fn snapshot_entries(self, entries: u64) -> Self {
         self.with(|options| options.snapshot_entries = entries)
@@ -187,6 +196,6 @@ impl Builder {
     ///
     /// As [`ClusterKit::start`].
     pub async fn start(self) -> Result<ClusterKit, StartError> {
-        ClusterKit::launch(self.options, self.hooks, self.callbacks).await
+        ClusterKit::launch(self.options, self.timing, self.hooks, self.callbacks).await
     }
 }

@@ -69,7 +69,7 @@ impl ClusterKit {
             let own = self.known_addresses();
             let questions = next.iter().take(CONTACTS_MAX).map(|address| {
                 let path = "/internal/whereabouts";
-                self.0.client.ask::<KnownAddresses>(address, path, &own, ANSWER_TIMEOUT)
+                self.0.client.ask::<KnownAddresses>(address, path, &own, self.scaled(ANSWER_TIMEOUT))
             });
             // A peer that does not answer, or is an older node, is asked again next time.
             let answers: Vec<_> = join_all(questions).await.into_iter().flatten().collect();
@@ -87,7 +87,7 @@ pub(super) async fn run(kit: ClusterKit) {
         tokio::time::sleep(PAUSE).await;
         if kit.0.raft.leader().is_some() || kit.0.raft.status().members.is_empty() {
             led = Instant::now();
-        } else if led.elapsed() >= LEADERLESS_TIMEOUT {
+        } else if led.elapsed() >= kit.scaled(LEADERLESS_TIMEOUT) {
             kit.discover_members().await;
         }
     }

@@ -18,7 +18,7 @@ use crate::{
     node::{check_address, with_host},
     options::{Options, Settings},
 };
-use queuebench_raft::{disk::replace, identity::founder_id};
+use queuebench_raft::{disk::replace, identity::founder_id, timing::Timing};
 
 /// The route of invitations. Only a node that is starting has it.
 pub(crate) const PATH: &str = "/internal/invitation";
@@ -65,7 +65,7 @@ impl Invitations {
     }
 
     /// The address of a member to join. Waits only if this node would otherwise bootstrap without asking anybody.
-    pub(super) async fn wait(&self) -> Option<String> {
+    pub(super) async fn wait(&self, timing: Timing) -> Option<String> {
         let options = &self.options;
         // No member can know a port that the system has just chosen.
         let has_new_address = options.http_addr.ends_with(":0");
@@ -77,7 +77,8 @@ impl Invitations {
             return None;
         }
         let mut inviter = self.inviter.subscribe();
-        let invited = tokio::time::timeout(LISTEN_TIME, inviter.wait_for(Option::is_some)).await;
+        let invited =
+            tokio::time::timeout(timing.scaled(LISTEN_TIME), inviter.wait_for(Option::is_some)).await;
         let member = invited.ok()?.ok()?.clone()?;
         info!(member, "there is a cluster already, this node joins it");
         Some(member)
@@ -107,10 +108,11 @@ impl ClusterKit {
 
     async fn invite_if_starting(&self, address: &str, invitation: &Invitation) {
         // The address may have passed to a stranger, so the look carries no secret.
-        let looked = self.0.client.without_secret().get(address, "/health", ANSWER_TIMEOUT).await;
+        let looked =
+            self.0.client.without_secret().get(address, "/health", self.scaled(ANSWER_TIMEOUT)).await;
         if looked.is_ok_and(|answer| answer.raft_id == Some(0)) {
             // The next round repeats an invitation that is lost.
-            let _ = self.0.client.post(address, PATH, invitation, ANSWER_TIMEOUT).await;
+            let _ = self.0.client.post(address, PATH, invitation, self.scaled(ANSWER_TIMEOUT)).await;
         }
     }
 }

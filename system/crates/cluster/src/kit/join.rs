@@ -126,7 +126,7 @@ impl ClusterKit {
             };
             request.raft_id = raft_id;
         }
-        let deadline = Instant::now() + JOIN_TIMEOUT;
+        let deadline = Instant::now() + self.scaled(JOIN_TIMEOUT);
         let admission = loop {
             if let Some(admission) = Admission::begin(self, request.raft_id) {
                 break admission;
@@ -150,7 +150,7 @@ impl ClusterKit {
 
     /// Finds the Raft id for a third party's join request: asks the node, then falls back to the member list.
     async fn raft_id_of(&self, node: &Node) -> Option<u64> {
-        let asked = self.0.client.get(&node.http_addr(), "/health/detailed", PEER_TIMEOUT).await;
+        let asked = self.0.client.get(&node.http_addr(), "/health/detailed", self.scaled(PEER_TIMEOUT)).await;
         let reported = asked.ok().and_then(|answer| {
             // An address such as `:8080` may reach a different node than intended.
             let who: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
@@ -161,7 +161,7 @@ impl ClusterKit {
 
     async fn admit(&self, request: JoinRequest) -> JoinAnswer {
         let url = self.0.settings.raft_url(&request.raft_addr);
-        let deadline = Instant::now() + JOIN_TIMEOUT;
+        let deadline = Instant::now() + self.scaled(JOIN_TIMEOUT);
         let members = || self.0.raft.status().members;
         while !members()
             .iter()
@@ -227,7 +227,7 @@ impl ClusterKit {
 
     async fn ask_one(&self, mut contact: String, request: &JoinRequest) -> Result<(), String> {
         for _ in 0..=REDIRECTS_MAX {
-            let asked = self.0.client.post(&contact, "/join", request, ANSWER_TIMEOUT).await;
+            let asked = self.0.client.post(&contact, "/join", request, self.scaled(ANSWER_TIMEOUT)).await;
             let answer = asked.map_err(|error| error.to_string())?;
             let text = String::from_utf8_lossy(&answer.body);
             match answer.status {
@@ -255,7 +255,9 @@ impl ClusterKit {
         contacts.rotate_left(first);
         for contact in contacts {
             let path = format!("/internal/listed?id={}", self.node_id());
-            let Ok(answer) = self.0.client.get(&contact, &path, PEER_TIMEOUT).await else { continue };
+            let Ok(answer) = self.0.client.get(&contact, &path, self.scaled(PEER_TIMEOUT)).await else {
+                continue;
+            };
             if let Ok(listing) = serde_json::from_slice::<Listing>(&answer.body)
                 && listing.index >= since
             {
@@ -348,7 +350,7 @@ pub(super) async fn should_bootstrap(settings: &Settings, client: &PeerClient) -
     let mut silent = options.join_addrs.clone();
     silent.retain(|known| *known != own);
     // A node that does not answer may just be starting.
-    let deadline = Instant::now() + BOOTSTRAP_TIMEOUT;
+    let deadline = Instant::now() + client.timing.scaled(BOOTSTRAP_TIMEOUT);
     while !silent.is_empty() {
         let asked = silent.drain(..).map(|known| async move { (members_at(client, &known).await, known) });
         for (members, known) in join_all(asked).await {
@@ -374,7 +376,7 @@ pub(super) async fn should_bootstrap(settings: &Settings, client: &PeerClient) -
 
 /// The member count that a node reports, or `None` if it reports none. Uses `/ready`, which needs no credentials.
 async fn members_at(client: &PeerClient, known: &str) -> Option<u64> {
-    let answer = client.get(known, "/ready", PEER_TIMEOUT).await.ok()?;
+    let answer = client.get(known, "/ready", client.timing.scaled(PEER_TIMEOUT)).await.ok()?;
     serde_json::from_slice::<serde_json::Value>(&answer.body).ok()?["nodes"].as_u64()
 }
 
@@ -402,7 +404,7 @@ pub(super) async fn run(kit: ClusterKit) {
             let silence = *silent_since.get_or_insert_with(Instant::now);
             // A member that is removed while partitioned still believes in its last leader.
             let report_rejected = kit.0.report_rejected.swap(false, Ordering::Relaxed);
-            let alone = silence.elapsed() > PEER_TIMEOUT && kit.leader().is_none();
+            let alone = silence.elapsed() > kit.scaled(PEER_TIMEOUT) && kit.leader().is_none();
             attempt += 1;
             let elsewhere =
                 if report_rejected || alone { kit.listed_elsewhere(since, attempt).await } else { None };

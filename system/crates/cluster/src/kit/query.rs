@@ -99,7 +99,9 @@ impl ClusterKit {
     /// briefly if it has not.
     pub(crate) async fn has_caught_up(&self) -> bool {
         let done = &self.0.caught_up;
-        if !done.load(Ordering::Relaxed) && self.with_timeout(FIRST_READ_TIMEOUT).catch_up().await.is_ok() {
+        if !done.load(Ordering::Relaxed)
+            && self.with_timeout(self.scaled(FIRST_READ_TIMEOUT)).catch_up().await.is_ok()
+        {
             done.store(true, Ordering::Relaxed);
         }
         done.load(Ordering::Relaxed)

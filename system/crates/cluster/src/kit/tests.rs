@@ -241,3 +241,18 @@ async fn a_replacement_node_does_not_get_its_predecessors_events() {
     new.stop().await;
     first.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_election_timeout_is_checked_and_reaches_raft() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = |millis| {
+        let builder = ClusterKit::builder("node-1", "127.0.0.1:0").raft_addr("127.0.0.1:0");
+        builder.data_dir(directory.path()).election_timeout(Duration::from_millis(millis)).start()
+    };
+    let error = start(3).await.unwrap_err().to_string();
+    assert!(error.contains("(ELECTION_MS) is 3ms: want 300ms to 60s"), "{error}");
+    let kit = start(3_000).await.unwrap();
+    assert_eq!(kit.0.raft.write_timeout(), Duration::from_secs(5 + 2 * 3));
+    assert_eq!(kit.scaled(Duration::from_secs(2)), Duration::from_secs(12));
+    kit.stop().await;
+}

@@ -28,7 +28,13 @@ async fn a_node_that_a_cluster_refuses_does_not_bootstrap_another() {
     let first = ClusterKit::start(closed).await.unwrap();
     until("a cluster of one", || first.topology().partition_count() > 0).await;
     let second = Options { bootstrap: true, ..options(2, directory.path(), &[&first]) };
-    assert!(!should_bootstrap(&second.check().unwrap(), &PeerClient::new(None, None)).await);
+    assert!(
+        !should_bootstrap(
+            &second.check().unwrap(),
+            &PeerClient::new(None, None, queuebench_raft::timing::Timing::default())
+        )
+        .await
+    );
     first.stop().await;
 }
 
