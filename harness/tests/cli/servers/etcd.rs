@@ -3,6 +3,8 @@
 use std::net::TcpStream;
 use std::process::{Child, Command, Output, Stdio};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use queuebench_testcontainers::{Server, StartOptions, Via, prepare, start_cluster};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -82,6 +84,23 @@ fn delivery(dir: &Folder) -> Value {
     record(dir.path())["subjects"][0]["trials"][0]["delivery"].take()
 }
 
+/// Writes `old.pem` and `old.key`. Version 1 has no field for the version. A server that trusts this very certificate does not
+/// check its signature.
+fn add_client_of_version_1(dir: &Folder) {
+    const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut der = rcgen::CertificateParams::default().self_signed(&key).unwrap().der().to_vec();
+    // The certificate has two bytes for its length, and its signed part has one.
+    assert!(der[1] == 0x82 && der[5] == 0x81 && der[7..12] == VERSION_3, "{der:x?}");
+    der.drain(7..12);
+    der[6] -= 5;
+    let length = u16::try_from(der.len() - 4).unwrap();
+    der[2..4].copy_from_slice(&length.to_be_bytes());
+    let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(der));
+    std::fs::write(dir.path().join("old.pem"), pem).unwrap();
+    std::fs::write(dir.path().join("old.key"), key.serialize_pem()).unwrap();
+}
+
 const LIGHT: &str = "--rate 100/s --duration 500ms";
 
 #[test]
@@ -89,8 +108,9 @@ const LIGHT: &str = "--rate 100/s --duration 500ms";
 fn a_run_logs_in_over_tls_renews_its_token_and_says_what_it_lacks() {
     let dir = crate::with_profile("");
     certificates::certificates(dir.path());
+    add_client_of_version_1(&dir);
     let secure = format!("127.0.0.1:{}", free_port());
-    let flags = "--cert-file node.pem --key-file node.key --trusted-ca-file authority.pem --client-cert-auth \
+    let flags = "--cert-file node.pem --key-file node.key --trusted-ca-file old.pem --client-cert-auth \
                  --bcrypt-cost 4 --auth-token jwt,priv-key=node.key,sign-method=HS256,ttl=2s";
     let etcd = Etcd::alone(&dir, &format!(",https://{secure}"), flags);
     // `qb-` and `qb.` in Base64.
@@ -109,11 +129,13 @@ fn a_run_logs_in_over_tls_renews_its_token_and_says_what_it_lacks() {
         assert!(answer.contains(" 200 "), "{method}: {answer}");
     }
     let files =
-        [("ETCDCTL_CACERT", "authority.pem"), ("ETCDCTL_CERT", "node.pem"), ("ETCDCTL_KEY", "node.key")];
+        [("ETCDCTL_CACERT", "authority.pem"), ("ETCDCTL_CERT", "old.pem"), ("ETCDCTL_KEY", "old.key")];
+    let wrong_key = [files[0], ("ETCDCTL_CERT", "node.pem"), files[2]];
     let at = format!("https://app:hunter2@{secure}");
     for (at, variables, wanted) in [
         (&at, &files[..0], "ETCDCTL_CACERT names the authority"),
         (&at, &files[..1], "a client certificate in ETCDCTL_CERT"),
+        (&at, &wrong_key, "old.key: it is not the key of"),
         (&format!("https://app:wrong@{secure}"), &files, "invalid user ID or password"),
         (&format!("https://stranger:hunter3@{secure}"), &files, "read and write under `qb-`"),
         (&secure, &files, "begin its address with https://"),
@@ -169,13 +191,17 @@ fn the_class_of_a_given_etcd_is_unknown_or_as_stated() {
 #[test]
 #[ignore = "needs etcd"]
 fn a_load_fills_an_etcd_only_if_allowed_and_a_full_one_breaks_no_promise() {
-    let dir = crate::with_profile("");
+    // The write after the load is retried for three timeouts.
+    let dir = crate::with_profile(
+        "name = 'impatient'\nworkload.payload = '64B'\nsubjects.etcd.timeout_ms = 1000\n\
+         phase = [{ name = 'steady', model = 'open', rate = '1/s', duration = '1s' }]",
+    );
     let etcd = Etcd::alone(&dir, "", "--quota-backend-bytes 8388608");
     let heavy = "--rate 400/s --payload 16KiB --duration 2s";
     assert_fails(&run(&dir, &etcd.address, heavy, &[]), 1, "stopped before etcd's database reached 75%");
     assert!(etcd.takes_a_write());
 
-    let output = run(&dir, &etcd.address, &format!("{heavy} --allow-harm"), &[]);
+    let output = run(&dir, &etcd.address, &format!("{heavy} --allow-harm --profile quick.toml"), &[]);
     let said = text(&[output.stdout, output.stderr].concat());
     assert!(output.status.code() != Some(4) && said.contains("space exceeded"), "{said}");
     assert!(delivery(&dir)["unknown"].as_u64() > Some(0), "{}", delivery(&dir));

@@ -9,10 +9,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{ClientConfig, Error, InconsistentKeys, RootCertStore};
 
 use crate::address::Address;
 
@@ -121,18 +122,32 @@ impl Tls {
         }
         #[allow(deprecated, reason = "newer rustls prefers a provider with post-quantum algorithms")]
         let provider = Arc::new(ring::default_provider());
+        let own = match (&self.certificate, &self.key) {
+            (Some(certificate), Some(key)) => Some(own_certificate(certificate, key, &provider)?),
+            _ => None,
+        };
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(Verifier { verify, roots, named, provider }));
-        match (&self.certificate, &self.key) {
-            (Some(certificate), Some(key)) => {
-                let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| unreadable(key, &error))?;
-                config.with_client_auth_cert(certificates(certificate)?, secret).map_err(io::Error::other)
-            }
-            _ => Ok(config.with_no_client_auth()),
+        Ok(match own {
+            Some(own) => config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
+            None => config.with_no_client_auth(),
+        })
+    }
+}
+
+/// The server judges a client's certificate. rustls cannot parse one of X.509 version 1, but it can send it.
+fn own_certificate(certificate: &Path, key: &Path, provider: &CryptoProvider) -> io::Result<CertifiedKey> {
+    let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| unreadable(key, &error))?;
+    let secret = provider.key_provider.load_private_key(secret).map_err(|error| unreadable(key, &error))?;
+    let own = CertifiedKey::new(certificates(certificate)?, secret);
+    match own.keys_match() {
+        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
+            Err(unreadable(key, &format!("it is not the key of {}", certificate.display())))
         }
+        _ => Ok(own),
     }
 }
 

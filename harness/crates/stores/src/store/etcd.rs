@@ -19,7 +19,7 @@ use super::etcd_messages::{
 use super::leader::{Claim, GivenUp, Leader};
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
 use connections::Connections;
-use errors::{describe, failure, is_unsupported, is_withheld};
+use errors::{describe, failure, is_of_connection, is_unsupported, is_withheld};
 
 mod connections;
 mod errors;
@@ -138,7 +138,7 @@ impl EtcdClient {
     async fn claim(&self, member: usize) -> Option<Claim> {
         let status: StatusResponse = match self.connections.call(member, 0, STATUS, StatusRequest {}).await {
             Ok(status) => status,
-            Err(status) if is_withheld(&status) => return Some(Claim::Forwards(0)),
+            Err(status) if is_withheld(&status) => return self.term_of(member).await.map(Claim::Forwards),
             Err(status) => {
                 self.status_error.replace(Some(format!(
                     "{}: {}",
@@ -159,6 +159,17 @@ impl EtcdClient {
         let is_elsewhere = !self.ids.is_empty() && self.ids.iter().all(|id| id.get() != status.leader);
         let forwards = status.leader != 0 && is_elsewhere && !status.is_learner;
         (forwards || !status.is_of_a_member()).then_some(Claim::Forwards(status.term))
+    }
+
+    /// The term of a member that does not tell this user who leads. Every response has it, and the member answers a
+    /// serializable read by itself.
+    async fn term_of(&self, member: usize) -> Option<u64> {
+        let read = RangeRequest { key: self.own_key.clone(), serializable: true, ..RangeRequest::default() };
+        match self.connections.call::<_, RangeResponse>(member, 0, RANGE, read).await {
+            Ok(found) => Some(found.header.map_or(0, |header| header.raft_term)),
+            Err(status) if is_of_connection(&status) => None,
+            Err(_) => Some(0),
+        }
     }
 
     async fn exchange(&self, lane: u32, key: &str, request: &Request) -> Result<StoreResponse, Status> {

@@ -30,8 +30,23 @@ const CHANGES_MAX: usize = 1_024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Claim {
     Leads(u64),
-    /// It passes requests on to a leader whose address the client does not have.
+    /// It passes requests on to a leader whose address the client does not have, or it does not say whether it leads.
     Forwards(u64),
+}
+
+impl Claim {
+    fn term(self) -> u64 {
+        let (Self::Leads(term) | Self::Forwards(term)) = self;
+        term
+    }
+}
+
+/// Where requests go.
+#[derive(Clone, Copy, Debug, Default)]
+struct Route {
+    member: usize,
+    /// Counts the elections. The member may change without one, from one that forwards to another.
+    elections: u64,
 }
 
 /// Asks the member with this index whether it takes writes.
@@ -43,9 +58,9 @@ impl<F: AsyncFn(usize) -> Option<Claim>> Ask for F {}
 #[derive(Debug)]
 pub(super) struct Leader {
     members: usize,
-    index: watch::Sender<usize>,
-    /// `None` until a leader was found.
-    term: Cell<Option<u64>>,
+    route: watch::Sender<Route>,
+    /// What that member has said. `None` until a leader was found.
+    claim: Cell<Option<Claim>>,
     /// Whether the leader has told the term of the one before. etcd does so until it has applied an entry of its own.
     is_term_old: Cell<bool>,
     /// When the client learnt of each further leader.
@@ -84,8 +99,8 @@ impl Leader {
     pub(super) fn among(members: usize) -> Self {
         Self {
             members,
-            index: watch::Sender::new(0),
-            term: Cell::new(None),
+            route: watch::Sender::default(),
+            claim: Cell::new(None),
             is_term_old: Cell::new(false),
             changes: RefCell::default(),
             answers: Cell::new(0),
@@ -97,7 +112,7 @@ impl Leader {
 
     /// The index of the member that leads, as far as is known.
     pub(super) fn index(&self) -> usize {
-        *self.index.borrow()
+        self.route.borrow().member
     }
 
     pub(super) fn changes(&self) -> Vec<Nanos> {
@@ -146,7 +161,7 @@ impl Leader {
         if from == Addressee::AnyMember {
             return timeout(limit, exchange).await.map_err(|_| GivenUp::TimedOut);
         }
-        let asked = self.index();
+        let asked = *self.route.borrow();
         let answer = match timeout(OVERDUE.min(limit), &mut exchange).await {
             Ok(answer) => answer,
             Err(_) => tokio::select! {
@@ -159,7 +174,7 @@ impl Leader {
         Ok(answer)
     }
 
-    async fn until_replaced(&self, asked: usize, ask: &impl Ask) {
+    async fn until_replaced(&self, asked: Route, ask: &impl Ask) {
         let watch = async {
             let _turn = self.watching.lock().await;
             loop {
@@ -171,9 +186,9 @@ impl Leader {
                 }
             }
         };
-        let mut index = self.index.subscribe();
+        let mut route = self.route.subscribe();
         tokio::select! {
-            _ = index.wait_for(|index| *index != asked) => {}
+            _ = route.wait_for(|now| now.member != asked.member && now.elections != asked.elections) => {}
             () = watch => {}
         }
     }
@@ -184,8 +199,8 @@ impl Leader {
         let has_leader = &Cell::new(false);
         let forwarders = (0..self.members).map(|member| async move {
             match timeout(limit, ask(member)).await.ok()?? {
-                Claim::Leads(term) => {
-                    has_leader.set(self.follow(member, term) || has_leader.get());
+                claim @ Claim::Leads(_) => {
+                    has_leader.set(self.follow(member, claim) || has_leader.get());
                     None
                 }
                 Claim::Forwards(term) => Some((member, term)),
@@ -193,18 +208,24 @@ impl Leader {
         });
         let forwarders = join_all(forwarders).await.into_iter().flatten();
         let best = forwarders.max_by_key(|(member, term)| (*term, *member == self.index()));
-        has_leader.get() || best.is_some_and(|(member, term)| self.follow(member, term))
+        has_leader.get() || best.is_some_and(|(member, term)| self.follow(member, Claim::Forwards(term)))
     }
 
     /// A partitioned member may wrongly believe that it leads, so the highest term wins.
-    fn follow(&self, member: usize, term: u64) -> bool {
-        let known = self.term.get();
-        if Some(term) < known {
+    fn follow(&self, member: usize, claim: Claim) -> bool {
+        let known = self.claim.get();
+        let term = claim.term();
+        if Some(term) < known.map(Claim::term) {
             return false;
         }
-        let is_other = self.index.send_if_modified(|index| std::mem::replace(index, member) != member);
-        self.term.set(Some(term));
-        let Some(known) = known.filter(|known| is_other || *known < term) else { return true };
+        self.claim.set(Some(claim));
+        let is_other = self.index() != member;
+        let has_other_leader = is_other && matches!((known, claim), (Some(Claim::Leads(_)), Claim::Leads(_)));
+        let before_election = known.map(Claim::term).filter(|known| has_other_leader || *known < term);
+        self.route.send_modify(|route| {
+            *route = Route { member, elections: route.elections + u64::from(before_election.is_some()) };
+        });
+        let Some(known) = before_election else { return true };
         let only_catches_up = self.is_term_old.replace(known == term) && !is_other && term == known + 1;
         let mut changes = self.changes.borrow_mut();
         if !only_catches_up && changes.len() < CHANGES_MAX {
@@ -261,12 +282,25 @@ mod tests {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_that_stalls_keeps_its_requests_until_the_term_changes() {
+        const STALL: Duration = Duration::from_millis(600);
+        for (term, wanted) in [(2, Ok(())), (3, Err(GivenUp::LeaderChanged))] {
+            let leader = Leader::among(3);
+            leader.wait_for_first(LIMIT, async |_| Some(Claim::Forwards(2))).await.unwrap();
+            let ask = async |member| if member == 0 { pending().await } else { Some(Claim::Forwards(term)) };
+            assert_eq!(leader.answer(Addressee::Leader, LIMIT, sleep(STALL), &ask).await, wanted);
+            assert_ne!(leader.index(), 0, "new requests avoid it");
+            assert_eq!(leader.changes().len(), usize::from(wanted.is_err()));
+        }
+    }
+
     #[test]
     fn each_election_counts_once_even_if_the_leader_tells_its_term_late() {
         let leader = Leader::among(3);
         let claims = [(1, 2), (1, 2), (0, 2), (0, 3), (1, 2), (0, 4), (2, 5)];
         let counts = claims.map(|(member, term)| {
-            leader.follow(member, term);
+            leader.follow(member, Claim::Leads(term));
             leader.changes().len()
         });
         assert_eq!(counts, [0, 0, 1, 1, 1, 2, 3]);

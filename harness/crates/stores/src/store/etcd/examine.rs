@@ -105,12 +105,13 @@ async fn note_space(connections: &Connections, findings: &mut Findings) {
             }
         }
     }
-    let Some(fullest) = spaces.into_iter().min_by_key(|space| space.room(*space)) else { return };
+    let Some(fullest) = spaces.into_iter().min_by_key(|space| space.room()) else { return };
     findings.facts.push(("database", fullest.to_string()));
-    if fullest.room(fullest) == 0 {
+    if fullest.room() == 0 {
         findings.hazards.push(format!(
             "the database is over {FILL_PERCENT}% full ({fullest}), and a full etcd refuses the writes of every \
-             application"
+             application; {} first",
+             fullest.remedy()
         ));
     }
 }

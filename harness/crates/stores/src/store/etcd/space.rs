@@ -32,7 +32,7 @@ const OVERHEAD_BYTES: u64 = 128;
 pub(super) struct Space {
     /// The file, which counts against the quota.
     size: u64,
-    /// Without the pages that a compaction has freed. etcd writes to those before the file grows.
+    /// Without the pages that a compaction has freed. Those are no room, because they may be too scattered for our values.
     in_use: u64,
     quota: u64,
 }
@@ -73,18 +73,22 @@ impl Space {
         Ok((quota > 0.0).then_some(Self { size: size as u64, in_use: in_use as u64, quota: quota as u64 }))
     }
 
-    /// What a load may still add. `first` is the reading before the load.
-    pub(super) fn room(self, first: Self) -> u64 {
-        // A file that grows has no free pages that fit our values.
-        let used = if self.size > first.size { self.size } else { self.in_use };
-        (self.quota / 100 * FILL_PERCENT).saturating_sub(used)
+    /// What a load may still add.
+    pub(super) fn room(self) -> u64 {
+        (self.quota / 100 * FILL_PERCENT).saturating_sub(self.size)
+    }
+
+    /// How an operator makes room.
+    pub(super) fn remedy(self) -> &'static str {
+        if self.in_use < self.size / 2 { "defragment it" } else { "compact and defragment it" }
     }
 }
 
 impl fmt::Display for Space {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [in_use, quota] = [self.in_use, self.quota].map(|bytes| bytes as f64 / f64::from(1 << 20));
-        write!(f, "{in_use:.1} MiB in use of a quota of {quota:.0} MiB")
+        let [size, in_use, quota] =
+            [self.size, self.in_use, self.quota].map(|bytes| bytes as f64 / f64::from(1 << 20));
+        write!(f, "a file of {size:.1} MiB with {in_use:.1} MiB in use, of a quota of {quota:.0} MiB")
     }
 }
 
@@ -159,11 +163,11 @@ pub(in crate::store) fn within_quota<T>(
     });
     let first =
         first.map_err(|status| anyhow!(describe(&status))).context("cannot read etcd's size and quota")?;
-    let Some(fullest) = first.iter().flatten().min_by_key(|space| space.room(**space)) else {
+    let Some(fullest) = first.iter().flatten().min_by_key(|space| space.room()) else {
         return trial(stop);
     };
     let allowance = &target.allowance;
-    allowance.ceiling.store(fullest.room(*fullest) / shards, Ordering::Relaxed);
+    allowance.ceiling.store(fullest.room() / shards, Ordering::Relaxed);
     let runtime = on_this_thread()?;
     let ended = stop.child_token();
     let result = std::thread::scope(|scope| {
@@ -178,7 +182,8 @@ pub(in crate::store) fn within_quota<T>(
     if allowance.is_exhausted() {
         bail!(
             "the load was stopped before etcd's database reached {FILL_PERCENT}% of its quota ({fullest} before \
-             this trial): send fewer bytes, compact the history, or pass --allow-harm"
+             this trial): send fewer bytes, {}, or pass --allow-harm",
+            fullest.remedy()
         );
     }
     result
@@ -194,7 +199,7 @@ async fn renew(target: &Target, first: &[Option<Space>], shards: u64) {
     };
     let room_of = async |(member, first): (usize, &Option<Space>)| {
         let first = (*first)?;
-        Some(Space::read(&connections, member, Some(first.quota)).await.ok()??.room(first))
+        Some(Space::read(&connections, member, Some(first.quota)).await.ok()??.room())
     };
     loop {
         // The next reading shows these bytes. It may not show any that are sent or settled later.
@@ -212,10 +217,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn freed_pages_are_room_until_the_file_grows() {
-        let compacted = Space { size: 900, in_use: 100, quota: 1_000 };
-        assert_eq!(compacted.room(compacted), 650);
-        assert_eq!(Space { size: 910, in_use: 200, ..compacted }.room(compacted), 0);
+    fn the_file_counts_however_little_of_it_is_in_use() {
+        let compacted = Space { size: 930, in_use: 100, quota: 1_000 };
+        assert_eq!((compacted.room(), compacted.remedy()), (0, "defragment it"));
+        assert_eq!(Space { size: 200, ..compacted }.room(), 550);
     }
 
     #[test]
