@@ -1,5 +1,6 @@
 //! The testbed: the servers or machines on which all benchmarks of an experiment are tried. It keeps no results.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use queuebench_model::{DeliveryVerdict, Doubt, Durability, Subject};
@@ -92,6 +93,16 @@ impl Testbed {
             warm: Vec::new(),
             usage_locks: Vec::new(),
         }
+    }
+
+    /// A subject's part in the names of its trials' files. Where names differ only in what a file's name leaves out, the second
+    /// subject gets `~2`, and so on.
+    fn file_stem(&self, request: &SubjectRequest) -> String {
+        let plain = request.plain_name();
+        let earlier = self.started.iter().take_while(|other| other.name != request.name);
+        let alike: BTreeSet<&str> =
+            earlier.filter(|other| other.plain_name() == plain).map(|other| other.name.as_str()).collect();
+        if alike.is_empty() { plain } else { format!("{plain}~{}", alike.len() + 1) }
     }
 
     /// Starts and examines the servers of a benchmark. Returns the subject as the record describes it, and what the reader

@@ -9,7 +9,8 @@
 //! 4. The checker searches all orders in which revisions grow (`search`), within a budget of steps. A search that
 //!    exhausts its budget is *undecided*, never passed.
 //!
-//! A key without a legal order is reported by a few operations (`anomaly`). Serializable reads may be stale, so they only
+//! A key without a legal order is reported by a few operations (`anomaly`), which may show a lost write (`lost`).
+//! Serializable reads may be stale, so they only
 //! have to return values that were written. Refused operations had no effect; unknown ones may have taken effect at any
 //! time after their start.
 
@@ -17,6 +18,7 @@ use std::collections::{BTreeMap, HashMap};
 
 mod anomaly;
 pub mod history;
+mod lost;
 mod proof;
 mod register;
 mod revision_order;
@@ -32,6 +34,7 @@ pub use queuebench_harness::consistency::Verdict;
 use anomaly::Anomaly;
 use history::{Completion, Entry, Kind};
 use register::{Effect, Op, Values};
+use search::Found;
 use zones::Decision;
 
 /// Steps of a search over one key before it is given up.
@@ -50,7 +53,7 @@ pub struct Judgement {
     pub keys: usize,
     /// Keys whose order had to be searched for.
     pub searched: usize,
-    /// Acknowledged writes that the final read should have seen and did not.
+    /// Acknowledged writes that are missing from the final read, or from all reads until their key was written again.
     pub lost: u64,
     /// The first broken rules and undecided keys, each in a sentence.
     pub findings: Vec<String>,
@@ -78,31 +81,58 @@ pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
     for entry in entries {
         by_key.entry(&entry.key).or_default().push(entry);
     }
-    let mut anomalies = Vec::new();
     let mut searched = 0;
-    let mut lost = 0;
+    let mut violated = Vec::new();
+    let mut undecided = Vec::new();
+    let mut lost_at_the_end = 0;
     for (key, entries) in &by_key {
-        lost += revisions::lost(entries);
+        let at_the_end = lost::at_the_end(entries);
+        lost_at_the_end += at_the_end;
         match judge_key(entries, steps_max, &mut searched) {
             KeyVerdict::Linearizable => {}
             KeyVerdict::Violated { anomaly, finding } => {
                 verdict = Verdict::Violated;
-                findings.push(format!("key {key}: {finding}"));
-                anomalies.push(anomaly);
+                violated.push(ViolatedKey {
+                    key,
+                    anomaly,
+                    finding,
+                    missed: lost::missed(entries),
+                    at_the_end,
+                });
             }
             KeyVerdict::Undecided => {
                 verdict = verdict.max(Verdict::Undecided);
-                let finding = format!("key {key}: undecided after {steps_max} steps of search");
-                other_findings.push(finding.clone());
-                findings.push(finding);
+                undecided.push(format!("key {key}: undecided after {steps_max} steps of search"));
             }
         }
     }
+    let serves_stale_reads = violated.iter().any(|key| key.missed.has_returned);
+    let mut anomalies = Vec::new();
+    let mut lost = lost_at_the_end;
+    for ViolatedKey { key, anomaly, mut finding, missed, at_the_end } in violated {
+        let gone = if serves_stale_reads { &[][..] } else { &missed.gone };
+        lost += (gone.len() as u64).saturating_sub(at_the_end);
+        let anomaly = match anomaly.missed_value().filter(|value| gone.contains(value)) {
+            Some(value) => {
+                finding = format!("the acknowledged write of {value} is lost: {finding}");
+                Anomaly::Lost { value, shown_by: Box::new(anomaly) }
+            }
+            None => anomaly,
+        };
+        findings.push(format!("key {key}: {finding}"));
+        anomalies.push(anomaly);
+    }
+    if !entries.iter().any(|entry| entry.outcome == Completion::Ok) {
+        verdict = verdict.max(Verdict::Undecided);
+        undecided.push("no operation succeeded, and any store would pass with that".to_owned());
+    }
+    other_findings.extend_from_slice(&undecided);
+    findings.append(&mut undecided);
     findings.truncate(FINDINGS_MAX - usize::from(lost > 0));
     other_findings.truncate(FINDINGS_MAX);
     if lost > 0 {
         verdict = Verdict::Violated;
-        let finding = format!("{lost} acknowledged writes are missing at the end");
+        let finding = lost::sentence(lost, lost_at_the_end);
         other_findings.push(finding.clone());
         findings.push(finding);
     }
@@ -110,6 +140,15 @@ pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
     let judgement =
         Judgement { verdict, operations: entries.len(), keys: by_key.len(), searched, lost, findings };
     Examination { judgement, anomalies, other_findings }
+}
+
+struct ViolatedKey<'h> {
+    key: &'h str,
+    anomaly: Anomaly<'h>,
+    finding: String,
+    missed: lost::Missed<'h>,
+    /// The writes that its last read misses.
+    at_the_end: u64,
 }
 
 enum KeyVerdict<'h> {
@@ -148,12 +187,13 @@ fn judge_key<'h>(entries: &[&'h Entry], steps_max: u64, searched: &mut usize) ->
         }
         Decision::Ordered(_) | Decision::NeedsSearch => {
             *searched += 1;
-            match search::linearizable(&ops, steps_max) {
-                Some(true) => return KeyVerdict::Linearizable,
+            match search::search(&ops, steps_max) {
+                Some(Found::Order) => return KeyVerdict::Linearizable,
                 None => return KeyVerdict::Undecided,
-                Some(false) => Anomaly::Unordered(
-                    proof::minimal_subset(&ops).into_iter().map(|place| who[place]).collect(),
-                ),
+                Some(Found::DeadEnd(stuck)) => Anomaly::Unexplained {
+                    operation: who[stuck],
+                    after: proof::minimal_context(&ops, stuck).into_iter().map(|place| who[place]).collect(),
+                },
             }
         }
     };

@@ -70,7 +70,7 @@ async fn run(
     let name = format!("qb-{}-{}-{}", output.short_id, short_name(request), pass.label);
     let Configured { mut client, json: mut config } =
         configure_at(request, pass.profile, &servers.endpoints(request), &name)?;
-    let folder = format!("{}-{}", request.plain_name(), pass.label);
+    let folder = format!("{}-{}", testbed.file_stem(request), pass.label);
     let logs = output.folder.join("logs");
     let mut services = None;
     let mut nodes = None;

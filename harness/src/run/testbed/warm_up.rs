@@ -140,7 +140,7 @@ pub(crate) async fn passes(
         if !(trial.phases.iter().any(|phase| phase.is_disturbed()) && settling.excuse()) {
             settling.record(figures(trial));
         }
-        let history = format!("histories/{}-{label}-{passes}.jsonl", request.plain_name());
+        let history = format!("histories/{}-{label}-{passes}.jsonl", testbed.file_stem(request));
         // Only stores write a history, and that of a warm-up pass is not needed.
         let _ = std::fs::remove_file(benchmark.output.folder.join(history));
         passes += 1;

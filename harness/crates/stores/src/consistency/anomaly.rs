@@ -1,5 +1,7 @@
 //! The few operations of one key that have no legal order, and the sentence that says why.
 
+use std::cmp::Reverse;
+
 use queuebench_model::{Counterexample, CounterexampleOperation};
 
 use super::history::{Completion, Entry, Kind};
@@ -7,6 +9,8 @@ use super::zones::{Conflict, RealTime};
 
 /// The most operations that an anomaly shows.
 const SHOWN_MAX: usize = 8;
+const ORDINALS: [&str; SHOWN_MAX] =
+    ["first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth"];
 
 #[derive(Clone, Debug)]
 pub(crate) enum Anomaly<'h> {
@@ -24,8 +28,10 @@ pub(crate) enum Anomaly<'h> {
     Reversed([&'h Entry; 2]),
     /// In each pair, the second began after the first had ended. The pairs order two values in opposite ways.
     Cycle([&'h Entry; 2], [&'h Entry; 2]),
-    /// A search found no order for these.
-    Unordered(Vec<&'h Entry>),
+    /// A search found no order in which `operation` has its result. It has none together with those in `after`.
+    Unexplained { operation: &'h Entry, after: Vec<&'h Entry> },
+    /// A read missed an acknowledged value, and no later one returned it.
+    Lost { value: &'h str, shown_by: Box<Self> },
 }
 
 impl<'h> Anomaly<'h> {
@@ -47,7 +53,12 @@ impl<'h> Anomaly<'h> {
             Self::Stale { newer, read } => vec![*newer, *read],
             Self::Fork(pair) | Self::Reversed(pair) => pair.to_vec(),
             Self::Cycle(forth, back) => [*forth, *back].concat(),
-            Self::Unordered(entries) => entries.iter().copied().take(SHOWN_MAX).collect(),
+            Self::Unexplained { operation, after } => {
+                let mut nearest = after.clone();
+                nearest.sort_by_key(|entry| Reverse(entry.start));
+                nearest.into_iter().take(SHOWN_MAX - 1).chain([*operation]).collect()
+            }
+            Self::Lost { shown_by, .. } => shown_by.entries(),
         };
         let mut distinct: Vec<&Entry> = Vec::new();
         for entry in all {
@@ -57,6 +68,16 @@ impl<'h> Anomaly<'h> {
         }
         distinct.sort_by_key(|entry| entry.start);
         distinct
+    }
+
+    /// The value that a read should have returned, or a newer one.
+    pub(super) fn missed_value(&self) -> Option<&'h str> {
+        match self {
+            Self::Stale { newer, .. } | Self::Reversed([newer, _]) | Self::Cycle(_, [newer, _]) => {
+                value_of(newer)
+            }
+            _ => None,
+        }
     }
 
     /// When its last operation began.
@@ -139,13 +160,21 @@ impl<'h> Anomaly<'h> {
                     after(*back)
                 )
             }
-            Self::Unordered(entries) if entries.len() > SHOWN_MAX => {
+            Self::Unexplained { operation, after } => {
+                let hidden = match after.len().saturating_sub(SHOWN_MAX - 1) {
+                    0 => String::new(),
+                    count => format!(", after these operations and {count} more"),
+                };
+                let failed = if operation.outcome == Completion::Conflict { "the failure of " } else { "" };
+                format!("no order explains {failed}{}{hidden}", the(operation))
+            }
+            Self::Lost { value, shown_by } => {
                 format!(
-                    "no order gives these operations and {} more their results",
-                    entries.len() - SHOWN_MAX
+                    "{}, and no later get returned {}, so that write is lost",
+                    shown_by.reason(words),
+                    words.value(Some(value))
                 )
             }
-            Self::Unordered(_) => "no order gives these operations their results".to_owned(),
         }
     }
 }
@@ -195,9 +224,9 @@ impl Words<'_> {
     fn phrase(&self, entry: &Entry) -> String {
         let name = self.name(entry);
         let alike: Vec<_> = self.entries.iter().filter(|other| self.name(other) == name).collect();
-        match alike[..] {
-            [first, _] if std::ptr::eq(*first, entry) => format!("the first {name}"),
-            [_, _] => format!("the second {name}"),
+        let place = alike.iter().position(|other| std::ptr::eq(**other, entry));
+        match place.and_then(|place| ORDINALS.get(place)) {
+            Some(ordinal) if alike.len() > 1 => format!("the {ordinal} {name}"),
             _ => format!("the {name}"),
         }
     }

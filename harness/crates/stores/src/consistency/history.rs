@@ -2,10 +2,13 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+
+/// The longest line of a history. A file without line breaks would otherwise fill the memory.
+const LINE_BYTES_MAX: usize = 64 << 20;
 
 /// The kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,12 +115,22 @@ pub enum HistoryError {
 /// Names the invalid line and field.
 pub fn read(path: &Path) -> Result<Vec<Entry>, HistoryError> {
     let mut entries = Vec::new();
-    for (index, line) in BufReader::new(File::open(path)?).split(b'\n').enumerate() {
-        let line = line?;
+    let mut file = BufReader::new(File::open(path)?);
+    let mut line = Vec::new();
+    for index in 0.. {
+        line.clear();
+        if file.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut line)? == 0 {
+            break;
+        }
+        if line.len() > LINE_BYTES_MAX {
+            let reason = format!("it is longer than {} MiB; want one operation a line", LINE_BYTES_MAX >> 20);
+            return Err(HistoryError::Line { line: index + 1, reason });
+        }
         if line.trim_ascii().is_empty() {
             continue;
         }
-        let parsed = serde_json::from_slice::<Entry>(&line).map_err(|error| without_line_number(&error));
+        let parsed = serde_json::from_slice::<Entry>(line.trim_ascii_end())
+            .map_err(|error| without_line_number(&error));
         let entry = parsed.and_then(|entry| entry.check().map(|()| entry));
         entries.push(entry.map_err(|reason| HistoryError::Line { line: index + 1, reason })?);
     }

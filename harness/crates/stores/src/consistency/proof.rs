@@ -12,9 +12,12 @@ use super::search;
 /// The most operations that all attempts together may examine.
 const WORK_MAX: usize = 20_000_000;
 
-/// Indices in `ops` of a subset without a legal order, as small as bisection finds.
-pub(super) fn minimal_subset(ops: &[Op]) -> Vec<usize> {
-    let mut proof = Proof { ops, kept: (0..ops.len()).collect(), work: WORK_MAX };
+/// The indices of other operations with which the one at `stuck` has no legal order, as few as bisection finds.
+pub(super) fn minimal_context(ops: &[Op], stuck: usize) -> Vec<usize> {
+    let end = ops[stuck].end;
+    let can_matter = |op: &Op| op.end <= end || op.start <= end && op.effect.written().is_some();
+    let kept = (0..ops.len()).filter(|place| can_matter(&ops[*place])).collect();
+    let mut proof = Proof { ops, stuck, kept, work: WORK_MAX };
     loop {
         let before = proof.kept.len();
         proof.leave_out(|op, _| op.effect.written().is_none());
@@ -27,6 +30,7 @@ pub(super) fn minimal_subset(ops: &[Op]) -> Vec<usize> {
             proof.leave_out(|op, mentioned| op.effect.written().is_some_and(|new| !mentioned.contains(&new)));
         }
         if proof.kept.len() == before {
+            proof.kept.retain(|place| *place != stuck);
             return proof.kept;
         }
     }
@@ -34,6 +38,8 @@ pub(super) fn minimal_subset(ops: &[Op]) -> Vec<usize> {
 
 struct Proof<'a> {
     ops: &'a [Op],
+    /// This one stays.
+    stuck: usize,
     kept: Vec<usize>,
     work: usize,
 }
@@ -41,10 +47,10 @@ struct Proof<'a> {
 impl Proof<'_> {
     /// Removes as many removable operations as possible: all at once, or else by halves, quarters and so on.
     fn leave_out(&mut self, may_go: impl Fn(&Op, &HashSet<Value>) -> bool) {
-        let ops = self.ops;
+        let Self { ops, stuck, .. } = *self;
         let candidates = |kept: &[usize]| -> Vec<usize> {
             let mentioned = kept.iter().filter_map(|&place| ops[place].effect.mentions()).collect();
-            kept.iter().copied().filter(|&place| may_go(&ops[place], &mentioned)).collect()
+            kept.iter().copied().filter(|&place| place != stuck && may_go(&ops[place], &mentioned)).collect()
         };
         let mut size = candidates(&self.kept).len();
         while size > 0 {

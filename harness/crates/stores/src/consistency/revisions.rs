@@ -109,30 +109,3 @@ pub(super) fn stale<'h>(entries: &[&'h Entry]) -> Option<(Anomaly<'h>, String)> 
     let finding = format!("the {read} is stale, since it began after the {newer}{more}");
     Some((Anomaly::Stale { newer, read }, finding))
 }
-
-/// Counts the acknowledged writes of one key that ended before its last read began and are newer than what that read
-/// returned.
-pub(super) fn lost(entries: &[&Entry]) -> u64 {
-    let is_read = |entry: &&&Entry| entry.operation == Kind::Get && entry.outcome == Completion::Ok;
-    let Some(last) = entries.iter().filter(is_read).max_by_key(|entry| entry.start) else { return 0 };
-    let is_write = |entry: &&&Entry| matches!(entry.operation, Kind::Put | Kind::Cas);
-    // Without revisions, a write is newer if it began after every write of the value that was read had ended.
-    let of_value = entries.iter().filter(is_write).filter(|write| write.argument == last.value);
-    let written_by = of_value.filter_map(|write| match write.outcome {
-        Completion::Ok => write.end,
-        Completion::Unknown => Some(u64::MAX),
-        Completion::Refused | Completion::Conflict => None,
-    });
-    let written_by = written_by.max();
-    let is_newer = |write: &Entry| match (write.revision, last.revision) {
-        _ if last.value.is_none() => true,
-        (Some(revision), Some(seen)) => revision > seen,
-        _ => written_by.is_some_and(|end| end < write.start),
-    };
-    let acknowledged = entries.iter().filter(is_write).filter(|write| {
-        write.outcome == Completion::Ok && write.end.is_some_and(|end| end < last.start) && is_newer(write)
-    });
-    // A delete explains an absence.
-    let deleted = entries.iter().any(|entry| entry.operation == Kind::Delete);
-    if deleted { 0 } else { acknowledged.count() as u64 }
-}

@@ -17,10 +17,23 @@ const UNSEEN: Value = Value::MAX;
 
 /// Whether the operations have a legal order; `None` if `steps_max` steps do not decide it.
 pub(super) fn linearizable(ops: &[Op], steps_max: u64) -> Option<bool> {
+    search(ops, steps_max).map(|found| found == Found::Order)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    Order,
+    /// Some order explains everything that had ended before the operation with this index did. None explains it too.
+    DeadEnd(usize),
+}
+
+/// `None` if `steps_max` steps do not decide it.
+pub(super) fn search(ops: &[Op], steps_max: u64) -> Option<Found> {
     let tasks = Task::of(ops);
     let mut order = Order::new(&tasks);
     let mut seen: HashSet<(u128, Value)> = HashSet::new();
     let mut left = steps_max;
+    let mut furthest = 0;
     let mut at = order.take_forced(&mut left)?;
     while order.remaining > 0 {
         left = left.checked_sub(1)?;
@@ -36,18 +49,21 @@ pub(super) fn linearizable(ops: &[Op], steps_max: u64) -> Option<bool> {
             };
         } else {
             // Whatever returned must have been linearized by now.
+            furthest = furthest.max(at);
             match order.backtrack() {
                 Some(next) => at = next,
-                None => return Some(false),
+                None => return Some(Found::DeadEnd(tasks[order.list.events[furthest].op].index)),
             }
         }
     }
-    Some(true)
+    Some(Found::Order)
 }
 
 /// An operation as the search sees it.
 #[derive(Clone, Copy)]
 struct Task {
+    /// Its place among the operations.
+    index: usize,
     start: u64,
     end: u64,
     effect: Effect,
@@ -69,7 +85,9 @@ impl Task {
         revisions.dedup();
         let mut tasks: Vec<Self> = ops
             .iter()
-            .map(|op| Self {
+            .enumerate()
+            .map(|(index, op)| Self {
+                index,
                 start: op.start,
                 end: op.end,
                 effect: match op.effect {

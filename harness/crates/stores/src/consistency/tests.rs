@@ -260,6 +260,8 @@ fn a_broken_history_is_refused_with_the_line_and_the_field() {
         assert!(!error.contains("line 1"), "{error}");
     }
     assert_eq!(refused("\n"), "it has no operation");
+    let endless = history::read("/dev/zero".as_ref()).unwrap_err().to_string();
+    assert!(endless.starts_with("line 1 ") && endless.contains("longer than 64 MiB"), "{endless}");
 }
 
 /// The same register for the checker of the crate `todc-utils`.
@@ -311,6 +313,26 @@ proptest! {
     #[test]
     fn the_search_agrees_with_an_independent_checker(ops in proptest::collection::vec(any_op(), 1..9)) {
         prop_assert_eq!(search::linearizable(&ops, 1_000_000), Some(theirs(&ops)));
+    }
+
+    /// What had ended before the operation at a dead end has an order.
+    #[test]
+    fn no_earlier_operation_lacks_an_order_than_the_dead_end(ops in proptest::collection::vec(any_op(), 1..9)) {
+        if let Some(Found::DeadEnd(stuck)) = search::search(&ops, 1_000_000) {
+            let until = |end: u64| -> Vec<Op> {
+                let so_far = |op: &Op| match op.effect {
+                    _ if op.end <= end => Some(*op),
+                    Effect::Read(_) | Effect::Kept { .. } => None,
+                    Effect::Swapped { expected, new } => {
+                        Some(Op { end: u64::MAX, effect: Effect::MaySwap { expected, new }, ..*op })
+                    }
+                    _ => Some(Op { end: u64::MAX, ..*op }),
+                };
+                ops.iter().filter_map(so_far).collect()
+            };
+            let before = until(ops[stuck].end - 1);
+            prop_assert!(before.is_empty() || theirs(&before));
+        }
     }
 
     /// The search accepts whatever the revision order accepts.

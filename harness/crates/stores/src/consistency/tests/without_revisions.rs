@@ -60,9 +60,12 @@ fn the_verdict_agrees_with_an_independent_checker() {
         let entries = small_history(&mut random, if is_unique { 10 } else { 3 });
         let mut values = Values::default();
         let ops: Vec<Op> = entries.iter().filter_map(|entry| op(entry, &mut values)).collect();
-        let wanted = if theirs(&ops) { Verdict::Linearizable } else { Verdict::Violated };
+        let has_success = entries.iter().any(|entry| entry.outcome == Completion::Ok);
+        let passed = if has_success { Verdict::Linearizable } else { Verdict::Undecided };
+        let wanted = if theirs(&ops) { passed } else { Verdict::Violated };
         let judgement = judge(&entries, 1_000_000);
         assert_eq!(judgement.verdict, wanted, "{entries:#?}");
+        assert!(judgement.lost == 0 || wanted == Verdict::Violated, "{entries:#?}");
         let has_swaps = entries.iter().any(|entry| entry.operation == Kind::Cas);
         assert!(judgement.searched == 0 || has_swaps || !is_unique, "{entries:#?}");
         violated += u32::from(wanted == Verdict::Violated);
@@ -157,6 +160,11 @@ fn each_anomaly_says_why_no_order_fits() {
         (
             vec![first(), write("y", 10, 15), read("x", 20, 25), read("x", 30, 35)],
             "the put of B began after the put of A had ended, so B replaced A, yet the get of A began after the put \
+             of B had ended, and no later get returned B, so that write is lost",
+        ),
+        (
+            vec![first(), write("y", 10, 15), read("x", 20, 25), read("x", 30, 35), read("y", 40, 45)],
+            "the put of B began after the put of A had ended, so B replaced A, yet the get of A began after the put \
              of B had ended",
         ),
         (
@@ -166,7 +174,8 @@ fn each_anomaly_says_why_no_order_fits() {
         ),
         (
             vec![first(), get("a", None, None, 10, 15)],
-            "the get of nothing began after the put of A had ended, and nothing deleted the key",
+            "the get of nothing began after the put of A had ended, and nothing deleted the key, and no later get \
+             returned A, so that write is lost",
         ),
         (
             vec![first(), refused, read("y", 20, 25)],
@@ -174,7 +183,8 @@ fn each_anomaly_says_why_no_order_fits() {
         ),
         (
             vec![first(), swap("x", "y", 10, 15), read("x", 20, 25)],
-            "the get of A began after the swap from A to B had ended, yet A came before B",
+            "the get of A began after the swap from A to B had ended, yet A came before B, and no later get \
+             returned B, so that write is lost",
         ),
         (
             vec![first(), swap("x", "y", 10, 15), swap("x", "z", 12, 25)],
@@ -183,4 +193,35 @@ fn each_anomaly_says_why_no_order_fits() {
     ] {
         assert_eq!(examine(&entries, 0).anomalies[0].counterexample(0).reason, reason);
     }
+}
+
+#[test]
+fn a_write_that_no_read_finds_is_lost_although_its_key_is_written_again() {
+    let missed = [write("1", 0, 5), write("2", 10, 15), read("1", 20, 25), read("1", 30, 35)];
+    let again = [write("3", 50, 55), read("3", 60, 65)];
+    let judgement = judge(&[&missed[..], &again].concat(), 0);
+    assert_eq!(judgement.lost, 1);
+    assert!(judgement.findings[0].contains("the acknowledged write of 2 is lost"), "{judgement:?}");
+    assert_eq!(judge(&[&missed[..3], &again].concat(), 0).lost, 0, "one read may have been stale");
+
+    // A store that serves a stale read of another key may have served these too.
+    let stale = [&missed[..], &[read("2", 40, 45)]].concat();
+    let stale: Vec<Entry> = stale.into_iter().map(|entry| Entry { key: "b".to_owned(), ..entry }).collect();
+    assert_eq!(judge(&[&missed[..], &again, &stale].concat(), 0).lost, 0);
+}
+
+#[test]
+fn a_history_without_a_success_is_undecided() {
+    let unknown = Entry { outcome: Completion::Unknown, end: None, ..write("1", 0, 5) };
+    let refused = Entry { outcome: Completion::Refused, value: None, ..read("", 10, 15) };
+    assert_eq!(verdict(&[unknown, refused]), Verdict::Undecided);
+}
+
+#[test]
+fn with_repeated_values_the_finding_names_the_first_operation_that_no_order_explains() {
+    let mut entries: Vec<Entry> = (0..30).map(|n| write(&(n % 2).to_string(), n * 10, n * 10 + 5)).collect();
+    entries.extend([read("0", 7_777, 7_780), write("0", 8_000, 8_005), read("1", 9_000, 9_005)]);
+    let finding = &judge(&entries, 1_000_000).findings[0];
+    assert!(finding.contains("no order explains the get of 0"), "{finding}");
+    assert!(finding.contains("start 290") && finding.ends_with("start 7777, end 7780)"), "{finding}");
 }
