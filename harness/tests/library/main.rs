@@ -24,6 +24,7 @@ mod own_client;
 mod own_fault;
 mod stamp;
 mod store;
+mod store_zoo;
 mod turns;
 
 /// 50 messages.

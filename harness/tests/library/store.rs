@@ -83,8 +83,10 @@ impl Store for Memory {
             Bug::Flaky if call % 3 == 0 => {
                 (key.writes.is_multiple_of(2), Err(StoreError::unknown("connection reset")))
             }
-            Bug::TakesNoMoreWrites if key.writes > 1 => (false, Err(StoreError::refused("the disk is full"))),
             // A value begins with its id, whose sixth digit counts the phases.
+            Bug::TakesNoMoreWrites if value[5] >= b'1' => {
+                (false, Err(StoreError::refused("the disk is full")))
+            }
             Bug::TakesNoMeasuredWrites if value[5] >= b'2' => {
                 (false, Err(StoreError::refused("the disk is full")))
             }
@@ -153,7 +155,7 @@ async fn a_sound_store_passes_and_each_trial_has_keys_of_its_own() {
     report.assert_passed();
     let mine = report.subject("mine").unwrap();
     assert!(mine.acknowledged == 900 && mine.p95.is_some(), "{mine:?}");
-    assert_eq!(store.keys.lock().unwrap().len(), 2 * 8);
+    assert_eq!(store.keys.lock().unwrap().keys().filter(|key| key.contains("/key-")).count(), 2 * 8);
     let entries = history::read(&report.folder().join("histories/mine-0.jsonl")).unwrap();
     assert!(entries.iter().all(|entry| entry.revision.is_none()));
     assert_eq!(consistency::judge(&entries, 0).verdict, Verdict::Linearizable);

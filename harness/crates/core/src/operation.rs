@@ -98,6 +98,13 @@ pub trait Worker: 'static {
         false
     }
 
+    /// Returns when the worker wants its next read to begin at once. The next slot of an open phase then goes out early,
+    /// unless it is a write. So the load has the operations of its plan, and none of them waits for an answer.
+    #[doc(hidden)]
+    fn until_probe(&self) -> impl Future<Output = ()> {
+        std::future::pending()
+    }
+
     /// Disconnects and returns the worker's result.
     fn leave(self) -> Self::Leaves;
 }

@@ -2,8 +2,8 @@
 //!
 //! A trial works on keys of its own, so that every register begins absent. Writes and linearizable reads go
 //! to the leader, as long as it is known, for both stores alike; serializable reads are spread over all
-//! members. Every operation is recorded; after the load every key that was written is read once more, the
-//! members' states are compared, and the history is judged ([`consistency`](crate::consistency)).
+//! members. Every operation is recorded; after the load the store must take new writes, every key is read
+//! once more, the members' states are compared, and the history is judged ([`consistency`](crate::consistency)).
 
 mod access;
 mod check;
@@ -12,7 +12,9 @@ mod etcd;
 mod etcd_messages;
 mod external;
 mod http;
+mod keys;
 mod leader;
+mod mixed;
 mod own;
 mod ranges;
 mod recorder;

@@ -29,9 +29,12 @@ impl Lanes {
         self.spare.set(self.count.saturating_sub(bound) as usize);
     }
 
+    pub(super) fn has_free(&self) -> bool {
+        self.free.borrow().len() > self.spare.get()
+    }
+
     pub(super) fn try_take(&self) -> Option<u32> {
-        let mut free = self.free.borrow_mut();
-        if free.len() > self.spare.get() { free.pop() } else { None }
+        if self.has_free() { self.free.borrow_mut().pop() } else { None }
     }
 
     pub(super) async fn take(&self) -> u32 {

@@ -246,7 +246,20 @@ async fn open_phase<W: Worker>(
 ) -> Result<(), TrialError> {
     let mut pacer = Pacer::new(schedule, order)?;
     lanes.set_bound(order.in_flight);
-    while let Some(slot) = pacer.next().await? {
+    let is_read =
+        |slot| !shared.worker.is_write(Operation { phase: order.index.into(), slot, lane: 0, due: 0 });
+    loop {
+        let slot = tokio::select! {
+            biased;
+            slot = pacer.next() => match slot? {
+                Some(slot) => slot,
+                None => return Ok(()),
+            },
+            () = shared.worker.until_probe() => match pacer.take_early(|slot| is_read(slot) && lanes.has_free()) {
+                Some(slot) => slot,
+                None => continue,
+            },
+        };
         let lane = match lanes.try_take() {
             Some(lane) => lane,
             None => {
@@ -262,5 +275,4 @@ async fn open_phase<W: Worker>(
         // Remove finished tasks, so that the set holds only the operations in flight.
         while tasks.try_join_next().is_some() {}
     }
-    Ok(())
 }

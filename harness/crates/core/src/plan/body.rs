@@ -78,6 +78,16 @@ impl Bodies {
         Self { shard, ..self.clone() }
     }
 
+    /// The same bodies with a letter, a digit, `-` or `_` in place of each byte. Those of a trace stay as they are.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_text(&self) -> Self {
+        const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+        let Form::Pool(pool) = &self.form else { return self.clone() };
+        let to_text = |body: &Bytes| body.iter().map(|byte| LETTERS[usize::from(byte % 64)]).collect();
+        Self { form: Form::Pool(pool.iter().map(to_text).collect()), shard: self.shard }
+    }
+
     /// The body of the shard's slot `n`.
     #[inline]
     pub fn body(&self, n: u64) -> Cow<'_, [u8]> {

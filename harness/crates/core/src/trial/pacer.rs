@@ -3,6 +3,7 @@
 //! A pacer runs on the thread that does its client's I/O, so a message passes through no other thread on its way out.
 //! A wake-up costs far more than a message. So at a high rate, slots that are due within the profile's `pacing_slack`
 //! form a *group*, which goes out when the last of them is due. No slot goes out early, and each keeps its own due time.
+//! Only a store's probe may take the next slot before its time, and is then due at once.
 
 use std::io;
 use std::ops::Range;
@@ -34,6 +35,8 @@ pub(crate) struct Pacer<'a> {
     timer: PreciseTimer,
     /// What is left of the current group.
     group: Range<u64>,
+    /// When that group goes out.
+    release: Nanos,
     /// When the other tasks of this thread last had their turn.
     sending_since: Nanos,
 }
@@ -41,22 +44,22 @@ pub(crate) struct Pacer<'a> {
 impl<'a> Pacer<'a> {
     pub(crate) fn new(schedule: &'a Schedule, order: &'a PhaseOrder) -> io::Result<Self> {
         let timer = PreciseTimer::new(order.pacing)?;
-        Ok(Self { schedule, order, timer, group: 0..0, sending_since: clock::now() })
+        Ok(Self { schedule, order, timer, group: 0..0, release: 0, sending_since: clock::now() })
     }
 
     /// Waits for the next slot. Returns `None` after the last one, after a halt, and when the phase gives up. The
-    /// remaining slots then stay unsent, which the phase reports.
+    /// remaining slots then stay unsent, which the phase reports. Cancel safe.
     pub(crate) async fn next(&mut self) -> io::Result<Option<DueSlot>> {
         let order = self.order;
         let mut now = clock::now();
         if self.group.is_empty() {
             let Some(group) = self.take_group() else { return Ok(None) };
-            let release = self.due(group.end - 1);
+            self.release = self.due(group.end - 1);
             self.group = group;
-            if now < release {
-                now = self.timer.until(release, || order.halt.is_triggered()).await?;
-                self.sending_since = now;
-            }
+        }
+        if now < self.release {
+            now = self.timer.until(self.release, || order.halt.is_triggered()).await?;
+            self.sending_since = now;
         }
         if now - self.sending_since > SENDING_MAX_NS {
             tokio::task::yield_now().await;
@@ -67,6 +70,16 @@ impl<'a> Pacer<'a> {
             return Ok(None);
         }
         Ok(self.group.next().map(|number| DueSlot { number, due: self.due(number) }))
+    }
+
+    /// Takes the slot that [`next`](Self::next) was waiting for, if `is_wanted` accepts its number and its phase has begun.
+    pub(crate) fn take_early(&mut self, is_wanted: impl FnOnce(u64) -> bool) -> Option<DueSlot> {
+        let now = clock::now();
+        let is_running = (self.order.start..self.order.end).contains(&now) && !self.order.halt.is_triggered();
+        if !is_running || self.group.is_empty() || !is_wanted(self.group.start) {
+            return None;
+        }
+        self.group.next().map(|number| DueSlot { number, due: self.due(number).min(now) })
     }
 
     fn take_group(&self) -> Option<Range<u64>> {

@@ -29,6 +29,7 @@ pub struct OwnFault {
 impl OwnFault {
     /// Calls the function and waits for it. `over` says that the trial has ended. An error, a panic or a hang ends the run.
     pub async fn inject(&self, over: &CancellationToken) {
+        let _running = self.supervisor.faults.token();
         let (end, ended) = oneshot::channel();
         let this = self.clone();
         // On a thread of its own, a function that blocks holds up neither the run nor the test's clients.

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use queuebench_model::Phase;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::clock;
 use crate::event::Event;
@@ -37,12 +38,22 @@ pub struct Supervisor {
     pub(super) runtime: Option<Handle>,
     pub(super) stop: CancellationToken,
     failure: Arc<OnceLock<String>>,
+    /// The faults whose functions have not yet returned.
+    pub(super) faults: TaskTracker,
 }
 
 impl Supervisor {
     /// A failure cancels `stop`.
     pub fn new(deadline: Duration, runtime: Option<Handle>, stop: CancellationToken) -> Self {
-        Self { deadline, runtime, stop, failure: Arc::default() }
+        let faults = TaskTracker::new();
+        // A closed tracker still takes tasks, and its wait ends whenever it has none.
+        faults.close();
+        Self { deadline, runtime, stop, failure: Arc::default(), faults }
+    }
+
+    /// Returns when no fault's function is running.
+    pub async fn until_faults_return(&self) {
+        self.stop.run_until_cancelled(self.faults.wait()).await;
     }
 
     /// Why the test's code ended the run.

@@ -28,8 +28,18 @@ pub(super) trait Access: Send + Sync + 'static {
     /// After how long a request is given up.
     fn timeout(&self) -> Duration;
 
-    /// How long this request is retried before or after the load.
-    fn patience(&self, request: &Request) -> Duration;
+    /// How long a key's first write is retried.
+    fn fill_limit(&self) -> Duration {
+        REPEAT_LIMIT
+    }
+
+    /// Whether the trial has been ended, so that no request is retried.
+    fn is_stopped(&self) -> bool;
+
+    /// Waits for faults that outlast the load.
+    fn until_faults_end(&self) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
 
     /// Waits until all members have the same state, as far as they tell.
     fn equal_states(&self) -> impl Future<Output = Result<(), StateCheckError>>;
@@ -85,8 +95,8 @@ impl<C: Client> Access for Members<C> {
         Duration::from_millis(self.target.config.timeout_ms)
     }
 
-    fn patience(&self, _: &Request) -> Duration {
-        if self.target.allowance.is_exhausted() { Duration::ZERO } else { REPEAT_LIMIT }
+    fn is_stopped(&self) -> bool {
+        self.target.allowance.is_exhausted()
     }
 
     fn equal_states(&self) -> impl Future<Output = Result<(), StateCheckError>> {

@@ -1,18 +1,19 @@
-//! The steps around the load. Before it, the keys are filled so that reads find something. After it, every written key
-//! is read once more and the members' states are compared.
+//! The steps around the load. Before it, keys are filled so that reads find something. After it, the store must take new
+//! writes, every key is read once more, and the members' states are compared.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::iter::repeat_n;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use queuebench_harness::clock;
-use queuebench_harness::plan::Plan;
 use tokio::time::{Instant, sleep};
 
-use super::access::{Access, Session as _};
+use super::access::{Access, REPEAT_LIMIT, Session as _};
 use super::client::{Client, Request};
 use super::recorder::{Record, Recorder};
-use super::subject::blank;
+use super::subject::{HOT_KEYS, Store, blank};
 use super::{Target, values};
 use crate::consistency::history::Kind;
 
@@ -20,74 +21,106 @@ use crate::consistency::history::Kind;
 const LANES: u32 = 16;
 /// How long members may take to have the same state.
 const EQUAL_LIMIT: Duration = Duration::from_secs(30);
+/// A write after the load is retried for so many of the store's timeouts. A store may answer reads long before it has a new
+/// leader.
+const WRITE_TIMEOUTS: u32 = 3;
+/// How often a key is read that was written after the load, so that the reads reach several nodes.
+const LAST_READS: usize = 3;
 
-/// Writes every key.
-pub(super) async fn fill(access: &impl Access, plan: &Plan, names: &[String]) -> Result<Recorder, String> {
-    // An attempt may have taken effect although it failed, so the next one has another value.
-    each(access, names, |key, attempt| {
-        let id = values::of_fill(key, attempt);
-        (
-            Record { argument: Some(id), ..blank(Kind::Put, 0, key) },
-            Request::Put { value: values::bytes(plan, id) },
-        )
-    })
-    .await
-}
+impl<A: Access> Store<A> {
+    /// Writes each of these keys.
+    pub(super) async fn fill(&self, keys: &[u32]) -> Result<Recorder, String> {
+        self.put_each(keys, self.access.fill_limit()).await
+    }
 
-/// Asks to set each key only if it does not exist. A load that never overlaps has no swap that must fail, so it cannot show
-/// whether the store compares at all.
-pub(super) async fn swap_in_vain(
-    access: &impl Access,
-    plan: &Plan,
-    names: &[String],
-) -> Result<Recorder, String> {
-    each(access, names, |key, attempt| {
-        let id = values::of_futile_swap(key, attempt);
-        (
-            Record { argument: Some(id), ..blank(Kind::Cas, 0, key) },
-            Request::Cas { expected: 0, value: values::bytes(plan, id) },
-        )
-    })
-    .await
-}
+    /// Asks to set each hot key only if it does not exist. A load that never overlaps has no swap that must fail, so it cannot
+    /// show whether the store compares at all.
+    pub(super) async fn swap_in_vain(&self) -> Result<Recorder, String> {
+        let keys: Vec<u32> = self.names.of_profile().take(HOT_KEYS as usize).collect();
+        self.each(&keys, self.access.fill_limit(), |number, attempt| {
+            let id = values::of_futile_swap(number, attempt);
+            let request = Request::Cas { expected: 0, value: self.values.bytes(id) };
+            (Record { argument: Some(id), ..blank(Kind::Cas, 0, 0) }, request)
+        })
+        .await
+        .map_err(|reason| format!("not every key took a swap at the end: {reason}"))
+    }
 
-/// Reads every key once, linearizably.
-pub(super) async fn read_all(access: &impl Access, names: &[String]) -> Result<Recorder, String> {
-    each(access, names, |key, _| (blank(Kind::Get, 0, key), Request::Get { serializable: false })).await
-}
+    /// Reads each of these keys, linearizably.
+    async fn read_each(&self, keys: &[u32]) -> Result<Recorder, String> {
+        let request = |_, _| (blank(Kind::Get, 0, 0), Request::Get { serializable: false });
+        let read = self.each(keys, REPEAT_LIMIT, request).await;
+        read.map_err(|reason| format!("not every key could be read at the end: {reason}"))
+    }
 
-/// `request` gets the index of a key and the number of the attempt.
-async fn each<A: Access>(
-    access: &A,
-    names: &[String],
-    request: impl Fn(u32, u64) -> (Record, Request),
-) -> Result<Recorder, String> {
-    let session = access.connect(LANES).await?;
-    let recorder = RefCell::new(Recorder::default());
-    let free = RefCell::new((0..LANES).collect::<Vec<_>>());
-    let until_answered = async |(key, name): (u32, &String)| {
-        let lane = free.borrow_mut().pop().unwrap_or(0);
-        let began = Instant::now();
-        for attempt in 0.. {
-            let (record, request) = request(key, attempt);
-            let patience = access.patience(&request);
-            let mut record = Record { lane, start: clock::now(), ..record };
-            let answer = session.request(lane, name, request).await;
-            record.end = clock::now();
-            record.settle(&answer);
-            recorder.borrow_mut().keep(record);
-            match answer {
-                Ok(_) => break,
-                Err(_) if began.elapsed() < patience => sleep(Duration::from_millis(20)).await,
-                Err(error) => return Err(format!("{name}: {error}")),
+    /// Waits until the faults are over and the store answers.
+    pub(super) async fn wait_for_recovery(&self) -> Result<Recorder, String> {
+        self.access.until_faults_end().await;
+        self.read_each(&[self.names.cold_before_load().start]).await
+    }
+
+    /// Shows that the store takes writes after its last fault. Each key gets two at once, whose order its nodes must agree on.
+    pub(super) async fn write_after_load(&self) -> Result<Recorder, String> {
+        let keys: Vec<u32> = self.names.after_load().flat_map(|key| [key; 2]).collect();
+        let limit = self.access.timeout().saturating_mul(WRITE_TIMEOUTS).min(REPEAT_LIMIT);
+        let written = self.put_each(&keys, limit).await;
+        written.map_err(|reason| format!("a write after the load did not succeed within {limit:?}: {reason}"))
+    }
+
+    /// Reads every key that these records have.
+    pub(super) async fn read_all(&self, records: impl Iterator<Item = &Record>) -> Result<Recorder, String> {
+        let keys: BTreeSet<u32> = records.map(|record| record.key).collect();
+        let times = |key| if self.names.after_load().contains(&key) { LAST_READS } else { 1 };
+        let keys: Vec<u32> = keys.into_iter().rev().flat_map(|key| repeat_n(key, times(key))).collect();
+        self.read_each(&keys).await
+    }
+
+    async fn put_each(&self, keys: &[u32], patience: Duration) -> Result<Recorder, String> {
+        // An attempt may have taken effect although it failed, so the next one has another value.
+        self.each(keys, patience, |number, attempt| {
+            let id = values::of_request(number, attempt);
+            (
+                Record { argument: Some(id), ..blank(Kind::Put, 0, 0) },
+                Request::Put { value: self.values.bytes(id) },
+            )
+        })
+        .await
+    }
+
+    /// Retries each request for `patience`. `request` gets the place in `keys` and the number of the attempt.
+    async fn each(
+        &self,
+        keys: &[u32],
+        patience: Duration,
+        request: impl Fn(u32, u64) -> (Record, Request),
+    ) -> Result<Recorder, String> {
+        let session = self.access.connect(LANES).await?;
+        let recorder = RefCell::new(Recorder::default());
+        let free = RefCell::new((0..LANES).collect::<Vec<_>>());
+        let until_answered = async |(number, &key): (u32, &u32)| {
+            let name = &self.names[key];
+            let lane = free.borrow_mut().pop().unwrap_or(0);
+            let began = Instant::now();
+            for attempt in 0.. {
+                let (record, request) = request(number, attempt);
+                let mut record = Record { lane, key, start: clock::now(), ..record };
+                let answer = session.request(lane, name, request).await;
+                record.end = clock::now();
+                record.settle(&answer);
+                recorder.borrow_mut().keep(record);
+                let Err(error) = answer else { break };
+                if began.elapsed() >= patience || self.access.is_stopped() {
+                    return Err(format!("{name}: {error}"));
+                }
+                sleep(Duration::from_millis(20)).await;
             }
-        }
-        free.borrow_mut().push(lane);
-        Ok(())
-    };
-    let done = futures_util::stream::iter((0_u32..).zip(names)).map(&until_answered);
-    done.buffer_unordered(LANES as usize).try_collect::<()>().await?;
-    Ok(recorder.into_inner())
+            free.borrow_mut().push(lane);
+            Ok(())
+        };
+        let done = futures_util::stream::iter((0_u32..).zip(keys)).map(&until_answered);
+        done.buffer_unordered(LANES as usize).try_collect::<()>().await?;
+        Ok(recorder.into_inner())
+    }
 }
 
 /// Why the members' states were not seen to be equal.

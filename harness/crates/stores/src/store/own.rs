@@ -19,7 +19,8 @@ use super::access::{Access, REPEAT_LIMIT, Session};
 use super::check::StateCheckError;
 use super::client::Request;
 use super::response::{ReadValue, StoreError, StoreResponse, decode};
-use super::{StoreResult, trial, values};
+use super::values::Values;
+use super::{StoreResult, trial};
 
 /// How long a key's first write is retried. A wrong address should not take a minute to show.
 const FILL_LIMIT: Duration = Duration::from_secs(10);
@@ -38,7 +39,7 @@ pub fn measure_own(
 ) -> anyhow::Result<(Measurement, StoreResult)> {
     let access = OwnAccess {
         store: Arc::clone(&own.store),
-        plan: Arc::clone(plan),
+        values: Arc::new(Values::new(plan, &spec.profile)),
         prefix: format!("qb-{:016x}", spec.trial_id),
         watch: own.supervisor.watch(format!("the store `{}`", own.name), plan.phases.len()),
     };
@@ -57,7 +58,7 @@ pub fn measure_own(
 #[derive(Clone)]
 struct OwnAccess {
     store: Arc<dyn AnyStore>,
-    plan: Arc<Plan>,
+    values: Arc<Values>,
     prefix: String,
     watch: Arc<Watch>,
 }
@@ -79,14 +80,17 @@ impl Access for OwnAccess {
         self.watch.supervisor.deadline
     }
 
-    fn patience(&self, request: &Request) -> Duration {
-        if self.watch.supervisor.is_stopped() {
-            Duration::ZERO
-        } else if request.is_write() {
-            FILL_LIMIT
-        } else {
-            REPEAT_LIMIT
-        }
+    fn fill_limit(&self) -> Duration {
+        FILL_LIMIT
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.watch.supervisor.is_stopped()
+    }
+
+    async fn until_faults_end(&self) {
+        // The run reports a fault that hangs.
+        let _ = tokio::time::timeout(REPEAT_LIMIT, self.watch.supervisor.until_faults_return()).await;
     }
 
     async fn equal_states(&self) -> Result<(), StateCheckError> {
@@ -103,16 +107,16 @@ struct OwnSession {
 
 impl OwnSession {
     async fn call(&self, key: &str, request: Request) -> Result<StoreResponse, Failure> {
-        let OwnAccess { store, plan, .. } = &self.access;
+        let OwnAccess { store, values, .. } = &self.access;
         let written = |value: &[u8]| StoreResponse::Written(decode(value).cast_signed());
         match request {
             Request::Put { value } => store.put(key, &value).await.map(|()| written(&value)),
             Request::Get { .. } => {
-                let id = store.get(key).await?.map(|value| values::id_if_whole(plan, &value));
+                let id = store.get(key).await?.map(|value| values.id_if_whole(&value));
                 Ok(StoreResponse::Read(id.map(|id| ReadValue { value: id, revision: id.cast_signed() })))
             }
             Request::Cas { expected, value } => {
-                let expected = (expected != 0).then(|| values::bytes(plan, expected.cast_unsigned()));
+                let expected = (expected != 0).then(|| values.bytes(expected.cast_unsigned()));
                 let is_done = store.swap(key, expected.as_deref(), &value).await?;
                 Ok(if is_done { written(&value) } else { StoreResponse::Conflict })
             }

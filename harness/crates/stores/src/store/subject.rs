@@ -9,22 +9,22 @@ use std::time::Duration;
 use queuebench_harness::clock;
 use queuebench_harness::operation::{Operate, Operation, OperationStatus, Worker};
 use queuebench_harness::plan::Plan;
-use queuebench_harness::profile::Keys;
 
+use super::StoreOperation;
 use super::access::{Access, Session};
 use super::client::Request;
+use super::keys::KeyNames;
+use super::mixed::{Mixed, MixedPlan};
 use super::ranges::Ranges;
 use super::recorder::{Record, Recorder};
 use super::response::{ReadValue, StoreError, StoreResponse};
-use super::{StoreOperation, values};
+use super::values::{self, Values};
 use crate::consistency::history::{Completion, Kind};
 
 /// The number of keys on which compare-and-set operations contend.
 pub(super) const HOT_KEYS: u32 = 8;
 /// Keys that a range reads at most.
 const RANGE_LIMIT: u32 = 10;
-/// A mixed phase has one write in this many operations.
-const MIXED_EVERY: u64 = 10;
 /// How often a request is retried at a new leader.
 const RETRIES: u32 = 3;
 
@@ -32,7 +32,9 @@ const RETRIES: u32 = 3;
 pub(super) struct Store<A> {
     pub(super) access: A,
     pub(super) plan: Arc<Plan>,
-    pub(super) keys: Keys,
+    pub(super) names: Arc<KeyNames>,
+    pub(super) values: Arc<Values>,
+    pub(super) mixed: Arc<MixedPlan>,
     /// By phase.
     pub(super) operations: Vec<StoreOperation>,
 }
@@ -41,15 +43,15 @@ impl<A: Access> Operate for Store<A> {
     type Worker = StoreWorker<A::Session>;
 
     async fn worker(&self, _: u16, lanes: u32) -> Result<Self::Worker, String> {
-        let names = names(self.access.prefix(), &self.plan);
         let ranges = self.operations.contains(&StoreOperation::Range);
         Ok(StoreWorker {
             session: self.access.connect(lanes).await?,
             timeout: self.access.timeout(),
             plan: Arc::clone(&self.plan),
-            keys: self.keys,
-            ranges: if ranges { Ranges::new(&names) } else { Ranges::default() },
-            names,
+            names: Arc::clone(&self.names),
+            values: Arc::clone(&self.values),
+            mixed: Mixed::new(Arc::clone(&self.mixed)),
+            ranges: if ranges { Ranges::new(self.names.all()) } else { Ranges::default() },
             operations: self.operations.clone(),
             recorder: RefCell::default(),
             known: RefCell::default(),
@@ -57,30 +59,14 @@ impl<A: Access> Operate for Store<A> {
     }
 }
 
-/// The keys of the trial, by index.
-pub(super) fn names(prefix: &str, plan: &Plan) -> Vec<String> {
-    plan.keys.iter().map(|key| format!("{prefix}/{}", String::from_utf8_lossy(key))).collect()
-}
-
-/// Where the reads between two writes of a mixed phase can cover all keys, the slots take the keys in turn. Otherwise a
-/// write could be replaced before any read, and its loss would not show.
-fn key_in_turn(keys: Keys, slot: u64) -> Option<u32> {
-    let Keys::Uniform { count } = keys else { return None };
-    let turn = if is_mixed_write(slot) { slot / MIXED_EVERY } else { slot - slot / MIXED_EVERY };
-    u32::try_from(turn % u64::from(count)).ok().filter(|_| u64::from(count) < MIXED_EVERY)
-}
-
-fn is_mixed_write(slot: u64) -> bool {
-    slot % MIXED_EVERY == MIXED_EVERY - 1
-}
-
 /// One worker's session and state.
 pub(super) struct StoreWorker<S> {
     session: S,
     timeout: Duration,
     plan: Arc<Plan>,
-    keys: Keys,
-    names: Vec<String>,
+    names: Arc<KeyNames>,
+    values: Arc<Values>,
+    mixed: Mixed,
     ranges: Ranges,
     operations: Vec<StoreOperation>,
     recorder: RefCell<Recorder>,
@@ -99,13 +85,17 @@ impl<S: Session> Worker for StoreWorker<S> {
             StoreOperation::Put => self.put(operation, key).await,
             StoreOperation::Get => self.get(lane, key, false).await,
             StoreOperation::GetSerializable => self.get(lane, key, true).await,
+            StoreOperation::Mixed if self.mixed.is_write(slot) => {
+                let write = self.mixed.begin_write(slot, key);
+                let answer = self.put(operation, write.key).await;
+                self.mixed.end_write(&write, answer.is_ok());
+                answer
+            }
             StoreOperation::Mixed => {
-                let key = key_in_turn(self.keys, slot).unwrap_or(key);
-                if is_mixed_write(slot) {
-                    self.put(operation, key).await
-                } else {
-                    self.get(lane, key, false).await
-                }
+                let read = self.mixed.begin_read(slot, key);
+                let answer = self.get(lane, read.key(), false).await;
+                self.mixed.end_read(read);
+                answer
             }
             StoreOperation::Cas => self.cas(operation, key % HOT_KEYS).await,
             StoreOperation::Range => self.range(lane, key).await,
@@ -126,9 +116,13 @@ impl<S: Session> Worker for StoreWorker<S> {
     fn is_write(&self, operation: Operation) -> bool {
         match self.operations[operation.phase] {
             StoreOperation::Put | StoreOperation::Cas => true,
-            StoreOperation::Mixed => is_mixed_write(operation.slot),
+            StoreOperation::Mixed => self.mixed.is_write(operation.slot),
             StoreOperation::Get | StoreOperation::GetSerializable | StoreOperation::Range => false,
         }
+    }
+
+    fn until_probe(&self) -> impl Future<Output = ()> {
+        self.mixed.until_probe()
     }
 
     fn time_limit(&self) -> Option<Duration> {
@@ -146,7 +140,7 @@ impl<S: Session> Worker for StoreWorker<S> {
 impl<S: Session> StoreWorker<S> {
     async fn put(&self, operation: Operation, key: u32) -> Result<StoreResponse, StoreError> {
         let id = values::of_operation(operation);
-        let value = values::bytes(&self.plan, id);
+        let value = self.values.bytes(id);
         let record = Record { argument: Some(id), ..blank(Kind::Put, operation.lane, key) };
         self.recorded(record, Request::Put { value }).await
     }
@@ -160,10 +154,10 @@ impl<S: Session> StoreWorker<S> {
     async fn range(&self, lane: u32, key: u32) -> Result<StoreResponse, StoreError> {
         let start = clock::now();
         let range = Request::Range { limit: RANGE_LIMIT };
-        let answer = self.session.request(lane, &self.names[key as usize], range).await;
+        let answer = self.session.request(lane, &self.names[key], range).await;
         let end = clock::now();
         if let Ok(StoreResponse::Ranged(found)) = &answer {
-            let reads = || self.ranges.reads(&self.names, key, found);
+            let reads = || self.ranges.reads(self.names.all(), key, found);
             self.recorder.borrow_mut().keep_range(reads, lane, (start, end));
         }
         answer
@@ -182,7 +176,7 @@ impl<S: Session> StoreWorker<S> {
             },
         };
         let id = values::of_operation(operation);
-        let value = values::bytes(&self.plan, id);
+        let value = self.values.bytes(id);
         let record = Record {
             argument: Some(id),
             expected: expected.map(|seen| seen.value),
@@ -205,7 +199,7 @@ impl<S: Session> StoreWorker<S> {
     /// Sends a request, retries it if the member is not the leader, and records the outcome.
     async fn recorded(&self, mut record: Record, request: Request) -> Result<StoreResponse, StoreError> {
         record.start = clock::now();
-        let name = &self.names[record.key as usize];
+        let name = &self.names[record.key];
         let mut answer = self.session.request(record.lane, name, request.clone()).await;
         for _ in 0..RETRIES {
             if answer != Err(StoreError::Elsewhere) {

@@ -1,6 +1,5 @@
-//! One trial over a store, in this process: fill, load, read all, compare, judge.
+//! One trial over a store, in this process: fill, load, write again, read all, compare, judge.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,8 +16,11 @@ use tokio_util::sync::CancellationToken;
 use super::access::{Access, Members};
 use super::etcd::{EtcdClient, within_quota};
 use super::http::HttpClient;
+use super::keys::KeyNames;
+use super::mixed::MixedPlan;
 use super::recorder::{Record, Recorder};
-use super::subject::{HOT_KEYS, Store, names};
+use super::subject::Store;
+use super::values::Values;
 use super::{Api, HISTORY_FILE, StoreOperation, StoreResult, Target, check};
 use crate::consistency::history::{self, Completion, Entry, Kind};
 use crate::consistency::{self, Examination, STEPS_MAX, Verdict};
@@ -61,19 +63,24 @@ pub(super) fn with_access<A: Access>(
         .map(|phase| StoreOperation::of_phase(phase.operation.as_deref()))
         .collect::<Result<Vec<_>, _>>()
         .map_err(anyhow::Error::msg)?;
-    let names = names(access.prefix(), plan);
+    let names = Arc::new(KeyNames::new(access.prefix(), plan));
+    let values = Arc::new(Values::new(plan, &spec.profile));
+    let mixed = Arc::new(MixedPlan::new(spec.seed, spec.profile.workload.keys, &names));
+    let store = Arc::new(Store { access, plan: Arc::clone(plan), names, values, mixed, operations });
+    let names = &store.names;
     let runtime = on_this_thread()?;
 
-    let reads = operations.iter().any(|operation| *operation != StoreOperation::Put);
     // Only the first shard of the trial fills the keys.
-    let filled = if reads && names.len() <= FILL_MAX && spec.shard.index == 0 {
-        block_on_local(&runtime, check::fill(&access, plan, &names))
-            .map_err(|reason| anyhow!("filling the keys: {reason}"))?
+    let filled = if spec.shard.index == 0 {
+        let mut keys: Vec<u32> = names.cold_before_load().collect();
+        let reads = store.operations.iter().any(|operation| *operation != StoreOperation::Put);
+        if reads && names.of_profile().len() <= FILL_MAX {
+            keys.extend(names.of_profile());
+        }
+        block_on_local(&runtime, store.fill(&keys)).map_err(|reason| anyhow!("filling the keys: {reason}"))?
     } else {
         Recorder::default()
     };
-    let keys = spec.profile.workload.keys;
-    let store = Arc::new(Store { access, plan: Arc::clone(plan), keys, operations });
     let (mut trial, leaves) = operation::measure(&store, plan, spec, stop, events)?;
     rejections::record(&mut trial.trial, leaves.iter().map(|left| &left.rejections));
     rejections::record_unknown(&mut trial.trial, leaves.iter().map(|left| &left.unknown));
@@ -84,31 +91,34 @@ pub(super) fn with_access<A: Access>(
     }
 
     let mut findings = Vec::from_iter(one_sided(&leaves, &trial));
-    let mut swapped = Recorder::default();
-    if !A::HAS_REVISIONS && store.operations.contains(&StoreOperation::Cas) {
-        let hot = &names[..names.len().min(HOT_KEYS as usize)];
-        match block_on_local(&runtime, check::swap_in_vain(&store.access, plan, hot)) {
-            Ok(recorder) => swapped = recorder,
-            Err(reason) => findings.push(format!("not every key took a swap at the end: {reason}")),
+    let mut steps = vec![filled];
+    let mut takes_no_write = None;
+    let after_load = async {
+        steps.push(store.wait_for_recovery().await?);
+        if !A::HAS_REVISIONS && store.operations.contains(&StoreOperation::Cas) {
+            match store.swap_in_vain().await {
+                Ok(recorder) => steps.push(recorder),
+                Err(finding) => findings.push(finding),
+            }
         }
-    }
-    let written: BTreeSet<u32> =
-        leaves.iter().chain([&filled]).flat_map(|l| &l.records).map(|record| record.key).collect();
-    let read: Vec<String> = written.iter().map(|&key| names[key as usize].clone()).collect();
-    let last = match block_on_local(&runtime, check::read_all(&store.access, &read)) {
-        Ok(last) => last,
-        Err(reason) => {
-            findings.push(format!("not every key could be read at the end: {reason}"));
-            Recorder::default()
+        if findings.is_empty() && !stop.is_cancelled() && spec.shard.index == 0 {
+            match store.write_after_load().await {
+                Ok(recorder) => steps.push(recorder),
+                Err(finding) => takes_no_write = Some(finding),
+            }
         }
+        store.read_all(leaves.iter().chain(&steps).flat_map(|recorder| &recorder.records)).await
     };
+    match block_on_local(&runtime, after_load) {
+        Ok(recorder) => steps.push(recorder),
+        Err(finding) => findings.push(finding),
+    }
+    findings.extend(takes_no_write.clone());
     let equal = block_on_local(&runtime, store.access.equal_states());
 
     let dropped: u64 = leaves.iter().map(|l| l.dropped).sum();
-    let mut entries = history_entries(&[filled], &names, 1 << 32);
-    entries.extend(history_entries(&leaves, &names, 0));
-    entries.extend(history_entries(&[last], &read, 2 << 32));
-    entries.extend(history_entries(&[swapped], &names, 3 << 32));
+    let mut entries = history_entries(&leaves, names, 0);
+    entries.extend(history_entries(&steps, names, 1 << 32));
     if !A::HAS_REVISIONS || leaves.iter().any(|left| left.doubts_revisions) {
         entries.iter_mut().for_each(|entry| entry.revision = None);
     }
@@ -157,7 +167,8 @@ pub(super) fn with_access<A: Access>(
         findings.extend(judged.findings);
     }
     if verdict == Verdict::Undecided && spec.shard.of == 1 {
-        trial.trial.set_not_verified(format!("its history is undecided: {}", findings.join("; ")));
+        let undecided = || format!("its history is undecided: {}", findings.join("; "));
+        trial.trial.set_not_verified(takes_no_write.unwrap_or_else(undecided));
     }
     let result = StoreResult { consistency: verdict, operations: entries.len(), keys: judged.keys, findings };
     Ok((trial, result))
@@ -196,13 +207,13 @@ fn one_sided(workers: &[Recorder], measurement: &Measurement) -> Option<String> 
 }
 
 /// Converts the records of some workers to history entries; their processes are numbered from `first`.
-fn history_entries(workers: &[Recorder], names: &[String], first: u64) -> Vec<Entry> {
+fn history_entries(workers: &[Recorder], names: &KeyNames, first: u64) -> Vec<Entry> {
     let of = |(worker, recorder): (u64, &Recorder)| {
         let process = move |lane: u32| first + (worker << 24) + u64::from(lane);
         recorder
             .records
             .iter()
-            .map(|record| record.entry(process(record.lane), &names[record.key as usize]))
+            .map(|record| record.entry(process(record.lane), &names[record.key]))
             .collect::<Vec<_>>()
     };
     (0_u64..).zip(workers).flat_map(of).collect()

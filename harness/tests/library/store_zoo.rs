@@ -1,0 +1,221 @@
+//! The default load finds the bugs that stores have, at a low and a high rate, with fast and with slow calls.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use queuebench::consistency::history;
+use queuebench::{LoadTest, Report, Store, StoreError};
+use tokio::time::sleep;
+
+use super::beside;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Bug {
+    /// One of three nodes has a write 5 ms after a client could first ask for it. The client asks them in turn.
+    LaggingNode,
+    /// The fault leaves only the last ten writes.
+    LostSnapshot,
+    /// The fault takes back the last write.
+    LostInFailover,
+    /// The fortieth write is acknowledged and dropped.
+    DroppedWrite,
+    /// After the fault, it only reads.
+    DeadAfterFault,
+    /// A key has no value while it is written.
+    DeletesFirst,
+    /// Of two writes to a key that overlap, one node keeps the other.
+    Diverges,
+    None,
+}
+
+/// Each with what the report says of it.
+const BUGS: [(Bug, &str); 7] = [
+    (Bug::LaggingNode, "began after"),
+    (Bug::LostSnapshot, "lost"),
+    (Bug::LostInFailover, "began after"),
+    (Bug::DroppedWrite, "began after"),
+    (Bug::DeadAfterFault, "a write after the load did not succeed"),
+    (Bug::DeletesFirst, "nothing deleted the key"),
+    (Bug::Diverges, "began after"),
+];
+const FAST: Duration = Duration::from_millis(2);
+const SLOW: Duration = Duration::from_millis(200);
+
+struct Written {
+    number: usize,
+    at: Instant,
+    value: Vec<u8>,
+    overlaps: bool,
+}
+
+#[derive(Default)]
+struct State {
+    logs: HashMap<String, Vec<Written>>,
+    in_flight: HashMap<String, u32>,
+    writes: usize,
+    calls: usize,
+    is_dead: bool,
+}
+
+/// A call takes effect halfway through its time.
+struct Animal {
+    bug: Bug,
+    call: Duration,
+    state: Mutex<State>,
+}
+
+impl Animal {
+    fn strike(&self) {
+        let mut state = self.state.lock().unwrap();
+        let writes = state.writes;
+        let survives = |write: &Written| match self.bug {
+            Bug::LostSnapshot => write.number + 10 > writes,
+            Bug::LostInFailover => write.number != writes,
+            _ => true,
+        };
+        state.logs.values_mut().for_each(|log| log.retain(survives));
+        state.is_dead = self.bug == Bug::DeadAfterFault;
+    }
+}
+
+impl Store for Animal {
+    async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        sleep(self.call / 2).await;
+        let value = {
+            let mut state = self.state.lock().unwrap();
+            state.calls += 1;
+            let is_third_node = state.calls.is_multiple_of(3);
+            let is_visible = |write: &&Written| match self.bug {
+                Bug::LaggingNode if is_third_node => {
+                    write.at.elapsed() > self.call + Duration::from_millis(7)
+                }
+                Bug::Diverges if is_third_node => !write.overlaps,
+                Bug::DeletesFirst => state.in_flight[key] == 0,
+                _ => true,
+            };
+            state.logs.get(key).and_then(|log| log.iter().rfind(is_visible)).map(|write| write.value.clone())
+        };
+        sleep(self.call / 2).await;
+        Ok(value)
+    }
+
+    async fn put(&self, key: &str, value: &[u8]) -> Result<(), StoreError> {
+        let overlaps = {
+            let mut state = self.state.lock().unwrap();
+            state.calls += 1;
+            if state.is_dead || !value.iter().all(u8::is_ascii_graphic) {
+                return Err(StoreError::refused("it is dead, or the value is no text"));
+            }
+            let in_flight = state.in_flight.entry(key.to_owned()).or_default();
+            *in_flight += 1;
+            *in_flight > 1
+        };
+        sleep(self.call / 2).await;
+        {
+            let mut state = self.state.lock().unwrap();
+            state.writes += 1;
+            let written =
+                Written { number: state.writes, at: Instant::now(), value: value.to_vec(), overlaps };
+            if self.bug != Bug::DroppedWrite || written.number != 40 {
+                state.logs.entry(key.to_owned()).or_default().push(written);
+            }
+        }
+        sleep(self.call / 2).await;
+        *self.state.lock().unwrap().in_flight.get_mut(key).unwrap() -= 1;
+        Ok(())
+    }
+}
+
+async fn run(test: LoadTest, bug: Bug, rate: &str, call: Duration) -> (Report, Arc<Animal>) {
+    let store = Arc::new(Animal { bug, call, state: Mutex::default() });
+    let victim = Arc::clone(&store);
+    let test = test.store("mine", Arc::clone(&store)).rate(rate).fault_with("restart", "3s", move || {
+        victim.strike();
+        std::future::ready(Ok::<_, String>(()))
+    });
+    (test.run().await.unwrap(), store)
+}
+
+fn words(report: &Report) -> String {
+    report.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Runs all bugs and a sound store at once. Returns those that were judged wrongly.
+async fn misjudged(test: impl Fn(&str) -> LoadTest, rate: &str, call: Duration) -> Vec<String> {
+    let judge = async |(bug, wanted): (Bug, &str)| {
+        let name = format!("zoo-{bug:?}-{rate}-{call:?}");
+        let (report, _) = run(test(&name), bug, rate, call).await;
+        let is_right = report.passed() == (bug == Bug::None) && words(&report).contains(wanted);
+        (!is_right).then(|| format!("{name}: {report}"))
+    };
+    let all = BUGS.into_iter().chain([(Bug::None, "linearizable")]);
+    join_all(all.map(&judge)).await.into_iter().flatten().collect()
+}
+
+/// One trial of the three, and less patience with a dead store.
+fn quick(name: &str) -> LoadTest {
+    beside(name).trials(1).handler_timeout(Duration::from_secs(2))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_trial_finds_each_bug() {
+    let wrong = join_all([misjudged(quick, "50/s", FAST), misjudged(quick, "500/s", SLOW)]).await.concat();
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a quarter of an hour"]
+async fn long_check_each_of_twenty_default_runs_finds_each_bug() {
+    let mut wrong = Vec::new();
+    for _ in 0..4 {
+        let rounds = (0..5).flat_map(|round| {
+            let test = move |name: &str| beside(&format!("{name}-{round}"));
+            [("50/s", FAST), ("50/s", SLOW), ("500/s", FAST), ("500/s", SLOW)]
+                .map(|(rate, call)| misjudged(test, rate, call))
+        });
+        wrong.extend(join_all(rounds).await.concat());
+    }
+    assert!(wrong.is_empty(), "{} of 640:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+#[tokio::test]
+async fn probes_add_no_call_to_the_load() {
+    let test = quick("zoo-probes").duration("4s");
+    let (report, store) = run(test, Bug::None, "100/s", FAST).await;
+    report.assert_passed();
+    let entries = history::read(&report.folder().join("histories/mine-0.jsonl")).unwrap();
+    assert_eq!(entries.len(), store.state.lock().unwrap().calls);
+    // The steps around the load have the high numbers.
+    let of_load = || entries.iter().filter(|entry| entry.process < 1 << 32);
+    assert_eq!(of_load().count(), 500);
+    assert_eq!(of_load().filter(|entry| entry.argument.is_some()).count(), 50);
+    assert_eq!(report.subjects()[0].acknowledged, 500);
+}
+
+#[tokio::test]
+async fn the_last_steps_wait_for_a_fault_that_outlasts_the_load() {
+    let store = Arc::new(Animal { bug: Bug::LostSnapshot, call: FAST, state: Mutex::default() });
+    let test = quick("zoo-late").store("mine", Arc::clone(&store)).duration("500ms");
+    let test = test.fault_with("restart slowly", "200ms", move || {
+        let store = Arc::clone(&store);
+        async move {
+            sleep(Duration::from_millis(1_500)).await;
+            store.strike();
+            Ok::<_, String>(())
+        }
+    });
+    let report = test.run().await.unwrap();
+    assert!(!report.passed() && report.subjects()[0].lost > 0, "{report}");
+}
+
+#[tokio::test]
+async fn stores_with_alike_names_keep_their_own_histories() {
+    let store = || Animal { bug: Bug::None, call: FAST, state: Mutex::default() };
+    let test = quick("zoo-names").store("a.b", store()).store("a_b", store()).duration("200ms");
+    let report = test.run().await.unwrap();
+    for file in ["a-b-0.jsonl", "a-b~2-0.jsonl"] {
+        assert!(report.folder().join("histories").join(file).is_file(), "{file}");
+    }
+}
