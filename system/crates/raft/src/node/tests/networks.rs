@@ -86,6 +86,8 @@ async fn a_distant_leader_hands_over_before_it_stops() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_cut_off_serves_no_stale_read_by_its_lease() {
     let cluster = serving(3, ms(2), ELECTION_TIMEOUT, 0).await;
+    cluster.read_only_by_lease(true);
+    sleep(ELECTION_TIMEOUT).await;
     let leader = cluster.leader().unwrap();
     for member in 0..3 {
         cut(&mut cluster.network.loss.lock(), leader, member);
@@ -126,6 +128,7 @@ async fn check_five_networks(seed: u64) {
     // A failover may have to outwait a dead connection, open another, and repeat its election.
     let limit = election * 8 + round_trip * 20;
     for _ in 0..5 {
+        cluster.read_only_by_lease(random.random());
         if random.random() {
             *cluster.network.loss.lock() = draw_losses(size, &mut random);
             sleep(ms(random.random_range(100..4_000))).await;

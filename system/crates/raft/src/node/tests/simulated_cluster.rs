@@ -59,6 +59,7 @@ struct History {
     /// When the newest of the acknowledged writes began, and the newest of the answered reads of each policy.
     served: Mutex<[Option<Instant>; 3]>,
     violations: Mutex<Vec<String>>,
+    reads_only_by_lease: AtomicBool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -82,10 +83,10 @@ impl History {
                 self.writes.lock().push((value, index));
                 index
             }
-            Call::Read => {
+            Call::Read if !self.reads_only_by_lease.load(Relaxed) => {
                 node.read_barrier(ReadPolicy::ReadIndex).await.ok().map(|()| node.machine.last_index())
             }
-            Call::LeaseRead => node.read_leased(Register::last_index).await.ok(),
+            Call::Read | Call::LeaseRead => node.read_leased(Register::last_index).await.ok(),
         };
         let Some(index) = index else { return };
         if index < known {
@@ -140,6 +141,11 @@ impl SimulatedCluster {
             sleep(INTERVAL / 4).await;
         }
         Some(began.elapsed())
+    }
+
+    /// A read that waits for a majority holds up the reads behind it, and so hides a lease that lasts too long.
+    pub(super) fn read_only_by_lease(&self, is_only: bool) {
+        self.history.reads_only_by_lease.store(is_only, Relaxed);
     }
 
     pub(super) fn stop_clients(&self) {
