@@ -16,8 +16,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use queuebench_harness::operation::Operation;
 use queuebench_harness::plan::mix;
-use queuebench_harness::profile::Keys;
+use queuebench_harness::profile::{Keys, Profile};
 use tokio::sync::Notify;
 
 use super::keys::{EXTRA, KeyNames};
@@ -26,8 +27,9 @@ use super::keys::{EXTRA, KeyNames};
 const BLOCK: u64 = 10;
 /// The write has one of the first places of its block, so that reads for its probes follow it.
 const WRITE_PLACES: u64 = 6;
-/// One write in so many is read while it is in flight. Such reads contend with it, which others rarely do.
-const WATCHED_EVERY: u64 = 4;
+/// One measured write in so many is read while it is in flight, and every write of a warm-up. Such a read may wait for the
+/// write. More of them would raise the p95, which one in four did by a tenth on etcd.
+const WATCHED_EVERY: u64 = 50;
 const READS_DURING_WRITE: u32 = 3;
 /// One write in so many goes to a cold key.
 const COLD_EVERY: u64 = 10;
@@ -41,17 +43,20 @@ pub(super) struct MixedPlan {
     /// The number of the profile's keys, if they are so few that the writes take them in turn. Drawn from so few, a key
     /// would often be written again before any read.
     few_keys: Option<u32>,
+    /// By phase.
+    is_measured: Vec<bool>,
     cold: Range<u32>,
     cold_used: AtomicU32,
 }
 
 impl MixedPlan {
-    pub(super) fn new(seed: u64, keys: Keys, names: &KeyNames) -> Self {
-        let few_keys = match keys {
+    pub(super) fn new(seed: u64, profile: &Profile, names: &KeyNames) -> Self {
+        let few_keys = match profile.workload.keys {
             Keys::Uniform { count } if u64::from(count) < BLOCK => Some(count),
             _ => None,
         };
-        Self { seed, few_keys, cold: names.cold_during_load(), cold_used: AtomicU32::new(0) }
+        let is_measured = profile.phases.iter().map(|phase| phase.measured).collect();
+        Self { seed, few_keys, is_measured, cold: names.cold_during_load(), cold_used: AtomicU32::new(0) }
     }
 
     fn is_write(&self, slot: u64) -> bool {
@@ -124,7 +129,7 @@ impl Mixed {
     }
 
     /// `drawn` is the key that the plan has for this slot.
-    pub(super) fn begin_write(&self, slot: u64, drawn: u32) -> Write {
+    pub(super) fn begin_write(&self, Operation { phase, slot, .. }: Operation, drawn: u32) -> Write {
         let block = slot / BLOCK;
         if self.plan.few_keys.is_some()
             && block % COLD_EVERY == COLD_EVERY - 1
@@ -134,7 +139,8 @@ impl Mixed {
         }
         self.unread.set(self.unread.get() + 1);
         let key = self.plan.few_keys.map_or(drawn, |count| self.take_key_in_turn(count));
-        let is_watched = block.is_multiple_of(WATCHED_EVERY) && self.watched.get().is_none();
+        let is_chosen = !self.plan.is_measured[phase] || block.is_multiple_of(WATCHED_EVERY);
+        let is_watched = is_chosen && self.watched.get().is_none();
         if is_watched {
             self.watched.set(Some(Watched { key, reads_left: READS_DURING_WRITE, is_being_read: false }));
             self.probe_due.notify_one();

@@ -86,7 +86,7 @@ impl<S: Session> Worker for StoreWorker<S> {
             StoreOperation::Get => self.get(lane, key, false).await,
             StoreOperation::GetSerializable => self.get(lane, key, true).await,
             StoreOperation::Mixed if self.mixed.is_write(slot) => {
-                let write = self.mixed.begin_write(slot, key);
+                let write = self.mixed.begin_write(operation, key);
                 let answer = self.put(operation, write.key).await;
                 self.mixed.end_write(&write, answer.is_ok());
                 answer

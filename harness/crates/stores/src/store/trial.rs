@@ -65,7 +65,7 @@ pub(super) fn with_access<A: Access>(
         .map_err(anyhow::Error::msg)?;
     let names = Arc::new(KeyNames::new(access.prefix(), plan));
     let values = Arc::new(Values::new(plan, &spec.profile));
-    let mixed = Arc::new(MixedPlan::new(spec.seed, spec.profile.workload.keys, &names));
+    let mixed = Arc::new(MixedPlan::new(spec.seed, &spec.profile, &names));
     let store = Arc::new(Store { access, plan: Arc::clone(plan), names, values, mixed, operations });
     let names = &store.names;
     let runtime = on_this_thread()?;
