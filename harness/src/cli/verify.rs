@@ -37,12 +37,10 @@ impl Verify {
                 "findings": judged.findings,
             }))?);
         } else {
-            print(&format!(
-                "{}: {} operations on {} keys",
-                judged.verdict.word(),
-                judged.operations,
-                judged.keys
-            ));
+            let counted =
+                |count: usize, word: &str| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
+            let operations = counted(judged.operations, "operation");
+            print(&format!("{}: {operations} on {}", judged.verdict.word(), counted(judged.keys, "key")));
             for finding in &judged.findings {
                 print(&format!("  {finding}"));
             }

@@ -21,7 +21,7 @@ enum Bug {
     LostInFailover,
     /// The fortieth write is acknowledged and dropped.
     DroppedWrite,
-    /// After the fault, it only reads.
+    /// After the fault, it takes no write to a key that it has.
     DeadAfterFault,
     /// A key has no value while it is written.
     DeletesFirst,
@@ -105,7 +105,7 @@ impl Store for Animal {
         let overlaps = {
             let mut state = self.state.lock().unwrap();
             state.calls += 1;
-            if state.is_dead || !value.iter().all(u8::is_ascii_graphic) {
+            if state.is_dead && state.logs.contains_key(key) || !value.iter().all(u8::is_ascii_graphic) {
                 return Err(StoreError::refused("it is dead, or the value is no text"));
             }
             let in_flight = state.in_flight.entry(key.to_owned()).or_default();
@@ -148,6 +148,9 @@ async fn misjudged(test: impl Fn(&str) -> LoadTest, rate: &str, call: Duration) 
         let name = format!("zoo-{bug:?}-{rate}-{call:?}");
         let (report, _) = run(test(&name), bug, rate, call).await;
         let is_right = report.passed() == (bug == Bug::None) && words(&report).contains(wanted);
+        let loses =
+            matches!(bug, Bug::LostSnapshot | Bug::LostInFailover | Bug::DroppedWrite | Bug::Diverges);
+        let is_right = is_right && (loses || report.subjects()[0].lost == 0);
         (!is_right).then(|| format!("{name}: {report}"))
     };
     let all = BUGS.into_iter().chain([(Bug::None, "linearizable")]);

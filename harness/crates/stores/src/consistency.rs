@@ -77,28 +77,17 @@ pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
     let mut findings = revisions::broken(entries);
     let mut other_findings = findings.clone();
     let mut verdict = if findings.is_empty() { Verdict::Linearizable } else { Verdict::Violated };
-    let mut by_key: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
-    for entry in entries {
-        by_key.entry(&entry.key).or_default().push(entry);
-    }
+    let revisions = if findings.is_empty() { Revisions::Sound } else { Revisions::Broken };
+    let by_key = by_key(entries);
     let mut searched = 0;
     let mut violated = Vec::new();
     let mut undecided = Vec::new();
-    let mut lost_at_the_end = 0;
     for (key, entries) in &by_key {
-        let at_the_end = lost::at_the_end(entries);
-        lost_at_the_end += at_the_end;
-        match judge_key(entries, steps_max, &mut searched) {
+        match judge_key(entries, revisions, steps_max, &mut searched) {
             KeyVerdict::Linearizable => {}
             KeyVerdict::Violated { anomaly, finding } => {
                 verdict = Verdict::Violated;
-                violated.push(ViolatedKey {
-                    key,
-                    anomaly,
-                    finding,
-                    missed: lost::missed(entries),
-                    at_the_end,
-                });
+                violated.push(ViolatedKey { key, anomaly, finding, missed: lost::missed(entries) });
             }
             KeyVerdict::Undecided => {
                 verdict = verdict.max(Verdict::Undecided);
@@ -106,12 +95,17 @@ pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
             }
         }
     }
-    let serves_stale_reads = violated.iter().any(|key| key.missed.has_returned);
+    let longest_lag = violated.iter().filter_map(|key| key.missed.longest_lag).max();
+    // The next stale read may be older than all so far.
+    let grace = longest_lag.unwrap_or(0).saturating_mul(2);
+    let at_the_end: BTreeMap<&str, u64> =
+        by_key.iter().map(|(key, entries)| (*key, lost::at_the_end(entries, grace, revisions))).collect();
+    let lost_at_the_end = at_the_end.values().sum();
     let mut anomalies = Vec::new();
     let mut lost = lost_at_the_end;
-    for ViolatedKey { key, anomaly, mut finding, missed, at_the_end } in violated {
-        let gone = if serves_stale_reads { &[][..] } else { &missed.gone };
-        lost += (gone.len() as u64).saturating_sub(at_the_end);
+    for ViolatedKey { key, anomaly, mut finding, missed } in violated {
+        let gone = if longest_lag.is_some() { &[][..] } else { &missed.gone };
+        lost += (gone.len() as u64).saturating_sub(at_the_end[key]);
         let anomaly = match anomaly.missed_value().filter(|value| gone.contains(value)) {
             Some(value) => {
                 finding = format!("the acknowledged write of {value} is lost: {finding}");
@@ -122,8 +116,8 @@ pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
         findings.push(format!("key {key}: {finding}"));
         anomalies.push(anomaly);
     }
-    if !entries.iter().any(|entry| entry.outcome == Completion::Ok) {
-        verdict = verdict.max(Verdict::Undecided);
+    if verdict != Verdict::Violated && entries.iter().all(|entry| entry.outcome != Completion::Ok) {
+        verdict = Verdict::Undecided;
         undecided.push("no operation succeeded, and any store would pass with that".to_owned());
     }
     other_findings.extend_from_slice(&undecided);
@@ -142,13 +136,31 @@ pub(crate) fn examine(entries: &[Entry], steps_max: u64) -> Examination<'_> {
     Examination { judgement, anomalies, other_findings }
 }
 
+/// Whether the last read of any key misses an acknowledged write.
+pub(crate) fn misses_writes_at_the_end(entries: &[Entry]) -> bool {
+    by_key(entries).values().any(|entries| lost::at_the_end(entries, 0, Revisions::Sound) > 0)
+}
+
+fn by_key(entries: &[Entry]) -> BTreeMap<&str, Vec<&Entry>> {
+    let mut by_key: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
+    for entry in entries {
+        by_key.entry(&entry.key).or_default().push(entry);
+    }
+    by_key
+}
+
+/// Revisions that break their own rules would put the blame on innocent operations, so the keys are then judged by values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Revisions {
+    Sound,
+    Broken,
+}
+
 struct ViolatedKey<'h> {
     key: &'h str,
     anomaly: Anomaly<'h>,
     finding: String,
     missed: lost::Missed<'h>,
-    /// The writes that its last read misses.
-    at_the_end: u64,
 }
 
 enum KeyVerdict<'h> {
@@ -158,16 +170,26 @@ enum KeyVerdict<'h> {
 }
 
 /// Adds one to `searched` if the key needs a search.
-fn judge_key<'h>(entries: &[&'h Entry], steps_max: u64, searched: &mut usize) -> KeyVerdict<'h> {
+fn judge_key<'h>(
+    entries: &[&'h Entry],
+    revisions: Revisions,
+    steps_max: u64,
+    searched: &mut usize,
+) -> KeyVerdict<'h> {
     if let Some(anomaly) = find_unwritten_read(entries) {
         return KeyVerdict::Violated { finding: anomaly.finding(), anomaly };
     }
-    if let Some((anomaly, finding)) = revisions::stale(entries) {
+    if revisions == Revisions::Sound
+        && let Some((anomaly, finding)) = revisions::stale(entries)
+    {
         return KeyVerdict::Violated { anomaly, finding };
     }
     let mut values = Values::default();
     let (who, mut ops): (Vec<&Entry>, Vec<Op>) =
         entries.iter().filter_map(|entry| Some((*entry, op(entry, &mut values)?))).unzip();
+    if revisions == Revisions::Broken {
+        ops.iter_mut().for_each(|op| op.revision = None);
+    }
     let has_revisions = ops.iter().any(|op| op.revision.is_some());
     if has_revisions {
         register::infer_revisions(&mut ops);

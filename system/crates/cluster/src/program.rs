@@ -54,7 +54,7 @@ pub struct Args {
     /// Replication factor of a new cluster; a non-numeric value means 3
     #[arg(long, env = "REPLICATION_FACTOR", default_value = "3")]
     replication_factor: String,
-    /// Milliseconds without a leader before an election; more than a round trip, and the same at all members
+    /// Milliseconds without a leader before an election; 300 to 60000, at least twice the round trip between members
     #[arg(long, env = "ELECTION_MS", default_value_t = 500)]
     election_ms: u64,
     /// Remove members that do not answer

@@ -126,11 +126,15 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, HistoryError> {
             let reason = format!("it is longer than {} MiB; want one operation a line", LINE_BYTES_MAX >> 20);
             return Err(HistoryError::Line { line: index + 1, reason });
         }
-        if line.trim_ascii().is_empty() {
+        let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line).trim_ascii_end();
+        if line.is_empty() {
             continue;
         }
-        let parsed = serde_json::from_slice::<Entry>(line.trim_ascii_end())
-            .map_err(|error| without_line_number(&error));
+        if line.starts_with(b"[") {
+            let reason = "it begins a JSON array; want one object a line".to_owned();
+            return Err(HistoryError::Line { line: index + 1, reason });
+        }
+        let parsed = serde_json::from_slice::<Entry>(line).map_err(|error| without_line_number(&error));
         let entry = parsed.and_then(|entry| entry.check().map(|()| entry));
         entries.push(entry.map_err(|reason| HistoryError::Line { line: index + 1, reason })?);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::Revisions;
 use super::history::{Completion, Entry, Kind};
 
 /// The acknowledged writes of one key that a later read has missed.
@@ -9,12 +10,13 @@ use super::history::{Completion, Entry, Kind};
 pub(super) struct Missed<'h> {
     /// The values that never returned.
     pub(super) gone: Vec<&'h str>,
-    /// Whether one did return. The store then serves stale reads, which may explain the others too.
-    pub(super) has_returned: bool,
+    /// The longest that one took to return, if any did. The store then serves stale reads, which may explain the others too.
+    pub(super) longest_lag: Option<u64>,
 }
 
 /// The reads that missed one write.
 struct Misses {
+    written_by: u64,
     count: u32,
     first_end: u64,
     has_last_read: bool,
@@ -40,6 +42,11 @@ pub(super) fn missed<'h>(entries: &[&'h Entry]) -> Missed<'h> {
         }
     }
     newest.sort_by_key(|(end, _)| *end);
+    // For each place, when the first of the writes from there on began.
+    let mut first_start: Vec<u64> = newest.iter().map(|(_, write)| write.start).collect();
+    for place in (1..first_start.len()).rev() {
+        first_start[place - 1] = first_start[place - 1].min(first_start[place]);
+    }
     for place in 1..newest.len() {
         if newest[place - 1].1.start > newest[place].1.start {
             newest[place].1 = newest[place - 1].1;
@@ -49,32 +56,38 @@ pub(super) fn missed<'h>(entries: &[&'h Entry]) -> Missed<'h> {
     let is_read = |entry: &&Entry| entry.operation == Kind::Get && entry.outcome == Completion::Ok;
     let reads = || entries.iter().copied().filter(is_read);
     let last_start = reads().map(|read| read.start).max();
-    let mut last_seen: HashMap<&str, u64> = HashMap::new();
     let mut misses: HashMap<&str, Misses> = HashMap::new();
     for read in reads() {
-        if let Some(value) = &read.value {
-            let start = last_seen.entry(value).or_default();
-            *start = read.start.max(*start);
-        }
-        let Some(before) = newest.partition_point(|(end, _)| *end < read.start).checked_sub(1) else {
-            continue;
+        let end = read.end.unwrap_or(u64::MAX);
+        let ended = newest.partition_point(|(written_by, _)| *written_by < read.start);
+        let Some(&(_, write)) = newest[..ended].last() else { continue };
+        let is_miss = match read.value.as_deref() {
+            Some(value) => written_by.get(value).is_some_and(|older| *older < write.start),
+            // A store may remove a value before it puts the next in its place. That is wrong, but no loss.
+            None => first_start.get(ended).is_none_or(|next| end < *next),
         };
-        let (_, write) = newest[before];
-        let is_older = |value: &str| written_by.get(value).is_some_and(|end| *end < write.start);
-        if let Some(value) = write.argument.as_deref().filter(|_| read.value.as_deref().is_none_or(is_older))
-        {
-            let of_write =
-                misses.entry(value).or_insert(Misses { count: 0, first_end: u64::MAX, has_last_read: false });
+        if let Some(value) = write.argument.as_deref().filter(|_| is_miss) {
+            let first =
+                Misses { written_by: written_by[value], count: 0, first_end: end, has_last_read: false };
+            let of_write = misses.entry(value).or_insert(first);
             of_write.count += 1;
-            of_write.first_end = of_write.first_end.min(read.end.unwrap_or(u64::MAX));
+            of_write.first_end = of_write.first_end.min(end);
             of_write.has_last_read |= Some(read.start) == last_start;
         }
     }
 
+    let mut returned_at: HashMap<&str, u64> = HashMap::new();
+    for read in reads() {
+        let Some(value) = read.value.as_deref() else { continue };
+        if misses.get(value).is_some_and(|misses| misses.first_end < read.start) {
+            let at = returned_at.entry(value).or_insert(read.start);
+            *at = read.start.min(*at);
+        }
+    }
     let mut missed = Missed::default();
     for (value, misses) in misses {
-        if last_seen.get(value).is_some_and(|start| *start > misses.first_end) {
-            missed.has_returned = true;
+        if let Some(at) = returned_at.get(value) {
+            missed.longest_lag = missed.longest_lag.max(Some(at - misses.written_by));
         } else if misses.count > 1 || misses.has_last_read {
             // A single miss before the next write could be either.
             missed.gone.push(value);
@@ -83,9 +96,9 @@ pub(super) fn missed<'h>(entries: &[&'h Entry]) -> Missed<'h> {
     missed
 }
 
-/// Counts the acknowledged writes of one key that ended before its last read began and are newer than what that read
-/// returned.
-pub(super) fn at_the_end(entries: &[&Entry]) -> u64 {
+/// Counts the acknowledged writes of one key that are newer than what its last read returned, and ended more than `grace`
+/// before that read began.
+pub(super) fn at_the_end(entries: &[&Entry], grace: u64, revisions: Revisions) -> u64 {
     let is_read = |entry: &&&Entry| entry.operation == Kind::Get && entry.outcome == Completion::Ok;
     let Some(last) = entries.iter().filter(is_read).max_by_key(|entry| entry.start) else { return 0 };
     let is_write = |entry: &&&Entry| matches!(entry.operation, Kind::Put | Kind::Cas);
@@ -99,11 +112,13 @@ pub(super) fn at_the_end(entries: &[&Entry]) -> u64 {
     let written_by = written_by.max();
     let is_newer = |write: &Entry| match (write.revision, last.revision) {
         _ if last.value.is_none() => true,
-        (Some(revision), Some(seen)) => revision > seen,
+        (Some(revision), Some(seen)) if revisions == Revisions::Sound => revision > seen,
         _ => written_by.is_some_and(|end| end < write.start),
     };
     let acknowledged = entries.iter().filter(is_write).filter(|write| {
-        write.outcome == Completion::Ok && write.end.is_some_and(|end| end < last.start) && is_newer(write)
+        write.outcome == Completion::Ok
+            && write.end.is_some_and(|end| end.saturating_add(grace) < last.start)
+            && is_newer(write)
     });
     // A delete explains an absence.
     let deleted = entries.iter().any(|entry| entry.operation == Kind::Delete);

@@ -254,8 +254,9 @@ fn a_broken_history_is_refused_with_the_line_and_the_field() {
         ("\"ok\"", "\"conflict\"", "only a cas"),
         ("\"start\":5", "\"start\":-5", "invalid value"),
         ("}", "", "EOF"),
+        ("{", "[{", "a JSON array"),
     ] {
-        let error = refused(&format!("{good}\n\n{}\n", good.replace(from, to)));
+        let error = refused(&format!("\u{feff}{good}\n\n{}\n", good.replace(from, to)));
         assert!(error.starts_with("line 3 is not a valid operation: ") && error.contains(said), "{error}");
         assert!(!error.contains("line 1"), "{error}");
     }

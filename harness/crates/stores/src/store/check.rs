@@ -2,7 +2,7 @@
 //! writes, every key is read once more, and the members' states are compared.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat_n;
 use std::time::Duration;
 
@@ -13,9 +13,10 @@ use tokio::time::{Instant, sleep};
 use super::access::{Access, REPEAT_LIMIT, Session as _};
 use super::client::{Client, Request};
 use super::recorder::{Record, Recorder};
+use super::response::ValueId;
 use super::subject::{HOT_KEYS, Store, blank};
 use super::{Target, values};
-use crate::consistency::history::Kind;
+use crate::consistency::history::{Completion, Kind};
 
 /// Concurrent requests.
 const LANES: u32 = 16;
@@ -26,11 +27,27 @@ const EQUAL_LIMIT: Duration = Duration::from_secs(30);
 const WRITE_TIMEOUTS: u32 = 3;
 /// How often a key is read that was written after the load, so that the reads reach several nodes.
 const LAST_READS: usize = 3;
+/// The most keys of the load that are written again after it.
+const REWRITTEN_MAX: usize = 8;
+
+/// Some keys whose last write in the load failed. Nothing shows yet that they will ever take another.
+pub(super) fn last_failed(workers: &[Recorder]) -> Vec<u32> {
+    let mut last: BTreeMap<u32, &Record> = BTreeMap::new();
+    for write in workers.iter().flat_map(|worker| &worker.records).filter(|record| record.argument.is_some())
+    {
+        let known = last.entry(write.key).or_insert(write);
+        if known.start < write.start {
+            *known = write;
+        }
+    }
+    last.retain(|_, write| matches!(write.outcome, Completion::Refused | Completion::Unknown));
+    last.into_keys().take(REWRITTEN_MAX).collect()
+}
 
 impl<A: Access> Store<A> {
     /// Writes each of these keys.
     pub(super) async fn fill(&self, keys: &[u32]) -> Result<Recorder, String> {
-        self.put_each(keys, self.access.fill_limit()).await
+        self.put_each(keys, self.access.fill_limit(), values::of_fill).await
     }
 
     /// Asks to set each hot key only if it does not exist. A load that never overlaps has no swap that must fail, so it cannot
@@ -53,17 +70,19 @@ impl<A: Access> Store<A> {
         read.map_err(|reason| format!("not every key could be read at the end: {reason}"))
     }
 
-    /// Waits until the faults are over and the store answers.
-    pub(super) async fn wait_for_recovery(&self) -> Result<Recorder, String> {
+    /// Waits until the faults are over and the store answers. It reads the keys in `rewritten` twice, which proves a loss.
+    pub(super) async fn wait_for_recovery(&self, rewritten: &[u32]) -> Result<Recorder, String> {
         self.access.until_faults_end().await;
-        self.read_each(&[self.names.cold_before_load().start]).await
+        self.read_each(&[&[self.names.cold_before_load().start], rewritten, rewritten].concat()).await
     }
 
-    /// Shows that the store takes writes after its last fault. Each key gets two at once, whose order its nodes must agree on.
-    pub(super) async fn write_after_load(&self) -> Result<Recorder, String> {
-        let keys: Vec<u32> = self.names.after_load().flat_map(|key| [key; 2]).collect();
+    /// Shows that the store takes writes after its last fault, to new keys and to those in `rewritten`. Each new key gets two
+    /// at once, whose order its nodes must agree on.
+    pub(super) async fn write_after_load(&self, rewritten: &[u32]) -> Result<Recorder, String> {
+        let mut keys: Vec<u32> = self.names.after_load().flat_map(|key| [key; 2]).collect();
+        keys.extend(rewritten);
         let limit = self.access.timeout().saturating_mul(WRITE_TIMEOUTS).min(REPEAT_LIMIT);
-        let written = self.put_each(&keys, limit).await;
+        let written = self.put_each(&keys, limit, values::of_last_write).await;
         written.map_err(|reason| format!("a write after the load did not succeed within {limit:?}: {reason}"))
     }
 
@@ -75,10 +94,15 @@ impl<A: Access> Store<A> {
         self.read_each(&keys).await
     }
 
-    async fn put_each(&self, keys: &[u32], patience: Duration) -> Result<Recorder, String> {
+    async fn put_each(
+        &self,
+        keys: &[u32],
+        patience: Duration,
+        id_of: fn(u32, u64) -> ValueId,
+    ) -> Result<Recorder, String> {
         // An attempt may have taken effect although it failed, so the next one has another value.
         self.each(keys, patience, |number, attempt| {
-            let id = values::of_request(number, attempt);
+            let id = id_of(number, attempt);
             (
                 Record { argument: Some(id), ..blank(Kind::Put, 0, 0) },
                 Request::Put { value: self.values.bytes(id) },

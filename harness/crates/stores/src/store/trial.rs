@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use queuebench_harness::clock;
@@ -28,6 +29,8 @@ use crate::rejections;
 
 /// The most keys that are filled before the load. With more, none are filled and reads may find nothing.
 const FILL_MAX: usize = 100_000;
+/// A write that is missing at the end is read again after this time, since a replica may only be behind.
+const LAG_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs a trial; the history goes to `out`.
 ///
@@ -94,7 +97,8 @@ pub(super) fn with_access<A: Access>(
     let mut steps = vec![filled];
     let mut takes_no_write = None;
     let after_load = async {
-        steps.push(store.wait_for_recovery().await?);
+        let rewritten = check::last_failed(&leaves);
+        steps.push(store.wait_for_recovery(&rewritten).await?);
         if !A::HAS_REVISIONS && store.operations.contains(&StoreOperation::Cas) {
             match store.swap_in_vain().await {
                 Ok(recorder) => steps.push(recorder),
@@ -102,7 +106,7 @@ pub(super) fn with_access<A: Access>(
             }
         }
         if findings.is_empty() && !stop.is_cancelled() && spec.shard.index == 0 {
-            match store.write_after_load().await {
+            match store.write_after_load(&rewritten).await {
                 Ok(recorder) => steps.push(recorder),
                 Err(finding) => takes_no_write = Some(finding),
             }
@@ -119,6 +123,13 @@ pub(super) fn with_access<A: Access>(
     let dropped: u64 = leaves.iter().map(|l| l.dropped).sum();
     let mut entries = history_entries(&leaves, names, 0);
     entries.extend(history_entries(&steps, names, 1 << 32));
+    if !stop.is_cancelled() && consistency::misses_writes_at_the_end(&entries) {
+        std::thread::sleep(LAG_PAUSE);
+        let touched = leaves.iter().chain(&steps).flat_map(|recorder| &recorder.records);
+        // If this fails, the earlier reads stand.
+        let again = block_on_local(&runtime, store.read_all(touched));
+        entries.extend(history_entries(again.ok().as_slice(), names, 2 << 32));
+    }
     if !A::HAS_REVISIONS || leaves.iter().any(|left| left.doubts_revisions) {
         entries.iter_mut().for_each(|entry| entry.revision = None);
     }

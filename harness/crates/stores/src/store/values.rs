@@ -12,20 +12,27 @@ use super::response::{FOREIGN, ValueId, decode, encode};
 const SLOT_BITS: u32 = 40;
 /// A step around the load has fewer requests than so many bits count.
 const REQUEST_BITS: u32 = 20;
+/// No request is repeated so often, so each step has values of its own.
+const ATTEMPTS_MAX: u64 = 1 << (SLOT_BITS - REQUEST_BITS - 2);
 
 /// The value that an operation of the load writes.
 pub(super) fn of_operation(operation: Operation) -> ValueId {
     ((operation.phase as u64 + 1) << SLOT_BITS) + operation.slot
 }
 
-/// The value that this attempt, from 0, of a request before or after the load writes.
-pub(super) fn of_request(request: u32, attempt: u64) -> ValueId {
+/// The value that this attempt, from 0, of a request before the load writes.
+pub(super) fn of_fill(request: u32, attempt: u64) -> ValueId {
     (attempt << REQUEST_BITS) + u64::from(request) + 1
 }
 
-/// The value of a swap that must fail. No attempt to fill a key gets so far.
+/// The value of a write after the load.
+pub(super) fn of_last_write(request: u32, attempt: u64) -> ValueId {
+    of_fill(request, attempt + ATTEMPTS_MAX)
+}
+
+/// The value of a swap that must fail.
 pub(super) fn of_futile_swap(request: u32, attempt: u64) -> ValueId {
-    of_request(request, attempt + (1 << (SLOT_BITS - REQUEST_BITS - 1)))
+    of_fill(request, attempt + 2 * ATTEMPTS_MAX)
 }
 
 /// The bytes that follow the id, by phase.

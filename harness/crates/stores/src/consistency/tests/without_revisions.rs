@@ -211,6 +211,31 @@ fn a_write_that_no_read_finds_is_lost_although_its_key_is_written_again() {
 }
 
 #[test]
+fn a_write_is_not_lost_while_lag_or_its_replacement_explains_its_absence() {
+    let nothing = |start| get("a", None, None, start, start + 2);
+    let gap = [write("1", 0, 5), write("2", 20, 60), nothing(30), nothing(40), read("2", 70, 75)];
+    let judgement = judge(&gap, 0);
+    assert_eq!((judgement.verdict, judgement.lost), (Verdict::Violated, 0));
+
+    // The second write takes 100 to show.
+    let lagging =
+        [write("1", 0, 5), write("2", 10, 20), read("1", 30, 35), read("2", 120, 125), write("3", 200, 210)];
+    let lost =
+        |last_read: u64| judge(&[&lagging[..], &[read("2", last_read, last_read + 5)]].concat(), 0).lost;
+    assert_eq!([lost(300), lost(1_000)], [0, 1]);
+}
+
+#[test]
+fn a_revision_that_goes_back_is_the_only_finding() {
+    let writes = [put("a", "1", 1, 0, 5), put("a", "2", 5, 10, 15), put("a", "3", 3, 20, 25)];
+    let judgement = judge(&[&writes[..], &[get("a", Some("3"), Some(3), 30, 35)]].concat(), 1_000);
+    assert!(
+        matches!(&judgement.findings[..], [only] if only.starts_with("revisions went back: 3")),
+        "{judgement:?}"
+    );
+}
+
+#[test]
 fn a_history_without_a_success_is_undecided() {
     let unknown = Entry { outcome: Completion::Unknown, end: None, ..write("1", 0, 5) };
     let refused = Entry { outcome: Completion::Refused, value: None, ..read("", 10, 15) };
