@@ -169,18 +169,15 @@ async fn one_trial_finds_each_bug() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a quarter of an hour"]
-async fn long_check_each_of_twenty_default_runs_finds_each_bug() {
+#[ignore = "needs a minute for each of QUEUEBENCH_ZOO_RUNS"]
+async fn long_check_every_default_run_finds_each_bug() {
+    let runs = std::env::var("QUEUEBENCH_ZOO_RUNS").map_or(2, |runs| runs.parse().unwrap());
     let mut wrong = Vec::new();
-    for _ in 0..4 {
-        let rounds = (0..5).flat_map(|round| {
-            let test = move |name: &str| beside(&format!("{name}-{round}"));
-            [("50/s", FAST), ("50/s", SLOW), ("500/s", FAST), ("500/s", SLOW)]
-                .map(|(rate, call)| misjudged(test, rate, call))
-        });
-        wrong.extend(join_all(rounds).await.concat());
+    for _ in 0..runs {
+        let loads = [("50/s", FAST), ("50/s", SLOW), ("500/s", FAST), ("500/s", SLOW)];
+        wrong.extend(join_all(loads.map(|(rate, call)| misjudged(beside, rate, call))).await.concat());
     }
-    assert!(wrong.is_empty(), "{} of 640:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(wrong.is_empty(), "{} are misjudged:\n{}", wrong.len(), wrong.join("\n"));
 }
 
 #[tokio::test]

@@ -88,17 +88,18 @@ fn delivery(dir: &Folder) -> Value {
 /// check its signature.
 fn add_client_of_version_1(dir: &Folder) {
     const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
-    let key = rcgen::KeyPair::generate().unwrap();
-    let mut der = rcgen::CertificateParams::default().self_signed(&key).unwrap().der().to_vec();
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let mut der =
+        rcgen::CertificateParams::default().self_signed(&key).expect("a certificate").der().to_vec();
     // The certificate has two bytes for its length, and its signed part has one.
     assert!(der[1] == 0x82 && der[5] == 0x81 && der[7..12] == VERSION_3, "{der:x?}");
     der.drain(7..12);
     der[6] -= 5;
-    let length = u16::try_from(der.len() - 4).unwrap();
+    let length = u16::try_from(der.len() - 4).expect("it is short");
     der[2..4].copy_from_slice(&length.to_be_bytes());
     let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(der));
-    std::fs::write(dir.path().join("old.pem"), pem).unwrap();
-    std::fs::write(dir.path().join("old.key"), key.serialize_pem()).unwrap();
+    std::fs::write(dir.path().join("old.pem"), pem).expect("it is written");
+    std::fs::write(dir.path().join("old.key"), key.serialize_pem()).expect("it is written");
 }
 
 const LIGHT: &str = "--rate 100/s --duration 500ms";

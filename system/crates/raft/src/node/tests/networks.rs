@@ -99,20 +99,10 @@ async fn a_leader_that_is_cut_off_serves_no_stale_read_by_its_lease() {
 /// Gives each way its own fate: it is sound, cut, or loses some packets.
 fn draw_losses(size: usize, random: &mut Pcg64Mcg) -> Losses {
     let mut losses = vec![vec![0.0; size]; size];
-    for one in 0..size {
-        for other in 0..one {
-            let fates = [
-                [0.0, 0.0],
-                [0.0, 0.0],
-                [1.0, 1.0],
-                [1.0, 1.0],
-                [0.0, 1.0],
-                [1.0, 0.0],
-                [0.1, 0.1],
-                [0.5, 0.5],
-            ];
-            [losses[one][other], losses[other][one]] = *fates.choose(random).unwrap();
-        }
+    let fates =
+        [[0.0, 0.0], [0.0, 0.0], [1.0, 1.0], [1.0, 1.0], [0.0, 1.0], [1.0, 0.0], [0.1, 0.1], [0.5, 0.5]];
+    for (one, other) in (0..size).flat_map(|one| (0..one).map(move |other| (one, other))) {
+        [losses[one][other], losses[other][one]] = *fates.choose(random).unwrap();
     }
     losses
 }
