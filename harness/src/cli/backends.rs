@@ -1,5 +1,7 @@
 //! `queuebench backends`: lists which backends can start here, with which provisioner, and why others cannot.
 
+use std::collections::HashMap;
+
 use clap::Args;
 use queuebench_testcontainers::{
     Availability, Extension, Provisioner, ProvisionerStatus, Server, StartOptions, survey,
@@ -10,7 +12,7 @@ use crate::exit::Exit;
 use crate::own_servers;
 use crate::program::runtime;
 use crate::program::with_own_program;
-use crate::subject::Backend;
+use crate::subject::{Backend, BackendName};
 
 mod findings;
 pub(super) mod missing;
@@ -74,25 +76,51 @@ impl Backends {
             return Ok(Exit::Done);
         }
         let row = |subject: &str, way: &str, state: &str, what: &str| {
-            print(&format!("{subject:10} {way:9} {state:12} {what}"));
+            print(&format!("{subject:18} {way:9} {state:11} {what}"));
         };
         row("SUBJECT", "WAY", "STATE", "WHAT");
         for backend in [Backend::Memory, Backend::Null] {
             row(backend.name(), "embedded", "available", "in the trial's own process");
         }
-        for way in ways {
-            let versioned = |version: Option<String>, what: &str| {
-                version.map_or_else(|| what.to_owned(), |version| format!("{version}: {what}"))
+        // The first subject that each cause has closed.
+        let mut causes: HashMap<String, &str> = HashMap::new();
+        for way in &ways {
+            let versioned = |version: &Option<String>, what: &str| {
+                version.as_ref().map_or_else(|| what.to_owned(), |version| format!("{version}: {what}"))
             };
-            let (state, what) = match way.availability {
-                Availability::Available { version, what } => ("available", versioned(version, &what)),
-                Availability::Obtainable { version, how } => ("obtainable", versioned(version, &how)),
-                Availability::Closed { reason } => ("closed", reason),
+            let (state, what) = match &way.availability {
+                Availability::Available { version, what } => ("available", versioned(version, what)),
+                Availability::Obtainable { version, how } => ("obtainable", versioned(version, how)),
+                Availability::Closed { reason } => {
+                    let cause = reason.strip_prefix(&format!("{}: ", way.backend)).unwrap_or(reason);
+                    match causes.get(cause) {
+                        Some(first) if *first == way.backend => ("closed", "as above".to_owned()),
+                        Some(first) => ("closed", format!("as for {first}")),
+                        None => {
+                            causes.insert(cause.to_owned(), way.backend);
+                            ("closed", cause.to_owned())
+                        }
+                    }
+                }
             };
             row(way.backend, way.provisioner.name(), state, &what);
         }
-        row("composite", "", "", "needs nats and kafka");
+        let is_listed = |name: &BackendName| {
+            name.backend.is_custom()
+                || [Backend::Memory, Backend::Null].contains(&name.backend)
+                || ways.iter().any(|way| way.backend == name.name)
+        };
+        for name in BackendName::all().filter(|name| !is_listed(name)) {
+            let servers: Vec<_> = name.backend.server_kinds().iter().map(|server| server.name()).collect();
+            let what = match &servers[..] {
+                [] => "needs no server".to_owned(),
+                [server] if name.name != name.backend.name() => format!("a variant of {server}"),
+                _ => format!("needs {}", servers.join(" and ")),
+            };
+            row(&name.name, "", "", &what);
+        }
         row("program", "", "", "a command that a profile names, on one of these servers or its own");
+        row("service", "", "", "your own service, which `queuebench load` reaches through its broker");
         for custom in crate::subject::custom::all() {
             row(custom.name, "external", "", &format!("--at {}=ADDRESS", custom.name));
         }

@@ -176,3 +176,19 @@ fn bash_completes_commands_and_flags_but_no_hidden_ones() {
         assert_eq!(String::from_utf8_lossy(&bash.output().unwrap().stdout), offered, "{typed}");
     }
 }
+
+#[test]
+fn the_lists_of_backends_have_every_name_and_each_cause_once() {
+    let refusal = queuebench("compare queues --backends none").unwrap_err();
+    let names = refusal.split_once("the backends are ").unwrap().1.lines().next().unwrap();
+    let listed = queuebench("backends").unwrap();
+    let help = queuebench("compare queues --help").unwrap();
+    let of_help = help.split_once("The queues are").unwrap().1.split_once("`queuebench").unwrap().0;
+    for name in names.split(", ") {
+        assert!(listed.lines().any(|line| line.starts_with(&format!("{name} "))), "{name}: {listed}");
+        let is_queue = queuebench(&format!("compare queues --backends {name} --dry-run")).is_ok();
+        let is_in_help = of_help.split([',', '.', ' ', '\n']).any(|word| word == name);
+        assert!(is_in_help || !is_queue, "{name}: {of_help}");
+    }
+    assert!(listed.matches("no container engine").count() <= 1, "{listed}");
+}

@@ -48,6 +48,10 @@ pub(crate) enum Compare {
     /// Message queues: memory, nats, kafka, composite, postgres, pgmq, rabbitmq, redis
     Queues {
         /// Subjects, separated by commas; `redis+kafka` is a dual write
+        ///
+        /// The queues are memory, null, nats, kafka, composite, redis, valkey, postgres, postgres-stock, pgmq and rabbitmq.
+        /// Behind our pipeline, they are pipeline-memory, pipeline-nats, pipeline-kafka and pipeline-composite.
+        /// `queuebench backends` says which can start here.
         #[arg(
             long,
             value_delimiter = ',',
