@@ -132,11 +132,13 @@ pub(crate) async fn run_resolved(
 
 /// As [`run`], with the shards on `machines` if there are any.
 async fn run_on(
-    Experiment { spec, axes, points, repeat, data_dir, isolation, notes, user_code, .. }: Experiment,
+    experiment: Experiment,
     machines: Option<Rc<Machines>>,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<RunReport> {
+    let forecast = experiment::preview::forecast(&experiment);
+    let Experiment { spec, axes, points, repeat, data_dir, isolation, notes, user_code, .. } = experiment;
     let short_id = short_id(spec.seed);
     let id = RunFolder::id_of(jiff::Timestamp::now(), &spec.profile.name, &short_id);
     let profile = secrets::shown(&spec.profile)?;
@@ -171,7 +173,9 @@ async fn run_on(
 
     let mut engine =
         Engine::new(&spec, Testbed::new(servers, machines, isolation, user_code, spec.seed, ui, stop));
+    let table = ui.open_table(forecast);
     let measured = Box::pin(measure(&mut engine, &axes, &mut parts)).await;
+    drop(table);
     // Stop every server that was started, also after an error.
     engine.testbed.clear().await;
     measured?;

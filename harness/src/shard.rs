@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::envelope::Envelope;
-use crate::event::{Event, Order};
+use crate::event::{Event, Order, Update};
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
 use crate::profile::{EndOrder, LoadEnd, MessageIds, Profile};
@@ -141,7 +141,7 @@ pub(crate) fn run_with(
     out: &Path,
     Coordination { orders, clocks, has_runner, load_end, user_code }: Coordination,
     stop: &CancellationToken,
-    emit: &dyn Fn(&Event),
+    send: &dyn Fn(&Update),
 ) -> anyhow::Result<()> {
     let plan = Arc::new(Plan::new(&spec.profile, spec.seed, shard)?);
     let origin = (!has_runner).then(|| Origin::of(&spec, orders.is_some())).transpose()?;
@@ -166,6 +166,11 @@ pub(crate) fn run_with(
         embedded: spec.embedded,
         user_code,
         load_end,
+        live: Arc::default(),
+    };
+    let emit: &dyn Fn(&Event) = &|event| {
+        let live = matches!(event, Event::Progress(_)).then(|| *trial.live.lock());
+        send(&Update { event: event.clone(), live });
     };
     let client = ClientSettings::from_json(&spec.config).context("`config` does not describe a subject")?;
     let operated = match &client {
@@ -233,9 +238,9 @@ pub(crate) fn recorded_durability(class: queue::Durability) -> Durability {
 }
 
 /// Sends one event to the runner. Write errors are ignored: the parent-death signal reports a dead runner.
-pub(crate) fn print_event(event: &Event) {
+pub(crate) fn print_event(update: &Update) {
     let mut out = std::io::stdout().lock();
-    if let Ok(line) = serde_json::to_string(event) {
+    if let Ok(line) = serde_json::to_string(update) {
         let _ = writeln!(out, "{line}").and_then(|()| out.flush());
     }
 }

@@ -1,8 +1,9 @@
-//! Progress output of a run: bars on a terminal and one line a trial elsewhere, all on standard error. The run's
-//! `log.txt` gets those lines with timestamps, and what happens within a trial.
+//! Progress output of a run, all on standard error. A terminal shows one table that changes in place, and above it what
+//! went wrong. Elsewhere each trial gets a line. The run's `log.txt` has those lines with timestamps, and what happens
+//! within a trial.
 
 use std::fs::File;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -10,16 +11,24 @@ use std::time::{Duration, Instant};
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
 use queuebench_model::{Outcome, Trial, compat};
+use queuebench_reports::so_far::Column;
 use queuebench_testcontainers::{Progress, Running};
 
-use crate::event::{Event, Snapshot};
+use crate::event::{Event, Live, Snapshot};
 use crate::operation::functions::NO_PROMISE;
+use screen::Screen;
+use table::{Activity, Table};
+
+mod screen;
+mod table;
 
 /// The progress output of a run. Clones share the same terminal and log.
 #[derive(Clone, Debug)]
 pub struct Ui {
     bars: Option<MultiProgress>,
     log: Arc<Mutex<Option<File>>>,
+    /// Present while a run measures on a terminal. Outside a run, a trial has a bar of its own.
+    screen: Arc<Mutex<Option<Screen>>>,
 }
 
 /// The progress of a slow step before the load begins.
@@ -44,6 +53,8 @@ pub struct TrialBar {
     is_budget: bool,
     state: Mutex<TrialState>,
     hidden: bool,
+    /// Whether the table shows it.
+    has_row: bool,
 }
 
 #[derive(Debug)]
@@ -54,6 +65,7 @@ struct TrialState {
     remarks: Vec<String>,
     /// When the first and the latest pass began; a warm-up has several.
     starts_ns: Option<[u64; 2]>,
+    live: Option<Live>,
 }
 
 /// Widest summary; longer lines are hard to read.
@@ -69,10 +81,10 @@ pub(crate) static IS_COMMAND: AtomicBool = AtomicBool::new(false);
 impl Ui {
     /// Bars if standard error is a terminal, else plain lines.
     pub fn detect() -> Self {
-        let bars = std::io::stderr()
-            .is_terminal()
-            .then(|| MultiProgress::with_draw_target(ProgressDrawTarget::stderr_with_hz(8)));
-        Self { bars, log: Arc::default() }
+        let target = ProgressDrawTarget::stderr_with_hz(8);
+        // A terminal that cannot move its cursor is hidden too.
+        let bars = (!target.is_hidden()).then(|| MultiProgress::with_draw_target(target));
+        Self { bars, log: Arc::default(), screen: Arc::default() }
     }
 
     /// Plain lines, also on a terminal.
@@ -101,6 +113,52 @@ impl Ui {
             }
             None => say(line),
         }
+    }
+
+    /// A terminal shows the table of a run until the result is dropped. `forecast` is the least and the most that it takes.
+    pub(crate) fn open_table(&self, forecast: [Duration; 2]) -> impl Drop + use<> {
+        struct Open(Ui);
+        impl Drop for Open {
+            fn drop(&mut self) {
+                *self.0.screen.lock() = None;
+            }
+        }
+        *self.screen.lock() = self.bars.as_ref().map(|bars| Screen::open(bars, forecast));
+        Open(self.clone())
+    }
+
+    pub(crate) fn has_table(&self) -> bool {
+        self.screen.lock().is_some()
+    }
+
+    fn change_table(&self, change: impl FnOnce(&mut Table)) {
+        if let Some(screen) = self.screen.lock().as_mut() {
+            screen.change(change);
+        }
+    }
+
+    /// Gives a subject its row, unless it has one.
+    pub(crate) fn add_subject(&self, name: &str) {
+        self.change_table(|table| {
+            if table.subjects.iter().all(|known| known != name) {
+                table.subjects.push(name.to_owned());
+            }
+        });
+    }
+
+    pub(crate) fn show_results(&self, results: Vec<Column>) {
+        self.change_table(|table| table.results = results);
+    }
+
+    /// Says where the run is. A table has that in its title.
+    pub(crate) fn say_stage(&self, line: &str) {
+        self.change_table(|table| line.clone_into(&mut table.stage));
+        self.say_routine(line);
+    }
+
+    /// A line that a table makes needless.
+    pub(crate) fn say_routine(&self, line: &str) {
+        if self.has_table() { self.note(line) } else { self.say(line) }
     }
 
     /// A line for the log only.
@@ -138,8 +196,20 @@ impl Ui {
     ) -> TrialBar {
         let of = if total == 0 { String::new() } else { format!("/{total}") };
         let after = u32::try_from(total.saturating_sub(number)).unwrap_or(u32::MAX);
-        let bar = self.work(format!("[{number}{of}] {subject}, trial {round}"), planned);
+        let bar = self.work_on(subject, format!("[{number}{of}] {subject}, trial {round}"), planned);
         TrialBar { rest: planned.saturating_mul(after), ..bar }
+    }
+
+    /// Begins a trial or a warm-up in a subject's row, if there is a table.
+    pub(crate) fn work_on(&self, subject: &str, label: String, planned: Duration) -> TrialBar {
+        if !self.has_table() {
+            return self.work(label, planned);
+        }
+        self.note(&label);
+        let activity =
+            Activity { subject: subject.to_owned(), label: label.clone(), planned, ..Activity::default() };
+        self.change_table(|table| table.activity = Some(activity));
+        TrialBar { label, planned, hidden: false, has_row: true, ..self.hidden() }
     }
 
     /// Begins a trial under a label of its own.
@@ -162,6 +232,7 @@ impl Ui {
             last_logged: Instant::now(),
             remarks: Vec::new(),
             starts_ns: None,
+            live: None,
         };
         TrialBar {
             ui: self.clone(),
@@ -172,6 +243,7 @@ impl Ui {
             is_budget: false,
             state: Mutex::new(state),
             hidden: true,
+            has_row: false,
         }
     }
 }
@@ -218,6 +290,17 @@ impl TrialBar {
         Self { rest: left.saturating_sub(self.planned), is_budget: true, ..self }
     }
 
+    /// Takes the figures that go with the next report of progress.
+    pub(crate) fn set_live(&self, live: Live) {
+        self.state.lock().live = Some(live);
+    }
+
+    fn change_row(&self, change: impl FnOnce(&mut Activity)) {
+        if self.has_row {
+            self.ui.change_table(|table| table.activity.as_mut().map_or((), change));
+        }
+    }
+
     /// Shows an event of the trial's process.
     pub fn event(&self, event: &Event) {
         let mut state = self.state.lock();
@@ -229,7 +312,14 @@ impl TrialBar {
                     .starts_ns
                     .map_or(0.0, |[first, latest]| crate::clock::seconds(latest.saturating_sub(first)));
                 let snapshot = &Snapshot { elapsed_s: snapshot.elapsed_s + earlier_s, ..*snapshot };
-                let text = self.text(&state.phase, snapshot);
+                let text = self.text(&state, snapshot);
+                self.change_row(|row| {
+                    row.phase.clone_from(&state.phase);
+                    row.rate_per_s = snapshot.rate_per_s;
+                    row.live = state.live.unwrap_or(Live { p95_us: snapshot.p95_us, backlog: 0 });
+                    row.elapsed = Duration::try_from_secs_f64(snapshot.elapsed_s).unwrap_or_default();
+                    row.is_draining = false;
+                });
                 if let Some(bar) = &self.bar {
                     #[expect(
                         clippy::cast_possible_truncation,
@@ -245,6 +335,10 @@ impl TrialBar {
             }
             Event::Draining { outstanding } if *outstanding > 0 => {
                 let text = format!("draining, {outstanding} left");
+                self.change_row(|row| {
+                    row.is_draining = true;
+                    row.live.backlog = outstanding.cast_signed();
+                });
                 match &self.bar {
                     Some(bar) => bar.set_message(text),
                     None if self.hidden => {}
@@ -255,16 +349,18 @@ impl TrialBar {
         }
     }
 
-    fn text(&self, phase: &str, snapshot: &Snapshot) -> String {
+    fn text(&self, TrialState { phase, live, .. }: &TrialState, snapshot: &Snapshot) -> String {
         let left = (self.planned.as_secs_f64() - snapshot.elapsed_s).max(0.0);
-        let p95 = snapshot.p95_us.map_or_else(String::new, |us| format!(" response p95 {}", latency(us)));
+        let p95_us = live.map_or(snapshot.p95_us, |live| live.p95_us);
+        let p95 = p95_us.map_or_else(String::new, |us| format!(" p95 {}", latency(us)));
+        let backlog = live.map_or_else(String::new, |live| format!(", backlog {}", live.backlog.max(0)));
         let at_most = if self.is_budget { "at most " } else { "" };
         let in_all = match self.rest.as_secs_f64() {
             0.0 => String::new(),
             rest if rest + left < 100.0 => format!(", {at_most}{:.0} s in all", rest + left),
             rest => format!(", {at_most}{:.0} min in all", (rest + left) / 60.0),
         };
-        format!("{phase} {}/s{p95}, {left:.0} s left{in_all}", count(snapshot.rate_per_s))
+        format!("{phase} {}/s{p95}{backlog}, {left:.0} s left{in_all}", count(snapshot.rate_per_s))
     }
 
     /// Shows the trial's result.
@@ -314,7 +410,12 @@ impl TrialBar {
             Outcome::NotVerified(cause) => format!("? not verified: {cause}"),
             _ => format!("✗ {}", trial.delivery.violations.join(", ")),
         };
-        self.end(&format!("{}; {delivery}", phases.join(", ")));
+        let line = format!("{}; {delivery}", phases.join(", "));
+        if trial.outcome() == Outcome::Kept && trial.delivery.lost == 0 {
+            self.end_routine(&line);
+        } else {
+            self.end(&line);
+        }
     }
 
     /// Shows why the trial failed.
@@ -351,13 +452,25 @@ impl TrialBar {
 
     /// Removes the bar and prints a final line.
     pub fn end(&self, line: &str) {
+        self.end_with(line, Ui::say);
+    }
+
+    /// The same for a result that the table has.
+    pub(crate) fn end_routine(&self, line: &str) {
+        self.end_with(line, Ui::say_routine);
+    }
+
+    fn end_with(&self, line: &str, say: fn(&Ui, &str)) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
+        }
+        if self.has_row {
+            self.ui.change_table(|table| table.activity = None);
         }
         if !self.hidden {
             let remarks = std::mem::take(&mut self.state.lock().remarks).join("; ");
             let remarks = if remarks.is_empty() { remarks } else { format!(" ({remarks})") };
-            self.ui.say(&format!("{}: {line}{remarks}", self.label));
+            say(&self.ui, &format!("{}: {line}{remarks}", self.label));
         }
     }
 }
@@ -384,7 +497,7 @@ pub(crate) fn say(line: &str) {
         let _ = std::panic::catch_unwind(|| eprintln!("{}", printable(line)));
         return;
     }
-    let written = writeln!(std::io::stderr(), "{}", printable(line));
+    let written = screen::above_table(|| writeln!(std::io::stderr(), "{}", printable(line)));
     let is_gone = written.is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe);
     if is_gone && !SIGNALLED.swap(true, Ordering::Relaxed) {
         // Without a SIGINT handler, the program ends at once, like other programs.

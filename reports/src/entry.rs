@@ -10,6 +10,7 @@ use crate::{
     words::{
         answer::Answer,
         change::{SubjectChange, changes_since},
+        so_far,
     },
 };
 
@@ -23,6 +24,11 @@ pub mod terminal;
 /// Builds the answer. The run's statistics must be filled in.
 pub fn answer(run: &record::Run) -> Answer {
     Answer::of(&Concluded::of(run))
+}
+
+/// The results of a run that is under way. Its statistics must be filled in.
+pub fn so_far(run: &record::Run) -> Vec<so_far::Column> {
+    so_far::columns(&Concluded::of(run))
 }
 
 /// The changes of every subject that both runs have. Their statistics must be filled in.

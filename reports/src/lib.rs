@@ -122,6 +122,11 @@ pub mod objective {
 }
 
 #[doc(hidden)]
+pub mod so_far {
+    pub use crate::{entry::so_far, words::so_far::Column};
+}
+
+#[doc(hidden)]
 pub mod sweep {
     pub use crate::conclusion::sweep::*;
 }

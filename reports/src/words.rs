@@ -13,6 +13,7 @@ pub(crate) mod key_settings;
 pub(crate) mod load;
 pub(crate) mod objective;
 mod scaling;
+pub(crate) mod so_far;
 pub(crate) mod summary;
 pub(crate) mod summary_table;
 mod sweep;

@@ -8,6 +8,7 @@ use std::time::Instant;
 use queuebench_model::ProbeKind;
 use queuebench_queue::with_causes;
 use queuebench_reports::record::Calibration;
+use queuebench_reports::so_far::so_far;
 
 use super::environment::CpuTicks;
 use super::experiment::probe::per_second;
@@ -28,13 +29,15 @@ mod report;
 pub(crate) mod schedule;
 
 pub(crate) use any_testbed::AnyTestbed;
-use journal::Journal;
+use journal::{Journal, summarized};
 pub use report::RunReport;
 use schedule::{Extent, Purpose, Schedule, Step, Turn};
 
 const INTERRUPTED: &str = "the run was interrupted";
 /// Why a hold that is due has no result. A killed run leaves this in its record.
 const ENDED_EARLY: &str = "the run ended early";
+/// The results in a terminal's table are renewed at most every so many times as long as that takes.
+const RESULTS_PAUSES: u32 = 20;
 
 pub(crate) struct Engine<'s, S> {
     pub(crate) spec: &'s RunSpec,
@@ -43,6 +46,8 @@ pub(crate) struct Engine<'s, S> {
     /// When the servers were built; `None` before the first stage.
     built: Option<Instant>,
     trials_begun: usize,
+    /// When the table may next get the results so far. `None` in a follow-up, whose record has only a part of them.
+    results_due: Option<Instant>,
 }
 
 /// A point with the record of its trials.
@@ -53,7 +58,7 @@ pub(crate) struct Part {
 
 impl<'s, S: AnyTestbed> Engine<'s, S> {
     pub(crate) fn new(spec: &'s RunSpec, testbed: S) -> Self {
-        Self { spec, testbed, calibration: None, built: None, trials_begun: 0 }
+        Self { spec, testbed, calibration: None, built: None, trials_begun: 0, results_due: None }
     }
 
     /// Tries the benchmarks of these parts for as long as the schedule asks.
@@ -72,6 +77,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         // The machine is idle now. But servers are busy for a second or two after their start, so without a warm-up
         // the calibration comes between their start and their first trial.
         let calibrates_first = is_one_at_a_time || !profile.warm_up_limit().is_zero();
+        self.results_due = Some(self.testbed.now()).filter(|_| is_first && self.testbed.ui().has_table());
         if is_first {
             self.testbed.sweep().await;
             if calibrates_first {
@@ -92,6 +98,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             if ready.is_empty() {
                 continue;
             }
+            ready.iter().for_each(|benchmark| self.testbed.ui().add_subject(&benchmark.request.name));
             // The count begins here: minutes of building servers would dilute the stolen share.
             ticks = ticks.or_else(CpuTicks::now).filter(|_| self.testbed.is_this_machine());
             if !schedule.orders_warm_ups() {
@@ -224,7 +231,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
             let records: Vec<_> = parts.iter().map(|part| &part.journal.record).collect();
             match schedule.next(benchmarks, &records, self.testbed.now() - built) {
                 None => break,
-                Some(Step::Say(line)) => self.testbed.ui().say(&line),
+                Some(Step::Say(line)) => self.testbed.ui().say_stage(&line),
                 Some(Step::WarmUp(benchmark)) => {
                     self.warm_up(&benchmarks[benchmark..=benchmark], parts).await
                 }
@@ -263,10 +270,20 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     show(&bar, &result, line.as_deref());
                     journal.take(name, &turn.purpose, result, keep);
                     self.save(journal)?;
+                    self.show_results(journal);
                 }
             }
         }
         Ok(())
+    }
+
+    /// Draws the conclusion so far between two trials, where it disturbs none.
+    fn show_results(&mut self, journal: &Journal) {
+        let began = self.testbed.now();
+        if self.results_due.is_some_and(|due| due <= began) {
+            self.testbed.ui().show_results(so_far(&summarized(&journal.record).into()));
+            self.results_due = Some(began + (self.testbed.now() - began) * RESULTS_PAUSES);
+        }
     }
 
     /// `None` if a stop signal came while its fresh servers started.
@@ -323,16 +340,19 @@ fn bar(ui: &Ui, name: &str, turn: &Turn, number: usize, built: Instant) -> Trial
                 ProbeKind::Bisection => "closing in",
                 ProbeKind::Confirmation => "confirming",
             };
-            ui.work(format!("[{number}] {name}, {step} at {}", per_second(rate_per_s)), planned)
+            ui.work_on(name, format!("[{number}] {name}, {step} at {}", per_second(rate_per_s)), planned)
         }
-        Purpose::Climb { number } => ui.work(format!("{name}, climb {number}"), planned),
-        hold @ Purpose::Hold { .. } => ui.work(format!("[{number}] {name}, {hold}"), planned),
+        Purpose::Climb { number } => ui.work_on(name, format!("{name}, climb {number}"), planned),
+        hold @ Purpose::Hold { .. } => ui.work_on(name, format!("[{number}] {name}, {hold}"), planned),
     }
 }
 
 fn show(bar: &TrialBar, result: &TrialResult, line: Option<&str>) {
     let trial = match (result, line) {
         (TrialResult::Failed(reason), _) => return bar.fail(reason),
+        (TrialResult::Whole(finished), Some(line)) if finished.trial().delivery.violations.is_empty() => {
+            return bar.end_routine(line);
+        }
         (_, Some(line)) => return bar.end(line),
         (TrialResult::Whole(finished) | TrialResult::Interrupted(finished), None) => finished.trial(),
     };

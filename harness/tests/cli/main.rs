@@ -31,6 +31,7 @@ mod ssh;
 mod stores;
 mod sweeps;
 mod systems;
+mod terminal;
 mod traces;
 mod upgrades;
 

@@ -81,3 +81,50 @@ pub struct Snapshot {
     /// The recent 95th percentile of the response time.
     pub p95_us: Option<f64>,
 }
+
+/// The figures of a trial that only its progress shows. A [`Snapshot`] is released, and can get no further field.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Live {
+    /// The recent p95 of the latency that is judged: end to end if there are consumers.
+    pub p95_us: Option<f64>,
+    /// What was sent and is not yet received, or answered. It is negative in a shard that receives more than it sends.
+    pub backlog: i64,
+}
+
+impl Live {
+    /// Those of several shards.
+    #[must_use]
+    pub fn merged(self, other: Self) -> Self {
+        // Percentiles cannot be summed, so show the highest.
+        let p95_us = [self.p95_us, other.p95_us].into_iter().flatten().max_by(f64::total_cmp);
+        Self { p95_us, backlog: self.backlog.saturating_add(other.backlog) }
+    }
+}
+
+/// An event on its way to the runner. A reader of plain events skips the further key.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Update {
+    #[serde(flatten)]
+    pub event: Event,
+    /// Present with [`Event::Progress`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub live: Option<Live>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_and_a_plain_event_read_as_each_other() {
+        let event = Event::Progress(Snapshot { sent: u64::MAX, p95_us: Some(1.5), ..Snapshot::default() });
+        let update = Update { event: event.clone(), live: Some(Live { p95_us: Some(9.0), backlog: -3 }) };
+        let line = serde_json::to_string(&update).unwrap();
+        assert_eq!(serde_json::from_str::<Update>(&line).unwrap(), update);
+        assert_eq!(serde_json::from_str::<Event>(&line).unwrap(), event);
+        let plain = serde_json::to_string(&event).unwrap();
+        assert_eq!(serde_json::from_str::<Update>(&plain).unwrap(), Update { event, live: None });
+    }
+}

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
+use crate::event::Live;
 use crate::plan::Shard;
 use crate::profile::{LoadEnd, MessageIds, Profile};
 use crate::user_code::UserCode;
@@ -23,4 +26,6 @@ pub struct TrialConfig {
     pub user_code: UserCode,
     /// Ends a load that is extended until its faults are over.
     pub load_end: LoadEnd,
+    /// The trial sets them before each report of its progress.
+    pub live: Arc<Mutex<Live>>,
 }

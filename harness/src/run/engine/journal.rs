@@ -238,8 +238,9 @@ impl Journal {
         }
         let run = run.into();
         if self.writes_all {
+            let say = if self.folder.path().join(REPORT_FILE).exists() { Ui::say_routine } else { Ui::say };
             let path = self.folder.write(REPORT_FILE, render::html(&run, &self.histograms)?.as_bytes())?;
-            ui.say(&format!("provisional report: {}", path.display()));
+            say(ui, &format!("provisional report: {}", path.display()));
         }
         Ok(answer(&run).headline)
     }

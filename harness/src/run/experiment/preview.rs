@@ -202,11 +202,21 @@ fn parts(Experiment { spec, points, .. }: &Experiment) -> Vec<Part> {
     std::iter::once(main).chain(others.into_iter().filter(|part| !part.most.is_zero())).collect()
 }
 
-/// The whole time first, and then its parts.
-fn estimate(parts: &[Part]) -> String {
+/// The least and the most that the run should take, once its servers have started.
+pub(crate) fn forecast(experiment: &Experiment) -> [Duration; 2] {
+    total(&parts(experiment))
+}
+
+fn total(parts: &[Part]) -> [Duration; 2] {
     let sum =
         |time: fn(&Part) -> Duration| parts.iter().map(time).fold(Duration::ZERO, Duration::saturating_add);
-    let whole = between(sum(|part| part.least), sum(|part| part.most));
+    [sum(|part| part.least), sum(|part| part.most)]
+}
+
+/// The whole time first, and then its parts.
+fn estimate(parts: &[Part]) -> String {
+    let [least, most] = total(parts);
+    let whole = between(least, most);
     let text = match parts {
         [only] => format!("{whole} {}", only.purpose),
         _ => {
@@ -219,7 +229,7 @@ fn estimate(parts: &[Part]) -> String {
 }
 
 /// Like `about 40 s`, `about 4 to 6 min` or `up to 15 min`.
-fn between(least: Duration, most: Duration) -> String {
+pub(crate) fn between(least: Duration, most: Duration) -> String {
     let [low, high] = [least, most].map(rough);
     if least.is_zero() {
         format!("up to {high}")

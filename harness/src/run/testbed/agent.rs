@@ -154,9 +154,9 @@ impl Agent {
                     Some(failure) => bail!("{failure}"),
                 },
                 event = events.recv() => {
-                    let Some((_, Some(event))) = event else { break };
-                    cpu.observe(&event);
-                    (!self.runner.try_send(Reply::Event(event))).then(|| "the runner reads no events".to_owned())
+                    let Some((_, Some(update))) = event else { break };
+                    cpu.observe(&update.event);
+                    (!self.runner.try_send(Reply::Event(update))).then(|| "the runner reads no events".to_owned())
                 }
                 _ = sample.tick() => {
                     cpu.sample();

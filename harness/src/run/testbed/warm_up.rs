@@ -113,7 +113,7 @@ pub(crate) async fn passes(
         return None;
     }
     let profile = &warm_up_profile(&benchmark.profile)?;
-    let bar = testbed.ui.work(format!("{}, warming up", request.name), *limit);
+    let bar = testbed.ui.work_on(&request.name, format!("{}, warming up", request.name), *limit);
     let stable_passes = if *is_brief { fewest_stable_passes(request, others) } else { STABLE_PASSES };
     let (begun, mut settling) = (Instant::now(), SteadyStateDetector::new(stable_passes));
     let (mut passes, mut broken) = (0, None);
@@ -146,7 +146,10 @@ pub(crate) async fn passes(
         passes += 1;
     }
     let (took_s, is_settled) = (begun.elapsed().as_secs_f64(), settling.is_settled());
-    bar.end(&format!("{} after {took_s:.0} s of load", if is_settled { "settled" } else { "not settled" }));
+    bar.end_routine(&format!(
+        "{} after {took_s:.0} s of load",
+        if is_settled { "settled" } else { "not settled" }
+    ));
     Some(WarmUp {
         took_s,
         is_settled,

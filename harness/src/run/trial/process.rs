@@ -12,12 +12,12 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::shards::ShardFailure;
-use crate::event::Event;
+use crate::event::Update;
 use crate::plan::Shard;
 use crate::shard::{Input, ShardSpec};
 
 /// A shard's index and one of its events; `None` when its output has ended.
-pub(crate) type ShardEvent = (usize, Option<Event>);
+pub(crate) type ShardEvent = (usize, Option<Update>);
 
 /// How much of the end of a failed process's standard error is kept.
 const STDERR_TAIL_BYTES: usize = 8_192;

@@ -1,5 +1,6 @@
 //! Runs all shards of one trial: starts, coordinates and samples them, and merges their results.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -24,7 +25,7 @@ use super::shard_handle::ShardHandle;
 use super::thread::ShardThread;
 use super::timeline::Timeline;
 use crate::clock;
-use crate::event::{Event, Order};
+use crate::event::{Event, Live, Order, Update};
 use crate::merge::Merged;
 use crate::plan::Shard;
 use crate::profile::EndOrder;
@@ -149,6 +150,7 @@ pub(crate) async fn run_shards(
     // The first failure is the cause of all later ones.
     let mut failure = None;
     let mut started_ns = 0;
+    let mut live_by_shard = BTreeMap::new();
     // The first shard removes what it created, so it ends when the others have.
     let mut last_order = None;
     let mut sample = tokio::time::interval(Sampler::INTERVAL);
@@ -165,7 +167,7 @@ pub(crate) async fn run_shards(
         }
         tokio::select! {
             Some((index, event)) = events.recv() => {
-                let Some(event) = event else {
+                let Some(Update { event, live }) = event else {
                     running -= 1;
                     let is_early = !stopping && coordinator.as_ref().is_some_and(|it| !it.has_ended());
                     failure = failure.or(shards[index].wait().await.err()).or_else(|| {
@@ -174,6 +176,10 @@ pub(crate) async fn run_shards(
                     });
                     continue;
                 };
+                if let Some(live) = live {
+                    live_by_shard.insert(index, live);
+                    bar.set_live(live_by_shard.values().copied().fold(Live::default(), Live::merged));
+                }
                 if let Some(coordinator) = &mut coordinator {
                     coordinator.observe(index, &event, Instant::now());
                     if shards.len() == 1 && !stopping && matches!(event, Event::Waiting { .. }) {

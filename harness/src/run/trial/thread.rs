@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::process::ShardEvent;
-use crate::event::Event;
+use crate::event::Update;
 use crate::plan::Shard;
 use crate::profile::LoadEnd;
 use crate::program::{catch_panic, spawn_main_thread};
@@ -42,7 +42,7 @@ impl ShardThread {
             let UserCode { handler, messages, .. } = user_code.clone();
             let coordination =
                 Coordination { has_runner: true, user_code, load_end, ..Coordination::default() };
-            let emit = |event: &Event| drop(sender.send(event.clone()));
+            let emit = |update: &Update| drop(sender.send(update.clone()));
             let run = || shard::run_with(spec, Shard::WHOLE, &out, coordination, &stop, &emit);
             let result = catch_panic(run);
             let handled = handler.map_or(Ok(()), |it| it.check().map_err(anyhow::Error::msg));

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::worker::{self, LiveCounters, WorkerHandle, WorkerSpec, WorkerThread};
 use super::{Leaves, Operate};
 use crate::clock::{self, Nanos};
-use crate::event::{Event, Snapshot};
+use crate::event::{Event, Live, Snapshot};
 use crate::plan::Plan;
 use crate::recorder::{Progress, WindowClock};
 use crate::trial::parts::{self, Barrier, Collected, Driver, Halt, Orders, OwnUsage, Threads, all_answered};
@@ -41,6 +41,14 @@ impl Threads for WorkerPool {
             p95_us: self.p95_us(),
             ..Snapshot::default()
         }
+    }
+
+    fn live(&self) -> Live {
+        let ended = self.sum(|live| &live.settled.done)
+            + self.sum(|live| &live.settled.failed)
+            + self.sum(|live| &live.settled.unknown);
+        let backlog = self.sum(|live| &live.sent.done).saturating_sub(ended);
+        Live { p95_us: self.p95_us(), backlog: backlog.cast_signed() }
     }
 }
 

@@ -92,6 +92,7 @@ impl From<TrialSpec> for TrialConfig {
             embedded: spec.embedded,
             user_code: UserCode::default(),
             load_end: LoadEnd::default(),
+            live: Arc::default(),
         }
     }
 }

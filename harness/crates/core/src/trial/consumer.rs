@@ -73,6 +73,8 @@ pub(super) struct ConsumerHandle {
     pub(super) group: u16,
     /// `done` counts distinct intact messages.
     pub(super) received: Arc<Progress>,
+    /// Of the end-to-end latency in the last finished window; 0 before there is one.
+    pub(super) recent_p95_ns: Arc<AtomicU64>,
     pub(super) ledger: SharedLedger,
     pub(super) thread: JoinHandle<Result<ConsumerResult, TrialError>>,
 }
@@ -110,6 +112,7 @@ pub(super) fn start(
 ) -> std::io::Result<ConsumerHandle> {
     let group = spec.group;
     let ledger = spec.ledger.clone();
+    let recent_p95_ns = spec.recorder.windows.recent_p95_ns();
     let received = Arc::new(Progress::default());
     let name = format!("consumer-{group}-{}", spec.index);
     let task = ConsumerTask { trial, spec, received: Arc::clone(&received), ready };
@@ -127,7 +130,7 @@ pub(super) fn start(
         runtime::block_on(&driver, consuming)
     };
     let thread = runtime::spawn_thread(name, Box::new(work))?;
-    Ok(ConsumerHandle { group, received, ledger, thread })
+    Ok(ConsumerHandle { group, received, recent_p95_ns, ledger, thread })
 }
 
 /// The subscription of a group, with a name unique to the trial and topic. Kafka identifies groups by name alone, so

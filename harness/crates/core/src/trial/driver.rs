@@ -20,7 +20,7 @@ use super::phase::{Halt, Orders, PhaseOrder, ReplyReceiver, SegmentOrder, all_an
 use super::usage::OwnUsage;
 use super::{SETTLE_DEADLINE, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
-use crate::event::{Event, Snapshot};
+use crate::event::{Event, Live, Snapshot};
 use crate::plan::Plan;
 use crate::profile::{BehindWatch, CATCH_UP_MAX, Consumers};
 use crate::recorder::WindowClock;
@@ -44,6 +44,8 @@ pub(crate) trait Threads {
 
     /// The trial's current totals; the driver adds the rate.
     fn totals(&self, origin: Nanos) -> Snapshot;
+
+    fn live(&self) -> Live;
 
     /// Awaits `load`, and does what else belongs to its phase. If the next phase follows at once, it must return as
     /// soon as `load` does.
@@ -243,6 +245,7 @@ impl<T: Threads> Driver<'_, T> {
                     let rate_per_s = if span_s > 0.05 { acknowledged / span_s } else { 0.0 };
                     last_at = now;
                     last_acknowledged = totals.acknowledged;
+                    *self.spec.live.lock() = self.threads.live();
                     emit(Event::Progress(Snapshot { rate_per_s, ..totals }));
                 }
             }

@@ -69,6 +69,7 @@ pub(crate) fn run_beside(
         first_topic: spec.first_topic + spec.profile.queues(),
         user_code: UserCode::default(),
         load_end: LoadEnd::default(),
+        live: Arc::default(),
         ..spec.clone()
     };
     let load_end = own.load_end.clone();

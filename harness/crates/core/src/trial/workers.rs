@@ -22,7 +22,7 @@ use super::producer::{self, ProducerHandle, ProducerResult, ProducerSpec};
 use super::resubscribe::Resubscriber;
 use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
-use crate::event::Snapshot;
+use crate::event::{Live, Snapshot};
 use crate::ledger::{ConsumerLedger, SeqSet};
 use crate::plan::Plan;
 use crate::profile::Consumers;
@@ -47,6 +47,13 @@ pub(super) struct WorkerPool {
     has_faults: bool,
     /// Present if consumers work on their messages.
     pub(super) jobs: Option<Arc<Jobs>>,
+}
+
+/// `None` while all are 0.
+#[expect(clippy::cast_precision_loss, reason = "a latency far below 2^53 ns")]
+fn highest_us<'a>(latencies_ns: impl Iterator<Item = &'a AtomicU64>) -> Option<f64> {
+    let highest = latencies_ns.map(|ns| ns.load(Ordering::Relaxed)).max().filter(|ns| *ns > 0);
+    highest.map(|ns| ns as f64 / 1e3)
 }
 
 impl WorkerPool {
@@ -194,6 +201,16 @@ impl WorkerPool {
         }
     }
 
+    pub(super) fn live(&self) -> Live {
+        let failed = self.sum(|p| &p.settlement.progress.failed) + self.unknown();
+        let open = self.sent().saturating_sub(failed).cast_signed();
+        if self.consumers.is_empty() {
+            return Live { p95_us: self.recent_p95_us(), backlog: open - self.acknowledged().cast_signed() };
+        }
+        let p95_us = highest_us(self.consumers.iter().map(|consumer| &*consumer.recent_p95_ns));
+        Live { p95_us, backlog: open - (self.received() / self.groups.max(1)).cast_signed() }
+    }
+
     fn sent(&self) -> u64 {
         self.sum(|p| &p.sent.done)
     }
@@ -238,11 +255,8 @@ impl WorkerPool {
         })
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "a latency far below 2^53 ns")]
     fn recent_p95_us(&self) -> Option<f64> {
-        let recent = |p: &ProducerHandle| p.settlement.recent_p95_ns.load(Ordering::Relaxed);
-        let slowest = self.producers.iter().map(recent).max().filter(|ns| *ns > 0);
-        slowest.map(|ns| ns as f64 / 1e3)
+        highest_us(self.producers.iter().map(|producer| &*producer.settlement.recent_p95_ns))
     }
 
     pub(super) fn arrival(&self) -> Arrival {

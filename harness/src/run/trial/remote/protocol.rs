@@ -9,7 +9,7 @@ use queuebench_reports::record::Environment;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Nanos;
-use crate::event::Event;
+use crate::event::Update;
 use crate::plan::Shard;
 use crate::profile::Profile;
 use crate::shard::Input;
@@ -64,7 +64,7 @@ pub(crate) enum Reply {
     Pong(Nanos),
     Environment(Box<Environment>),
     Probed(Box<Probed>),
-    Event(Event),
+    Event(Update),
     /// The shard has written its results.
     Ended(CpuUse),
     /// The frame's body continues the file that was asked for.

@@ -157,11 +157,11 @@ async fn listen(
 ) -> anyhow::Result<CpuUse> {
     loop {
         match link.next().await?.0 {
-            Reply::Event(mut event) => {
-                if let Event::Started { at_ns, .. } = &mut event {
+            Reply::Event(mut update) => {
+                if let Event::Started { at_ns, .. } = &mut update.event {
                     *at_ns = at_ns.saturating_sub_signed(offset_ns);
                 }
-                let _ = events.send((index, Some(event))).await;
+                let _ = events.send((index, Some(update))).await;
             }
             Reply::Ended(cpu) => return Ok(cpu),
             _ => bail!("{} answered out of turn", link.name()),
