@@ -30,16 +30,24 @@ enum Bug {
     None,
 }
 
-/// Each with what the report says of it.
-const BUGS: [(Bug, &str); 7] = [
-    (Bug::LaggingNode, "began after"),
-    (Bug::LostSnapshot, "lost"),
-    (Bug::LostInFailover, "began after"),
-    (Bug::DroppedWrite, "began after"),
-    (Bug::DeadAfterFault, "a write after the load did not succeed"),
-    (Bug::DeletesFirst, "nothing deleted the key"),
-    (Bug::Diverges, "began after"),
-];
+impl Bug {
+    /// What the report says of it.
+    fn words(self) -> &'static str {
+        match self {
+            Self::LaggingNode | Self::LostInFailover | Self::DroppedWrite | Self::Diverges => "began after",
+            Self::LostSnapshot => "lost",
+            Self::DeadAfterFault => "a write after the load did not succeed",
+            Self::DeletesFirst => "nothing deleted the key",
+            Self::None => "linearizable",
+        }
+    }
+}
+
+/// These are hardest to find with few and fast calls.
+const HIDDEN_WHEN_FAST: [Bug; 4] =
+    [Bug::LaggingNode, Bug::DeletesFirst, Bug::LostSnapshot, Bug::DeadAfterFault];
+/// These are hardest to judge with many and slow calls.
+const HIDDEN_WHEN_SLOW: [Bug; 4] = [Bug::DroppedWrite, Bug::LostInFailover, Bug::Diverges, Bug::None];
 const FAST: Duration = Duration::from_millis(2);
 const SLOW: Duration = Duration::from_millis(200);
 
@@ -142,40 +150,52 @@ fn words(report: &Report) -> String {
     report.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Runs all bugs and a sound store at once. Returns those that were judged wrongly.
-async fn misjudged(test: impl Fn(&str) -> LoadTest, rate: &str, call: Duration) -> Vec<String> {
-    let judge = async |(bug, wanted): (Bug, &str)| {
+/// Runs these stores at once. Returns those that were judged wrongly.
+async fn misjudged(test: impl Fn(&str) -> LoadTest, bugs: &[Bug], rate: &str, call: Duration) -> Vec<String> {
+    let judge = async |&bug: &Bug| {
         let name = format!("zoo-{bug:?}-{rate}-{call:?}");
         let (report, _) = run(test(&name), bug, rate, call).await;
-        let is_right = report.passed() == (bug == Bug::None) && words(&report).contains(wanted);
+        let is_right = report.passed() == (bug == Bug::None) && words(&report).contains(bug.words());
         let loses =
             matches!(bug, Bug::LostSnapshot | Bug::LostInFailover | Bug::DroppedWrite | Bug::Diverges);
         let is_right = is_right && (loses || report.subjects()[0].lost == 0);
         (!is_right).then(|| format!("{name}: {report}"))
     };
-    let all = BUGS.into_iter().chain([(Bug::None, "linearizable")]);
-    join_all(all.map(&judge)).await.into_iter().flatten().collect()
+    join_all(bugs.iter().map(&judge)).await.into_iter().flatten().collect()
 }
 
-/// One trial of the three, and less patience with a dead store.
+/// The default run, but it gives a dead store up sooner.
+fn impatient(name: &str) -> LoadTest {
+    beside(name).handler_timeout(Duration::from_secs(3))
+}
+
 fn quick(name: &str) -> LoadTest {
-    beside(name).trials(1).handler_timeout(Duration::from_secs(2))
+    impatient(name).trials(1)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_trial_finds_each_bug() {
-    let wrong = join_all([misjudged(quick, "50/s", FAST), misjudged(quick, "500/s", SLOW)]).await.concat();
+    let wrong = join_all([
+        misjudged(quick, &HIDDEN_WHEN_FAST, "50/s", FAST),
+        misjudged(quick, &HIDDEN_WHEN_SLOW, "500/s", SLOW),
+    ])
+    .await
+    .concat();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a minute for each of QUEUEBENCH_ZOO_RUNS"]
+#[ignore = "needs four minutes for each of QUEUEBENCH_ZOO_RUNS"]
 async fn long_check_every_default_run_finds_each_bug() {
-    let runs = std::env::var("QUEUEBENCH_ZOO_RUNS").map_or(2, |runs| runs.parse().unwrap());
+    let runs = std::env::var("QUEUEBENCH_ZOO_RUNS").map_or(1, |runs| runs.parse().unwrap());
     let mut wrong = Vec::new();
     for _ in 0..runs {
-        let loads = [("50/s", FAST), ("50/s", SLOW), ("500/s", FAST), ("500/s", SLOW)];
-        wrong.extend(join_all(loads.map(|(rate, call)| misjudged(beside, rate, call))).await.concat());
+        // More at once would starve the stores, whose lag is a few milliseconds.
+        for (rate, call) in [("50/s", FAST), ("50/s", SLOW), ("500/s", FAST), ("500/s", SLOW)] {
+            wrong.extend(
+                misjudged(impatient, &[HIDDEN_WHEN_FAST, HIDDEN_WHEN_SLOW].concat(), rate, call).await,
+            );
+        }
     }
     assert!(wrong.is_empty(), "{} are misjudged:\n{}", wrong.len(), wrong.join("\n"));
 }

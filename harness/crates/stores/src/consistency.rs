@@ -219,7 +219,10 @@ fn judge_key<'h>(
             }
         }
     };
-    let finding = format!("its {} operations have no legal order, since {}", ops.len(), anomaly.finding());
+    let finding = match ops.len() {
+        1 => anomaly.finding(),
+        count => format!("its {count} operations have no legal order, since {}", anomaly.finding()),
+    };
     KeyVerdict::Violated { anomaly, finding }
 }
 
