@@ -203,7 +203,7 @@ fn a_guest_of_a_store_overwrites_no_key_and_leaves_none() {
     // Reads only: no write of the killed trial may arrive after its keys were removed.
     let run = host.begin("", "duration = '2m'\noperation = 'get'", "");
     let all = || call("range", r#"{"key":"AA==","range_end":"AA==","count_only":true}"#);
-    wait_until("the trial has written its 300 keys", || all().contains(r#""count":"301""#));
+    wait_until("the trial has written its 300 keys and 8 cold ones", || all().contains(r#""count":"309""#));
     for shard in crate::shards_of(run.id()) {
         crate::signal(shard, rustix::process::Signal::KILL);
     }
