@@ -185,7 +185,7 @@ async fn one_trial_finds_each_bug() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs four minutes for each of QUEUEBENCH_ZOO_RUNS"]
+#[ignore = "needs minutes for each of QUEUEBENCH_ZOO_RUNS"]
 async fn long_check_every_default_run_finds_each_bug() {
     let runs = std::env::var("QUEUEBENCH_ZOO_RUNS").map_or(1, |runs| runs.parse().unwrap());
     let mut wrong = Vec::new();

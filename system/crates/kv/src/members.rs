@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use http::Method;
 use serde::{Deserialize, Serialize};
 
 use super::{client::HttpClient, service::Kv};
@@ -9,6 +11,9 @@ use queuebench_raft::{
     node::{Member, MembershipError},
     types::NodeId,
 };
+
+/// How long a new or moved member may take to say who it is.
+const IDENTITY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node's identity, which the leader fetches before it adds the node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,7 +62,8 @@ impl Kv {
     async fn ask(&self, member: &NewMember, client: &HttpClient) -> Result<Whoami, ChangeError> {
         let url = member.url.trim_end_matches('/');
         let bad = |message: String| ChangeError::Request(message);
-        let asked = client.get(&format!("{url}/raft/identity")).await;
+        let limit = self.node().timing().scaled(IDENTITY_TIMEOUT);
+        let asked = client.send(Method::GET, &format!("{url}/raft/identity"), &[], Bytes::new(), limit).await;
         let answer = asked.map_err(|error| bad(format!("{url} does not answer: {error}")))?;
         let whoami: Whoami = serde_json::from_slice(&answer.body)
             .map_err(|error| bad(format!("{url} does not answer as a node would: {error}")))?;

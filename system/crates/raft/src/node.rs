@@ -25,6 +25,7 @@ use super::{
     machine::{AnyMachine, Machine, Replica},
     network::{Network, server::PeerServer, wire::Connection},
     snapshot::SnapshotFile,
+    timing::Timing,
     types::{NodeId, Types},
 };
 use forward::Forwarded;
@@ -130,6 +131,12 @@ impl<M: Machine> Node<M> {
     /// This node's metrics.
     pub fn instruments(&self) -> &Instruments {
         &self.instruments
+    }
+
+    /// For the application's own limits between members.
+    #[doc(hidden)]
+    pub fn timing(&self) -> Timing {
+        self.network.timing()
     }
 
     /// This node's identity.
