@@ -28,7 +28,7 @@
 //!     .trials(1)
 //!     .fault("kill-leader")
 //!     .gate("*.delivery.lost == 0")
-//!     .gate("*.steady.end_to_end_p50_us < 60s")
+//!     .gate("*.steady.p50 < 60s")
 //!     .run()
 //!     .await?;
 //! report.assert_passed();

@@ -13,7 +13,7 @@ async fn orders_survive_a_broker_crash() -> Result<(), queuebench::Error> {
         .messages(|n| format!("order {n}"))
         .handler(|job: queuebench::Job| async move { save(job.body()).await })
         .gate("*.delivery.lost == 0")
-        .gate("*.steady.end_to_end_p50_us < 60s")
+        .gate("*.steady.p50 < 60s")
         .run()
         .await?;
     report.assert_passed(); // panics with the answer and the page's path
