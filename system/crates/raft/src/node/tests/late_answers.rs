@@ -4,6 +4,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
     sync::watch,
+    time::timeout,
 };
 
 use super::*;
@@ -87,12 +88,24 @@ async fn unchallenged_leader(nodes: &[Arc<Node<Echo>>]) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_answers_confirm_no_read_that_began_after_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let (nodes, links) = found_with_proxies(dir.path()).await;
-    let (old, _) = write(&nodes, "old").await;
+    poll("an attempt in which the answers are late, and still count", async || {
+        let dir = tempfile::tempdir().unwrap();
+        let (nodes, links) = found_with_proxies(dir.path()).await;
+        let outcome = read_before_late_answers(&nodes, &links).await;
+        stop_all(nodes).await;
+        outcome
+    })
+    .await;
+}
+
+/// Returns `None` if the timing kept the case from arising.
+async fn read_before_late_answers(nodes: &[Arc<Node<Echo>>], links: &[Vec<Proxy>]) -> Option<()> {
+    const PATIENCE: Duration = Duration::from_secs(1);
+    // The old leader must not hear of an election, so none begins until it is cut off.
+    let old = unchallenged_leader(nodes).await;
     let others = [(old + 1) % 3, (old + 2) % 3];
     let leader = &nodes[old];
-    let committed = leader.status().commit_index;
+    let committed = Some(write(nodes, "old").await.1);
     for other in others {
         until(&nodes[other], "the old value", |metrics| metrics.last_applied.map(|id| id.index) >= committed)
             .await;
@@ -105,12 +118,15 @@ async fn late_answers_confirm_no_read_that_began_after_them() {
     let writer = leader.clone();
     let unanswered = tokio::spawn(async move { writer.write("unanswered".into()).await });
     for other in others {
-        until(&nodes[other], "the entry", |metrics| metrics.last_log_index > committed).await;
+        // A young stream sends one request at a time, so a held response to the one before keeps this entry back.
+        let arrived = until(&nodes[other], "the entry", |metrics| metrics.last_log_index > committed);
+        timeout(PATIENCE, arrived).await.ok()?;
     }
     for other in others {
         links[old][other].there.send_replace(true);
         links[other][old].there.send_replace(true);
         links[other][old].back.send_replace(true);
+        nodes[other].allow_candidacy(true);
     }
     write(&others.map(|other| nodes[other].clone()), "new").await;
 
@@ -120,26 +136,20 @@ async fn late_answers_confirm_no_read_that_began_after_them() {
     let read = tokio::spawn(async move {
         reader.read_barrier(ReadPolicy::ReadIndex).await.map(|()| reader.machine.last.lock().clone())
     });
-    while leader.instruments.read_rounds.get() == rounds {
-        tokio::task::yield_now().await;
-    }
+    let begun = poll("its round", async || (leader.instruments.read_rounds.get() > rounds).then_some(()));
+    timeout(PATIENCE, begun).await.ok()?;
     // Raft has received the read once it answers this call.
     leader.raft.with_raft_state(|_| ()).await.unwrap();
     links[old][others[0]].back.send_replace(false);
-    until(leader, "the entry is committed", |metrics| metrics.local_committed.map(|id| id.index) > committed)
-        .await;
+    // After a long election, the old leader has given its silent connections up.
+    let counted = until(leader, "a commit", |metrics| metrics.local_committed.map(|id| id.index) > committed);
+    timeout(PATIENCE, counted).await.ok()?;
     links[old][others[1]].back.send_replace(false);
     let leased = leader.read_leased(|machine| machine.last.lock().clone()).await;
     for read in [read.await.unwrap(), leased] {
         assert!(read.as_ref().is_ok_and(|value| value == "new") || read.is_err(), "a stale read: {read:?}");
     }
-
-    for link in links.iter().flatten() {
-        link.there.send_replace(false);
-        link.back.send_replace(false);
-    }
-    unanswered.await.unwrap().unwrap();
-    stop_all(nodes).await;
+    unanswered.await.unwrap().ok().map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -156,7 +166,7 @@ async fn a_membership_change_waits_for_a_majority_that_is_late() {
 
     hold_answers(true);
     poll("the lease ends", async || {
-        let written = tokio::time::timeout(Duration::from_millis(50), leader.write("w".into())).await;
+        let written = timeout(Duration::from_millis(50), leader.write("w".into())).await;
         matches!(written, Ok(Err(WriteError::NotLeader(_)))).then_some(())
     })
     .await;
@@ -187,9 +197,9 @@ async fn a_new_leader_takes_a_write_at_once() {
                     tokio::task::yield_now().await;
                 }
             };
-            assert!(tokio::time::timeout(Duration::from_secs(1), deposed).await.is_ok(), "{error}");
+            assert!(timeout(Duration::from_secs(1), deposed).await.is_ok(), "{error}");
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), written).await.unwrap();
+    timeout(Duration::from_secs(30), written).await.unwrap();
     stop_all(nodes).await;
 }

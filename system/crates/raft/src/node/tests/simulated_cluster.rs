@@ -217,12 +217,14 @@ fn connector(
 
 /// A paused clock jumps ahead whenever the runtime has nothing to do, also while a log's thread is at work.
 async fn hold_clock_for_flushes(members: Arc<Members>) {
+    let is_flushing =
+        |node: &Arc<Node<Register>>| node.log.lock().as_ref().is_some_and(LogHandle::is_flushing);
     loop {
         sleep(FLUSH_TIME).await;
-        for node in members.lock().iter() {
-            while node.log.lock().as_ref().is_some_and(LogHandle::is_flushing) {
-                std::thread::yield_now();
-            }
+        while members.lock().iter().any(is_flushing) {
+            // A leader leaves it to a task to wake its log's thread.
+            tokio::task::yield_now().await;
+            std::thread::yield_now();
         }
     }
 }
