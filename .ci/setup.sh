@@ -19,17 +19,28 @@ export QUEUEBENCH_KAFKA_JAVA_OPTIONS="-XX:TieredStopAtLevel=1 -XX:-UseG1GC -XX:+
     -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote"
 
 step_times=''
+failures=''
 failed=false
 
 # Runs a step and notes its time. A failed step does not hide what the later ones would find.
 step() { # TITLE COMMAND...
-    local start=$SECONDS began=$EPOCHSECONDS outcome=''
+    local start=$SECONDS began=$EPOCHSECONDS outcome='' log
+    log=$(mktemp)
     printf '\n== %s (%d s)\n' "$1" $start
-    if ! "${@:2}"; then
+    if ! "${@:2}" > >(tee "$log") 2>&1; then
         outcome=' FAILED' failed=true
         .ci/last-lines reports/runs -newermt "@$began"
+        failures+="== what failed in: $1"$'\n'$(failed_tests "$log")$'\n'
     fi
+    rm "$log"
     step_times+=$(printf '%6d s  %s%s' $((SECONDS - start)) "$1" "$outcome")$'\n'
+}
+
+# Names the tests that failed, with their messages, and those that never ended.
+failed_tests() { # LOG
+    grep -E -A3 '^thread .* panicked|^ +(FAIL|TIMEOUT) \[|^error' "$1" | cut -c1-400 | tail -n 40
+    awk '/^test .* has been running/ { slow[$2] } /^test .* \.\.\. / { delete slow[$2] }
+        END { for (name in slow) print "never ended: " name }' "$1"
 }
 
 # A step that the later ones build on.
@@ -86,8 +97,9 @@ stop_what_we_started() {
 }
 trap stop_what_we_started EXIT
 
+# A host may keep only the end of the output, so that repeats what failed.
 finish() {
-    printf '\n== the time of each step\n%s%6d s  in all\n' "$step_times" $SECONDS
+    printf '\n%s== the time of each step\n%s%6d s  in all\n' "$failures" "$step_times" $SECONDS
     ! $failed || exit 1
 }
 
