@@ -13,6 +13,7 @@ pub(crate) mod page;
 mod palette;
 pub(crate) mod runs;
 mod sections;
+mod smoothing;
 mod stages;
 pub(crate) mod stored;
 pub(crate) mod sweep;

@@ -36,7 +36,7 @@ impl Sections<'_> {
         };
         let title = format!("{} against throughput", metric.title());
         let description =
-            "One line per subject through the rates that were tried; hollow where the objective broke.";
+            "One line per subject through the rates that were tried; a ring marks where the objective broke.";
         let chart = Chart::new("chart-capacity", &title, description, Plot::LoadCurve(plot));
         let chart = Chart {
             table: table(search, metric),

@@ -3,7 +3,7 @@
 use queuebench_model::{Fate, Phase, Quantity, Unit, Window};
 use queuebench_outputs::{
     axis::{Axis, count_tick, latency_tick, rate_tick},
-    chart::{Band, Ink, Marks, Timeline},
+    chart::{Band, Ink, Line, Marks, Timeline},
 };
 
 use super::Sections;
@@ -12,12 +12,17 @@ use crate::{
     run::Counted,
     sort::sort_by,
     text::{Scale, and, bounds, capitalized, count, whole},
-    views::chart::{Section, section, window_line},
+    views::{
+        chart::{Section, section, window_line},
+        smoothing::smoothed,
+    },
     words::answer::{describe_fault, drift::quantity_title, where_messages_lie},
 };
 
 /// The burst after an outage would flatten the rest, so the axis ends at this multiple of the highest mean rate.
 const RATE_AXIS: f64 = 3.0;
+/// A moving average reaches over at most this share of the time between two events, to each side.
+const SMOOTHED_SHARE: f64 = 0.1;
 /// Faults that begin within this time share a band.
 const SAME_WITHIN_S: f64 = 1.0;
 
@@ -66,6 +71,9 @@ impl Sections<'_> {
         let mut rate = timeline(rate_tick, &|window, window_s| {
             Some(if end_to_end { window.received } else { window.acknowledged } as f64 / window_s)
         });
+        for (_, line) in &mut rate.lines {
+            smooth_between(line, &bands);
+        }
         let rates =
             |phase: &Phase| [phase.achieved_per_s, phase.received_per_s, phase.offered_per_s.unwrap_or(0.0)];
         let usual = bounds(phases().flat_map(rates)).1;
@@ -85,7 +93,7 @@ impl Sections<'_> {
             let title = capitalized(quantity_title(Quantity::Latency, end_to_end)) + &self.with_work();
             p95.chart("chart-events-p95", &title, &|us| Scale::alone(Unit::Microseconds, us))
         };
-        let text = "Each subject's trial with the median p95. A coloured band is an event, until it was over for the first subject. Grey is before or after the measured load.";
+        let text = "Each subject's trial with the median p95. Rates are moving averages. A grey band is an event, until it was over for the first subject. A pale blue one is before or after the measured load.";
         let on_marks = " Where messages went wrong, a trial with such messages is shown instead. Bars below the axis show when lost and held messages were acknowledged, and when repeated and altered ones were sent.";
         let text = [text, if marks.is_empty() { "" } else { on_marks }].concat();
         let findings = self.run.subjects.iter().filter_map(where_messages_lie).collect();
@@ -161,6 +169,26 @@ impl Sections<'_> {
         all.extend((end_s > load_s + SAME_WITHIN_S).then(|| Band::new(load_s, end_s, "no load", Ink::Phase)));
         sort_by(&mut all, |a, b| a.start_s.total_cmp(&b.start_s));
         all
+    }
+}
+
+/// No average reaches across the edge of a band, or into a time without any message that follows an event.
+fn smooth_between(line: &mut Line, bands: &[Band]) {
+    let edges_before = |at_s: f64| {
+        bands.iter().flat_map(|band| [band.start_s, band.end_s]).filter(|edge_s| *edge_s <= at_s).count()
+    };
+    for piece in &mut line.pieces {
+        for stretch in piece.chunk_by_mut(|a, b| edges_before(a.0) == edges_before(b.0)) {
+            let outage = stretch.iter().take_while(|(_, per_s)| *per_s <= 0.0).count();
+            let stretch = &mut stretch[outage..];
+            let [(first_s, _), (second_s, _), ..] = *stretch else { continue };
+            let rates_per_s: Vec<f64> = stretch.iter().map(|(_, per_s)| *per_s).collect();
+            for (point, per_s) in
+                stretch.iter_mut().zip(smoothed(&rates_per_s, second_s - first_s, SMOOTHED_SHARE))
+            {
+                point.1 = per_s;
+            }
+        }
     }
 }
 

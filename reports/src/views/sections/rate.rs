@@ -35,8 +35,8 @@ impl Sections<'_> {
                 .to_owned();
         if charts.len() > before {
             text.push_str(
-                " Each point is a phase, and only phases with the same workload are joined. Hollow: a closed phase, \
-                 whose latency is that of the chosen number in flight.",
+                " Each point is a phase, and only phases with the same workload are joined. A ring marks a subject at \
+                 its limit: it fell behind, or the phase is closed, so that its latency is that of the number in flight.",
             );
         }
         if windows {
@@ -82,7 +82,7 @@ impl Sections<'_> {
                     let per_s = subject.median(name, self.run.rate_metric(name))?;
                     let us = subject.median(name, self.run.latency_metric(name))?;
                     let closed = self.run.phases_named(name).any(|phase| phase.model == Model::Closed);
-                    Some((per_s, us, closed))
+                    Some((per_s, us, closed || subject.row(name).fell_behind()))
                 })
                 .filter(|(per_s, us, _)| *per_s > 0.0 && *us > 0.0)
                 .collect();
@@ -125,7 +125,7 @@ impl Sections<'_> {
         }
         let title = if caption.is_empty() { TITLE.to_owned() } else { format!("{TITLE}, {caption}") };
         let id = format!("chart-rate-{index}");
-        let description = "One line per subject; hollow points are closed phases.";
+        let description = "One line per subject; a ring marks a subject at its limit.";
         let row = |name: &String, (per_s, us): &(f64, f64)| vec![name.clone(), rate(*per_s), millis(*us)];
         let rows: Vec<_> = curves
             .iter()

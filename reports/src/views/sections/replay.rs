@@ -11,7 +11,10 @@ use crate::{
     conclusion::{CatchUp, LoadOutcome, Subject, TrialSeries},
     run::Counted,
     text::{bounds, capitalized, count, millis, or_dash, rate},
-    views::chart::{Section, section},
+    views::{
+        chart::{Section, section},
+        smoothing::smoothed_moments,
+    },
     words::answer::where_messages_lie,
 };
 
@@ -19,11 +22,13 @@ use crate::{
 const RATE_AXIS: f64 = 2.0;
 /// The load waits after a warm-up, and before 0.1.6 it did so after each phase. No line bridges a wait of this length.
 const PAUSE_MIN_S: f64 = 0.6;
+/// A moving average reaches over at most this share of a constant rate to each side, and over less of a changing one.
+const SMOOTHED_SHARES: [f64; 2] = [0.25, 0.05];
 const TITLE: &str = "The load over time";
 
 impl Sections<'_> {
     pub(super) fn replay(&self) -> Option<Section> {
-        let replay = self.run.replay.as_ref()?;
+        self.run.replay.as_ref()?;
         let mut shown = self.eventful_trials();
         shown.retain(|(_, trial)| !trial.moments.is_empty());
         let (_, longest) = shown.iter().max_by(|a, b| end_s(a.1).total_cmp(&end_s(b.1)))?;
@@ -32,13 +37,8 @@ impl Sections<'_> {
         let lines: Vec<ReplayLine> =
             shown.iter().map(|(subject, trial)| self.replay_line(subject, trial, highest_offered)).collect();
         let highest = bounds(lines.iter().flat_map(|line| line.rate_per_s.values())).1.max(highest_offered);
-        let has_peak = replay.shown.len() > 1;
         let phase = |phase: &Phase| {
-            let ink = match phase.measured {
-                false => Ink::Dim,
-                true if has_peak && phase.name == replay.peak => Ink::Phase,
-                true => Ink::Grid,
-            };
+            let ink = if phase.measured { Ink::Grid } else { Ink::Dim };
             Band::new(phase.start_s, phase.start_s + self.load_s(longest, phase), &phase.name, ink)
         };
         let counted = self.run.counted;
@@ -60,7 +60,7 @@ impl Sections<'_> {
             ),
         };
 
-        let mut text = Vec::new();
+        let mut text = vec!["Rates are moving averages.".to_owned()];
         if shown.iter().any(|(subject, _)| subject.trials.len() > 1) {
             let choice = if plot.marks.is_empty() { "" } else { ", or one in which messages went wrong" };
             text.push(format!("Each subject's trial with the median p95{choice}."));
@@ -99,8 +99,20 @@ impl Sections<'_> {
         if trial.is_extended { phase.length_s() } else { self.run.length_s(phase) }
     }
 
+    /// No average reaches into another phase.
+    fn smooth_moments(&self, trial: &TrialSeries) -> Vec<Moment> {
+        let phase_of =
+            |moment: &Moment| trial.phases.iter().rposition(|phase| phase.start_s <= middle_s(moment));
+        let smooth = |moments: &[Moment]| {
+            let varies = phase_of(&moments[0]).is_some_and(|at| self.run.rate_varies(&trial.phases[at].name));
+            smoothed_moments(moments, SMOOTHED_SHARES[usize::from(varies)])
+        };
+        trial.moments.chunk_by(|a, b| phase_of(a) == phase_of(b)).flat_map(smooth).collect()
+    }
+
     /// A constant rate is drawn as it was asked for, and a changing one as it was due.
     fn offered(&self, trial: &TrialSeries) -> Line {
+        let moments = self.smooth_moments(trial);
         let mut points = Vec::new();
         let mut last_end_s = 0.0;
         for phase in &trial.phases {
@@ -111,10 +123,8 @@ impl Sections<'_> {
             match self.run.asked_per_s(&phase.name) {
                 Some(per_s) => points.extend([(phase.start_s, per_s), (end_s, per_s)]),
                 None => {
-                    let own = trial
-                        .moments
-                        .iter()
-                        .filter(|moment| (phase.start_s..end_s).contains(&middle_s(moment)));
+                    let own =
+                        moments.iter().filter(|moment| (phase.start_s..end_s).contains(&middle_s(moment)));
                     points.extend(own.map(|moment| (middle_s(moment), moment.offered_per_s)));
                 }
             }
@@ -124,11 +134,10 @@ impl Sections<'_> {
     }
 
     fn replay_line(&self, subject: &Subject, trial: &TrialSeries, highest_per_s: f64) -> ReplayLine {
+        let moments = self.smooth_moments(trial);
         let line = |figure: fn(&Moment) -> Option<f64>| {
             let mut points = Vec::new();
-            for unbroken in
-                trial.moments.chunk_by(|before, after| after.start_s <= before.end_s + PAUSE_MIN_S)
-            {
+            for unbroken in moments.chunk_by(|before, after| after.start_s <= before.end_s + PAUSE_MIN_S) {
                 points.extend(unbroken.iter().map(|moment| Some((middle_s(moment), figure(moment)?))));
                 points.push(None);
             }
@@ -145,7 +154,7 @@ impl Sections<'_> {
         });
         ReplayLine {
             name: subject.name.clone(),
-            backlog: backlog(&trial.moments, highest_per_s).filter(|_| fell_behind),
+            backlog: backlog(&moments, highest_per_s).filter(|_| fell_behind),
             rate_per_s: line(|moment| Some(moment.delivered_per_s)),
             latency_us: line(|moment| moment.p95_us),
         }

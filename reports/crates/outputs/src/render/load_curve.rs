@@ -160,13 +160,10 @@ fn draw_line(sheet: &Sheet<'_>, line: &LoadLine) {
 }
 
 fn draw_shape(sheet: &Sheet<'_>, (x, y): (f64, f64), shape: Shape, ink: Ink) {
-    let reach = RADIUS * 1.55;
     match shape {
         Shape::Dot => sheet.pixel_dot((x, y), RADIUS, ink),
         Shape::Ring => sheet.pixel_ring((x, y), RADIUS + 0.4, ink),
-        Shape::Diamond => {
-            sheet.polygon([(x, y - reach), (x + reach, y), (x, y + reach), (x - reach, y)].into_iter(), ink)
-        }
+        Shape::Diamond => sheet.diamond((x, y), RADIUS, ink),
         Shape::Shade => sheet.segment_with((x - 2.0, y), (x + 2.0, y), ink, 10.0, OWN_DELAY_OPACITY * 1.5),
     }
 }

@@ -100,9 +100,6 @@ fn backlog_labels(sheet: &Sheet<'_>, plot: &ReplayPlot) {
 /// Draws where each phase begins, and its name where that fits.
 fn phases(sheet: &Sheet<'_>, plot: &ReplayPlot) {
     for phase in &plot.phases {
-        if phase.ink == Ink::Phase {
-            sheet.band(phase.start_s, phase.end_s, Ink::Phase);
-        }
         let [from, to] = [phase.start_s, phase.end_s].map(|at_s| sheet.x_of(at_s));
         if from > sheet.left {
             sheet.segment((from, sheet.top), (from, sheet.bottom), Ink::Grid, 1.0);

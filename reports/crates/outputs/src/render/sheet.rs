@@ -221,6 +221,12 @@ impl Sheet<'_> {
         self.root.draw(&Polygon::new(corners, ShapeStyle::from(&ink.color()).filled())).expect(INFALLIBLE);
     }
 
+    /// Marks a figure that is in doubt, at a pixel. It looks as large as a dot of this radius.
+    pub(super) fn diamond(&self, (x, y): (f64, f64), radius: f64, ink: Ink) {
+        let reach = radius * 1.55;
+        self.polygon([(x, y - reach), (x + reach, y), (x, y + reach), (x - reach, y)].into_iter(), ink);
+    }
+
     /// A hollow point in the units of the axes.
     pub(super) fn ring(&self, at: (f64, f64), radius: f64, ink: Ink) {
         let style = stroke(ink, 2.0, 1.0);

@@ -53,8 +53,11 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &SweepPlot, width: Width) -> Str
                 if let Some(ends) = figure.ci95 {
                     sheet.curve(ends.map(|y| (x, y)).into(), ink, 4.0, 0.4);
                 }
-                let mark = if is_doubted { Sheet::ring } else { Sheet::dot };
-                mark(sheet, (x, figure.median), 3.5, ink);
+                if is_doubted {
+                    sheet.diamond((sheet.x_of(x), sheet.y_of(figure.median)), 3.5, ink);
+                } else {
+                    sheet.dot((x, figure.median), 3.5, ink);
+                }
             }
         }
         curves::labels(sheet, &curves, width);
