@@ -91,7 +91,7 @@
 //! let report = queuebench::LoadTest::new("checkout")
 //!     .profile("tests/checkout.toml")
 //!     .baseline("tests/last-release")
-//!     .gate("*.*.end_to_end_p95_us <= 1.2x baseline")
+//!     .gate("*.*.p95 <= 1.2x baseline")
 //!     .run()
 //!     .await?;
 //! report.assert_passed();

@@ -116,7 +116,7 @@ impl LoadTest {
     ///         async move { client.order(n).await }
     ///     })
     ///     .rate("2k/s")
-    ///     .gate("*.steady.response_p95_us < 20ms")
+    ///     .gate("*.steady.p95 < 20ms")
     ///     .run()
     ///     .await?;
     /// report.assert_passed();
@@ -321,7 +321,7 @@ impl LoadTest {
         self.parse("gate", condition.as_ref(), |request, gate| request.options.gates.gates.push(gate))
     }
 
-    /// The [folder](Report::folder) of an earlier run, for gates like `"*.*.end_to_end_p95_us <= 1.2x baseline"`.
+    /// The [folder](Report::folder) of an earlier run, for gates like `"*.*.p95 <= 1.2x baseline"`.
     pub fn baseline(self, run: impl AsRef<Path>) -> Self {
         let run = run.as_ref().to_owned();
         self.set("baseline", move |request| request.options.gates.baseline = Some(run.clone()))

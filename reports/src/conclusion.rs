@@ -44,16 +44,18 @@ mod warnings;
 pub(crate) use caveats::{Caveat, is_routine, place, undecided_caveat};
 pub(crate) use change::{Difference, Shown};
 pub(crate) use concluded::{Concluded, Subject, TrialSeries};
-pub(crate) use curve::{Curves, Range, RangeRanking, SubjectCurve};
+#[cfg(test)]
+pub(crate) use curve::RangeRanking;
+pub(crate) use curve::{Curves, Range, SubjectCurve};
 pub(crate) use finding::{Detail, Gathered, LogQuote, StageCount};
 pub(crate) use groups::{Conditions, Group, is_fair};
 pub(crate) use jobs::{ConsumerJobs, LimitedJobs, ProgramJobs};
 pub(crate) use main_change::MainChange;
 pub(crate) use objective::{HEADROOM_FOLDER, Judgement, Miss, Objective, hold::how_cut};
 pub(crate) use ranking::{
-    Entry, Unranked,
+    Entry,
     leaders::Lead,
-    standing::{Ranking, Rivals, Standing},
+    standing::{Rivals, Standing, ranking},
 };
 pub(crate) use replay::{Backlog, Carried, CatchUp, LoadOutcome, Replay};
 pub(crate) use service::Service;

@@ -4,9 +4,11 @@ use std::borrow::Borrow;
 
 use indexmap::IndexSet;
 
+mod clause;
 pub(crate) mod ratio;
 mod scale;
 
+pub(crate) use clause::Clause;
 pub(crate) use queuebench_model::text::{count, unquoted};
 pub(crate) use queuebench_outputs::numbers::{
     bounds, in_millis, magnitude, millis, rate, rounded, significant, span, whole, with_unit,

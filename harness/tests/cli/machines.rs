@@ -47,11 +47,12 @@ fn servers_inherit_no_variables_and_are_sized_for_the_load() {
 }
 
 #[test]
-fn a_named_subject_that_did_not_start_is_in_the_headline_with_its_log() {
+fn a_named_subject_that_did_not_start_is_the_first_caveat_with_its_log() {
     let dir = with_profile(&format!("{LOAD}[subjects.nats]\nprogram = '/bin/false'"));
     let run = compare(dir.path(), "--backends memory,nats").output().unwrap();
-    let headline = words(text(&run.stdout).split("\n\n").next().unwrap()).join(" ");
-    let log = headline.split_once("nats was skipped: see ").expect(&headline).1.trim_end_matches('.');
+    let caveat = words(text(&run.stdout).split("△").nth(1).unwrap()).join(" ");
+    let log = caveat.split_once("nats was skipped: see ").expect(&caveat).1;
+    let log = log.split(' ').next().unwrap().trim_end_matches('.');
     assert!(log.ends_with("nats.log") && dir.path().join(log).is_file(), "{log}");
     assert!(record(dir.path())["skipped"][0]["reason"].as_str().unwrap().contains(log));
 }

@@ -60,7 +60,7 @@ fn the_reference_has_every_built_in_profile_with_its_phases() {
     let mut page = format!(
         "# The built-in profiles\n\n{MADE_BY}\n\n\
          `--profile NAME` runs one, and `queuebench profiles show NAME` prints it, to copy and change.\n\n\
-         A [gate](../guide/reports.md) names a phase, as in `'*.steady.end_to_end_p95_us < 10ms'`. \
+         A [gate](../guide/reports.md) names a phase, as in `'*.steady.p95 < 10ms'`. \
          A run with `--rate` has the profile `steady`.\n"
     );
     for name in builtin::names() {

@@ -12,8 +12,8 @@ use serde::Serialize;
 use super::warnings::bottleneck::what_to_raise;
 use crate::{
     conclusion::{
-        Concluded, Table,
-        statistics::{Rule, by_round, is_busy, median},
+        Concluded, Range, Table,
+        statistics::{Rule, is_busy},
     },
     run::{Run, Warning, WarningCode},
     text::and,
@@ -62,6 +62,10 @@ pub(crate) fn place(run: &Concluded, is_open: bool) -> Placed<'_> {
 }
 
 impl Caveat {
+    pub(crate) fn new(title: &str, text: String) -> Self {
+        Self { title: title.to_owned(), text }
+    }
+
     /// `text` is about the first of `warnings`, which are alike.
     fn of(text: &str, warnings: &[&Warning]) -> Self {
         let mut others: Vec<&str> =
@@ -267,10 +271,11 @@ impl<'r> Question<'r> {
         )
     }
 
-    /// The phase whose latency is the answer. Under a limit, under a fault and in a replay, falling behind is a result.
+    /// The phase whose latency is the answer. Under a limit, under a fault and under one open load, falling behind is a
+    /// result.
     fn steady_phase(&self) -> Option<String> {
         let has_events = !self.table.leading.events.is_empty()
-            || self.concluded.replay.is_some()
+            || !self.concluded.carried().is_empty()
             || self.run.trials().any(|trial| !trial.faults.is_empty());
         self.concluded
             .headline_phase()
@@ -300,20 +305,23 @@ impl<'r> Question<'r> {
         misses || fails || self.run.capacity.is_some()
     }
 
-    /// Whether the later half of a subject's trials would give another answer than all of them.
+    /// Whether better figures of a subject could give another answer: it misses a limit, or it may overtake a rival.
     fn gains_when_warm(&self, subject: &Subject) -> bool {
         if self.has_limit {
             return self.falls_short(subject);
         }
-        let overtakes = |(metric, phase): &(Metric, String)| {
+        let trails = |(metric, phase): &(Metric, String)| {
             let sign = if metric.better() == Direction::Lower { 1.0 } else { -1.0 };
-            let values: Vec<f64> = by_round(subject, phase, *metric).values().map(|it| sign * it).collect();
-            let gain = median(&values[values.len() / 2..])?..median(&values)?;
-            let mut rivals =
-                self.rivals(subject, phase).into_iter().filter_map(|it| it.figure(phase, *metric));
-            Some(rivals.any(|rival| gain.contains(&(sign * rival.median))))
+            let figure = |subject: &Subject| Some(sign * subject.figure(phase, *metric)?.median);
+            let mut of_rivals = self.rivals(subject, phase).into_iter().filter_map(figure);
+            figure(subject).is_some_and(|own| of_rivals.any(|rival| rival < own))
         };
-        subject.trials.len() < TRIALS_MIN || self.figures.iter().any(|figure| overtakes(figure) == Some(true))
+        let mut rankings = self.concluded.curves().into_iter().flat_map(|curves| &curves.rankings);
+        let trails_on_curve = rankings.any(|ranking| {
+            let leads = |range: &Range| range.best == [subject.name.as_str()];
+            ranking.subjects.contains(&subject.name) && !ranking.ranges.iter().all(leads)
+        });
+        subject.trials.len() < TRIALS_MIN || trails_on_curve || self.figures.iter().any(trails)
     }
 }
 

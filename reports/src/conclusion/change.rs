@@ -26,6 +26,8 @@ pub(crate) struct Difference {
 pub(crate) enum Shown {
     /// A part of the load was rejected or never sent.
     PartialLoad,
+    /// One of them fell behind.
+    Backlog,
     TooFewTrials,
     /// A change, with its interval.
     Change([f64; 2]),
@@ -74,6 +76,7 @@ impl Difference {
         let differs = matches!(verdict, ComparisonVerdict::Better | ComparisonVerdict::Worse);
         let shown = match (ci95, are_bounds.contains(&true)) {
             _ if is_partial => Shown::PartialLoad,
+            _ if pair.iter().any(|subject| subject.row(phase).grows_with_load(metric)) => Shown::Backlog,
             (None, _) => Shown::TooFewTrials,
             (Some([low, high]), true) if differs => Shown::AtLeast(if ratio > 1.0 { low } else { high }),
             (Some(_), true) => Shown::HarnessLimited,

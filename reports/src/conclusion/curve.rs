@@ -42,20 +42,6 @@ pub(crate) struct SubjectCurve {
     children: Vec<String>,
 }
 
-/// What a composite costs beside its children, which the run also measured alone.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Price<'c> {
-    pub(crate) composite: &'c str,
-    /// The lowest rate that all of them kept up with.
-    pub(crate) rate_per_s: f64,
-    /// The child with the lowest p95 at that rate, and the composite's p95 as a multiple of it.
-    pub(crate) fastest: (&'c str, f64),
-    /// The child that carries the least, and the composite's throughput as a share of it.
-    pub(crate) weakest: (&'c str, f64),
-    /// Whether the composite and that child may each carry more, because no step above their throughput was decided.
-    pub(crate) may_carry_more: [bool; 2],
-}
-
 /// Subjects that may be ranked against each other.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct RangeRanking {
@@ -84,19 +70,7 @@ impl Curves {
 
     fn ranked(mut subjects: Vec<SubjectCurve>, counted: Counted) -> Option<Self> {
         subjects.retain(|subject| !subject.curve.points.is_empty() || subject.ended_early.is_some());
-        let mut groups: Vec<Vec<&SubjectCurve>> = Vec::new();
-        // A composite is no rival of its own children.
-        let is_rival =
-            |subject: &&SubjectCurve| !subject.curve.points.is_empty() && subject.price(&subjects).is_none();
-        for subject in subjects.iter().filter(is_rival) {
-            match groups.iter_mut().find(|group| group[0].conditions.ranks_with(&subject.conditions)) {
-                Some(group) => group.push(subject),
-                None => groups.push(vec![subject]),
-            }
-        }
-        groups.sort_by_key(|group| {
-            (group[0].conditions.is_embedded, std::cmp::Reverse(group[0].conditions.promise))
-        });
+        let groups = groups(&subjects);
         let ranking = |group: &Vec<&SubjectCurve>| RangeRanking {
             subjects: group.iter().map(|subject| subject.name.clone()).collect(),
             ranges: leads::ranges(group),
@@ -110,8 +84,14 @@ impl Curves {
         self.subjects.iter().find(|subject| subject.name == name)
     }
 
-    pub(crate) fn prices(&self) -> impl Iterator<Item = Price<'_>> {
-        self.subjects.iter().filter_map(|subject| subject.price(&self.subjects))
+    /// The groups of equals that an answer is about, the strongest promise first.
+    pub(crate) fn main_groups(&self) -> Vec<Vec<&SubjectCurve>> {
+        let mut all = groups(&self.subjects);
+        let has_servers = all.iter().any(|group| !group[0].conditions.is_embedded);
+        all.retain(|group| {
+            group[0].conditions.is_ranked() && !(has_servers && group[0].conditions.is_embedded)
+        });
+        all
     }
 
     /// The points of all subjects.
@@ -161,6 +141,24 @@ impl Curves {
     }
 }
 
+/// The subjects that may be ranked against each other: servers first, and of those the strongest promise.
+fn groups(subjects: &[SubjectCurve]) -> Vec<Vec<&SubjectCurve>> {
+    let mut groups: Vec<Vec<&SubjectCurve>> = Vec::new();
+    // A composite is no rival of its own children.
+    let is_rival =
+        |subject: &&SubjectCurve| !subject.curve.points.is_empty() && !subject.is_parent_of(subjects);
+    for subject in subjects.iter().filter(is_rival) {
+        match groups.iter_mut().find(|group| group[0].conditions.ranks_with(&subject.conditions)) {
+            Some(group) => group.push(subject),
+            None => groups.push(vec![subject]),
+        }
+    }
+    groups.sort_by_key(|group| {
+        (group[0].conditions.is_embedded, std::cmp::Reverse(group[0].conditions.promise))
+    });
+    groups
+}
+
 /// Each rate once, rising.
 fn rates<'p>(points: impl Iterator<Item = &'p CurvePoint>) -> Vec<f64> {
     let mut rates: Vec<f64> = points.map(|point| point.offered_per_s).collect();
@@ -170,7 +168,7 @@ fn rates<'p>(points: impl Iterator<Item = &'p CurvePoint>) -> Vec<f64> {
 }
 
 impl SubjectCurve {
-    fn new(subject: &Subject, curve: Curve) -> Self {
+    pub(crate) fn new(subject: &Subject, curve: Curve) -> Self {
         // A curve has no faults, so no phase is named.
         let conditions = Conditions::of(subject, "");
         let holdings = subject.trials.iter().take(1).flat_map(|trial| &trial.holdings);
@@ -178,30 +176,12 @@ impl SubjectCurve {
         Self { name: subject.name.clone(), curve, holds: Vec::new(), ended_early: None, conditions, children }
     }
 
-    /// `None` unless it is a composite whose children are among `all`.
-    fn price<'c>(&'c self, all: &'c [Self]) -> Option<Price<'c>> {
-        let find = |name: &String| all.iter().find(|subject| subject.name == *name);
-        let children: Vec<&Self> = self.children.iter().map(find).collect::<Option<_>>()?;
-        let p95_us = |subject: &Self, per_s: f64| {
-            Some(subject.curve.at(per_s).filter(|point| point.kept_up())?.p95_us()?.median)
+    /// Whether it is a composite whose children are all among `subjects`.
+    fn is_parent_of(&self, subjects: &[Self]) -> bool {
+        let has_curve = |name: &String| {
+            subjects.iter().any(|other| other.name == *name && !other.curve.points.is_empty())
         };
-        let is_shared =
-            |per_s: &f64| children.iter().chain([&self]).all(|subject| p95_us(subject, *per_s).is_some());
-        let rate_per_s = self.curve.points.iter().map(|point| point.offered_per_s).find(is_shared)?;
-        let against_least = |figure: &dyn Fn(&Self) -> Option<f64>| {
-            let of_children = children.iter().filter_map(|child| Some((child.name.as_str(), figure(child)?)));
-            let (name, least) = of_children.min_by(|a, b| a.1.total_cmp(&b.1))?;
-            Some((name, figure(self)? / least))
-        };
-        let weakest = against_least(&|subject| Some(subject.curve.last_kept()?.offered_per_s))?;
-        let weakest_child = children.iter().find(|child| child.name == weakest.0)?;
-        Some(Price {
-            composite: &self.name,
-            rate_per_s,
-            fastest: against_least(&|subject| p95_us(subject, rate_per_s))?,
-            weakest,
-            may_carry_more: [self, weakest_child].map(|subject| subject.curve.first_behind().is_none()),
-        })
+        !self.children.is_empty() && self.children.iter().all(has_curve)
     }
 }
 

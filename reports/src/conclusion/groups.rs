@@ -22,8 +22,8 @@ pub(crate) struct Conditions {
     pub(crate) is_embedded: bool,
     pub(crate) promise: AckPromise,
     pub(super) faults: FaultSet,
-    /// Why the subject is ranked against nobody.
-    excluded: Option<&'static str>,
+    /// Whether the subject is ranked against nobody.
+    is_excluded: bool,
 }
 
 impl Conditions {
@@ -32,11 +32,7 @@ impl Conditions {
             is_embedded: subject.is_embedded(),
             promise: AckPromise::of(subject),
             faults: fault_set(subject, phase),
-            excluded: if subject.broke_promise() {
-                Some("with a broken promise")
-            } else {
-                subject.not_verified().map(|_| "not verified")
-            },
+            is_excluded: subject.broke_promise() || subject.not_verified().is_some(),
         }
     }
 
@@ -46,7 +42,8 @@ impl Conditions {
 
     /// Whether a better figure is a win: both went through the same, and this one promises no less.
     pub(super) fn may_beat(&self, other: &Self) -> bool {
-        self.excluded.or(other.excluded).is_none()
+        !self.is_excluded
+            && !other.is_excluded
             && self.is_embedded == other.is_embedded
             && self.faults == other.faults
             && self.promise.covers(other.promise)
@@ -57,15 +54,21 @@ impl Conditions {
         self.may_beat(other) && other.may_beat(self)
     }
 
-    /// What sets these conditions apart among `all` of a run, in the words of the table.
-    pub(super) fn among(&self, all: &[Self]) -> Vec<String> {
-        let class = |it: &Self| class_label(it.is_embedded, it.promise);
-        let label = all.iter().any(|other| class(other) != class(self)).then(|| class(self));
-        let faults = all
-            .iter()
-            .any(|other| class(other) == class(self) && other.faults != self.faults)
-            .then_some(if self.faults.is_empty() { "without a fault" } else { "under a fault" });
-        label.into_iter().chain(faults.into_iter().chain(self.excluded).map(str::to_owned)).collect()
+    /// False for a subject that broke its promise or is not verified.
+    pub(crate) fn is_ranked(&self) -> bool {
+        !self.is_excluded
+    }
+
+    /// What sets these conditions apart among `all`, like ` with flushing`.
+    pub(crate) fn among(&self, all: &[&Self]) -> String {
+        let mut words = String::new();
+        if all.iter().any(|other| other.promise != self.promise) {
+            words = format!(" {}", self.promise.qualifier());
+        }
+        if all.iter().any(|other| other.promise == self.promise && other.faults != self.faults) {
+            words += if self.faults.is_empty() { " without a fault" } else { " under a fault" };
+        }
+        words
     }
 }
 

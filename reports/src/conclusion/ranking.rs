@@ -52,24 +52,16 @@ pub(super) struct Ranker<'r> {
     pub(super) metric: Metric,
 }
 
-/// Why a subject is in no group.
-pub(crate) enum Unranked<'r> {
-    NoFigure(&'r str),
-    Refuses(Entry<'r>),
-}
-
 /// Subjects that may be ranked against each other, the best first.
 pub(super) type Group<'r> = (Conditions, Vec<Entry<'r>>);
 
 impl<'r> Ranker<'r> {
-    /// Returns the groups, largest first, and each subject that is in no group.
-    pub(super) fn groups(&self) -> (Vec<Group<'r>>, Vec<Unranked<'r>>) {
+    /// The largest first. A subject without a figure is in none, nor is one whose rejections may have improved it.
+    pub(super) fn groups(&self) -> Vec<Group<'r>> {
         let Self { run, table, phase, metric } = *self;
         let mut groups: Vec<Group<'r>> = Vec::new();
-        let mut unranked = Vec::new();
         for (index, subject) in run.subjects.iter().enumerate() {
-            let Some(interval) = subject.figure(phase, metric) else {
-                unranked.push(Unranked::NoFigure(&subject.name));
+            let Some(interval) = subject.figure(phase, metric).filter(|_| !self.refuses(subject)) else {
                 continue;
             };
             let row = table.row(subject, phase);
@@ -85,10 +77,6 @@ impl<'r> Ranker<'r> {
                 range: row.range(metric),
                 is_lower_bound: row.omission(metric) == Some(Omission::AfterLoad),
             };
-            if self.refuses(subject) {
-                unranked.push(Unranked::Refuses(entry));
-                continue;
-            }
             match groups.iter_mut().find(|(known, _)| known.ranks_with(&row.conditions)) {
                 Some((_, group)) => group.push(entry),
                 None => groups.push((row.conditions.clone(), vec![entry])),
@@ -101,7 +89,7 @@ impl<'r> Ranker<'r> {
             (Reverse(group.len()), conditions.is_embedded, Reverse(conditions.promise))
         };
         sort_by(&mut groups, |a, b| priority(a).cmp(&priority(b)));
-        (groups, unranked)
+        groups
     }
 
     fn sort_best_first(&self, entries: &mut [Entry<'_>]) {

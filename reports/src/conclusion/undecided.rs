@@ -8,7 +8,7 @@ use crate::{
 
 /// Lists the undecided pairs of a group's best subject and another member, as indices into the run's subjects.
 fn undecided_pairs(ranker: &Ranker<'_>) -> Vec<[usize; 2]> {
-    let (groups, _) = ranker.groups();
+    let groups = ranker.groups();
     let mut open = Vec::new();
     for (_, group) in &groups {
         let Some((best, others)) = group.split_first() else { continue };
@@ -21,7 +21,7 @@ fn undecided_pairs(ranker: &Ranker<'_>) -> Vec<[usize; 2]> {
 
 /// Returns the headline's winner and runner-up if the interval of their ratio spans a factor of 2 or more.
 fn imprecise_pair(ranker: &Ranker<'_>) -> Option<[usize; 2]> {
-    let (groups, _) = ranker.groups();
+    let groups = ranker.groups();
     let [best, next, ..] = &groups.first()?.1[..] else { return None };
     let [low, high] = ranker.comparison(best.name(), next.name())?.ci95?;
     (high >= 2.0 * low && !best.is_limited && !next.is_limited).then_some([best.index, next.index])

@@ -77,7 +77,7 @@ warning_codes! {
     EmbeddedResources: "embedded-resources", "Cost includes the harness";
     /// Something else kept the machine busy.
     MachineBusy: "machine-busy", "Busy machine";
-    /// The run proves neither that a subject met its promise nor that it broke it.
+    /// The run proves neither that a subject kept its promise nor that it broke it.
     NotVerified: "not-verified", "Not verified";
     /// The consumer lag kept growing, so later messages waited longer.
     ConsumersFellBehind: "consumers-fell-behind", "Consumers fell behind";

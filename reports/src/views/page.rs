@@ -17,7 +17,7 @@ use crate::{
     text::{distinct, plural, span, unquoted},
     views::{chart::Section, palette::Palette},
     words::{
-        answer::describe_fault,
+        answer::{describe_fault, none_lost},
         columns::work_words,
         load::{message_size, only_operation},
         summary,
@@ -253,8 +253,8 @@ fn meta(run: &Concluded) -> Vec<String> {
     };
     let mut meta = vec![trials, machine, when(&run.started_at)];
     meta.extend(duration(run));
-    // The answer of a curve ends with it.
-    if run.curves().is_none() || run.counted == Counted::Operations {
+    // Otherwise the answer ends with it.
+    if none_lost(run).is_none() {
         meta.push(delivery_in_words(run));
     }
     meta

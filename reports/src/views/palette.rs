@@ -1,17 +1,32 @@
 //! Assigns each subject a colour that it keeps in every chart and table.
 //!
-//! The well-known queues have fixed palette indices; other subjects take the next free ones in record order. The
-//! earlier colours differ most, and all have AA contrast in both schemes (`chart.css` of the outputs).
+//! Each backend has a fixed palette index, so it looks the same on every page. Further variants of a backend and other
+//! subjects take the next free ones in record order. The earlier colours differ most, and all have AA contrast in both
+//! schemes (`chart.css` of the outputs).
 
-use indexmap::{IndexMap, IndexSet};
+use indexmap::IndexMap;
 use queuebench_outputs::chart::Ink;
 
 use crate::conclusion::Concluded;
 
 /// Number of colours.
 pub(crate) const PLACES: u8 = 16;
-/// Indices reserved for the well-known queues.
-const KNOWN: [(u8, &str); 4] = [(0, "memory"), (1, "nats"), (2, "kafka"), (3, "composite")];
+/// The index of each backend. Stores and queues never share a page.
+const KNOWN: [(u8, &str); 13] = [
+    (0, "memory"),
+    (1, "nats"),
+    (2, "kafka"),
+    (3, "composite"),
+    (4, "postgres"),
+    (5, "postgres-stock"),
+    (6, "rabbitmq"),
+    (7, "redis"),
+    (8, "valkey"),
+    (9, "pgmq"),
+    (0, "kv"),
+    (3, "etcd"),
+    (6, "cluster"),
+];
 
 /// Maps subjects to palette indices.
 #[derive(Clone, Debug, Default)]
@@ -22,19 +37,38 @@ pub(crate) struct Palette {
 impl Palette {
     /// One palette for all subjects of the given runs.
     pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a Concluded>) -> Self {
-        Self::of_names(runs.into_iter().flat_map(|run| &run.subjects).map(|subject| subject.name.as_str()))
+        let subjects = runs.into_iter().flat_map(|run| &run.subjects);
+        Self::of_backends(subjects.map(|subject| (subject.name.as_str(), subject.backend.as_str())).collect())
     }
 
     /// A palette for these subject names, which may repeat.
     pub(crate) fn of_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let names: IndexSet<&str> = names.into_iter().collect();
-        let known = |name: &str| KNOWN.iter().find(|(_, known)| *known == name).map(|(place, _)| *place);
-        let reserved: Vec<u8> = names.iter().filter_map(|name| known(name)).collect();
+        Self::of_backends(
+            names.into_iter().map(|name| (name, name.split('@').next().unwrap_or(name))).collect(),
+        )
+    }
+
+    /// `subjects` has the backend of each name.
+    fn of_backends(subjects: IndexMap<&str, &str>) -> Self {
+        let known = |name: &str| {
+            let name = name.trim_start_matches("pipeline-");
+            KNOWN.iter().find(|(_, known)| *known == name).map(|(place, _)| *place)
+        };
+        let by_name = subjects.keys().map(|name| (*name, known(name)));
+        let by_backend = subjects.iter().map(|(name, backend)| (*name, known(backend)));
+        let mut places = IndexMap::new();
+        for (name, place) in by_name.chain(by_backend) {
+            if let Some(place) = place.filter(|place| !places.values().any(|taken| taken == place)) {
+                places.entry(name.to_owned()).or_insert(place);
+            }
+        }
+        let reserved: Vec<u8> = places.values().copied().collect();
         // With more subjects than colours they repeat; every mark has its name beside it.
         let mut free = (0..PLACES).filter(|place| !reserved.contains(place)).cycle();
-        let places =
-            names.iter().filter_map(|name| Some(((*name).to_owned(), known(name).or_else(|| free.next())?)));
-        Self { places: places.collect() }
+        for name in subjects.keys() {
+            places.entry((*name).to_owned()).or_insert_with(|| free.next().unwrap_or(PLACES - 1));
+        }
+        Self { places }
     }
 
     pub(crate) fn ink(&self, name: &str) -> Ink {

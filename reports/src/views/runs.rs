@@ -107,9 +107,9 @@ impl Page {
         let phases = distinct(compared.iter().flat_map(|(_, found)| found).map(|c| &c.phase));
         let mut tables = Vec::new();
         for phase in &phases {
-            for (letter, found) in &compared {
+            for (later, (letter, found)) in runs.iter().skip(1).zip(&compared) {
                 let of_phase = found.iter().filter(|c| c.phase == *phase);
-                let rows: Vec<Row> = of_phase.map(|c| row(c, &palette)).collect();
+                let rows: Vec<Row> = of_phase.map(|c| row([runs[0].run, later.run], c, &palette)).collect();
                 if !rows.is_empty() {
                     let mut phase = format!("{phase}: {}", runs[0].run.load_of(phase));
                     if compared.len() > 1 {
@@ -125,10 +125,11 @@ impl Page {
         for (later, (letter, found)) in runs.iter().skip(1).zip(&compared) {
             let changes = runs[0].run.main_changes(later.run);
             let counted = later.run.counted;
-            headlines.push(headline(letter, &changes, found, counted));
+            let pair = [runs[0].run, later.run];
+            headlines.push(headline(letter, pair, &changes, found));
             let named = |change: &MainChange| Row {
                 metric: figure_name(change, counted),
-                ..row(&change.comparison, &palette)
+                ..row(pair, &change.comparison, &palette)
             };
             if !changes.is_empty() {
                 let phase = format!("p95 and throughput, {letter} against A");
@@ -165,12 +166,15 @@ fn figure_name(change: &MainChange, counted: Counted) -> String {
 }
 
 /// What became of p95 and throughput in a later run. The other figures get words only if those two did not change.
-fn headline(letter: &str, changes: &[MainChange], all: &[RunComparison], counted: Counted) -> String {
+fn headline(letter: &str, pair: [&Concluded; 2], changes: &[MainChange], all: &[RunComparison]) -> String {
+    let counted = pair[1].counted;
     let mut sentences = Vec::new();
     for (verdict, word) in DIRECTIONS {
         let name = |change: &MainChange| {
             let RunComparison { subject, ratio, .. } = &change.comparison;
-            format!("the {} of {subject} ({})", figure_name(change, counted), ratio::against(*ratio))
+            let amount =
+                backlog(pair, &change.comparison).map_or_else(|| ratio::against(*ratio), str::to_owned);
+            format!("the {} of {subject} ({amount})", figure_name(change, counted))
         };
         let names: Vec<String> =
             changes.iter().filter(|change| change.comparison.verdict == verdict).map(name).collect();
@@ -245,7 +249,21 @@ fn other_changes(letter: &str, compared: &[RunComparison]) -> String {
     }
 }
 
-fn row(comparison: &RunComparison, palette: &Palette) -> Row {
+/// The words that stand in place of a ratio, if the subject fell behind in either run.
+fn backlog(pair: [&Concluded; 2], comparison: &RunComparison) -> Option<&'static str> {
+    let RunComparison { subject, phase, metric, .. } = comparison;
+    let is_behind =
+        |run: &Concluded| run.subject(subject).is_some_and(|found| found.row(phase).grows_with_load(*metric));
+    match pair.map(is_behind) {
+        [false, false] => None,
+        [true, false] => Some("no longer falls behind"),
+        [false, true] => Some("now falls behind"),
+        [true, true] => Some("falls behind in both"),
+    }
+}
+
+fn row(pair: [&Concluded; 2], comparison: &RunComparison, palette: &Palette) -> Row {
+    let backlog = backlog(pair, comparison);
     let medians = [comparison.first.median, comparison.second.median];
     let scale = Scale::of(comparison.metric.unit(), medians);
     Row {
@@ -255,8 +273,8 @@ fn row(comparison: &RunComparison, palette: &Palette) -> Row {
         unit: scale.word,
         first: scale.figure(&comparison.first),
         second: scale.figure(&comparison.second),
-        ratio: ratio::against(comparison.ratio),
-        interval: comparison.ci95.map(ratio::between),
+        ratio: backlog.map_or_else(|| ratio::against(comparison.ratio), str::to_owned),
+        interval: comparison.ci95.filter(|_| backlog.is_none()).map(ratio::between),
         state: tables::comparison_state(comparison.verdict, comparison.ci95),
     }
 }

@@ -12,11 +12,10 @@ use crate::{
         answer::slo_words,
         columns::{CapacityCell, Column, CurveCell, CurveColumn, behind_note, phase_heading},
         hold,
-        key_settings::{further_settings, key_settings, many_changed_defaults},
+        key_settings::{decisive_settings, key_settings},
         load::{brief_load, column_scale, is_leading, megabytes_per_s, range_cell, rate_unit},
         summary_table::{State, delivery},
         title::description,
-        variants::label,
     },
 };
 
@@ -68,31 +67,30 @@ struct AnswerRow {
     setup: Setup,
     cells: Vec<Cell>,
     verdict: State,
-    promise: String,
 }
 
-/// A subject, and the line below its figures.
+/// A subject's name in its row, and its fold below the table.
 #[derive(Debug, Serialize)]
 struct Setup {
     subject: Name,
-    /// What sets it apart from other subjects of its backend.
-    label: Option<String>,
+    /// The few words that decide its result.
+    decisive: String,
     description: String,
     settings: String,
     changed_defaults: Vec<String>,
-    /// The title of their fold, if they are many.
-    fold: Option<String>,
+    /// Its delivery promise.
+    promise: String,
 }
 
 impl Setup {
     fn of(run: &Concluded, subject: &Subject, palette: &Palette) -> Self {
         Self {
             subject: name(subject, palette),
-            label: label(run, subject),
+            decisive: decisive_settings(run, subject),
             description: description(run, subject),
             settings: key_settings(run, subject),
             changed_defaults: subject.setup.changed_defaults.clone(),
-            fold: many_changed_defaults(subject),
+            promise: promise(run, subject),
         }
     }
 }
@@ -134,10 +132,9 @@ fn how(subject: &Subject) -> String {
 pub(super) fn answer(run: &Concluded, palette: &Palette) -> AnswerTable {
     let columns = Column::all(run, &|_| true);
     let row = |subject: &Subject| AnswerRow {
-        setup: Setup { settings: further_settings(run, subject), ..Setup::of(run, subject, palette) },
+        setup: Setup::of(run, subject, palette),
         cells: columns.iter().map(|column| cell(run, subject, column)).collect(),
         verdict: delivery(run, subject),
-        promise: promise(run, subject),
     };
     let groups = run.groups().into_iter().map(|group| AnswerGroup {
         label: capitalized(&group.label),

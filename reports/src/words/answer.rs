@@ -1,26 +1,20 @@
-//! Summarizes a run's comparisons in plain sentences.
+//! Answers the question that a run asked, in at most two sentences.
 //!
-//! The headline depends on the load: the outage and the recovery after a fault, drain time after a backlog, the limit after a capacity
-//! search, the ranges of a curve, who keeps up with a replay, otherwise what consumers get. It states a difference only if the interval's verdict
-//! supports it. Every subject appears, with its figure or the reason why it has none. The gravest findings come first: a
-//! fast queue that loses messages has not won.
+//! The question follows from the load: an objective, a capacity, an upgrade, a fault, who keeps up, a curve, or else who is
+//! fastest. The answer states a difference only if the trials prove it, and leaves every other figure to the table. What
+//! was lost or broke a promise stands before it: a fast queue that loses messages has not won.
 
-use queuebench_model::Unit;
+use queuebench_model::Metric;
 
 use crate::{
-    conclusion::{Concluded, FindingKind, Scaling, Subject},
-    run::WarningCode,
+    conclusion::{Concluded, DeliveryState, FindingKind, Scaling, Subject},
+    run::{Counted, WarningCode},
     text::and,
-    words::{
-        curve,
-        findings::Worded,
-        key_settings::key_settings,
-        variants::{families, label},
-    },
+    words::{curve, findings::Worded, key_settings::key_settings, variants::label},
 };
 
 mod capacity;
-mod caveats;
+pub(crate) mod caveats;
 mod changes;
 mod clients;
 pub(crate) mod consumers;
@@ -51,59 +45,49 @@ pub struct Answer {
     pub details: Vec<String>,
 }
 
-/// The most sentences in a headline, besides its findings, its comparisons and those on recovery and drift.
-const HEADLINE_SENTENCES: usize = 2;
+pub(crate) const SENTENCES_MAX: usize = 2;
+/// A second sentence that only adds figures must leave the answer within this. A unit counts as a word.
+const WORDS_MAX: usize = 45;
 
-/// Changes stand at the top only if the comparisons there take no more lines than this.
-pub(crate) const COMPARISONS_MAX: usize = 4;
-
-/// The sentences of an answer by their role, so that a short summary can choose among them.
+/// The sentences about a run, by their place.
 #[derive(Debug, Default)]
 pub(crate) struct Sentences {
-    /// The gravest findings, which open the answer.
-    pub(crate) first: Vec<Line>,
-    /// The verdicts on an objective or a capacity, and what faults did.
-    pub(crate) headline: Vec<String>,
-    /// The gates that failed or are not decided.
-    pub(crate) gates: Vec<Line>,
-    /// A line for each question and group of equals.
-    pub(crate) comparisons: Vec<Line>,
-    /// What those lines leave out: drift, and missing subjects.
-    pub(crate) reservations: Vec<String>,
-    /// The changes between variants for which the top has no room.
+    /// What was lost, broke a promise, failed a gate or was cut short, the gravest first.
+    first: Vec<Line>,
+    /// The answer to the run's question.
+    reply: Vec<Line>,
+    /// That nothing was lost, where that is proven.
+    closing: Option<&'static str>,
+    /// The changes between variants that are not the answer.
     pub(crate) changes: Vec<Line>,
-    /// What happened, beyond the figures.
+    /// What happened, beyond the figures of the table.
     pub(crate) findings: Vec<String>,
-
-    /// The figures for which the top has no room.
-    pub(crate) figures: Vec<String>,
 }
 
 impl Sentences {
     /// The top of every output.
     pub(crate) fn lines(&self) -> Vec<Line> {
-        let plain = |sentences: &[String]| sentences.iter().cloned().map(Line::from).collect();
-        [
-            self.first.clone(),
-            plain(&self.headline),
-            self.gates.clone(),
-            self.comparisons.clone(),
-            plain(&self.reservations),
-        ]
-        .concat()
+        let mut lines = [&self.first[..], &self.reply].concat();
+        if let Some((last, closing)) = lines.last_mut().zip(self.closing) {
+            last.rest = format!("{} {closing}", last.rest);
+        }
+        lines
     }
 
     /// All other sentences.
     pub(crate) fn details(self, run: &Concluded) -> Vec<String> {
         let changes = self.changes.iter().map(Line::to_string).collect();
-        [self.findings, changes, self.figures, settings(run, |_| None), skipped(run)].concat()
+        [self.findings, changes, settings(run, |_| None), skipped(run)].concat()
     }
 }
 
 impl Answer {
     pub(crate) fn of(run: &Concluded) -> Self {
         let all = sentences(run);
-        Self { headline: joined(&all.lines()), details: all.details(run) }
+        let headline = joined(&all.lines());
+        let mut details = all.details(run);
+        details.extend(caveats::of_figures(run).into_iter().map(|caveat| caveat.text));
+        Self { headline, details }
     }
 }
 
@@ -112,123 +96,177 @@ pub(crate) fn joined(lines: &[Line]) -> String {
     lines.iter().map(Line::to_string).collect::<Vec<_>>().join(" ")
 }
 
+/// Moves as many of `optional` to the answer as it has room for.
+pub(crate) fn fill(reply: &mut Vec<Line>, optional: &mut Vec<Line>) {
+    let words = |line: &Line| line.to_string().split_whitespace().count();
+    while let Some(next) = optional.first() {
+        let has_room =
+            reply.len() < SENTENCES_MAX && reply.iter().chain([next]).map(words).sum::<usize>() <= WORDS_MAX;
+        if !has_room && !reply.is_empty() {
+            return;
+        }
+        reply.push(optional.remove(0));
+    }
+}
+
+/// Calls an answer a first look if its run has too few trials for a verdict on speed.
+pub(crate) fn mark_first_look(run: &Concluded, reply: &mut [Line]) {
+    let has_few_trials = run.warnings.iter().any(|warning| warning.is(WarningCode::TooFewTrials));
+    let is_first_look = has_few_trials && run.capacity.is_none() && run.trials().next().is_some();
+    let Some(line) = reply.first_mut().filter(|line| is_first_look && line.question.is_empty()) else {
+        return;
+    };
+    "A first look".clone_into(&mut line.question);
+    // The name of a subject keeps its spelling.
+    if !run.subjects.iter().any(|subject| line.result.starts_with(&subject.name))
+        && let Some(initial) = line.result.get_mut(..1)
+    {
+        initial.make_ascii_lowercase();
+    }
+}
+
 pub(crate) fn sentences(run: &Concluded) -> Sentences {
-    let mut all =
-        run.capacity.as_ref().map_or_else(|| of_trials(run), |search| capacity::answer(run, search));
-    if let Some(objective) = run.objective() {
-        objective.lead(run, &mut all);
-    }
     let worded = Worded::of(&run.conclusion().findings, &|_| String::new(), faults::spared(run).as_deref());
-    all.first = worded.first;
-    all.gates = worded.gates;
-    if let Some(curves) = run.curves() {
-        let place = if run.own_rate().is_some() { all.comparisons.len() } else { 0 };
-        all.comparisons.splice(place..place, curve::lines(run, curves));
+    let power_cut = faults::nothing_lost_in_power_cut(run);
+    let mut all = Sentences {
+        first: worded.first,
+        closing: none_lost(run).filter(|_| power_cut.is_none()),
+        findings: worded.details,
+        ..Sentences::default()
+    };
+    all.first.extend(power_cut.into_iter().chain(stages::headline(run)).map(Line::from));
+    all.findings.extend(program::jobs(run));
+    if let Some(objective) = run.objective() {
+        all.reply.push(objective.headline(run).into());
+        all.findings.extend(objective.explanations(run));
     }
-    let overflow = all.headline.split_off(HEADLINE_SENTENCES.min(all.headline.len()));
-    all.findings.splice(0..0, worded.details.into_iter().chain(program::jobs(run)).chain(overflow));
-    // No limit on the headline's length may drop these.
-    all.headline.extend(faults::unrecovered(run));
-    all.headline.extend(faults::undecided(run));
-    all.comparisons.extend(service::remarks(run));
-    all.reservations.extend(drift::headline(run));
-    all.reservations.extend(run.curves().into_iter().flat_map(curve::reservations));
-    all.reservations.extend(missing(run));
-    all.headline.extend(stages::headline(run));
+    if let Some(search) = &run.capacity {
+        all.reply.extend(capacity::sentences(run, search).into_iter().map(Line::from));
+        all.findings.extend(capacity::findings(run, search));
+    } else if run.subjects.iter().any(|subject| subject.summary.values().any(|phase| !phase.is_empty())) {
+        all.reply.extend(worded.upgrades);
+        all.add_events(run);
+        all.add_speed(run);
+        all.findings.extend(findings_of_trials(run));
+    } else {
+        if all.reply.is_empty() {
+            all.reply.push("Nothing was measured.".to_owned().into());
+        }
+        all.reply.extend(run.curves().into_iter().flat_map(curve::sentences).map(Line::from));
+        all.findings.extend(unmeasured(run));
+    }
+    let overflow = all.reply.split_off(SENTENCES_MAX.min(all.reply.len()));
+    all.findings.splice(0..0, overflow.iter().map(Line::to_string));
+    mark_first_look(run, &mut all.reply);
+
+    all.findings.extend(curve::findings(run));
     all.findings.extend(stages::findings(run));
     all.findings.extend(evidence::findings(run));
     all.findings.extend(drift::findings(run));
     all.findings.extend(consumers::findings(run));
     all.findings.extend(run.subjects.iter().filter_map(evidence::client_errors));
-
     all
 }
 
-fn of_trials(run: &Concluded) -> Sentences {
-    if !run.subjects.iter().any(|subject| subject.summary.values().any(|phase| !phase.is_empty())) {
-        return Sentences {
-            headline: vec!["Nothing was measured.".to_owned()],
-            findings: unmeasured(run),
-            ..Sentences::default()
-        };
+impl Sentences {
+    /// What faults did, and whether the subjects kept up.
+    fn add_events(&mut self, run: &Concluded) {
+        self.reply.extend(faults::sentences(run).into_iter().map(Line::from));
+        if run.has_services() {
+            self.reply.extend(service::sentences(run).into_iter().map(Line::from));
+            return;
+        }
+        let Some(replay::KeepingUp { verdict, shortfall }) = replay::keeping_up(run) else { return };
+        if is_broken(run) {
+            self.findings.push(verdict);
+            self.findings.extend(shortfall);
+            return;
+        }
+        if self.reply.is_empty() {
+            self.reply.push(verdict.into());
+        } else {
+            self.findings.push(verdict);
+        }
+        self.reply.extend(shortfall.map(Line::from));
     }
-    let (events, usual) = run.ranking_metrics();
-    let mut all = Sentences {
-        headline: Vec::from_iter(faults::nothing_lost_in_power_cut(run)),
-        ..Sentences::default()
-    };
-    // With one subject, what an upgrade did is the whole answer.
-    let is_rehearsal =
-        [FindingKind::Upgrade, FindingKind::UpgradeRefused].map(|kind| run.conclusion().has(kind));
-    let is_rehearsal = is_rehearsal.contains(&true) && run.subjects.len() == 1;
-    let is_broken = run.conclusion().has(FindingKind::PromiseBroken)
-        || events.is_empty() && faults::unrecovered(run).is_some();
-    all.findings.extend(run.subjects.iter().filter_map(|subject| faults::sentence(run, subject)));
-    all.findings.extend(run.subjects.iter().flat_map(|subject| super::upgrade::details(run, subject)));
-    for (metrics, is_of_events) in [(events, true), (usual, false)] {
-        let rankings: Vec<_> =
-            metrics.iter().map(|(metric, phase)| ranking::by_metric(run, phase, *metric)).collect();
-        let mut ranks: Vec<_> = rankings.iter().flat_map(|ranking| ranking.lines.clone()).collect();
-        let mut changes = changes::lines(run, &metrics);
-        // Among variants of a single backend, the question is what changed, and not who wins.
-        let covers_all = families(run).len() == 1
-            && changes.len() == metrics.len() * (run.subjects.len() - 1)
-            && changes.len() <= COMPARISONS_MAX;
-        let is_answered = is_broken || is_rehearsal || !all.lines().is_empty() || run.objective().is_some();
-        if covers_all {
-            ranks.clear();
+
+    /// Who is fastest, or what a version or setting changes. A run that asked something else leaves that to its table.
+    fn add_speed(&mut self, run: &Concluded) {
+        let (events, usual) = run.ranking_metrics();
+        let ranked = |measures: &[(Metric, String)]| {
+            Vec::from_iter(
+                measures.iter().filter_map(|(metric, phase)| ranking::sentence(run, phase, *metric)),
+            )
+        };
+        let all_keep_up = self.reply.len() == 1 && replay::is_a_tie(run);
+        let is_asked = (self.reply.is_empty() || all_keep_up) && !is_broken(run);
+        let leading = if events.is_empty() { &usual } else { &events };
+        self.changes = changes::lines(run, leading);
+        if let Some(curves) = run.curves() {
+            // A curve answers for every rate what the rounds answer for one. Only a rate that the user gave still leads.
+            if is_asked && run.own_rate().is_some() {
+                fill(&mut self.reply, &mut ranked(&usual));
+                self.reply.extend(curve::throughputs(curves).into_iter().map(Line::from));
+            } else {
+                self.reply.extend(curve::sentences(curves).into_iter().map(Line::from));
+            }
+        } else if is_asked && changes::are_the_question(run, leading, &self.changes) {
+            fill(&mut self.reply, &mut self.changes);
+        } else if is_asked {
+            let mut rankings = ranked(leading);
+            if rankings.is_empty() {
+                rankings = ranked(&usual);
+            }
+            fill(&mut self.reply, &mut rankings);
         }
-        // A curve answers for every rate what a ranking of the rounds answers for one, and from more trials.
-        // Only a rate that the user gave still leads.
-        let has_curve = !is_of_events && run.curves().is_some();
-        if has_curve && run.own_rate().is_none() {
-            ranks.clear();
+        if !events.is_empty() {
+            self.changes.extend(changes::lines(run, &usual));
         }
-        if !is_answered {
-            all.comparisons.append(&mut ranks);
-        }
-        // The outage leads, and leaves the ranking by recovery its place.
-        if is_of_events {
-            all.headline.extend(faults::outage(run));
-        }
-        // A curve gives each subject one throughput, so the change of a burst does not stand beside it.
-        if has_curve {
-            let (rates, others): (Vec<_>, Vec<_>) =
-                metrics.iter().cloned().partition(|(metric, _)| metric.unit() == Unit::PerSecond);
-            all.changes.extend(changes::lines(run, &rates));
-            changes = changes::lines(run, &others);
-        }
-        if all.comparisons.len() + changes.len() <= COMPARISONS_MAX {
-            all.comparisons.append(&mut changes);
-        }
-        all.changes.extend(changes);
-        // The sentence on a fault leaves the time to recover to its ranking, so a short summary needs both.
-        let others = if is_of_events { &mut all.findings } else { &mut all.figures };
-        others.extend(ranks.iter().map(Line::to_string));
-        all.figures.extend(
-            rankings
-                .into_iter()
-                .filter_map(|ranking| ranking.rest)
-                .filter(|_| run.subjects.len() > 1 && !has_curve),
+    }
+}
+
+fn is_broken(run: &Concluded) -> bool {
+    run.conclusion().has(FindingKind::PromiseBroken)
+}
+
+fn findings_of_trials(run: &Concluded) -> Vec<String> {
+    let mut all = Vec::from_iter(run.subjects.iter().filter_map(|subject| faults::sentence(run, subject)));
+    all.extend(faults::undecided(run));
+    all.extend(run.subjects.iter().flat_map(|subject| super::upgrade::details(run, subject)));
+    all.extend(service::results(run));
+    all.extend(run.subjects.iter().filter_map(failover::sentence));
+    if run.curves().is_none() {
+        let (_, usual) = run.ranking_metrics();
+        all.extend(
+            usual.iter().flat_map(|(metric, phase)| ranking::wins_across_promises(run, phase, *metric)),
         );
     }
-    all.comparisons.splice(0..0, service::lines(run));
-    let carried = replay::line(run).filter(|_| !run.has_services());
-    let has_carried = carried.is_some() || run.has_services();
-    match carried {
-        Some(line) if is_broken || is_rehearsal => all.findings.push(line.to_string()),
-        Some(line) => all.comparisons.insert(0, line),
-        None => {}
+    all.extend(clients::sentences(run));
+    if !run.has_services() && replay::keeping_up(run).is_none() {
+        all.extend(run.measured_phases().iter().filter_map(|phase| fell_behind(run, phase)));
     }
-    all.findings.extend(run.subjects.iter().filter_map(failover::sentence));
-    all.findings.extend(clients::sentences(run));
-    all.findings.extend(caveats::sentences(run));
-    if !has_carried {
-        all.findings.extend(run.measured_phases().iter().filter_map(|phase| fell_behind(run, phase)));
-    }
-    all.findings.extend(run.headline_phase().and_then(|phase| refused(run, &phase)));
-    all.findings.extend(run.scalings().iter().map(Scaling::words));
+    all.extend(run.headline_phase().and_then(|phase| refused(run, &phase)));
+    all.extend(run.scalings().iter().map(Scaling::words));
     all
+}
+
+/// `None` unless every subject is proven to have lost nothing. The run does not know what a test's functions did.
+pub(crate) fn none_lost(run: &Concluded) -> Option<&'static str> {
+    let subjects = &run.conclusion().subjects;
+    let is_proven = subjects
+        .iter()
+        .all(|subject| subject.state == DeliveryState::NoneLost && subject.not_received() == 0);
+    if !is_proven || subjects.is_empty() {
+        None
+    } else if run.has_services() {
+        Some("No result is missing.")
+    } else if run.counted == Counted::Operations {
+        run.subjects.iter().all(|subject| subject.is_store).then_some("Every history is linearizable.")
+    } else if subjects.iter().any(|subject| subject.counts.rejected + subject.counts.unknown > 0) {
+        Some("No acknowledged message was lost.")
+    } else {
+        Some("No message was lost.")
+    }
 }
 
 /// Each subject's key settings. `fold` may give a few words in place of its list of changed defaults.
@@ -274,13 +312,6 @@ fn names_where(run: &Concluded, condition: &dyn Fn(&Subject) -> bool) -> Option<
 fn unmeasured(run: &Concluded) -> Vec<String> {
     let without = run.subjects.iter().filter(|subject| subject.trials.is_empty());
     without.map(|subject| format!("{} completed no trial.", subject.name)).collect()
-}
-
-/// Names the skipped subjects that the user expects.
-pub(crate) fn missing(run: &Concluded) -> Option<String> {
-    let warnings = run.warnings.iter().filter(|warning| warning.is(WarningCode::Skipped));
-    let texts: Vec<_> = warnings.map(|warning| warning.words()).collect();
-    (!texts.is_empty()).then(|| format!("{}.", texts.join("; ")))
 }
 
 fn skipped(run: &Concluded) -> Vec<String> {

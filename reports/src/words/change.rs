@@ -87,6 +87,11 @@ impl Pair<'_> {
         let unknown = |why: &str| ("not compared".to_owned(), format!(" ({why})"));
         let (amount, doubt) = match shown {
             Shown::PartialLoad => unknown("a part of the load was rejected or never sent"),
+            Shown::Backlog => match [self.from, self.to].map(|subject| subject.row(phase).fell_behind()) {
+                [true, true] => unknown("both fell behind"),
+                [true, false] => unknown("the first fell behind"),
+                [false, _] => unknown("the second fell behind"),
+            },
             Shown::TooFewTrials => unknown("too few trials"),
             Shown::HarnessLimited => unknown("the harness was the limit"),
             Shown::Change(ci95) => {

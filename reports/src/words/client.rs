@@ -32,6 +32,13 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
     })
 }
 
+/// How the client of a queue in PostgreSQL commits. That decides its throughput.
+pub(super) fn commits(subject: &Subject) -> Option<&'static str> {
+    subject.tuning.client.as_ref().filter(|_| subject.backend == "postgres")?;
+    let is_single = subject.tuning.is_stock() || subject.tuning.batch_messages == Some(1);
+    Some(if is_single { "one commit for each message" } else { "commits in batches" })
+}
+
 /// Whether two subjects are one queue, so that a difference in their figures can be put down to their clients.
 pub(super) fn is_same_queue(a: &Subject, b: &Subject) -> bool {
     a.backend == b.backend && a.tuning.queue == b.tuning.queue

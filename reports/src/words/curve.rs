@@ -1,218 +1,196 @@
-//! Words the curves: who has the lowest p95 in which range, where each subject falls behind, and what its hold showed.
+//! Words the curves: who is fastest at which rates, who carries the most, and what limits both.
 
 use indexmap::IndexMap;
 use queuebench_model::{RateStep, StepLimit, Unit};
 
-use super::answer::Line;
 use crate::{
-    conclusion::{
-        Concluded, CurvePoint, Curves, DeliveryState, Range, RangeRanking, SubjectConclusion, SubjectCurve,
-    },
-    run::Counted,
-    text::{Scale, and, capitalized, count, rate, span},
+    conclusion::{Caveat, Concluded, CurvePoint, Curves, Range, SubjectConclusion, SubjectCurve},
+    sort::sort_by,
+    text::{Clause, Scale, and, capitalized, count, rate, span},
 };
 
-/// The answer of a run with a curve. Its first sentence is the result, and the others follow in a lighter type.
-pub(super) fn lines(run: &Concluded, curves: &Curves) -> Vec<Line> {
-    let mut results = leads(curves);
-    let mut others = ends(curves);
-    others.extend(prices(curves));
-    others.extend(holds(curves));
-    others.extend(failed_above(run));
-    others.extend(none_lost(run));
-    if results.is_empty() && !others.is_empty() {
-        results.push(others.remove(0));
-    }
-    let mut lines: Vec<Line> = results.into_iter().map(Line::from).collect();
-    if let Some(last) = lines.last_mut() {
-        last.rest = others.iter().map(|sentence| format!(" {sentence}")).collect();
-    }
-    lines
-}
+/// A sentence gives the figures of so many subjects. The table has the others.
+const NAMED_MAX: usize = 3;
 
-/// A sentence for each group of equals. If nobody has a rival, one sentence has the latencies.
-pub(super) fn leads(curves: &Curves) -> Vec<String> {
-    if curves.rankings.is_empty() {
-        return Vec::from_iter(latencies(curves));
+/// Two sentences for one group of equals, or one for each of several.
+pub(super) fn sentences(curves: &Curves) -> Vec<String> {
+    let groups = curves.main_groups();
+    if let [rivals] = &groups[..]
+        && rivals.len() > 1
+    {
+        let mut fastest = fastest(curves, rivals, &format!(" {}/s", curves.counted.many()));
+        if fastest.is_empty() {
+            let words =
+                if rivals.len() == 2 { "Neither is clearly faster" } else { "None is clearly fastest" };
+            fastest.push(Clause::whole(words.to_owned()));
+        }
+        return [fastest, carried(rivals, true)].iter().filter_map(|clauses| sentence("", clauses)).collect();
     }
-    curves.rankings.iter().map(|ranking| lead(curves, ranking)).collect()
-}
-
-fn lead(curves: &Curves, ranking: &RangeRanking) -> String {
-    let (Some(first), Some(last)) = (ranking.ranges.first(), ranking.ranges.last()) else {
-        return format!("There are too few trials to rank {} by p95.", and(&ranking.subjects));
+    let of_group = |rivals: &Vec<&SubjectCurve>| {
+        let mut clauses = fastest(curves, rivals, "/s");
+        clauses.truncate(1);
+        clauses.extend(carried(rivals, false));
+        sentence(&opening(&groups, rivals), &clauses)
     };
-    let whole = [first.from_per_s, last.to_per_s];
-    let mut clauses = Vec::new();
-    let mut last_lead = None;
-    // What is known comes first.
-    let mut ranges: Vec<&Range> = worth_saying(&ranking.ranges).collect();
-    if ranges.len() > 1 && !ranges[0].is_decided {
-        ranges.rotate_left(1);
+    groups.iter().filter_map(of_group).collect()
+}
+
+/// The same without the latencies.
+pub(super) fn throughputs(curves: &Curves) -> Vec<String> {
+    let groups = curves.main_groups();
+    groups.iter().filter_map(|rivals| sentence(&opening(&groups, rivals), &carried(rivals, true))).collect()
+}
+
+fn sentence(opening: &str, clauses: &[Clause]) -> Option<String> {
+    (!clauses.is_empty()).then(|| format!("{opening}{}.", Clause::join(clauses)))
+}
+
+/// The words that set a group apart from the others.
+fn opening(groups: &[Vec<&SubjectCurve>], rivals: &[&SubjectCurve]) -> String {
+    if groups.len() == 1 {
+        return String::new();
     }
-    for range in ranges {
-        let unit = if clauses.is_empty() { format!(" {}/s", curves.counted.many()) } else { "/s".to_owned() };
-        let verb = match (range.is_decided, last_lead.is_some()) {
-            (true, true) => "",
-            (true, false) => " has the lowest p95",
-            (false, _) if clauses.is_empty() => " have no clear order by p95",
-            (false, _) => " have no clear order",
+    format!("{}, ", capitalized(rivals[0].conditions.promise.qualifier()))
+}
+
+/// The ranges in which one subject is proven fastest. Without rivals or enough trials, the p95 at the lowest rate.
+fn fastest(curves: &Curves, rivals: &[&SubjectCurve], unit: &str) -> Vec<Clause> {
+    let ranking = curves.rankings.iter().find(|ranking| ranking.subjects.contains(&rivals[0].name));
+    let ranges = ranking.map_or(&[][..], |ranking| &ranking.ranges);
+    let Some((first, last)) = ranges.first().zip(ranges.last()) else { return latencies(rivals) };
+    let mut leads: Vec<&Range> = ranges.iter().filter(|range| range.is_decided).collect();
+    // At the highest rates, the one that carries the most leads because it alone keeps up.
+    if leads.len() > 1 && leads.last() == Some(&last) && last.best[0] == by_throughput(rivals)[0].name {
+        leads.pop();
+    }
+    let clause = |(at, range): (usize, &&Range)| {
+        let unit = if at == 0 { unit } else { "/s" };
+        let [from, to] = [range.from_per_s, range.to_per_s].map(rate);
+        let rates = match (range.from_per_s == first.from_per_s, range.to_per_s == last.to_per_s) {
+            _ if from == to => format!(" at {from}{unit}"),
+            (true, true) => " at every rate".to_owned(),
+            (true, false) => format!(" up to {to}{unit}"),
+            (false, true) => format!(" from {from}{unit}"),
+            (false, false) => format!(" from {from} to {to}{unit}"),
         };
-        let lead = range.is_decided.then_some(&range.best);
-        let who = if lead.is_some() && lead == last_lead { "again".to_owned() } else { and(&range.best) };
-        clauses.push(format!("{who}{verb} {}{unit}{}", span_of(range, whole), margin(range)));
-        last_lead = lead;
-    }
-    format!("{}{}.", among(curves, ranking), listed(&clauses))
-}
-
-/// Like ` (2 to 4 times faster)`. A small lead gets no words.
-fn margin(range: &Range) -> String {
-    let Some(factors) = range.factors.filter(|[least, _]| *least >= 1.5) else { return String::new() };
-    match factors.map(times) {
-        [least, most] if least == most => format!(" ({least} times faster)"),
-        [least, most] => format!(" ({least} to {most} times faster)"),
-    }
-}
-
-fn times(factor: f64) -> String {
-    let text = format!("{factor:.*}", usize::from(factor < 3.0));
-    text.strip_suffix(".0").unwrap_or(&text).to_owned()
-}
-
-/// What each composite costs beside its children.
-fn prices(curves: &Curves) -> impl Iterator<Item = String> {
-    curves.prices().map(|price| {
-        let (weakest, share) = price.weakest;
-        let carries =
-            |bound: &str| format!(", and carries {bound}{:.0} % of what {weakest} does", share * 100.0);
-        let throughput = match price.may_carry_more {
-            [false, false] => carries(""),
-            [true, false] => carries("at least "),
-            [false, true] => carries("at most "),
-            [true, true] => String::new(),
-        };
-        format!(
-            "Writing to both has its price: {} has {} times the p95 of {} at {}/s{throughput}.",
-            price.composite,
-            times(price.fastest.1),
-            price.fastest.0,
-            rate(price.rate_per_s)
-        )
-    })
-}
-
-/// Leaves out a single undecided rate, and the rates in which the lead passes from one subject to another.
-fn worth_saying(ranges: &[Range]) -> impl Iterator<Item = &Range> {
-    let is_crossing = |at: usize| {
-        let sides = at.checked_sub(1).map(|before| &ranges[before]).zip(ranges.get(at + 1));
-        sides.is_some_and(|(before, after)| {
-            let is_side = |name| before.best.contains(name) || after.best.contains(name);
-            before.best != after.best && ranges[at].best.iter().all(is_side)
-        })
+        Clause::new(&range.best[0], "is fastest", &rates)
     };
-    let is_said = move |(at, range): &(usize, &Range)| {
-        range.is_decided || ranges.len() == 1 || range.from_per_s < range.to_per_s && !is_crossing(*at)
-    };
-    ranges.iter().enumerate().filter(is_said).map(|(_, range)| range)
+    leads.iter().take(2).enumerate().map(clause).collect()
 }
 
-fn span_of(range: &Range, [lowest, highest]: [f64; 2]) -> String {
-    let [from, to] = [range.from_per_s, range.to_per_s].map(rate);
-    match (range.from_per_s == lowest, range.to_per_s == highest) {
-        _ if from == to => format!("at {from}"),
-        (true, false) => format!("up to {to}"),
-        (false, true) => format!("from {from}"),
-        _ => format!("from {from} to {to}"),
-    }
-}
-
-/// The words that set a group apart from the other subjects.
-fn among(curves: &Curves, ranking: &RangeRanking) -> String {
-    let is_priced = |subject: &SubjectCurve| curves.prices().any(|price| price.composite == subject.name);
-    let mut others = curves
-        .subjects
-        .iter()
-        .filter(|subject| !ranking.subjects.contains(&subject.name) && !is_priced(subject))
-        .peekable();
-    if others.peek().is_none() {
-        String::new()
-    } else if ranking.conditions.is_embedded {
-        "In our own process, ".to_owned()
-    } else if others.all(|other| other.conditions.is_embedded) {
-        "Of the servers, ".to_owned()
-    } else {
-        format!("{}, ", capitalized(ranking.conditions.promise.qualifier()))
-    }
-}
-
-/// Each subject's p95 at its lowest rate, and at the highest that leaves it room.
-fn latencies(curves: &Curves) -> Option<String> {
-    let figure = |point: &CurvePoint| {
-        Some(format!(
-            "{} at {}/s",
-            Scale::alone(Unit::Microseconds, point.p95_us()?.median),
-            rate(point.offered_per_s)
+/// Each subject's p95 at the lowest rate that it kept up with.
+fn latencies(subjects: &[&SubjectCurve]) -> Vec<Clause> {
+    let clause = |subject: &&SubjectCurve| {
+        let point = subject.curve.points.iter().find(|point| point.kept_up())?;
+        let p95 = Scale::alone(Unit::Microseconds, point.p95_us()?.median);
+        Some(Clause::new(
+            &subject.name,
+            "has a p95 of",
+            &format!(" {p95} at {}/s", rate(point.offered_per_s)),
         ))
     };
-    let clause = |subject: &SubjectCurve| {
-        let first = subject.curve.points.iter().find(|point| point.kept_up());
-        let mut figures: Vec<String> =
-            first.into_iter().chain(subject.curve.last_with_room()).filter_map(figure).collect();
-        figures.dedup();
-        (!figures.is_empty()).then(|| format!("{} has a p95 of {}", subject.name, and(&figures)))
-    };
-    let clauses: Vec<String> = curves.main_subjects().into_iter().filter_map(clause).collect();
-    (!clauses.is_empty()).then(|| format!("{}.", clauses.join("; ")))
+    subjects.iter().filter_map(clause).take(NAMED_MAX).collect()
 }
 
-/// Where each subject falls behind, and what besides the subject set that limit.
-pub(super) fn ends(curves: &Curves) -> Vec<String> {
-    let mut subjects = curves.main_subjects();
-    subjects.retain(|subject| !subject.curve.points.is_empty());
-    let kept_per_s =
-        |subject: &SubjectCurve| subject.curve.last_kept().map_or(0.0, |point| point.offered_per_s);
-    subjects.sort_by(|a, b| kept_per_s(a).total_cmp(&kept_per_s(b)));
+/// What a subject carries. A hold takes the place of the shorter trials.
+struct Throughput<'c> {
+    name: &'c str,
+    /// `None` if it kept up with no rate.
+    per_s: Option<f64>,
+    /// The next rate, if the subject itself fell behind at it.
+    behind_per_s: Option<f64>,
+    held_s: Option<f64>,
+}
+
+impl<'c> Throughput<'c> {
+    fn of(subject: &'c SubjectCurve) -> Self {
+        let end = subject.curve.first_behind().filter(|end| end.limited_by() != Some(StepLimit::Harness));
+        let failed_hold = subject.holds.iter().rfind(|hold| !hold.kept_up && !hold.undecided);
+        let per_s = match subject.holds.last() {
+            Some(hold) => hold.kept_up.then_some(hold.offered_per_s),
+            None => subject.curve.last_kept().map(|point| point.offered_per_s),
+        };
+        Self {
+            name: &subject.name,
+            per_s,
+            behind_per_s: failed_hold.map(|hold| hold.offered_per_s).or(end.map(|end| end.offered_per_s)),
+            held_s: subject.holds.last().map(|hold| hold.length_s),
+        }
+    }
+
+    /// Like `at least 30,000/s`.
+    fn figure(&self) -> Option<String> {
+        let bound = if self.behind_per_s.is_none() { "at least " } else { "" };
+        let held = self.held_s.map(|length_s| format!(" for {}", span(length_s))).unwrap_or_default();
+        Some(format!("{bound}{}/s{held}", rate(self.per_s?)))
+    }
+
+    fn clause(&self) -> Option<Clause> {
+        Some(match self.figure() {
+            Some(figure) => Clause::new(self.name, "carries", &format!(" {figure}")),
+            None => {
+                Clause::new(self.name, "falls behind", &format!(" already at {}/s", rate(self.behind_per_s?)))
+            }
+        })
+    }
+}
+
+/// The highest first.
+fn by_throughput<'c>(rivals: &[&'c SubjectCurve]) -> Vec<Throughput<'c>> {
+    let mut all: Vec<Throughput<'_>> = rivals.iter().map(|subject| Throughput::of(subject)).collect();
+    sort_by(&mut all, |a, b| b.per_s.unwrap_or(0.0).total_cmp(&a.per_s.unwrap_or(0.0)));
+    all
+}
+
+/// Who carries the most, or else the figures of those that may. With `has_room`, it also gives the next one.
+fn carried(rivals: &[&SubjectCurve], has_room: bool) -> Vec<Clause> {
+    let all = by_throughput(rivals);
+    let best = &all[0];
+    // Two runs of one subject often end a step apart. So another is beaten only if it fell behind at a lower rate.
+    let is_beaten =
+        |other: &Throughput<'_>| other.behind_per_s.zip(best.per_s).is_some_and(|(end, best)| end < best);
+    let (beaten, leaders): (Vec<&Throughput<'_>>, Vec<&Throughput<'_>>) =
+        all.iter().partition(|one| is_beaten(one));
+    match (&leaders[..], beaten.first(), best.figure()) {
+        ([_], Some(next), Some(figure)) => {
+            let figures = match next.figure().filter(|_| has_room) {
+                Some(other) => format!(": {figure}, against {other} for {}", next.name),
+                None => format!(" ({figure})"),
+            };
+            vec![Clause::new(best.name, "carries the most", &figures)]
+        }
+        _ => leaders.iter().filter_map(|leader| leader.clause()).take(NAMED_MAX).collect(),
+    }
+}
+
+/// What besides the subjects set the ends of their curves.
+pub(super) fn limits(curves: &Curves) -> Vec<Caveat> {
     let mut by_limit = IndexMap::<_, Vec<&str>>::new();
+    let subjects = curves.main_groups().concat();
     for subject in &subjects {
         if let Some(limit) = subject.curve.first_behind().and_then(CurvePoint::limited_by) {
             by_limit.entry(limit_words(limit)).or_default().push(subject.name.as_str());
         }
     }
-    let (lasted, others): (Vec<&SubjectCurve>, _) =
-        subjects.iter().partition(|subject| subject.curve.lasted().is_some());
-    let mut sentences: Vec<String> =
-        [throughputs(&lasted), falls_behind(&others)].into_iter().flatten().collect();
-    for (words, names) in by_limit {
-        let sentence = if names.len() == subjects.len() {
-            capitalized(words)
-        } else {
-            format!("For {}, {words}", and(&names))
+    let caveat = |([title, cause, remedy], names): ([&str; 3], Vec<&str>)| {
+        let who = match names.len() {
+            2.. if names.len() == subjects.len() => "each".to_owned(),
+            count if count > NAMED_MAX => format!("{count} of the {}", subjects.len()),
+            _ => and(&names),
         };
-        sentences.push(format!("{sentence}."));
-    }
-    sentences
+        Caveat::new(title, format!("{cause}, so {who} may carry more{remedy}."))
+    };
+    by_limit.into_iter().map(caveat).collect()
 }
 
-/// The one throughput of each subject, the highest first. `subjects` are by rising rate.
-///
-/// A check comes after minutes of lower rates, and a cold server may carry less. Its p95 is not given, since so near the
-/// limit the next trial can have one that is many times higher.
-fn throughputs(subjects: &[&SubjectCurve]) -> Option<String> {
-    let checks: Vec<RateStep> =
-        subjects.iter().map(|subject| subject.curve.lasted()).collect::<Option<_>>()?;
-    let length = check_length(checks.iter().map(|check| check.length_s).reduce(f64::min)?);
-    let mut clauses = Vec::new();
-    for (subject, check) in subjects.iter().zip(checks).rev() {
-        let bound = if subject.curve.first_behind().is_none() { "at least " } else { "" };
-        let carried = format!("{bound}{}/s", rate(check.offered_per_s));
-        clauses.push(if clauses.is_empty() {
-            format!("{} carries {carried} for {length}", subject.name)
-        } else {
-            format!("{} {carried}", subject.name)
-        });
+fn limit_words(limit: StepLimit) -> [&'static str; 3] {
+    match limit {
+        StepLimit::Machine => ["Full machine", "The run filled this machine's cores", " on a larger one"],
+        StepLimit::Harness => ["Limited by the harness", "Our own client could not do more", ""],
+        StepLimit::Workers => {
+            ["Limited by the workers", "The workers could not finish more", " with more of them"]
+        }
     }
-    Some(format!("Once warm, {}.", listed(&clauses)))
 }
 
 /// A check that sent its last messages late took a little longer than it should. That proves no more.
@@ -226,43 +204,19 @@ pub(super) fn own_part(check: &RateStep) -> &'static str {
     if is_ours && check.schedule_lag_p95_us * 2.0 > check.p95_us { ", mostly our own delay" } else { "" }
 }
 
-/// Where each subject ends by its short trials alone. `subjects` are by rising rate.
-fn falls_behind(subjects: &[&SubjectCurve]) -> Option<String> {
-    let mut clauses: Vec<String> = Vec::new();
-    for subject in subjects {
-        let name = &subject.name;
-        let Some(behind) = subject.curve.first_behind() else {
-            let kept_per_s = subject.curve.last_kept()?.offered_per_s;
-            clauses
-                .push(format!("{name} keeps up with {}/s, the highest rate that it got", rate(kept_per_s)));
-            continue;
-        };
-        // Those that never fall behind come last, so the verb of the first clause serves the others.
-        let is_first = clauses.iter().all(|clause| clause.contains(" keeps up with "));
-        let verb = if is_first { " falls behind" } else { "" };
-        clauses.push(match subject.curve.end_per_s() {
-            Some([from, to]) => format!("{name}{verb} between {} and {}/s", rate(from), rate(to)),
-            None => format!("{name}{verb} already at {}/s", rate(behind.offered_per_s)),
-        });
-    }
-    (!clauses.is_empty()).then(|| format!("{}.", listed(&clauses)))
-}
-
-fn limit_words(limit: StepLimit) -> &'static str {
-    match limit {
-        StepLimit::Machine => "this machine is full at the next rate, so more cores may carry more",
-        StepLimit::Harness => "our own client is the limit at the next rate, so the subject may carry more",
-        StepLimit::Workers => "the workers can finish no more, whatever the queue",
-    }
-}
-
-/// The same for a point. Busy cores lengthen its p95, but a server that batches may carry far more on them.
+/// The limit of a point. Busy cores lengthen its p95, but a server that batches may carry far more on them.
 pub(crate) fn limit_label(limit: StepLimit) -> &'static str {
     match limit {
         StepLimit::Machine => "cores over 80 % busy",
         StepLimit::Harness => "harness was the limit",
         StepLimit::Workers => "workers were the limit",
     }
+}
+
+/// What the holds showed, and which requests failed in overload.
+pub(super) fn findings(run: &Concluded) -> Vec<String> {
+    let Some(curves) = run.curves() else { return Vec::new() };
+    holds(curves).into_iter().chain(failed_above(run)).collect()
 }
 
 fn holds(curves: &Curves) -> Option<String> {
@@ -289,7 +243,7 @@ fn holds(curves: &Curves) -> Option<String> {
             rate(only.holds[0].offered_per_s)
         ),
         (_, []) => format!("In a hold of {length}, each kept up with its highest rate."),
-        _ => format!("In a hold of {length}, {}{rest}.", listed(&lowered)),
+        _ => format!("In a hold of {length}, {}{rest}.", and(&lowered)),
     })
 }
 
@@ -311,62 +265,64 @@ fn failed_above(run: &Concluded) -> Vec<String> {
     run.conclusion().subjects.iter().filter_map(sentence).collect()
 }
 
-fn none_lost(run: &Concluded) -> Option<String> {
-    let subjects = &run.conclusion().subjects;
-    let is_proven = subjects
-        .iter()
-        .all(|subject| subject.state == DeliveryState::NoneLost && subject.not_received() == 0);
-    (is_proven && run.counted == Counted::Messages).then(|| "No message was lost.".to_owned())
-}
-
 /// What puts the curves in doubt.
-pub(super) fn reservations(curves: &Curves) -> Vec<String> {
-    let mut sentences = Vec::new();
+pub(super) fn doubts(curves: &Curves) -> Vec<Caveat> {
+    let mut all = Vec::new();
     for subject in &curves.subjects {
         if let Some(cause) = &subject.ended_early {
-            sentences.push(format!(
-                "The curve of {} is not complete: {}.",
-                subject.name,
-                cause.trim_end_matches('.')
-            ));
+            let text =
+                format!("The curve of {} is not complete: {}.", subject.name, cause.trim_end_matches('.'));
+            all.push(Caveat::new("Ended early", text));
         }
     }
     let disturbed = curves.points().filter(|point| point.is_disturbed()).count();
     if disturbed > 0 {
-        let all = curves.points().count();
-        sentences.push(format!("Other work on the machine disturbed {disturbed} of the {all} points, so run it again on a quiet one."));
+        let points = curves.points().count();
+        let text = format!(
+            "Other work disturbed {disturbed} of the {points} points. Run it again on a quiet machine."
+        );
+        all.push(Caveat::new("Busy machine", text));
     }
-    sentences
-}
-
-/// Clauses as one sentence: `a`, `a, and b`, `a, b, and c`.
-fn listed(clauses: &[String]) -> String {
-    match clauses {
-        [rest @ .., last] if !rest.is_empty() => format!("{}, and {last}", rest.join(", ")),
-        _ => clauses.concat(),
-    }
+    all
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{conclusion::Conditions, run::Run, sample};
+    use crate::{
+        conclusion::{Conditions, Curve, RangeRanking},
+        run::{Counted, Run},
+        sample,
+    };
+
+    /// It keeps up with the rates up to `kept_per_s`, and falls behind at the next one.
+    fn subject(name: &str, kept_per_s: f64) -> SubjectCurve {
+        let run = Run::decode(&sample::raw(1).0);
+        let trial = &run.subjects[1].trials[0];
+        let like = crate::conclusion::rate_step(trial, &trial.phases[1], Some(1)).unwrap();
+        let rates = [10.0, 30.0, 40.0, 50.0, 70.0, 100.0];
+        let tried = rates.iter().filter(|per_s| **per_s <= kept_per_s).count() + 1;
+        let step =
+            |&offered_per_s: &f64| RateStep { offered_per_s, kept_up: offered_per_s <= kept_per_s, ..like };
+        let steps: Vec<RateStep> = rates.iter().take(tried).flat_map(|per_s| [step(per_s); 3]).collect();
+        let mut found = SubjectCurve::new(&run.subjects[1], Curve::of(&steps));
+        found.name = name.to_owned();
+        found
+    }
 
     /// Each range has its best subjects, and its lowest and highest rate.
-    fn said(ranges: &[(&[&str], f64, f64)]) -> String {
+    fn said(subjects: Vec<SubjectCurve>, ranges: &[(&[&str], f64, f64)]) -> String {
         let range = |(best, from_per_s, to_per_s): &(&[&str], f64, f64)| Range {
             from_per_s: *from_per_s,
             to_per_s: *to_per_s,
             best: best.iter().map(ToString::to_string).collect(),
             is_decided: best.len() == 1,
-            factors: None,
         };
-        let ranking = RangeRanking {
-            subjects: Vec::new(),
-            ranges: ranges.iter().map(range).collect(),
-            conditions: Conditions::of(&Run::decode(&sample::raw(1).0).subjects[1], ""),
-        };
-        lead(&Curves { subjects: Vec::new(), rankings: Vec::new(), counted: Counted::Messages }, &ranking)
+        let conditions: Conditions = subjects[0].conditions.clone();
+        let names = subjects.iter().map(|subject| subject.name.clone()).collect();
+        let ranking =
+            RangeRanking { subjects: names, ranges: ranges.iter().map(range).collect(), conditions };
+        sentences(&Curves { subjects, rankings: vec![ranking], counted: Counted::Messages }).join(" ")
     }
 
     #[test]
@@ -382,22 +338,32 @@ mod tests {
     }
 
     #[test]
-    fn the_rates_in_which_the_lead_passes_on_get_no_words() {
+    fn only_the_proven_leads_get_words() {
+        let pair = || vec![subject("a", 30.0), subject("b", 70.0)];
         assert_eq!(
-            said(&[(&["a"], 10.0, 30.0), (&["a", "b"], 40.0, 50.0), (&["b"], 70.0, 100.0)]),
-            "a has the lowest p95 up to 30 messages/s, and b from 70/s."
+            said(pair(), &[(&["a"], 10.0, 30.0), (&["b"], 40.0, 70.0)]),
+            "a is fastest up to 30 messages/s. b carries the most: 70/s, against 30/s for a."
         );
-        assert_eq!(
-            said(&[(&["a"], 10.0, 30.0), (&["a", "b"], 40.0, 50.0)]),
-            "a has the lowest p95 up to 30 messages/s, and a and b have no clear order from 40/s."
+        assert!(
+            said(pair(), &[(&["a", "b"], 10.0, 70.0)]).starts_with("Neither is clearly faster. b carries")
         );
-        assert_eq!(
-            said(&[(&["a"], 10.0, 30.0), (&["a", "b"], 40.0, 40.0), (&["a"], 50.0, 100.0)]),
-            "a has the lowest p95 up to 30 messages/s, and again from 50/s."
+        assert!(said(pair(), &[(&["b"], 10.0, 70.0)]).starts_with("b is fastest at every rate. b carries"));
+        let interrupted =
+            said(pair(), &[(&["a"], 10.0, 10.0), (&["a", "b"], 30.0, 30.0), (&["a"], 40.0, 70.0)]);
+        assert!(
+            interrupted.starts_with("a is fastest at 10 messages/s, and again from 40/s."),
+            "{interrupted}"
         );
-        assert_eq!(
-            said(&[(&["a", "b"], 10.0, 30.0), (&["b"], 40.0, 50.0)]),
-            "b has the lowest p95 from 40 messages/s, and a and b have no clear order up to 30/s."
-        );
+    }
+
+    #[test]
+    fn nobody_carries_the_most_while_another_may_carry_as_much() {
+        let carried = |subjects| {
+            said(subjects, &[(&["a", "b"], 10.0, 30.0)]).replace("Neither is clearly faster. ", "")
+        };
+        assert_eq!(carried(vec![subject("a", 40.0), subject("b", 50.0)]), "b carries 50/s, and a 40/s.");
+        let mut never_behind = subject("a", 30.0);
+        never_behind.curve.points.pop();
+        assert_eq!(carried(vec![never_behind, subject("b", 70.0)]), "b carries 70/s, and a at least 30/s.");
     }
 }

@@ -60,10 +60,18 @@ pub(super) fn sides(results: &[&FaultResult]) -> String {
     }
 }
 
-/// Like ` (its worst topic; 27 % of the load was hit)`, of the longest outage. Empty if that hit the whole load.
-pub(super) fn worst_part(results: &[&FaultResult]) -> String {
+/// Like ` (27 % of its load)`, of the longest outage. Empty if that hit the whole load.
+pub(super) fn share_hit(results: &[&FaultResult]) -> String {
     let longest = results.iter().max_by(|a, b| a.outage_s.total_cmp(&b.outage_s));
-    let Some((kind, share)) = longest.and_then(|result| result.part()) else { return String::new() };
+    longest
+        .and_then(|result| result.part())
+        .map(|(_, share)| format!(" ({share} of its load)"))
+        .unwrap_or_default()
+}
+
+/// Like ` (its worst topic; 27 % of the load was hit)`. Empty if the outage hit the whole load.
+fn worst_part(result: &FaultResult) -> String {
+    let Some((kind, share)) = result.part() else { return String::new() };
     let part = match kind {
         PartKind::Topic => "its worst topic",
         PartKind::Partition => "its worst partition",
@@ -178,7 +186,7 @@ pub(super) fn clause(name: &str, result: &FaultResult, counted: Counted, at: &st
     format!(
         "{name} had an outage of {}{} in the {}{at}, and {recovery}; {} hit: {}",
         result.outage(),
-        worst_part(&[result]),
+        worst_part(result),
         and(&distinct(&nouns)),
         counted.many(),
         hit(result.hit)
@@ -253,7 +261,10 @@ mod tests {
             "nats had an outage of 1.27 s in the pause, and recovered after 1.27 s; messages hit: 631 delayed."
         );
         let headline = answer(&run).headline;
-        assert!(headline.starts_with("After the fault, nats was unavailable for 1.27 s."), "{headline}");
+        assert!(
+            headline.contains("when its server was paused, nats was unavailable for 1.27 s."),
+            "{headline}"
+        );
         let text = summary_within(&run, None, 80).split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains("nats: paused 1.27 s 631 delayed 1.27 s 1.27 s"), "{text}");
         assert!(
@@ -270,7 +281,8 @@ mod tests {
         assert_eq!(Conclusion::of(&run, &[]).findings[0].kind(), FindingKind::NotRecovered);
         assert_eq!(
             answer(&run).headline,
-            "After the fault, nats (unavailable for 4.0 s) had not recovered when the phase ended."
+            "A first look: after the fault, nats (unavailable for 4.0 s) had not recovered when the phase ended. No message \
+             was lost."
         );
     }
 
@@ -279,8 +291,11 @@ mod tests {
         for run in [paused(2, [15_000, 18_950]), played(2, [15_000, 16_000], &frozen(&[[15_000, 18_700]]))] {
             assert!(!Conclusion::of(&run, &[]).has(FindingKind::NotRecovered));
             let headline = answer(&run).headline;
-            assert!(headline.starts_with("After the fault, nats was unavailable for 3."), "{headline}");
-            assert!(headline.contains("The recovery of nats is not decided: too little load"), "{headline}");
+            assert!(headline.contains("nats was unavailable for 3."), "{headline}");
+            assert!(
+                summary_within(&run, None, 200)
+                    .contains("The recovery of nats is not decided: too little load")
+            );
             let gate: Gate = "*.steady-10k.recovery_us < 60s".parse().unwrap();
             let result = gate.evaluate(&run, None).unwrap().remove(0);
             assert_eq!((result.holds, result.value), (false, None));
@@ -291,9 +306,8 @@ mod tests {
     fn the_headline_names_the_part_that_was_away_and_its_share() {
         let stall = [14_000, 17_000];
         let run = played(2, stall, &|due| frozen(&[stall][..usize::from(topic_of(due) == 0)])(due));
-        let wanted =
-            "After the fault, nats was unavailable for 3 s (its worst topic; 50 % of the load was hit).";
-        assert!(answer(&run).headline.starts_with(wanted), "{}", answer(&run).headline);
+        let wanted = "nats was unavailable for 3 s (50 % of its load).";
+        assert!(answer(&run).headline.contains(wanted), "{}", answer(&run).headline);
         let gate: Gate = "*.steady-10k.unavailable_us < 2s".parse().unwrap();
         assert!(!gate.evaluate(&run, None).unwrap()[0].holds);
     }

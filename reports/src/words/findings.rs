@@ -5,7 +5,10 @@ use std::fmt;
 use indexmap::IndexMap;
 use queuebench_model::{FaultKind, Metric, Stage};
 
-use super::answer::{Line, noun};
+use super::{
+    answer::{Line, noun},
+    upgrade,
+};
 use crate::{
     conclusion::{Detail, Finding, FindingKind, Gathered, StageCount},
     text::{Scale, and, capitalized, count},
@@ -20,11 +23,11 @@ const FIGURES_MAX: usize = 5;
 /// Where the answer has a kind of finding.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
-    /// Above the sentence on the objective or the capacity.
+    /// Above the answer.
     First,
-    /// Between that sentence and the comparisons of speed.
+    /// The same, with a line for each gate.
     Gates,
-    /// After the gates, a line for each.
+    /// It is the answer.
     Results,
     Details,
     /// A sentence that covers all subjects at once says it.
@@ -67,8 +70,7 @@ fn place(kind: FindingKind) -> Place {
 #[derive(Debug, Default)]
 pub(crate) struct Worded {
     pub(crate) first: Vec<Line>,
-    /// And after them the results of upgrades.
-    pub(crate) gates: Vec<Line>,
+    pub(crate) upgrades: Vec<Line>,
     pub(crate) details: Vec<String>,
 }
 
@@ -89,6 +91,7 @@ impl Worded {
         let gathered = Gathered::all(findings);
         let mut worded = Self::default();
         let mut spared = spared;
+        let mut gates = Vec::new();
         for alike in gathered.chunk_by(|a, b| a.finding.kind == b.finding.kind) {
             let kind = alike[0].finding.kind;
             let all: Vec<_> = alike
@@ -99,15 +102,20 @@ impl Worded {
             match place(kind) {
                 Place::First if is_loss => worded.first.push(Line::from(allowed_losses(&all, spared.take()))),
                 Place::First => worded.add_first(kind, &all),
-                Place::Gates => worded.gates.extend(gate_lines(kind, &all)),
-                Place::Results => {
-                    worded.gates.extend(all.iter().map(|one| led_by_first_clause(one.sentence())))
-                }
+                Place::Gates => gates.extend(gate_lines(kind, &all)),
+                Place::Results => all.iter().for_each(|one| worded.add_upgrade(one)),
                 Place::Details => worded.details.extend(all.iter().map(Located::sentence)),
                 Place::Elsewhere => {}
             }
         }
+        worded.first.append(&mut gates);
         worded
+    }
+
+    fn add_upgrade(&mut self, one: &Located<'_>) {
+        let Some(result) = &one.finding.upgrade else { return };
+        self.upgrades.push(format!("{}.", upgrade::outcome(one.name(), result, &one.at)).into());
+        self.details.extend(upgrade::latency_sentence(one.name(), result, &one.at));
     }
 
     fn add_first(&mut self, kind: FindingKind, all: &[Located<'_>]) {
@@ -126,12 +134,6 @@ impl Worded {
         self.first.push(Line::from(text + "."));
         self.details.extend(all.iter().filter(|one| !one.cause().is_empty()).map(Located::explanation));
     }
-}
-
-/// Only the words before the first semicolon stand out.
-fn led_by_first_clause(mut sentence: String) -> Line {
-    let rest = sentence.split_off(sentence.find(';').unwrap_or(sentence.len()));
-    Line { rest, ..Line::from(sentence) }
 }
 
 /// One sentence for all subjects, like `In a power cut, nats lost 598 of 900 acknowledged messages, as allowed.`
@@ -256,11 +258,9 @@ impl Located<'_> {
             FindingKind::UpgradeRefused => {
                 format!("{name} failed to change its release in {share} trials{at}")
             }
-            FindingKind::Upgrade => finding
-                .upgrade
-                .as_ref()
-                .map(|result| super::upgrade::clause(name, result, at))
-                .unwrap_or_default(),
+            FindingKind::Upgrade => {
+                finding.upgrade.as_ref().map(|result| upgrade::clause(name, result, at)).unwrap_or_default()
+            }
             FindingKind::CallsFailed => format!("{name} failed in {share} calls{place}"),
             FindingKind::FaultCost => finding
                 .fault

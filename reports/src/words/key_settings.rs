@@ -1,5 +1,6 @@
 //! Picks the few settings that decide a subject's figures.
 
+use super::{client::commits, variants::label};
 use crate::{
     conclusion::{Concluded, Subject},
     text::count,
@@ -10,12 +11,14 @@ pub(crate) fn key_settings(run: &Concluded, subject: &Subject) -> String {
     facts(run, subject).join(", ")
 }
 
-/// The same for a row of the page. Its group tells the flushing, and its description the client.
-pub(crate) fn further_settings(run: &Concluded, subject: &Subject) -> String {
-    let has_sentence = super::client::sentence(run, subject).is_some();
-    let mut all = facts(run, subject);
-    all.retain(|fact| *fact != subject.promise.facts() && !(has_sentence && fact.ends_with(" client")));
-    all.join(", ")
+/// The few words that a subject's row has, because they decide its result or tell it from a variant.
+pub(crate) fn decisive_settings(run: &Concluded, subject: &Subject) -> String {
+    let commits = commits(subject);
+    let label = label(run, subject).filter(|label| !subject.name.contains(label));
+    let label = label
+        .filter(|label| commits.is_none() || !["client = stock", "client = tuned"].contains(&label.as_str()));
+    let acks = (subject.tuning.queue.is_leader_only && label.is_none()).then_some("acks = 1");
+    [label.as_deref(), commits, acks].into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 fn facts(run: &Concluded, subject: &Subject) -> Vec<String> {

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use crate::{
     conclusion::{Concluded, Judgement, Miss, Objective, Subject, gate::Slo},
     text::{and, rate, significant},
-    words::answer::Sentences,
 };
 
 pub(crate) mod hold;
@@ -46,18 +45,12 @@ fn further_reasons(judgement: &Judgement) -> Vec<String> {
 }
 
 impl Objective {
-    /// Puts the verdicts in front of a run's answer. The ranking becomes a detail.
-    pub(crate) fn lead(&self, run: &Concluded, sentences: &mut Sentences) {
+    /// The verdicts of all subjects in one sentence.
+    pub(crate) fn headline(&self, run: &Concluded) -> String {
         let all = run.judgements();
-        let ranking = std::mem::replace(&mut sentences.headline, vec![self.headline(run, &all)]);
-        sentences.figures.splice(0..0, ranking);
-        sentences.findings.splice(0..0, self.explanations(run));
-    }
-
-    fn headline(&self, run: &Concluded, all: &[Judged<'_>]) -> String {
         let mut groups = IndexMap::<_, Vec<String>>::new();
         let is_met_by_any = all.iter().any(|(_, judgement)| judgement.verdict == Verdict::Met);
-        for &(subject, judgement) in all {
+        for (subject, judgement) in all {
             let what = self.what(run, subject, judgement, is_met_by_any);
             groups.entry((judgement.verdict, what)).or_default().push(name((subject, judgement)));
         }

@@ -3,17 +3,17 @@
 use std::collections::HashSet;
 
 use queuebench_model::Metric;
-use queuebench_outputs::summary::{self, Log, Note, Summary, SummaryTable, Weight};
+use queuebench_outputs::summary::{Log, Note, Summary, SummaryTable, Weight};
 
 use super::{
-    answer::{sentences, settings},
+    answer::{caveats, sentences, settings},
     hold,
     key_settings::many_changed_defaults,
     summary_table,
     title::{description_with_promise, title},
 };
 use crate::{
-    conclusion::{Caveat, Concluded, FindingKind, LogQuote, Subject, is_routine, place},
+    conclusion::{Concluded, FindingKind, LogQuote, Subject, is_routine, place},
     run::{Warning, WarningCode},
     text::{count, plural, without_log},
 };
@@ -22,14 +22,15 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
     let said = sentences(run);
     let lines = said.lines();
     let placed = place(run, lines.iter().any(|line| line.is_open));
-    let mut notes: Vec<_> = placed.notes.into_iter().map(|warning| note(run, warning)).collect();
+    let (caveats, mut notes) = caveats::split(caveats::all(run, placed.caveats));
+    notes.extend(placed.notes.into_iter().map(|warning| note(run, warning)));
     // Subjects that share a server have the same warning about it.
     let mut texts = HashSet::new();
     notes.retain(|note| texts.insert(note.text.clone()));
     Summary {
         title: title(run),
         lines,
-        caveats: caveats(placed.caveats),
+        caveats,
         logs: logs([run]),
         is_partial: run.partial,
         meta: Some(format!(
@@ -112,10 +113,6 @@ fn breach(run: &Concluded, subject: &Subject, warning: &Warning) -> Option<Strin
         breach.trials,
         plural(subject.trials.len(), "trial")
     ))
-}
-
-pub(super) fn caveats(concluded: Vec<Caveat>) -> Vec<summary::Caveat> {
-    concluded.into_iter().map(|Caveat { title, text }| summary::Caveat { title, text }).collect()
 }
 
 /// The first quote of each log: of findings, of failed trials, and of servers that did not start.

@@ -13,6 +13,7 @@ use crate::{
     words::{
         columns::{CapacityCell, Column, CurveColumn, behind_note, phase_heading},
         hold,
+        key_settings::decisive_settings,
         load::{brief_load, column_scale, is_leading, range_cell},
     },
 };
@@ -51,7 +52,12 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
     let row = |subject: &Subject| {
         let how = with_unit(provisioner(subject.provisioner), &subject.version);
         let is_of_test = subject.is_function() || subject.is_own_store();
-        let mut cells = vec![(subject.name.clone(), if is_of_test { String::new() } else { how })];
+        let below = match decisive_settings(run, subject) {
+            _ if is_of_test => String::new(),
+            decisive if decisive.is_empty() => how,
+            decisive => format!("{how}; {decisive}"),
+        };
+        let mut cells = vec![(subject.name.clone(), below)];
         cells.extend(columns.iter().map(|column| cell(run, subject, column)));
         if !subject.is_function() && !run.has_services() {
             cells.push((subject.promise.brief(), String::new()));

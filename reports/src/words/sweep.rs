@@ -1,7 +1,7 @@
 //! The answer of a sweep: where the winner changes, where the objective is met, and how each subject's figure moves.
 
 use indexmap::IndexMap;
-use queuebench_model::{Direction, Verdict};
+use queuebench_model::{Direction, TRIALS_MIN, Verdict};
 
 use crate::{
     conclusion::{
@@ -11,7 +11,7 @@ use crate::{
     run::Counted,
     text::{Scale, and, capitalized, distinct},
     words::{
-        answer::{Answer, COMPARISONS_MAX, Line, joined, missing, noun},
+        answer::{Answer, Line, SENTENCES_MAX, fill, joined, mark_first_look, none_lost, noun},
         curve,
         findings::Worded,
     },
@@ -23,8 +23,6 @@ mod summary;
 
 /// A figure within this factor of the best counts as level with it.
 const LEVEL: f64 = 1.1;
-/// The headline takes a second sentence only within this length.
-const HEADLINE_CHARS_MAX: usize = 260;
 
 /// What a sentence is about, the most important first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,8 +31,8 @@ enum Topic {
     Change,
     Lead,
     Tie,
-    Limit,
     Trend,
+    Limit,
     Aside,
 }
 
@@ -52,10 +50,21 @@ impl Sweep {
             &|points| self.name_points(points),
             self.spared().as_deref(),
         );
-        let (speed, details) = self.on_speed();
-        // The sentence on the objective opens the others.
-        let (objective, speed) = speed.split_at(usize::from(self.objective().is_some()).min(speed.len()));
-        ([&worded.first, objective, &worded.gates, speed].concat(), [worded.details, details].concat())
+        let mut reply = worded.upgrades;
+        let overflow = reply.split_off(SENTENCES_MAX.min(reply.len()));
+        let mut details = worded.details;
+        details.extend(overflow.iter().chain(&self.add_speed(&mut reply)).map(Line::to_string));
+        if let Some(run) = self.each().max_by_key(|run| run.trials().count()) {
+            mark_first_look(run, &mut reply);
+        }
+        let mut lines = [worded.first, reply].concat();
+        let closings: Option<Vec<&str>> = self.points.iter().map(|point| none_lost(&point.run)).collect();
+        // The longer one says less.
+        let closing = closings.into_iter().flatten().max_by_key(|closing| closing.len());
+        if let Some((last, closing)) = lines.last_mut().zip(closing) {
+            last.rest = format!("{} {closing}", last.rest);
+        }
+        (lines, details)
     }
 
     /// Like ` at consumers = 4 to 16`.
@@ -78,10 +87,11 @@ impl Sweep {
         (!clauses.is_empty()).then(|| clauses.join("; "))
     }
 
-    /// The lines on the objective and on speed, and the other sentences on them.
-    fn on_speed(&self) -> (Vec<Line>, Vec<String>) {
+    /// Adds to the answer what it has room for, on the objective and on speed. Returns the other sentences on them.
+    fn add_speed(&self, reply: &mut Vec<Line>) -> Vec<Line> {
         if !self.points.iter().any(Point::is_measured) {
-            return (vec!["Nothing was measured.".to_owned().into()], Vec::new());
+            reply.push("Nothing was measured.".to_owned().into());
+            return Vec::new();
         }
         let mut all = self.objectives();
 
@@ -94,7 +104,7 @@ impl Sweep {
             all.extend(self.changes_across(&measure));
         }
         let is_ranked = all.iter().any(|(topic, _)| (Topic::Change..=Topic::Tie).contains(topic));
-        if !is_ranked && self.each().any(|run| run.groups().len() > 1) {
+        if !is_ranked && self.each().any(|run| run.groups().len() == run.subjects.len().max(2)) {
             all.push((
                 Topic::Aside,
                 "The subjects make different promises, so they are not ranked.".to_owned(),
@@ -106,23 +116,24 @@ impl Sweep {
         );
         all.sort_by_key(|(topic, _)| *topic);
         let verdicts = all.iter().filter(|(topic, _)| *topic <= Topic::Change).count();
-        let mut details: Vec<String> = all.into_iter().map(|(_, text)| text).collect();
-        let has_room =
-            details.iter().take(2).map(|text| text.chars().count()).sum::<usize>() <= HEADLINE_CHARS_MAX;
+        let mut lines: Vec<Line> = all.into_iter().map(|(_, text)| text.into()).collect();
         let mut changes = self.changes();
         // With many values, the undecided ones give way.
-        if changes.len() > COMPARISONS_MAX {
+        if changes.len() > SENTENCES_MAX {
             changes.sort_by_key(|line| line.is_open);
         }
-        let leading = if changes.is_empty() { details.len() } else { verdicts };
-        let mut headline: Vec<_> =
-            details.drain(..leading.min(if has_room { 2 } else { 1 })).map(Line::from).collect();
-        headline.extend(changes.drain(..changes.len().min(COMPARISONS_MAX)));
-        details.splice(0..0, changes.iter().map(Line::to_string));
-        // A subject that is skipped only at some points is a caveat of those.
-        let missing: Option<Vec<_>> = self.points.iter().map(|point| missing(&point.run)).collect();
-        headline.extend(missing.into_iter().flatten().min_by_key(String::len).map(Line::from));
-        (headline, details)
+        // A first look proves no change, so it gives the figures.
+        let is_first_look =
+            self.each().flat_map(|run| &run.subjects).all(|subject| subject.trials.len() < TRIALS_MIN);
+        if is_first_look || changes.is_empty() {
+            fill(reply, &mut lines);
+            return [lines, changes].concat();
+        }
+        // Where a setting is swept, the question is what it changes, and not who leads.
+        let others = lines.split_off(verdicts);
+        lines.append(&mut changes);
+        fill(reply, &mut lines);
+        [lines, others].concat()
     }
 
     fn objectives(&self) -> Vec<(Topic, String)> {
@@ -180,10 +191,7 @@ impl Sweep {
         if let Some(curves) =
             curves.filter(|curves| curves.rankings.iter().any(|ranking| !ranking.ranges.is_empty()))
         {
-            let mut sentences = curve::leads(&curves);
-            if curves.subjects.iter().any(|subject| subject.curve.first_behind().is_some()) {
-                sentences.push(curve::ends(&curves).join(" "));
-            }
+            let sentences = curve::sentences(&curves);
             let fixed =
                 if slice.label.is_empty() { String::new() } else { format!("With {}: ", slice.label) };
             return sentences
@@ -255,6 +263,8 @@ impl Sweep {
             let promise = if has_several { format!("{promise}, ") } else { String::new() };
             (topic, capitalized(&format!("{}{promise}{text}", opening(fixed))))
         };
+        // The figures say more than that there are too few trials.
+        by_promise.retain(|_, leads| leads.iter().any(|(_, lead)| *lead != Lead::TooFewTrials));
         by_promise.into_iter().map(sentence).collect()
     }
 

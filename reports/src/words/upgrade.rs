@@ -8,19 +8,33 @@ use crate::{
     words::fault_cost::time,
 };
 
-/// Like `nats was upgraded from 2.11.3 to 2.12.1: unavailable for …; response p95 …`. `at` names a sweep's points.
+/// Like `nats was upgraded from 2.11.3 to 2.12.1, and was unavailable for …; response p95 …`.
+/// `at` names a sweep's points.
 pub(super) fn clause(name: &str, result: &UpgradeResult, at: &str) -> String {
+    let separator = if result.outages_s.is_empty() { ": " } else { "; " };
+    outcome(name, result, at)
+        + &latencies(result).map(|words| format!("{separator}{words}")).unwrap_or_default()
+}
+
+/// The same without the latencies.
+pub(super) fn outcome(name: &str, result: &UpgradeResult, at: &str) -> String {
     let UpgradeResult { child, from, to, .. } = result;
     let verb = if result.is_rollback { "was rolled back" } else { "was upgraded" };
     let who = child.as_ref().map_or_else(|| name.to_owned(), |child| format!("The child {child} of {name}"));
-    let figures = [
-        outages(result),
-        latency("response", result, result.response_p95_us),
-        latency("end-to-end", result, result.end_to_end_p95_us),
-    ];
-    let figures: Vec<_> = figures.into_iter().flatten().collect();
-    let colon = if figures.is_empty() { "" } else { ": " };
-    format!("{who} {verb} from {from} to {to}{at}{colon}{}", figures.join("; "))
+    let outages = outages(result).map(|words| format!(", and was {words}")).unwrap_or_default();
+    format!("{who} {verb} from {from} to {to}{at}{outages}")
+}
+
+/// Like `nats from 2.11.3 to 2.12.1: response p95 …`.
+pub(super) fn latency_sentence(name: &str, result: &UpgradeResult, at: &str) -> Option<String> {
+    Some(format!("{name} from {} to {}{at}: {}.", result.from, result.to, latencies(result)?))
+}
+
+fn latencies(result: &UpgradeResult) -> Option<String> {
+    let response = latency("response", result, result.response_p95_us);
+    let both: Vec<String> =
+        response.into_iter().chain(latency("end-to-end", result, result.end_to_end_p95_us)).collect();
+    (!both.is_empty()).then(|| both.join("; "))
 }
 
 fn outages(result: &UpgradeResult) -> Option<String> {
@@ -124,11 +138,15 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_leads_with_the_outage_of_each_step_and_the_p95_of_each_period() {
-        let headline = answer(&upgraded(None)).headline.replace(['\u{a0}', '\u{202f}'], " ");
-        let wanted = "nats was upgraded from 2.11.3 to 2.12.1: unavailable for under 0.5 s and 1.5 s at its 2 steps; \
-                      response p95 900 µs before, 1.40 s while mixed.";
-        assert!(headline.contains(wanted), "{headline}");
+    fn the_answer_leads_with_the_outage_of_each_step_and_a_finding_has_the_p95_of_each_period() {
+        let said = answer(&upgraded(None));
+        let wanted = "nats was upgraded from 2.11.3 to 2.12.1, and was unavailable for under 0.5 s and 1.5 s at its 2 steps.";
+        assert!(said.headline.contains(wanted), "{said:?}");
+        let details = said.details.concat().replace(['\u{a0}', '\u{202f}'], " ");
+        assert!(
+            details.contains("nats from 2.11.3 to 2.12.1: response p95 900 µs before, 1.40 s while mixed."),
+            "{details}"
+        );
     }
 
     #[test]
@@ -138,7 +156,7 @@ mod tests {
             phase.offered_per_s = phase.offered_per_s.map(|rate| rate + 0.095);
         }
         let page = crate::render::html(&run, &crate::histograms::Histograms::default()).unwrap();
-        assert!(page.contains("steps</b>; response p95"));
+        assert!(page.contains("steps.</b>"));
         assert!(page.contains("ms at 10,000&#x2f;s") && !page.contains("at 10.000"));
     }
 

@@ -107,7 +107,7 @@ fn a_stored_run_draws_into_its_folder() {
     let report = write_all(&RunFolder::open(&target).unwrap()).unwrap();
     assert_eq!(report.file_name().unwrap(), "index.html");
     assert!(fs::read_to_string(&report).unwrap().contains("restart of kafka at 8 s"));
-    assert!(fs::read_to_string(target.join("summary.md")).unwrap().contains("\n- Lowest p95 at 2,000/s"));
+    assert!(fs::read_to_string(target.join("summary.md")).unwrap().contains("\n- A first look: at 2,000/s"));
     assert!(target.join("summary.csv").is_file());
     assert!(fs::read_dir(target.join("charts")).unwrap().count() > 5);
 }

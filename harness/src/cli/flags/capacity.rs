@@ -14,7 +14,7 @@ use crate::units::{Rate, Span};
 /// Arguments of `queuebench capacity`.
 #[derive(Debug, Args)]
 pub(crate) struct Capacity {
-    /// The objective, like `response_p99_us < 5ms`; may be given more than once. Every acknowledged message must also
+    /// The objective, like `p99 < 100ms`; may be given more than once. Every acknowledged message must also
     /// arrive
     #[arg(long, value_name = "EXPR", required = true)]
     slo: Vec<Slo>,

@@ -103,10 +103,10 @@ impl RunFlags {
 /// Conditions on a run.
 #[derive(Debug, Args)]
 pub(crate) struct GateFlags {
-    /// A condition like `kafka.steady.response_p95_us < 5ms`; may be given more than once. Exit code 3 when one fails
+    /// A condition like `kafka.steady.p95 < 5ms`; may be given more than once. Exit code 3 when one fails
     #[arg(long = "gate", value_name = "EXPR")]
     gates: Vec<String>,
-    /// An earlier run, for gates like `*.*.response_p95_us <= 1.1x baseline`
+    /// An earlier run, for gates like `*.*.p95 <= 1.1x baseline`
     #[arg(long, value_name = "RUN")]
     baseline: Option<PathBuf>,
     /// Accept a baseline with a different load, machine or durability

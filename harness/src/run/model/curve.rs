@@ -59,7 +59,7 @@ fn a_curve_ends_within_one_step_below_the_capacity() {
 }
 
 #[test]
-fn subjects_meet_at_equal_rates_and_the_answer_names_each_range() {
+fn subjects_meet_at_equal_rates_and_the_answer_names_the_fastest_and_the_strongest() {
     let quick = Truth { name: "nats", capacity_per_s: 3_500.0, ..SOUND };
     let strong = Truth { name: "kafka", capacity_per_s: 60_000.0, round_trip_ms: 4.0, ..SOUND };
     let played = Played::of(&case(&[quick, strong]), true);
@@ -68,9 +68,8 @@ fn subjects_meet_at_equal_rates_and_the_answer_names_each_range() {
     assert_eq!(of_strong, [&of_quick[..], &[5e3, 1e4, 2e4, 5e4, 7e4]].concat());
     assert_eq!(
         answer(&played.report.run).headline,
-        "Lowest p95 at 200/s: nats, 1.00 ms (kafka 4.00 ms). nats has the lowest p95 up to 3,000 messages/s (4 times \
-         faster), and kafka from 4,000/s. Once warm, kafka carries 50,000/s for 10 s, and nats 3,000/s. \
-         No message was lost."
+        "At 200/s, nats has the lowest p95: 1.00 ms, against 4.00 ms for kafka. kafka carries the most: 50,000/s, against \
+         3,000/s for nats. No message was lost."
     );
     assert!(
         played
@@ -126,10 +125,7 @@ fn a_rate_that_lasts_only_a_few_seconds_is_not_the_throughput() {
     let curve = curve(&played, 0);
     assert_eq!(curve["falls_behind_between_per_s"], json!([3e3, 4e3]), "{curve}");
     let headline = answer(&played.report.run).headline;
-    assert!(
-        headline.contains("1.00 ms at 1,000/s. Once warm, redis carries 3,000/s for 10 s."),
-        "{headline}"
-    );
+    assert!(headline.contains("redis carries 3,000/s."), "{headline}");
     let table = std::fs::read_to_string(played.report.folder.join("curve.csv")).unwrap();
     assert!(table.lines().rfind(|row| row.ends_with("true")).unwrap().starts_with("redis,3000,"), "{table}");
 }
@@ -144,7 +140,7 @@ fn a_rate_that_the_checks_passed_over_is_not_the_throughput() {
             vec![RateStep { kept_up: false, ..lasted }, RateStep { offered_per_s: 1e3, ..lasted }];
     });
     let headline = answer(&run).headline;
-    assert!(headline.contains("redis carries 1,000/s for 10 s"), "{headline}");
+    assert!(headline.contains("redis carries 1,000/s."), "{headline}");
 }
 
 #[test]
@@ -171,11 +167,9 @@ fn a_hold_lowers_a_rate_that_does_not_last_and_fails_nothing() {
         .map(|trial| trial.rate_per_s)
         .collect();
     assert_eq!((held, played.exit_code()), (vec![Some(700.0), Some(500.0)], 0));
-    let headline = answer(&played.report.run).headline;
-    assert!(
-        headline.contains("In a hold of 60 s, redis kept up with 500/s but not with 700/s."),
-        "{headline}"
-    );
+    let said = answer(&played.report.run);
+    assert!(said.headline.contains("redis carries 500/s for 60 s."), "{said:?}");
+    assert!(said.details.concat().contains("redis kept up with 500/s but not with 700/s."), "{said:?}");
 }
 
 #[test]
@@ -183,15 +177,12 @@ fn only_a_broken_promise_on_the_curve_fails_the_run() {
     for (harm, exit_code, wanted) in [
         (Harm::Loss, 4, "messages on the curve, and broke its delivery promise in its climb 1"),
         (Harm::Crash, 0, "The curve of redis is not complete: its trials failed (its process ended)."),
-        (Harm::Neighbour, 0, "Other work on the machine disturbed"),
+        (Harm::Neighbour, 0, "△ Busy machine: Other work disturbed"),
     ] {
         let mishap = Mishap { harm, stage: Stage::Curve, spared: 0, subject: 0, point: None };
         let played = Played::of(&Case { mishaps: vec![mishap], ..case(&[SOUND]) }, false);
-        let headline = answer(&played.report.run).headline;
-        assert!(
-            played.exit_code() == exit_code && headline.contains(wanted),
-            "{}: {headline}",
-            played.exit_code()
-        );
+        let said = queuebench_reports::terminal::summary_within(&played.report.run, None, 400);
+        let (top, _) = said.split_once("───").unwrap();
+        assert!(played.exit_code() == exit_code && top.contains(wanted), "{}: {top}", played.exit_code());
     }
 }

@@ -234,7 +234,7 @@ impl Reader<'_> {
         if !is_plain || !self.case.mishaps.is_empty() || self.truth.capacity_per_s < RATE {
             return;
         }
-        let figure = between(&self.output.top, &format!(": {}, ", self.truth.name), "s.");
+        let figure = between(&self.output.top, &format!("{} has a p95 of ", self.truth.name), "s.");
         let ms = match figure.split_once(' ') {
             Some((value, "m")) => value.parse().ok(),
             Some((value, "µ")) => value.parse::<f64>().ok().map(|us| us / 1e3),
@@ -268,7 +268,7 @@ fn check_points(case: &Case, played: &Played, markdown: &str, found: &mut Findin
 
 /// The graver finding comes first.
 fn check_order(output: &Output, found: &mut Findings) {
-    let signs = ["broke its", "not verified", "as allowed", " rejected ", "Gate failed", "p95 at "];
+    let signs = ["broke its", "not verified", "as allowed", " rejected ", "Gate failed", " p95 of "];
     // The sentence on the objective gives a broken promise as its reason.
     let top = output.top.replace("(it broke its", "");
     let places: Vec<usize> = signs.iter().filter_map(|sign| top.find(sign)).collect();

@@ -35,11 +35,11 @@ pub struct Summary {
     pub command: String,
 }
 
-/// A warning that is no caveat.
+/// A warning that is no caveat, or a caveat for which the top has no room.
 #[derive(Debug, Serialize)]
 pub struct Note {
     pub title: String,
-    /// `None` in a sweep, whose notes join those of many points.
+    /// `None` for a caveat, and in a sweep, whose notes join those of many points.
     pub code: Option<String>,
     pub text: String,
     pub weight: Weight,
@@ -57,7 +57,7 @@ pub enum Weight {
 
 /// One line of the answer, in parts that each output can set in its own way.
 ///
-/// Like `Lowest p95 at 10,000/s: nats, 1.8 ms (kafka 3.4 ms).`
+/// Like `A first look: at 100/s, nats has a p95 of 1.8 ms. No message was lost.`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Line {
     /// The words before the colon. Empty if the line is a plain sentence.

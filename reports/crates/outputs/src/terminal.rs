@@ -59,6 +59,9 @@ pub fn of_sweep(summary: &Summary, report: &Path, width: usize) -> String {
     if summary.is_partial {
         out.push_str(INCOMPLETE);
     }
+    for note in summary.notes.iter().filter(|note| note.weight == Weight::Grave) {
+        push_wrapped(&mut out, width, "  ", &format!("· {}: {}", note.title, note.text));
+    }
     for text in summary.findings.iter().chain(&summary.settings) {
         push_wrapped(&mut out, width, "  ", text);
     }

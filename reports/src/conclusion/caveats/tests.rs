@@ -43,11 +43,11 @@ fn the_outputs_list_only_what_is_particular_to_a_run_and_the_record_keeps_all() 
         .trials
         .iter_mut()
         .for_each(|it| it.phases[3].load_verdict = LoadVerdict::GeneratorLimited);
-    for code in ["not-warm", "budget-spent", "rare-stalls"] {
+    for code in ["budget-spent", "rare-stalls"] {
         warn(&mut run, code);
     }
     assert_eq!(titles(&mut run), [""; 0]);
-    assert!(run.warnings.len() >= 7);
+    assert!(run.warnings.len() >= 6);
     for format in [Format::Html, Format::Markdown] {
         let text = export::to_string(&run, &Histograms::default(), format).unwrap();
         let below = text.split_once("Notes on this run").unwrap().1.split("</main>").next().unwrap();
@@ -75,13 +75,26 @@ fn a_limit_of_the_harness_matters_in_the_phases_of_the_answer() {
 }
 
 #[test]
-fn a_cold_start_matters_if_the_later_trials_overtake_a_rival() {
-    for (later_us, matters) in [(1_500.0, false), (500.0, true)] {
+fn a_cold_start_matters_unless_the_subject_leads_anyway() {
+    for (kafka_us, matters) in [(100.0, false), (4_000.0, true)] {
         let (mut run, _) = sample::raw(4);
         warn(&mut run, "not-warm");
-        set_p95(&mut run.subjects[2], &[4_000.0, 4_000.0, later_us, later_us]);
+        set_p95(&mut run.subjects[2], &[kafka_us; 4]);
         assert_eq!(titles(&mut run).contains(&"Not warm".to_owned()), matters);
     }
+}
+
+#[test]
+fn two_caveats_stand_above_the_table_and_the_others_below_it() {
+    let (mut run, _) = sample::raw(1);
+    for code in ["not-warm", "unoptimised-build", "data-in-memory"] {
+        warn(&mut run, code);
+    }
+    assert_eq!(titles(&mut run).len(), 4);
+    let text = terminal::summary_within(&run, None, 200);
+    let (above, below) = text.split_once("none lost").unwrap();
+    assert_eq!([above.matches("△ ").count(), below.matches("kafka had").count()], [2, 1], "{text}");
+    assert!(below.contains("--trials 3"), "{text}");
 }
 
 #[test]

@@ -29,9 +29,6 @@ pub(crate) struct Range {
     /// One subject that beats all others, or several between which the trials do not decide.
     pub(crate) best: Vec<String>,
     pub(crate) is_decided: bool,
-    /// The least and the most times by which the leader's p95 is below that of the next subject that keeps up.
-    #[serde(skip)]
-    pub(crate) factors: Option<[f64; 2]>,
 }
 
 /// All subjects at one rate.
@@ -72,10 +69,7 @@ pub(super) fn ranges(group: &[&SubjectCurve]) -> Vec<Range> {
         let rungs: Vec<&Rung> = alike.iter().map(|(rung, _)| *rung).collect();
         let leader = alike[0].1;
         let best = leader.map_or_else(|| contenders(&rungs, group.len()), |leader| vec![leader]);
-        let factors: Vec<f64> = rungs.iter().filter_map(|rung| rung.least_factor()).collect();
-        let (least, most) = bounds(factors.iter().copied());
         Range {
-            factors: (leader.is_some() && !factors.is_empty()).then_some([least, most]),
             from_per_s: rungs[0].rate_per_s,
             to_per_s: rungs[rungs.len() - 1].rate_per_s,
             best: best.into_iter().map(|at| group[at].name.clone()).collect(),
@@ -159,15 +153,6 @@ impl Rung {
         let duels =
             points.iter().enumerate().map(|(at, other)| (at != best).then(|| Duel::of(of_best, *other)));
         Some(Self { rate_per_s, best, duels: duels.collect() })
-    }
-
-    /// `None` if nobody else keeps up.
-    fn least_factor(&self) -> Option<f64> {
-        let factor = |duel: &Duel| match duel {
-            Duel::Latency { factor, .. } => Some(*factor),
-            Duel::Outlasts => None,
-        };
-        self.duels.iter().flatten().filter_map(factor).reduce(f64::min)
     }
 
     fn is_clear(&self) -> bool {

@@ -44,8 +44,7 @@ fn an_allowed_loss_leads_under_any_fault() {
         trial(run).delivery.acknowledged = 15_000;
     });
     let headline = answer(&run).headline;
-    let wanted =
-        "With the rolling restart, nats lost 99 of 15,000 acknowledged messages, as allowed. Time to recover";
+    let wanted = "With the rolling restart, nats lost 99 of 15,000 acknowledged messages, as allowed. A first look: at 2,000/s, nats has a p95";
     assert!(headline.starts_with(wanted), "{headline}");
     assert_eq!(Conclusion::of(&run, &[]).ending, Ending::Done);
 }

@@ -60,7 +60,7 @@ fn the_answer_names_who_meets_it_and_why_another_does_not() {
     let answer = answer(&run(|trial| trial.phases[1].end_to_end_us.p99 = 1e4 + 2e5 * f64::from(trial.index)));
     assert_eq!(
         answer.headline,
-        "At 2,000 messages/s, nats meets end to end p99 < 100ms; kafka (in 2 of 3 trials) misses it."
+        "At 2,000 messages/s, nats meets end to end p99 < 100ms; kafka (in 2 of 3 trials) misses it. No message was lost."
     );
     let why = "kafka misses the objective: end to end p99 is 210 ms; most of the time passes after the acknowledgement";
     assert!(answer.details[0].starts_with(why), "{answer:?}");

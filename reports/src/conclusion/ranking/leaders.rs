@@ -30,7 +30,7 @@ pub(in crate::conclusion) fn leads(
     metric: Metric,
 ) -> Vec<(&'static str, Lead)> {
     let ranker = Ranker { run, table, phase, metric };
-    let (groups, _) = ranker.groups();
+    let groups = ranker.groups();
     let lead = |(conditions, group): &Group<'_>| {
         let stronger = groups.iter().filter(|(other, _)| other != conditions && other.may_beat(conditions));
         let wins_outright = |one: &&Entry<'_>| group.iter().all(|other| ranker.beats(one, other));

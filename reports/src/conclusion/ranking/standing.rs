@@ -2,23 +2,12 @@
 
 use queuebench_model::Metric;
 
-use super::{Entry, Group, Ranker, Unranked};
+use super::{Entry, Group, Ranker};
 use crate::conclusion::{Concluded, Conditions};
-
-/// All subjects by one metric in one phase.
-pub(crate) struct Ranking<'r> {
-    /// The largest first.
-    pub(crate) groups: Vec<Rivals<'r>>,
-    pub(crate) unranked: Vec<Unranked<'r>>,
-    /// The subjects whose rejections may have improved their figures.
-    pub(crate) refusing: Vec<&'r str>,
-}
 
 /// Subjects that may be ranked against each other. Each list has the best first.
 pub(crate) struct Rivals<'r> {
     pub(crate) conditions: Conditions,
-    /// What sets them apart from the other subjects, in the words of the table.
-    pub(crate) distinction: Vec<String>,
     pub(crate) all: Vec<Entry<'r>>,
     /// Those whom nobody beats.
     pub(crate) best: Vec<Entry<'r>>,
@@ -43,18 +32,11 @@ pub(crate) enum Standing {
     TooFewTrials,
 }
 
-impl<'r> Ranking<'r> {
-    pub(crate) fn of(concluded: &'r Concluded, phase: &'r str, metric: Metric) -> Self {
-        let run = &*concluded.run;
-        let ranker = Ranker { run, table: &concluded.table, phase, metric };
-        let (groups, unranked) = ranker.groups();
-        let refusing = run.subjects.iter().filter(|subject| ranker.refuses(subject));
-        Self {
-            groups: groups.iter().map(|group| ranker.rivals(group, &groups)).collect(),
-            unranked,
-            refusing: refusing.map(|subject| subject.name.as_str()).collect(),
-        }
-    }
+/// All subjects by one metric in one phase, the largest group first.
+pub(crate) fn ranking<'r>(concluded: &'r Concluded, phase: &'r str, metric: Metric) -> Vec<Rivals<'r>> {
+    let ranker = Ranker { run: &concluded.run, table: &concluded.table, phase, metric };
+    let groups = ranker.groups();
+    groups.iter().map(|group| ranker.rivals(group, &groups)).collect()
 }
 
 impl<'r> Ranker<'r> {
@@ -62,15 +44,8 @@ impl<'r> Ranker<'r> {
         let (best, beaten) = self.unbeaten_and_beaten(all);
         let weaker = groups.iter().filter(|(other, _)| other != conditions && conditions.may_beat(other));
         let also_beaten = weaker.flat_map(|(_, group)| group).filter(|other| self.beats(&all[0], other));
-        let of_all: Vec<_> = self
-            .run
-            .subjects
-            .iter()
-            .map(|subject| self.table.row(subject, self.phase).conditions.clone())
-            .collect();
         Rivals {
             conditions: conditions.clone(),
-            distinction: conditions.among(&of_all),
             all: all.clone(),
             standing: self.standing(&best),
             best,

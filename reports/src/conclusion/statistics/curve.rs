@@ -119,12 +119,6 @@ impl Curve {
         let always = self.points.iter().rfind(|point| point.kept_share() == 1.0).or(self.last_kept())?;
         Some([always.offered_per_s, self.first_behind()?.offered_per_s])
     }
-
-    /// The highest kept rate that is at most half of the throughput. Nearer to the limit, a p95 does not repeat.
-    pub(crate) fn last_with_room(&self) -> Option<&CurvePoint> {
-        let throughput_per_s = self.last_kept()?.offered_per_s;
-        self.points.iter().rfind(|point| point.kept_up() && 2.0 * point.offered_per_s <= throughput_per_s)
-    }
 }
 
 impl CurvePoint {

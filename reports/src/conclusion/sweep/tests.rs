@@ -57,7 +57,7 @@ fn the_answer_says_where_the_winner_changes_and_where_a_rate_levels_off() {
     assert_eq!(
         text(&crossing()),
         "The winner in delivered throughput with 256 in flight changes between consumers = 4 and 16: kafka leads at 1 to \
-         4; there is a tie at 8; nats leads at 16. Delivered throughput with 256 in flight, by consumers: \
+         4; there is a tie at 8; nats leads at 16. No message was lost. Delivered throughput with 256 in flight, by consumers: \
          nats goes from 100/s at 1 to 1,600/s at 16; kafka goes from 200/s at 1 to 800/s at 16, level from 4 on."
     );
 }
@@ -218,7 +218,7 @@ fn the_worst_point_gives_the_verdict() {
 fn the_page_includes_every_point_and_links_to_no_other_file() {
     let page = crossing().export(Format::Html).unwrap().unwrap();
     assert!(page.split(" href=\"").skip(1).all(|target| target.starts_with('#')));
-    assert!(page.split_once("id=\"point-5\"").unwrap().1.contains("<b>nats, 1,600"));
+    assert!(page.split_once("id=\"point-5\"").unwrap().1.contains("nats has the highest throughput: 1,600"));
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn a_sweep_of_one_subjects_setting_gives_its_change() {
     assert_eq!(
         sweep.answer().headline,
         "From kafka with num.io.threads = 1 to 4: throughput 50 % higher (49 to 51 %), from 200/s to 300/s with 256 in \
-         flight."
+         flight. No message was lost."
     );
     assert!(text(&sweep).contains("kafka goes from 200/s at 1 to 300/s at 4"), "{}", text(&sweep));
 }
@@ -272,4 +272,15 @@ fn each_failed_upgrade_of_a_sweep_names_its_own_release() {
     for release in releases {
         assert!(text.contains(&format!("did not serve as {release}")), "{text}");
     }
+}
+
+#[test]
+fn a_first_look_gives_the_figures_of_each_subject() {
+    let sweep = changed(&crossing(), |_, run| {
+        run.subjects.iter_mut().for_each(|subject| subject.trials.truncate(1));
+        summarize(run);
+    });
+    let headline = sweep.answer().headline;
+    assert!(headline.starts_with("A first look: delivered throughput"), "{headline}");
+    assert!(headline.contains("nats goes from") && headline.contains("kafka goes from"), "{headline}");
 }

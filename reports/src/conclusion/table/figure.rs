@@ -110,6 +110,12 @@ impl Row {
         metric.better() == Direction::Lower && !counts_them && self.failed.are_many()
     }
 
+    /// Whether the figure is a latency in a growing backlog. A longer load gives a higher one, so its ratio means nothing.
+    pub(crate) fn grows_with_load(&self, metric: Metric) -> bool {
+        metric.is_end_to_end() && self.fell_behind()
+            || metric.is_response_time() && self.producers_fell_behind()
+    }
+
     pub(crate) fn proves(&self, metric: Metric) -> Proves {
         match (self.omission(metric), self.doubt.is_limited) {
             (None, false) => Proves::Value,

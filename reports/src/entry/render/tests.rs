@@ -448,10 +448,10 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     let said = crate::answer::answer(&run);
     assert_eq!(
         said.headline,
-        "With response p99 < 5ms, nats carries 42,100 messages/s (limit between 41,680 and 42,940), not flushed; \
+        "Gate failed: nats.probe.response_p99_us < 4ms, with 4.10 ms for nats in probe. \
+         With response p99 < 5ms, nats carries 42,100 messages/s, not flushed; \
          memory carries at least 1,000,000 messages/s, in process. \
-         kafka holds it at no rate that was tried. \
-         Gate failed: nats.probe.response_p99_us < 4ms, with 4.10 ms for nats in probe."
+         kafka holds it at no rate that was tried. No message was lost."
     );
     let html = html(&run, &histograms).unwrap();
     assert_sound(&html);
@@ -474,19 +474,19 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
     let broken_off = &mut run.capacity.as_mut().unwrap().subjects[2];
     (broken_off.limited_by, broken_off.probes[0].holds) = (CapacityLimit::Time, true);
     let headline = crate::answer::answer(&run).headline;
-    assert!(headline.ends_with("The search ended before a rate was found for kafka."), "{headline}");
+    assert!(headline.contains("The search ended before a rate was found for kafka."), "{headline}");
 
     let mut hurried = run.clone();
     hurried.capacity.as_mut().unwrap().subjects[1].limited_by = CapacityLimit::Time;
     let headline = crate::answer::answer(&hurried).headline;
-    assert!(headline.contains("at least 42,100 messages/s (limit between 41,680 and 42,940)"), "{headline}");
+    assert!(headline.contains("at least 42,100 messages/s"), "{headline}");
 
     // Nor is that proven by a search whose confirmations all failed, and its interval describes nothing.
     let unsteady = &mut run.capacity.as_mut().unwrap().subjects[2];
     (unsteady.limited_by, unsteady.limit_ci95) = (CapacityLimit::Slo, Some([7_770.0, 8_880.0]));
     let headline = crate::answer::answer(&run).headline;
     let wanted = "kafka held it at up to 1,000 messages/s in single trials, but at no rate in repeated ones.";
-    assert!(headline.ends_with(wanted), "{headline}");
+    assert!(headline.contains(wanted), "{headline}");
     assert!(!crate::terminal::summary(&run, None).contains("7,770"));
 
     run.capacity.as_mut().unwrap().subjects[2].highest_per_s = Some(500.0);

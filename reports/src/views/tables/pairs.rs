@@ -7,7 +7,7 @@ use super::{Heading, Name, State, name, short_load};
 use crate::{
     conclusion::{Concluded, Rule, Subject, is_fair},
     record::ComparisonVerdict,
-    text::{capitalized, ratio},
+    text::{and, capitalized, ratio},
     views::palette::Palette,
     words::columns::answer_columns,
 };
@@ -70,9 +70,15 @@ fn pair_cell(run: &Concluded, a: &Subject, b: &Subject, metric: Metric, phase: &
         .comparisons
         .iter()
         .find(|c| c.a == a.name && c.b == b.name && c.metric == metric.key() && c.phase == phase)?;
+    let behind = [a, b].into_iter().filter(|subject| subject.row(phase).grows_with_load(metric));
+    let behind: Vec<&str> = behind.map(|subject| subject.name.as_str()).collect();
     is_fair(found, a, b).then(|| PairCell {
-        ratio: ratio::against(found.ratio),
-        interval: found.ci95.map(ratio::between),
+        ratio: if behind.is_empty() {
+            ratio::against(found.ratio)
+        } else {
+            format!("{} fell behind", and(&behind))
+        },
+        interval: found.ci95.filter(|_| behind.is_empty()).map(ratio::between),
         state: comparison_state(found.verdict, found.ci95),
     })
 }

@@ -2,7 +2,7 @@
 
 use queuebench_model::{Capacity, CapacityLimit, CapacitySearch};
 
-use super::{Sentences, stages::open_capacity};
+use super::stages::open_capacity;
 use crate::{
     conclusion::{Concluded, Group, gate::Slo},
     run::{highest_held, is_unfinished},
@@ -15,14 +15,11 @@ use crate::{
 const MOVED_RATIO: f64 = 1.5;
 
 /// States the highest rate at which each subject meets the objective.
-pub(super) fn answer(run: &Concluded, search: &CapacitySearch) -> Sentences {
+pub(super) fn sentences(run: &Concluded, search: &CapacitySearch) -> Vec<String> {
     let (slo, unit) = (slo_words(search), rate_unit(run));
     let open: Vec<String> = search.subjects.iter().filter_map(|it| open_capacity(run, it)).collect();
-    let mut search = search.clone();
-    search.subjects.retain(|it| open_capacity(run, it).is_none());
-    let mut found: Vec<(&Capacity, f64)> =
-        search.subjects.iter().filter_map(|c| Some((c, c.highest_per_s?))).collect();
-    sort_by(&mut found, |a, b| b.1.total_cmp(&a.1));
+    let search = closed(run, search);
+    let found = by_rate(&search);
     let clauses = by_promise(run, &found);
     let was_stopped = |capacity: &Capacity| run.partial && capacity.limited_by == CapacityLimit::Time;
     let (unfinished, none): (Vec<&Capacity>, Vec<&Capacity>) = search
@@ -56,6 +53,28 @@ pub(super) fn answer(run: &Concluded, search: &CapacitySearch) -> Sentences {
     if sentences.is_empty() {
         sentences.push("Nothing was measured.".to_owned());
     }
+    sentences
+}
+
+/// Without the subjects that have neither a rate nor a miss.
+fn closed(run: &Concluded, search: &CapacitySearch) -> CapacitySearch {
+    let mut search = search.clone();
+    search.subjects.retain(|capacity| open_capacity(run, capacity).is_none());
+    search
+}
+
+/// Those with a rate, the highest first.
+fn by_rate(search: &CapacitySearch) -> Vec<(&Capacity, f64)> {
+    let mut found: Vec<(&Capacity, f64)> =
+        search.subjects.iter().filter_map(|capacity| Some((capacity, capacity.highest_per_s?))).collect();
+    sort_by(&mut found, |a, b| b.1.total_cmp(&a.1));
+    found
+}
+
+/// How long each rate lasted, and where the limit may be higher.
+pub(super) fn findings(run: &Concluded, search: &CapacitySearch) -> Vec<String> {
+    let search = closed(run, search);
+    let unit = rate_unit(run);
     let was_held =
         |capacity: &Capacity| run.subject(&capacity.subject).is_some_and(|it| !it.holds.is_empty());
     let claimed = search.subjects.iter().filter(|it| it.highest_per_s.is_some() || was_held(it));
@@ -67,7 +86,7 @@ pub(super) fn answer(run: &Concluded, search: &CapacitySearch) -> Sentences {
                 .to_owned(),
         );
     }
-    for (capacity, highest) in found.into_iter().filter(|(capacity, _)| !was_held(capacity)) {
+    for (capacity, highest) in by_rate(&search).into_iter().filter(|(capacity, _)| !was_held(capacity)) {
         if let Some(held) = highest_held(capacity).filter(|held| *held > MOVED_RATIO * highest) {
             details.push(format!(
                 "{} held the objective at {} {unit} in a single trial, so its limit varied during the search.",
@@ -76,7 +95,7 @@ pub(super) fn answer(run: &Concluded, search: &CapacitySearch) -> Sentences {
             ));
         }
     }
-    Sentences { headline: sentences, findings: details, ..Sentences::default() }
+    details
 }
 
 /// One clause for each group of equal promises.
@@ -110,9 +129,5 @@ fn names<'c>(capacities: &[&'c Capacity]) -> Vec<&'c str> {
 
 fn rate_clause(capacity: &Capacity, highest: f64, unit: &str) -> String {
     let at_least = if capacity.limited_by == CapacityLimit::Slo { "" } else { "at least " };
-    // Show the interval also if time ran out. After any other limit it would describe the harness.
-    let is_of_subject = matches!(capacity.limited_by, CapacityLimit::Slo | CapacityLimit::Time);
-    let interval = capacity.limit_ci95.filter(|_| is_of_subject);
-    let interval = interval.map(|[low, high]| format!(" (limit between {} and {})", rate(low), rate(high)));
-    format!("{} carries {at_least}{} {unit}{}", capacity.subject, rate(highest), interval.unwrap_or_default())
+    format!("{} carries {at_least}{} {unit}", capacity.subject, rate(highest))
 }

@@ -1,8 +1,8 @@
 //! Says how each variant of a backend differs from the first one.
 
-use queuebench_model::Metric;
+use queuebench_model::{Metric, TRIALS_MIN};
 
-use super::Line;
+use super::{Line, SENTENCES_MAX};
 use crate::{
     conclusion::{Concluded, Subject},
     text::distinct,
@@ -27,6 +27,14 @@ pub(super) fn lines(run: &Concluded, metrics: &[(Metric, String)]) -> Vec<Line> 
         }
     }
     lines
+}
+
+/// Among a few variants of one backend, the question is what changed, and not who wins. `lines` are those of `metrics`.
+pub(super) fn are_the_question(run: &Concluded, metrics: &[(Metric, String)], lines: &[Line]) -> bool {
+    families(run).len() == 1
+        && (1..=SENTENCES_MAX).contains(&lines.len())
+        && lines.len() == metrics.len() * (run.subjects.len() - 1)
+        && run.subjects.iter().all(|subject| subject.trials.len() >= TRIALS_MIN)
 }
 
 /// `From redis with io-threads = 1 to 4`: a key that both share is named once.

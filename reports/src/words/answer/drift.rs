@@ -3,7 +3,7 @@
 use queuebench_model::{Drift, Quantity, Trend};
 
 use crate::{
-    conclusion::{Concluded, Subject, Trends},
+    conclusion::{Caveat, Concluded, Subject, Trends},
     text::{Scale, and, at_rate, capitalized, significant, span, with_unit},
 };
 
@@ -102,8 +102,8 @@ pub(crate) fn findings(run: &Concluded) -> Vec<String> {
 }
 
 /// Names the subjects that slow down, since their rank may not last.
-pub(super) fn headline(run: &Concluded) -> Option<String> {
-    run.trends().iter().find_map(|trends| {
+pub(super) fn slowing(run: &Concluded) -> Option<Caveat> {
+    let text = run.trends().iter().find_map(|trends| {
         let mut slowing = trends.slowing();
         let (subject, drift, trend) = slowing.next()?;
         let others = match &Vec::from_iter(slowing.map(|(other, ..)| other.name.as_str()))[..] {
@@ -117,5 +117,6 @@ pub(super) fn headline(run: &Concluded) -> Option<String> {
             subject.name,
             drift_words(drift, trend.end_to_end)
         ))
-    })
+    })?;
+    Some(Caveat::new("Slows down", text))
 }

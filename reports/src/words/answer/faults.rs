@@ -5,11 +5,12 @@ use queuebench_model::{Fault, FaultKind, Metric, RecoveryDoubt};
 
 use crate::{
     conclusion::{
-        Concluded, DeliveryState, Detail, FindingKind, Subject, TrialSeries,
+        Caveat, Concluded, DeliveryState, Detail, FindingKind, Subject, TrialSeries,
         faults::{Estimate, Unrecovered},
     },
     run::Counted,
-    text::{and, count, distinct, plural},
+    sort::sort_by,
+    text::{Clause, and, count, distinct, plural},
     words::fault_cost::{self, MIN_OUTAGE_S},
 };
 
@@ -41,17 +42,53 @@ pub(super) fn nothing_lost_in_power_cut(run: &Concluded) -> Option<String> {
     (!names.is_empty() && !is_said).then(|| format!("In a power cut, {} lost nothing.", and(&names)))
 }
 
-/// States how long the subjects were unavailable. It comes before their time to recover.
-pub(super) fn outage(run: &Concluded) -> Option<String> {
-    let of_subject = |subject: &Subject| {
-        Some(format!("{} was unavailable for {}", subject.name, leading_outage(run, subject)?))
-    };
-    let mut outages: Vec<String> = run.subjects.iter().filter_map(of_subject).collect();
-    if outages.len() > OUTAGES_MAX {
-        let more = outages.split_off(OUTAGES_MAX - 1).len();
-        outages.push(format!("{more} more are in the table"));
+/// Like `When its leader was killed, nats was unavailable for 8.4 s, and kafka for 11.4 s.`
+fn outage(run: &Concluded) -> Option<String> {
+    let mut outages: Vec<(&Subject, String)> =
+        run.subjects.iter().filter_map(|subject| Some((subject, leading_outage(run, subject)?))).collect();
+    sort_by(&mut outages, |a, b| outage_s(a.0).total_cmp(&outage_s(b.0)));
+    let mut clauses: Vec<Clause> = outages
+        .iter()
+        .map(|(subject, outage)| Clause::new(&subject.name, "was unavailable", &format!(" for {outage}")))
+        .collect();
+    if clauses.len() > OUTAGES_MAX {
+        let more = clauses.split_off(OUTAGES_MAX - 1).len();
+        clauses.push(Clause::whole(format!("{more} more for longer")));
     }
-    (!outages.is_empty()).then(|| format!("After the fault, {}.", and(&outages)))
+    let of_subject =
+        |subject: &'_ Subject| Vec::from_iter(subject.faults().map(|fault| occasion(subject, fault)));
+    let occasions: Vec<Option<String>> =
+        outages.iter().flat_map(|(subject, _)| of_subject(subject)).collect();
+    let first = occasions.first()?;
+    let shared = first.as_deref().filter(|_| occasions.iter().all(|other| other == first));
+    Some(format!("{}, {}.", shared.unwrap_or("After the fault"), Clause::join(&clauses)))
+}
+
+/// Like `When its leader was killed`, or `In the power cut`.
+fn occasion(subject: &Subject, fault: &Fault) -> Option<String> {
+    let verb = match fault.kind {
+        _ if fault.is_own() || fault.hit_client() => return None,
+        FaultKind::Kill => "killed",
+        FaultKind::Pause => "paused",
+        FaultKind::Restart => "restarted",
+        FaultKind::Cut => return Some("In the network partition".to_owned()),
+        FaultKind::RollingRestart => return Some("In the rolling restart".to_owned()),
+        _ => return fault.cut_power().then(|| "After the power cut".to_owned()),
+    };
+    Some(match fault.role() {
+        Some(role) => format!("When its {role} was {verb}"),
+        None if hit_whole(subject, fault) => format!("When its server was {verb}"),
+        None => format!("When {} was {verb}", fault.victim),
+    })
+}
+
+fn hit_whole(subject: &Subject, fault: &Fault) -> bool {
+    [&subject.name, &subject.backend].contains(&&fault.victim.to_string())
+}
+
+fn outage_s(subject: &Subject) -> f64 {
+    let phases = subject.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
+    phases.map(|figure| figure.median).sum::<f64>() / 1e6
 }
 
 /// `None` if there is none to tell, or if the sentence on an upgrade or on a missing recovery has it.
@@ -59,8 +96,7 @@ fn leading_outage(run: &Concluded, subject: &Subject) -> Option<String> {
     if still_missing(run, subject).is_some() || subject.faults().all(|fault| fault.is_upgrade()) {
         return None;
     }
-    let phases = subject.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
-    let seconds = phases.map(|figure| figure.median).sum::<f64>() / 1e6;
+    let seconds = outage_s(subject);
     let results = fault_cost::results(run, subject);
     if results.is_empty() {
         let is_lower_bound = subject.estimated_recovery().is_some_and(|estimate| estimate.outlasts_phase);
@@ -69,7 +105,7 @@ fn leading_outage(run: &Concluded, subject: &Subject) -> Option<String> {
     }
     // Nobody expects an outage of a killed client.
     let is_news = seconds >= MIN_OUTAGE_S || !subject.faults().all(|fault| fault.hit_client());
-    is_news.then(|| fault_cost::total_outage(&results) + &fault_cost::worst_part(&results))
+    is_news.then(|| fault_cost::total_outage(&results) + &fault_cost::share_hit(&results))
 }
 
 /// Names the subjects whose recovery is not decided, in a sentence for each cause.
@@ -89,7 +125,7 @@ pub(super) fn undecided(run: &Concluded) -> Vec<String> {
     sentences
 }
 
-/// The figures of a subject's recovery that earlier sentences give.
+/// The figures of a subject's recovery that the answer or its table gives.
 #[derive(Clone, Copy)]
 struct Said {
     outage: bool,
@@ -110,28 +146,36 @@ impl Said {
     }
 }
 
-/// Names every subject that did not recover, and those whose recovery shows no fail-over.
-pub(super) fn unrecovered(run: &Concluded) -> Option<String> {
+/// The outages, and who did not recover.
+pub(super) fn sentences(run: &Concluded) -> Vec<String> {
+    // An objective on the outage has its figure in the table.
+    let outage = outage(run).filter(|_| run.objective().is_none());
+    let opening = if outage.is_some() { "" } else { "After the fault, " };
+    outage.into_iter().chain(unrecovered(run).map(|text| format!("{opening}{text}."))).collect()
+}
+
+/// Names every subject that did not recover.
+fn unrecovered(run: &Concluded) -> Option<String> {
     let mut by_fate: IndexMap<String, Vec<String>> = IndexMap::new();
-    let mut restarted = Vec::new();
     for subject in &run.subjects {
-        match still_missing(run, subject) {
-            Some(state) => {
-                by_fate.entry(state.fate()).or_default().push(format!("{}{}", subject.name, state.outage()))
-            }
-            None if subject.awaited_restart() => restarted.push(subject.name.as_str()),
-            None => {}
+        if let Some(state) = still_missing(run, subject) {
+            by_fate.entry(state.fate()).or_default().push(format!("{}{}", subject.name, state.outage()));
         }
     }
-    let mut clauses: Vec<String> =
-        by_fate.iter().map(|(fate, names)| format!("{} {fate}", and(names))).collect();
-    if !restarted.is_empty() {
-        let names = and(&restarted);
-        clauses.push(format!(
-            "the harness restarted the killed server of {names} before another replica answered"
-        ));
-    }
-    (!clauses.is_empty()).then(|| format!("After the fault, {}.", clauses.join("; ")))
+    let clauses: Vec<String> = by_fate.iter().map(|(fate, names)| format!("{} {fate}", and(names))).collect();
+    (!clauses.is_empty()).then(|| clauses.join("; "))
+}
+
+/// Names the subjects whose outage is that of a restart, although they have replicas.
+pub(super) fn no_failover(run: &Concluded) -> Option<Caveat> {
+    let has_waited = |subject: &&Subject| subject.awaited_restart() && still_missing(run, subject).is_none();
+    let names: Vec<&str> =
+        run.subjects.iter().filter(has_waited).map(|subject| subject.name.as_str()).collect();
+    let text = format!(
+        "The harness restarted the killed server of {} before another replica answered.",
+        and(&names)
+    );
+    (!names.is_empty()).then(|| Caveat::new("No failover", text))
 }
 
 fn still_missing(run: &Concluded, subject: &Subject) -> Option<Unrecovered> {
@@ -222,7 +266,7 @@ pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
     match fault.role() {
         Some(role) if verb == noun => format!("{noun} of the {role}"),
         Some(role) => format!("{role} {verb}"),
-        None if [&subject.name, &subject.backend].contains(&&fault.victim.to_string()) => verb.to_owned(),
+        None if hit_whole(subject, fault) => verb.to_owned(),
         None => format!("{} {verb}", fault.victim),
     }
 }

@@ -2,7 +2,7 @@
 
 use queuebench_model::{Direction, Metric};
 
-use crate::{run::Counted, text::capitalized};
+use crate::run::Counted;
 
 pub(crate) fn noun(metric: Metric) -> &'static str {
     match metric {
@@ -22,14 +22,22 @@ pub(crate) fn short_noun(metric: Metric, counted: Counted) -> &'static str {
     }
 }
 
-/// `Lowest p95` among rivals, and `p95` for a subject that has none.
-pub(super) fn question(metric: Metric, counted: Counted, has_rivals: bool) -> String {
-    let noun = short_noun(metric, counted);
+/// Like `the lowest p95`.
+pub(super) fn best(metric: Metric, counted: Counted) -> String {
+    let superlative = match metric {
+        Metric::Recovery | Metric::DrainTime => "shortest",
+        _ if metric.better() == Direction::Lower => "lowest",
+        _ => "highest",
+    };
+    format!("the {superlative} {}", short_noun(metric, counted))
+}
+
+/// The words between a subject and its figure, like `has a p95 of`.
+pub(super) fn has(metric: Metric, counted: Counted) -> String {
     match metric {
-        _ if !has_rivals && noun == "p95" => noun.to_owned(),
-        _ if !has_rivals => capitalized(noun),
-        Metric::Recovery | Metric::DrainTime => format!("Shortest {noun}"),
-        _ if metric.better() == Direction::Lower => format!("Lowest {noun}"),
-        _ => format!("Highest {noun}"),
+        Metric::Recovery => "recovers in".to_owned(),
+        Metric::DrainTime => "drains its backlog in".to_owned(),
+        Metric::Throughput if counted == Counted::Messages => "acknowledges".to_owned(),
+        _ => format!("has a {} of", short_noun(metric, counted)),
     }
 }

@@ -1,62 +1,85 @@
-//! Words a ranking: one line for each group of equals.
+//! Words a ranking as one sentence, with a clause for each group of equals.
 
 use std::cmp::Reverse;
 
-use queuebench_model::{Direction, Metric};
+use queuebench_model::{Direction, Metric, TRIALS_MIN};
 
 use super::{Line, phrases};
 use crate::{
-    conclusion::{Concluded, Entry, Ranking, Rivals, Standing, Subject, Unranked},
+    conclusion::{Concluded, Conditions, Entry, Rivals, Standing, ranking},
     sort::sort_by,
-    text::{and, capitalized, range_of_times, significant},
+    text::{Clause, and, capitalized, range_of_times},
     words::load::{brief_load, column_scale},
 };
 
-/// A line lists at most so many subjects in a row. The table has the others.
-const LISTED_MAX: usize = 4;
+/// A sentence names at most so many subjects. The table has the others.
+const NAMED_MAX: usize = 4;
 
-fn shortened(mut items: Vec<String>) -> Vec<String> {
-    if items.len() > LISTED_MAX {
-        let more = items.split_off(LISTED_MAX - 1).len();
-        items.push(format!("{more} more"));
+/// Like `At 2,000/s, nats has the lowest p95: 2.4 ms, against 14 ms for kafka.` `None` if nobody has a sound figure.
+pub(super) fn sentence(run: &Concluded, phase: &str, metric: Metric) -> Option<Line> {
+    // With nobody to rank it against, the line of its gate says it all.
+    if run.subjects.len() == 1 && has_gate_line(run, phase, metric) {
+        return None;
     }
-    items
+    let groups = main_groups(run, phase, metric);
+    // Nobody had anything to recover from.
+    let entries = || groups.iter().flat_map(|rivals| &rivals.all);
+    if metric == Metric::Recovery && entries().all(|entry| entry.interval.median <= 0.0) {
+        return None;
+    }
+    let conditions: Vec<&Conditions> = groups.iter().map(|rivals| &rivals.conditions).collect();
+    let subjects = groups.iter().map(|rivals| rivals.all.len()).sum::<usize>();
+    let room = if subjects <= NAMED_MAX { NAMED_MAX } else { NAMED_MAX / groups.len() };
+    let question = Question { run, phase, metric, is_only_group: groups.len() == 1, room };
+    let load = capitalized(&brief_load(run, phase));
+    let apart = |rivals: &Rivals<'_>| rivals.conditions.among(&conditions);
+    let clauses: Vec<Clause> =
+        groups.iter().flat_map(|rivals| question.clauses(rivals, &apart(rivals))).collect();
+    let text = if clauses.is_empty() {
+        let refusing = run.subjects.iter().filter(|subject| subject.row(phase).gains_by_failures(metric));
+        let names: Vec<&str> = refusing.map(|subject| subject.name.as_str()).collect();
+        names.first()?;
+        format!("{load}, {} did not accept all requests.", and(&names))
+    } else if clauses.len() == groups.len() {
+        format!("{load}, {}.", Clause::join(&clauses))
+    } else {
+        // The words that set a group apart stand once, before its clauses.
+        let part = |rivals| format!("{}, {}", apart(rivals), Clause::join(&question.clauses(rivals, "")));
+        format!("{load}{}.", groups.iter().map(part).collect::<Vec<_>>().join(";"))
+    };
+    Some(Line {
+        is_open: groups.iter().any(|rivals| rivals.standing == Standing::Level { is_open: true }),
+        ..Line::from(text)
+    })
 }
 
-/// The entries of a group whose figures its line has no room for.
-fn unlisted<'a, 'r>(rivals: &'a Rivals<'r>) -> Vec<&'a Entry<'r>> {
-    let lists = match (&rivals.all[..], rivals.standing) {
-        ([one], _) if one.unsent.is_some() => return vec![one],
-        (_, Standing::Won | Standing::Level { .. }) => vec![&rivals.best, &rivals.beaten],
-        _ => vec![&rivals.all],
+/// A sentence for each subject that beats others although it promises more.
+pub(super) fn wins_across_promises(run: &Concluded, phase: &str, metric: Metric) -> Vec<String> {
+    let sentence = |rivals: &Rivals<'_>| {
+        let verb = if rivals.also_beaten.len() == 1 { "promises" } else { "promise" };
+        format!(
+            "In {} {}, {} also beats {}, which {verb} less.",
+            phrases::short_noun(metric, run.counted),
+            brief_load(run, phase),
+            rivals.all[0].name(),
+            and(&rivals.also_beaten)
+        )
     };
-    lists
-        .into_iter()
-        .filter(|list| list.len() > LISTED_MAX)
-        .flat_map(|list| &list[LISTED_MAX - 1..])
+    main_groups(run, phase, metric)
+        .iter()
+        .filter(|rivals| !rivals.also_beaten.is_empty())
+        .map(sentence)
         .collect()
 }
 
-/// All subjects by one metric.
-pub(super) struct WordedRanking {
-    pub(super) lines: Vec<Line>,
-    /// On the subjects whose figures the lines leave out.
-    pub(super) rest: Option<String>,
-}
-
-pub(super) fn by_metric(run: &Concluded, phase: &str, metric: Metric) -> WordedRanking {
-    let question = Question { run, phase, metric };
-    let ranking = Ranking::of(run, phase, metric);
-    // The lines have the order of the table.
-    let mut listed: Vec<_> = ranking.groups.iter().collect();
-    let place = |rivals: &Rivals<'_>| (rivals.conditions.is_embedded, Reverse(rivals.conditions.promise));
-    sort_by(&mut listed, |a, b| place(a).cmp(&place(b)));
-    // With nobody to rank it against, the line of its gate says it all.
-    if run.subjects.len() == 1 && has_gate_line(run, phase, metric) {
-        listed.clear();
-    }
-    let lines = listed.iter().map(|rivals| question.line(rivals)).chain(question.refusals(&ranking.refusing));
-    WordedRanking { lines: lines.collect(), rest: question.rest(&ranking) }
+/// The largest groups, in the order of the table. A queue in our own process is only a yardstick beside a server.
+fn main_groups<'r>(run: &'r Concluded, phase: &'r str, metric: Metric) -> Vec<Rivals<'r>> {
+    let mut groups = ranking(run, phase, metric);
+    let has_servers = groups.iter().any(|rivals| !rivals.conditions.is_embedded);
+    groups.retain(|rivals| rivals.conditions.is_ranked() && !(has_servers && rivals.conditions.is_embedded));
+    groups.truncate(NAMED_MAX);
+    sort_by(&mut groups, |a, b| Reverse(a.conditions.promise).cmp(&Reverse(b.conditions.promise)));
+    groups
 }
 
 fn has_gate_line(run: &Concluded, phase: &str, metric: Metric) -> bool {
@@ -69,100 +92,82 @@ struct Question<'r> {
     run: &'r Concluded,
     phase: &'r str,
     metric: Metric,
+    is_only_group: bool,
+    /// How many subjects of a group get a figure.
+    room: usize,
 }
 
 impl Question<'_> {
-    fn line(&self, rivals: &Rivals<'_>) -> Line {
-        let mut line = match &rivals.all[..] {
-            [one] => self.alone(one),
-            _ => self.among(rivals),
-        };
-        let distinction: String = rivals.distinction.iter().map(|words| format!(", {words}")).collect();
-        line.question = self.words(rivals.all.len() > 1) + &distinction;
-        let weaker = shortened(rivals.also_beaten.iter().map(ToString::to_string).collect());
-        if !weaker.is_empty() {
-            let verb = if weaker.len() == 1 { "promises" } else { "promise" };
-            line.rest +=
-                &format!("; {} also beats {}, which {verb} less", rivals.all[0].name(), and(&weaker));
-        }
-        line.rest.push('.');
-        line
-    }
-
-    fn words(&self, has_rivals: bool) -> String {
-        let question = phrases::question(self.metric, self.run.counted, has_rivals);
-        format!("{question} {}", brief_load(self.run, self.phase))
-    }
-
-    fn alone(&self, entry: &Entry<'_>) -> Line {
-        let Some(share) = entry.unsent else {
-            return Line::from(format!("{}, {}", entry.name(), self.figure(entry)));
-        };
-        let percent = significant((share * 100.0).min(99.9), 3);
-        Line {
-            result: format!("not known for {}", entry.name()),
-            rest: format!(" ({percent} % of the {} were never sent)", self.run.counted.many()),
-            ..Line::default()
-        }
-    }
-
-    /// Names those whom nobody beats, and then the others in brackets.
-    fn among(&self, rivals: &Rivals<'_>) -> Line {
+    /// `apart` sets the group apart from the others, like ` with flushing`.
+    fn clauses(&self, rivals: &Rivals<'_>, apart: &str) -> Vec<Clause> {
         let Rivals { all, best, beaten, standing, .. } = rivals;
-        let figures =
-            |entries: &[Entry<'_>]| shortened(entries.iter().map(|entry| self.named(entry)).collect());
+        let title = phrases::best(self.metric, self.run.counted);
+        let unknown = |why: &str| Clause::whole(format!("{title}{apart} is not known, as {why}"));
         let (limited, unlimited): (Vec<Entry<'_>>, Vec<Entry<'_>>) =
             best.iter().partition(|entry| entry.is_limited);
-        let mut left_out = String::new();
-        let (result, others) = match standing {
-            Standing::Won => (format!("{}, {}", best[0].name(), self.figure(&best[0])), beaten),
-            Standing::Unsent => ("not known, as a part of the load was never sent".to_owned(), all),
+        let is_first_look = all.iter().all(|entry| (entry.interval.trials as usize) < TRIALS_MIN);
+        let clause = match standing {
+            _ if all.len() == 1 || is_first_look => return self.figures(all, apart),
+            Standing::TooFewTrials => return self.figures(all, apart),
+            Standing::Won => self.winner(&best[0], beaten, apart),
+            Standing::Level { is_open: true } => self.undecided(best, apart),
+            Standing::Level { is_open: false } => Clause::new(
+                &and(&self.few(best, |entry| entry.name().to_owned())),
+                &format!("tie for {title}"),
+                &format!("{apart} (about {})", self.figure(&best[0])),
+            ),
+            Standing::Unsent => unknown("a part of the load was never sent"),
             // One that is so far behind must not hide how the others compare.
             Standing::HarnessLimited
                 if limited.iter().all(|entry| are_far_apart(&best[0], entry))
                     && unlimited.len() + beaten.len() > 1 =>
             {
+                let names = and(&Vec::from_iter(limited.iter().map(Entry::name)));
                 let leaders = match &unlimited[..] {
-                    [only] => format!("{}, {}", only.name(), self.figure(only)),
-                    several => format!("not decided between {}", and(&figures(several))),
+                    [only] => self.winner(only, beaten, apart),
+                    several => self.undecided(several, apart),
                 };
-                let names = Vec::from_iter(limited.iter().map(Entry::name));
-                left_out = format!("; this leaves out {}, where the harness was the limit", and(&names));
-                (leaders, beaten)
+                return vec![leaders, Clause::whole(format!("the harness was the limit of {names}"))];
             }
-            Standing::HarnessLimited => ("not known, as the harness was the limit".to_owned(), all),
-            Standing::Level { is_open } => {
-                let result = if *is_open { "not decided between" } else { "a tie of" };
-                (format!("{result} {}", and(&figures(best))), beaten)
-            }
-            Standing::TooFewTrials => ("too few trials to tell".to_owned(), all),
+            Standing::HarnessLimited => unknown("the harness was the limit"),
         };
-        Line {
-            result,
-            rest: if others.is_empty() {
-                left_out
-            } else {
-                format!(" ({}){left_out}", figures(others).join(", "))
-            },
-            is_open: matches!(standing, Standing::Level { is_open: true }),
-            ..Line::default()
+        vec![clause]
+    }
+
+    /// The figures of the best, without a verdict.
+    fn figures(&self, entries: &[Entry<'_>], apart: &str) -> Vec<Clause> {
+        let verb = phrases::has(self.metric, self.run.counted);
+        let clause =
+            |entry: &Entry<'_>| Clause::new(entry.name(), &verb, &format!(" {}{apart}", self.figure(entry)));
+        entries.iter().take(self.room).map(clause).collect()
+    }
+
+    fn winner(&self, winner: &Entry<'_>, beaten: &[Entry<'_>], apart: &str) -> Clause {
+        let figure = self.figure(winner);
+        let figures = match beaten.first() {
+            Some(next) if self.is_only_group => {
+                format!(": {figure}, against {} for {}", self.figure(next), next.name())
+            }
+            _ => format!("{apart} ({figure})"),
+        };
+        Clause::new(winner.name(), &format!("has {}", phrases::best(self.metric, self.run.counted)), &figures)
+    }
+
+    fn undecided(&self, best: &[Entry<'_>], apart: &str) -> Clause {
+        let named = self.few(best, |entry| format!("{} ({})", entry.name(), self.figure(entry)));
+        let title = phrases::best(self.metric, self.run.counted);
+        Clause::whole(format!("{title}{apart} is not decided between {}", and(&named)))
+    }
+
+    /// The words for as many entries as a group has room for, and a count of the others.
+    fn few(&self, entries: &[Entry<'_>], words: impl Fn(&Entry<'_>) -> String) -> Vec<String> {
+        let room = self.room.max(3);
+        let mut all: Vec<String> = entries.iter().map(words).collect();
+        if all.len() > room {
+            let more = all.split_off(room - 1).len();
+            all.push(format!("{more} more"));
         }
-    }
-
-    /// Names the subjects that are not ranked because of their rejections.
-    fn refusals(&self, refusing: &[&str]) -> Option<Line> {
-        let names = shortened(refusing.iter().map(ToString::to_string).collect());
-        (!names.is_empty()).then(|| Line {
-            question: self.words(false),
-            result: format!("not ranked for {}", and(&names)),
-            rest: ", which did not accept all requests.".to_owned(),
-            ..Line::default()
-        })
-    }
-
-    /// `nats 1.8 ms`.
-    fn named(&self, entry: &Entry<'_>) -> String {
-        format!("{} {}", entry.name(), self.figure(entry))
+        all
     }
 
     fn figure(&self, entry: &Entry<'_>) -> String {
@@ -175,38 +180,6 @@ impl Question<'_> {
             (true, Direction::Lower) => format!("at most {figure}"),
             (true, Direction::Higher) => format!("at least {figure}"),
         }
-    }
-
-    fn why_missing(&self, subject: &Subject) -> &'static str {
-        match self.metric {
-            _ if subject.trials.is_empty() => "completed no trial",
-            Metric::Recovery if !subject.row(self.phase).conditions.had_fault() => "no fault hit it",
-            Metric::Recovery if subject.figure(self.phase, Metric::Unavailable).is_none() => {
-                "its recovery could not be measured"
-            }
-            Metric::Recovery if subject.recovery_doubt().is_some() => "its recovery is not decided",
-            Metric::Recovery => "had not recovered when the phase ended",
-            Metric::DrainTime => "did not catch up",
-            Metric::EndToEndP95 => "no deliveries",
-            _ => "no responses",
-        }
-    }
-
-    /// The figures that the lines leave out, and why a subject is not ranked; `None` if the lines say it all.
-    fn rest(&self, ranking: &Ranking<'_>) -> Option<String> {
-        let unlisted = ranking.groups.iter().flat_map(unlisted).map(|entry| self.named(entry));
-        let unranked = ranking.unranked.iter().filter_map(|unranked| match unranked {
-            Unranked::NoFigure(name) => {
-                Some(format!("{name} ({})", self.why_missing(self.run.subject(name)?)))
-            }
-            Unranked::Refuses(entry) => Some(format!("{} (did not accept all requests)", self.named(entry))),
-        });
-        let lists = [("of the others", Vec::from_iter(unlisted)), ("not ranked", Vec::from_iter(unranked))];
-        let filled = lists.iter().filter(|(_, list)| !list.is_empty());
-        let parts: Vec<_> = filled.map(|(what, list)| format!("{what}: {}", list.join(", "))).collect();
-        let figure = capitalized(phrases::noun(self.metric));
-        (!parts.is_empty())
-            .then(|| format!("{figure} {}, {}.", self.run.load_of(self.phase), parts.join("; ")))
     }
 }
 

@@ -1,127 +1,170 @@
 //! Says who kept up with all of an open load, and how far the others fell behind.
 
-use super::Line;
+use queuebench_model::Unit;
+
 use crate::{
-    conclusion::{Backlog, Carried, CatchUp, Concluded, LoadOutcome},
-    text::{and, count, rate, span, whole},
+    conclusion::{Backlog, Carried, CatchUp, Caveat, Concluded, LoadOutcome, Subject},
+    text::{Clause, Scale, and, capitalized, count, rate, significant, span, whole},
 };
 
-/// So many subjects that fell behind get a sentence each. The table has the others.
-const SENTENCES_MAX: usize = 3;
+/// So many subjects that fell behind get a figure each. The table has the others.
+const NAMED_MAX: usize = 3;
+
+pub(super) struct KeepingUp {
+    /// Who keeps up.
+    pub(super) verdict: String,
+    /// What became of the others.
+    pub(super) shortfall: Option<String>,
+}
+
+/// Whether all kept up with a load without faults. The answer then goes on to rank them.
+pub(super) fn is_a_tie(run: &Concluded) -> bool {
+    let all = run.carried();
+    let is_plain = |carried: &Carried<'_>| carried.subject.faults().next().is_none();
+    all.len() > 1 && all.iter().all(|carried| carried.outcome == LoadOutcome::KeptUp && is_plain(carried))
+}
 
 /// `None` for a constant load that nobody fell behind with, because its p95 says it all.
-pub(super) fn line(run: &Concluded) -> Option<Line> {
+pub(super) fn keeping_up(run: &Concluded) -> Option<KeepingUp> {
     let all = run.carried();
-    let named = |is_meant: fn(&LoadOutcome) -> bool| {
-        let meant = all.iter().filter(|carried| is_meant(&carried.outcome));
-        Vec::from_iter(meant.map(|carried| carried.subject.name.as_str()))
-    };
-    let kept = named(|outcome| *outcome == LoadOutcome::KeptUp);
-    let behind = named(|outcome| matches!(outcome, LoadOutcome::FellBehind { .. }));
-    if behind.is_empty() && (run.replay.is_none() || kept.is_empty()) {
+    let kept: Vec<&Carried<'_>> =
+        all.iter().filter(|carried| carried.outcome == LoadOutcome::KeptUp).collect();
+    let has_behind = all.iter().any(|carried| matches!(carried.outcome, LoadOutcome::FellBehind { .. }));
+    if !has_behind && (run.replay.is_none() || kept.is_empty()) {
         return None;
     }
-    let undecided = named(|outcome| *outcome == LoadOutcome::NotDecided);
-    let mut rest: Vec<String> = all.iter().filter_map(|carried| shortfall(run, carried)).collect();
-    if rest.len() > SENTENCES_MAX {
-        let more = rest.split_off(SENTENCES_MAX - 1).len();
-        rest.push(format!("The table has the other {more}."));
-    }
-    let mut unexplained = Vec::new();
-    for carried in all.iter().filter(|carried| carried.outcome == LoadOutcome::NotDecided) {
-        match excused_backlog(run, carried).filter(|_| rest.len() < SENTENCES_MAX) {
-            Some(sentence) => rest.push(sentence),
-            None => unexplained.push(carried.subject.name.as_str()),
-        }
-    }
-    if !unexplained.is_empty() {
-        rest.push(format!(
-            "The trials do not decide whether {} {}.",
-            and(&unexplained),
-            keeps_up(&unexplained)
-        ));
-    }
-    if let Some(backlog) = run.unavoidable_backlog(&all) {
-        rest.push(format!(
-            "The workers finish at most {}/s, so about {} {} would wait with any queue.",
-            rate(backlog.limit_per_s),
-            whole(backlog.messages),
-            run.counted.many()
-        ));
-    }
-    let load = if run.replay.is_some() { "the whole load" } else { "the load" };
-    let result = match (&kept[..], all.len()) {
-        ([], 1) => format!("{} does not keep up with {load}", behind[0]),
-        ([], _) if undecided.is_empty() => format!("None keeps up with {load}"),
+    let is_decided = all.iter().all(|carried| carried.outcome != LoadOutcome::NotDecided);
+    let load = load_words(run);
+    let names = names(&kept);
+    let verdict = match (&names[..], all.len()) {
+        ([], 1) => format!("{} does not keep up with {load}", all[0].subject.name),
+        ([], _) if is_decided => format!("None keeps up with {load}"),
         ([], _) => format!("None is shown to keep up with {load}"),
         ([_, _], 2) => format!("Both keep up with {load}"),
-        ([_, _, ..], subjects) if kept.len() == subjects => format!("All keep up with {load}"),
-        (_, 2..) if undecided.is_empty() => format!("Only {} {} with {load}", and(&kept), keeps_up(&kept)),
-        _ => format!("{} {} with {load}", and(&kept), keeps_up(&kept)),
-    };
-    let is_kept_in_a_fault = |carried: &Carried<'_>| {
-        carried.outcome == LoadOutcome::KeptUp && carried.subject.faults().next().is_some()
+        ([_, _, ..], subjects) if names.len() == subjects => format!("All keep up with {load}"),
+        (_, 2..) if is_decided => format!("Only {} {} with {load}", and(&names), keeps_up(&names)),
+        _ => format!("{} {} with {load}", and(&names), keeps_up(&names)),
     };
     // It may be that of a stall which no fault explains, so the sentence names no cause.
-    let backlogs =
-        all.iter().filter(|carried| is_kept_in_a_fault(carried)).filter_map(|carried| carried.backlog);
-    let largest = backlogs.map(|backlog| backlog.messages).max();
-    let exception =
-        largest.map(|messages| format!(", with a backlog of up to {}", count(messages))).unwrap_or_default();
-    let rest = rest.iter().map(|sentence| format!(" {sentence}")).collect();
-    Some(Line { rest, ..Line::from(format!("{result}{exception}.")) })
+    let in_faults = kept.iter().filter(|carried| carried.subject.faults().next().is_some());
+    let price = match in_faults.filter_map(|carried| Some(carried.backlog?.messages)).max() {
+        Some(messages) => format!(", with a backlog of up to {}", count(messages)),
+        None if is_a_tie(run) => String::new(),
+        None => with_p95(run, &Vec::from_iter(kept.iter().map(|carried| carried.subject))),
+    };
+    Some(KeepingUp { verdict: format!("{verdict}{price}."), shortfall: shortfall(run, &all) })
+}
+
+/// Like `500 messages/s`, or `the whole load` if the rate changes.
+pub(super) fn load_words(run: &Concluded) -> String {
+    match &run.measured_phases()[..] {
+        [phase] if let Some(per_s) = run.asked_per_s(phase) => {
+            format!("{} {}/s", rate(per_s), run.counted.many())
+        }
+        _ => "the whole load".to_owned(),
+    }
+}
+
+/// Like `, with a p95 of up to 7.9 ms`: the highest of these subjects in any phase. Empty if one is known only as a range.
+pub(super) fn with_p95(run: &Concluded, subjects: &[&Subject]) -> String {
+    let mut all_us = Vec::new();
+    for phase in run.measured_phases() {
+        let metric = run.latency_metric(&phase);
+        if subjects.iter().any(|subject| subject.row(&phase).range(metric).is_some()) {
+            return String::new();
+        }
+        all_us.extend(subjects.iter().filter_map(|subject| subject.median(&phase, metric)));
+    }
+    let Some(highest_us) = all_us.iter().copied().reduce(f64::max) else { return String::new() };
+    let bound = if all_us.len() > 1 { "up to " } else { "" };
+    format!(", with a p95 of {bound}{}", Scale::alone(Unit::Microseconds, highest_us))
+}
+
+fn names<'r>(all: &[&Carried<'r>]) -> Vec<&'r str> {
+    all.iter().map(|carried| carried.subject.name.as_str()).collect()
 }
 
 fn keeps_up(names: &[&str]) -> &'static str {
     if names.len() == 1 { "keeps up" } else { "keep up" }
 }
 
-/// A backlog that never cleared belongs in the answer, even if the harness may have caused it.
-fn excused_backlog(run: &Concluded, carried: &Carried<'_>) -> Option<String> {
-    let Carried { subject, outcome: LoadOutcome::NotDecided, backlog: Some(backlog), .. } = carried else {
-        return None;
+/// One sentence on all that did not keep up, or of which that is not decided.
+fn shortfall(run: &Concluded, all: &[Carried<'_>]) -> Option<String> {
+    let is_alone = all.iter().filter(|carried| carried.outcome != LoadOutcome::KeptUp).count() == 1;
+    let mut clauses: Vec<Clause> = all.iter().filter_map(|carried| clause(run, carried, is_alone)).collect();
+    if clauses.len() > NAMED_MAX {
+        let more = clauses.split_off(NAMED_MAX - 1).len();
+        clauses.push(Clause::whole(format!("the table has the other {more}")));
+    }
+    let is_open = |carried: &&Carried<'_>| {
+        carried.outcome == LoadOutcome::NotDecided && excused_backlog(run, carried).is_none()
     };
-    let is_limited = run.measured_phases().iter().any(|phase| subject.row(phase).doubt.is_limited);
-    (is_limited && backlog.catch_up == CatchUp::NotYet).then(|| {
-        let messages = count(backlog.messages);
-        format!(
-            "{} fell {messages} {} behind, but the harness was the limit.",
-            subject.name,
-            run.counted.many()
-        )
-    })
+    let open = names(&Vec::from_iter(all.iter().filter(is_open)));
+    if !open.is_empty() {
+        let text = format!("the trials do not decide whether {} {}", and(&open), keeps_up(&open));
+        clauses.push(Clause::whole(if clauses.is_empty() { capitalized(&text) } else { text }));
+    }
+    (!clauses.is_empty()).then(|| format!("{}.", Clause::join(&clauses)))
 }
 
-/// Like `redis falls 3,600 messages behind in sale, and needs 4.5 s to catch up.`
-fn shortfall(run: &Concluded, carried: &Carried<'_>) -> Option<String> {
+/// A backlog that never cleared belongs in the answer, even if the harness may have caused it.
+fn excused_backlog(run: &Concluded, carried: &Carried<'_>) -> Option<u64> {
+    let is_limited = run.measured_phases().iter().any(|phase| carried.subject.row(phase).doubt.is_limited);
+    Some(carried.backlog.filter(|backlog| is_limited && backlog.catch_up == CatchUp::NotYet)?.messages)
+}
+
+/// Like `redis falls 3,600 messages behind in sale`. A subject that `is_alone` in that also gets its time to catch up.
+fn clause(run: &Concluded, carried: &Carried<'_>, is_alone: bool) -> Option<Clause> {
     let Carried { subject, outcome, behind_by, largest_in, .. } = carried;
     let name = if run.subjects.len() == 1 { "It" } else { &subject.name };
+    let things = run.counted.many();
     let place =
         |phase: &str| if run.measured_phases().len() > 1 { format!(" in {phase}") } else { String::new() };
-    match (outcome, behind_by) {
+    let text = match (outcome, behind_by) {
+        (LoadOutcome::FellBehind { phase }, _) if let Some(share) = subject.row(phase).unsent_share => {
+            let percent = significant((share * 100.0).min(99.9), 3);
+            format!(
+                "{name} falls so far behind{} that {percent} % of the {things} were never sent",
+                place(phase)
+            )
+        }
         (LoadOutcome::FellBehind { phase }, Some(Backlog { messages, catch_up })) => {
-            let end = |actor: &str| match catch_up {
-                CatchUp::AfterSeconds(seconds) => {
-                    format!(", and {actor}needs {} to catch up", span(*seconds))
-                }
-                CatchUp::NotYet => format!(", and {actor}has not caught up when the load ends"),
-                CatchUp::NotKnown => String::new(),
-            };
-            let things = run.counted.many();
             let messages = count(*messages);
-            Some(match largest_in {
-                None => format!("{name} falls {messages} {things} behind{}{}.", place(phase), end("")),
-                Some(other) => format!(
-                    "{name} falls behind in {phase}. Its backlog reaches {messages} {things} in {other}{}.",
-                    end("it ")
-                ),
-            })
+            let how_far = match largest_in {
+                None => format!("{messages} {things} behind{}", place(phase)),
+                Some(other) => {
+                    format!("behind in {phase}, reaches a backlog of {messages} {things} in {other}")
+                }
+            };
+            let end = match catch_up {
+                CatchUp::AfterSeconds(seconds) if is_alone => {
+                    format!(", and needs {} to catch up", span(*seconds))
+                }
+                CatchUp::NotYet if is_alone => ", and has not caught up when the load ends".to_owned(),
+                _ => String::new(),
+            };
+            format!("{name} falls {how_far}{end}")
         }
-        (LoadOutcome::Failed { phase }, _) => {
-            Some(format!("{name} does not accept all requests{}.", place(phase)))
+        (LoadOutcome::Failed { phase }, _) => format!("{name} does not accept all requests{}", place(phase)),
+        (LoadOutcome::NotDecided, _) => {
+            let messages = count(excused_backlog(run, carried)?);
+            format!("{name} fell {messages} {things} behind, but the harness was the limit")
         }
-        _ => None,
-    }
+        _ => return None,
+    };
+    Some(Clause::whole(text))
+}
+
+/// Says so if the workers explain most of a backlog.
+pub(super) fn limit_of_workers(run: &Concluded) -> Option<Caveat> {
+    let backlog = run.unavoidable_backlog(&run.carried())?;
+    let text = format!(
+        "The workers finish at most {}/s, so about {} {} would wait with any queue.",
+        rate(backlog.limit_per_s),
+        whole(backlog.messages),
+        run.counted.many()
+    );
+    Some(Caveat::new("Limited by the workers", text))
 }
 
 #[cfg(test)]

@@ -2,45 +2,54 @@
 
 use queuebench_model::{GroupFigures, ResultFigures};
 
-use super::Line;
+use super::replay::{load_words, with_p95};
 use crate::{
-    conclusion::{Backlog, Carried, CatchUp, Concluded, LoadOutcome, Service, Subject},
-    text::{capitalized, count, rate, span},
+    conclusion::{Backlog, Carried, CatchUp, Caveat, Concluded, LoadOutcome, Service, Subject},
+    text::{Clause, capitalized, count, rate, span},
 };
 
 /// A shorter standstill may be the time between two commits.
 const STANDSTILL_S: f64 = 7.0;
 
-/// One for each service.
-pub(super) fn lines(run: &Concluded) -> Vec<Line> {
-    run.carried().iter().filter_map(|carried| line(run, carried)).collect()
+/// The verdict on each service, and then its lag.
+pub(super) fn sentences(run: &Concluded) -> Vec<String> {
+    let all = run.carried();
+    let (verdicts, lags): (Vec<String>, Vec<String>) =
+        all.iter().filter_map(|carried| verdict_and_lag(run, carried)).unzip();
+    let with_name = |(lag, carried): (String, &Carried<'_>)| match all.len() {
+        _ if lag.is_empty() => None,
+        1 => Some(format!("{}.", capitalized(&lag))),
+        _ => Some(format!("{}: {lag}.", carried.subject.name)),
+    };
+    verdicts.into_iter().chain(lags.into_iter().zip(&all).filter_map(with_name)).collect()
 }
 
-fn line(run: &Concluded, carried: &Carried<'_>) -> Option<Line> {
+fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, String)> {
     let Carried { subject, outcome, backlog, behind_by, .. } = carried;
     let Service { figures, hides_work } = run.about(subject).service?;
     let name = &subject.name;
     let place =
         |phase: &str| if run.measured_phases().len() > 1 { format!(" in {phase}") } else { String::new() };
     if let Some(missing @ 1..) = figures.results.map(|results| results.missing_at_end) {
-        let rest = format!(" The last {} have none.", messages(missing));
-        return Some(Line { rest, ..Line::from(format!("{name} gives no results by the end of the load.")) });
+        let verdict = format!("{name} gives no results by the end of the load.");
+        return Some((verdict, format!("the last {} have none", messages(missing))));
     }
-    let mut rest = String::new();
-    let result = match outcome {
-        LoadOutcome::KeptUp => format!("{name} keeps up with the load."),
+    let mut clauses = Vec::new();
+    let verdict = match outcome {
+        LoadOutcome::KeptUp => {
+            format!("{name} keeps up with {}{}.", load_words(run), with_p95(run, &[subject]))
+        }
         LoadOutcome::FellBehind { phase } => {
             let found = subject.row(phase).keeping_up.filter(|_| !run.rate_varies(phase));
             if subject.row(phase).producers_fell_behind() {
-                rest += " Its broker does not take the messages fast enough.";
+                clauses.push("its broker does not take the messages fast enough".to_owned());
             } else if let Some(found) = found {
-                rest += &format!(
-                    " It {} {}/s.",
-                    if hides_work { "takes" } else { "finishes" },
-                    rate(found.delivered_per_s)
-                );
+                let verb = if hides_work { "takes" } else { "finishes" };
+                clauses.push(format!("it {verb} {}/s", rate(found.delivered_per_s)));
             }
-            format!("{name} does not keep up with the load{}.", place(phase))
+            let load =
+                if place(phase).is_empty() { load_words(run) } else { format!("the load{}", place(phase)) };
+            format!("{name} does not keep up with {load}.")
         }
         LoadOutcome::Failed { phase } => {
             format!("The broker of {name} does not accept all messages{}.", place(phase))
@@ -65,17 +74,19 @@ fn line(run: &Concluded, carried: &Carried<'_>) -> Option<Line> {
         }
         (None, None) => "it has not caught up".to_owned(),
     };
-    rest += &match figures.group.map(|group| group.largest_lag).or(backlog.map(|backlog| backlog.messages)) {
+    match figures.group.map(|group| group.largest_lag).or(backlog.map(|backlog| backlog.messages)) {
         Some(0) if hides_work => {
-            " Its queue was always empty: it takes messages at once, or gets none.".to_owned()
+            clauses.push("its queue was always empty: it takes messages at once, or gets none".to_owned())
         }
         // Its broker has removed messages.
-        _ if !has_caught_up && run.about(subject).not_received() == 0 => String::new(),
-        Some(lag) => format!(" Its largest lag is {}, and {end}.", messages(lag)),
-        None if *outcome == LoadOutcome::KeptUp => format!(" It has no lag to speak of, and {end}."),
-        None => format!(" {}.", capitalized(&end)),
-    };
-    Some(Line { rest, ..Line::from(result) })
+        _ if !has_caught_up && run.about(subject).not_received() == 0 => {}
+        Some(lag) => clauses.extend([format!("its largest lag is {}", messages(lag)), end]),
+        None if *outcome == LoadOutcome::KeptUp => {
+            clauses.extend(["it has no lag to speak of".to_owned(), end])
+        }
+        None => clauses.push(end),
+    }
+    Some((verdict, Clause::join(&Vec::from_iter(clauses.into_iter().map(Clause::whole)))))
 }
 
 fn messages(number: u64) -> String {
@@ -86,28 +97,27 @@ fn services(run: &Concluded) -> impl Iterator<Item = (&Subject, Service)> {
     run.subjects.iter().filter_map(|subject| Some((subject, run.about(subject).service?)))
 }
 
-/// What belongs beside the answer, and does not stand out.
-pub(super) fn remarks(run: &Concluded) -> impl Iterator<Item = Line> {
-    results(run).into_iter().chain(reservations(run)).map(|rest| Line { rest, ..Line::default() })
-}
-
 /// What a reader must know before trusting the answer.
-fn reservations(run: &Concluded) -> Vec<String> {
+pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
     let mut all = Vec::new();
-    for (subject, service) in services(run) {
-        all.extend(service.figures.group.into_iter().flat_map(|group| of_group(&subject.name, group)));
-    }
-    if services(run).any(|(_, service)| service.hides_work) {
-        all.push(
-            "This broker shows only that it has handed a message out. The service may still hold it, or drop it; --results shows that."
-                .to_owned(),
-        );
+    let unseen = if services(run).any(|(_, service)| service.hides_work) {
+        Some(
+            "This broker shows only that it has handed a message out. The service may still hold it, or drop it; `--results` shows that.",
+        )
     } else if services(run).any(|(subject, _)| subject.is_only_watched()) {
-        all.push(
+        Some(
             "The broker shows only that the group has passed a message, and about when. The service may have dropped it; \
-             --results shows that, with exact latencies."
-                .to_owned(),
-        );
+             `--results` shows that, with exact latencies.",
+        )
+    } else {
+        None
+    };
+    all.extend(unseen.map(|text| Caveat::new("Results not read", text.to_owned())));
+    for (subject, service) in services(run) {
+        let facts = service.figures.group.map(|group| of_group(&subject.name, group)).unwrap_or_default();
+        if !facts.is_empty() {
+            all.push(Caveat::new("Consumer group", facts.join(" ")));
+        }
     }
     all
 }
@@ -132,7 +142,7 @@ fn of_group(name: &str, group: GroupFigures) -> Vec<String> {
 }
 
 /// The counts of each service whose results were read.
-fn results(run: &Concluded) -> Vec<String> {
+pub(super) fn results(run: &Concluded) -> Vec<String> {
     let sentence = |(subject, service): (&Subject, Service)| {
         let ResultFigures { timeout_s, late, of_others, .. } = service.figures.results?;
         let concluded = run.about(subject);

@@ -87,11 +87,14 @@ fn the_outage_is_the_headline_if_p95_never_recovers() {
     }
     assert_eq!(
         headline_of(run.clone()),
-        "After the fault, nats (unavailable for 1.0 s) had not regained the old p95 when the phase ended."
+        "After the fault, nats (unavailable for 1.0 s) had not regained the old p95 when the phase ended. No message was lost."
     );
     // On a ramp, the old p95 need not come back.
     run.profile["phase"] = serde_json::json!([{ "name": "steady-10k", "rate": { "from": "1k/s" } }]);
-    assert_eq!(headline_of(run), "After the fault, nats was unavailable for 1.0 s.");
+    assert_eq!(
+        headline_of(run),
+        "When its server was killed, nats was unavailable for 1.0 s. No message was lost."
+    );
 }
 
 #[test]
@@ -105,7 +108,7 @@ fn one_trial_of_three_that_recovers_is_no_recovery() {
     }
     assert_eq!(
         headline_of(run),
-        "After the fault, nats (unavailable for 1.0 s) had not regained the old p95 when the phase ended."
+        "After the fault, nats (unavailable for 1.0 s) had not regained the old p95 when the phase ended. No message was lost."
     );
 }
 
@@ -120,18 +123,18 @@ fn after_a_consumer_died_the_slowest_delivery_decides() {
     }
     summarize(&mut run);
     let text = answer_text(&run);
-    assert!(text.contains("Shortest time to recover at 10,000/s: kafka, 20 s (nats 60 s)."), "{text}");
+    assert!(text.contains("kafka has the shortest time to recover: 20 s, against 60 s for nats."), "{text}");
     assert!(text.contains("nats (a consumer killed): every delivery came within 90.0 s"), "{text}");
 }
 
 #[test]
-fn refusals_during_an_outage_do_not_hide_the_recovery() {
+fn refusals_during_an_outage_do_not_hide_it() {
     let mut run = pair(3);
     kill(&mut run.subjects[0]);
     run.subjects[0].trials.iter_mut().for_each(|trial| trial.phases[2].errors = 10_000);
     assert_eq!(
         headline_of(run),
-        "After the fault, nats was unavailable for 1.0 s. Time to recover at 10,000/s, under a fault: nats, 2.00 s."
+        "When its server was killed, nats was unavailable for 1.0 s. No message was lost."
     );
 }
 
@@ -151,10 +154,11 @@ fn subjects_with_the_same_fault_are_ranked_by_recovery() {
 }
 
 #[test]
-fn an_uncertain_lead_names_the_other_subject() {
+fn one_trial_gives_its_figures_as_a_first_look() {
     let headline = headline_of(pair(1));
     assert!(
-        headline.contains("too few trials to tell (nats 0.9") && headline.contains(", kafka 3."),
+        headline.starts_with("A first look: at 10,000/s, nats has a p95 of 0.9")
+            && headline.contains(", and kafka 3."),
         "{headline}"
     );
 }
@@ -209,62 +213,40 @@ fn a_backlog_that_outlasts_the_load_has_only_a_lower_bound() {
     };
     assert_eq!(judged("< 20s"), [(true, Some(2e6)), (false, None)]);
     assert_eq!(judged("< 5s"), [(true, Some(2e6)), (false, Some(9e6))]);
-    assert!(answer_text(&run).contains("kafka at least 9.0"), "{}", answer_text(&run));
+    assert!(answer_text(&run).contains("against at least 9.0"), "{}", answer_text(&run));
 }
 
 #[test]
-fn the_headline_names_every_subject() {
+fn the_headline_has_the_best_server_and_the_next_one() {
     let run = with_p95(&[(1, [1_000.0; 3]), (2, [4_500.0, 4_400.0, 4_600.0]), (3, [9_000.0; 3])]);
     let result = answer(&run);
     assert_eq!(
         result.headline,
-        "Lowest p95 at 10,000/s, not flushed: nats, 1.00 ms (kafka 4.50 ms, composite 9.00 ms). \
-         p95 at 10,000/s, in process: memory, 0.0607 ms. \
-         Highest throughput with 256 in flight, not flushed: kafka, 118,000/s (nats 61,800/s, composite 38,300/s). \
-         Throughput with 256 in flight, in process: memory, 1,450,000/s."
+        "At 10,000/s, nats has the lowest p95: 1.00 ms, against 4.50 ms for kafka. With 256 in flight, kafka has the \
+         highest throughput: 118,000/s, against 61,800/s for nats. No message was lost."
     );
     assert_eq!(result.details.last().unwrap(), "redpanda could not be started and is missing here.");
-}
-
-#[test]
-fn the_details_have_the_figures_that_a_line_has_no_room_for() {
-    let (mut run, _) = sample::raw(3);
-    run.subjects = vec![run.subjects[1].clone(); 6];
-    for (subject, number) in run.subjects.iter_mut().zip(1..) {
-        subject.name = format!("queue-{number}");
-        subject.backend.clone_from(&subject.name);
-        for trial in &mut subject.trials {
-            trial.phases[2].end_to_end_us.p95 = 1e3 * f64::from(number);
-        }
-    }
-    summarize(&mut run);
-    let text = answer_text(&run);
-    assert!(text.contains("of the others: queue-5 5.00 ms, queue-6 6.00 ms."), "{text}");
-    assert!((1..=6).all(|ms| text.contains(&format!(" {ms}.00 ms"))), "{text}");
 }
 
 #[test]
 fn a_tie_is_called_a_tie() {
     let text =
         answer_text(&with_p95(&[(1, [990.0, 1_000.0, 1_010.0]), (2, [1_000.0; 3]), (3, [9_000.0; 3])]));
-    assert!(text.contains(": a tie of nats 1.00 ms and kafka 1.00 ms (composite 9.00 ms)."), "{text}");
+    assert!(text.contains("nats and kafka tie for the lowest p95 (about 1.00 ms)."), "{text}");
 }
 
 #[test]
 fn an_unproven_wide_gap_is_no_tie() {
     let text =
         answer_text(&with_p95(&[(1, [1_000.0, 1_000.0, 9_000.0]), (2, [5_000.0; 3]), (3, [20_000.0; 3])]));
-    assert!(text.contains(": not decided between nats 1.0 ms and kafka 5.00 ms (composite"), "{text}");
+    assert!(text.contains("not decided between nats (1.0 ms) and kafka (5.00 ms)."), "{text}");
 }
 
 #[test]
 fn subjects_that_are_not_shown_to_be_alike_are_no_tie() {
     let text =
         answer_text(&with_p95(&[(1, [1_000.0, 1_000.0, 3_000.0]), (2, [1_500.0; 3]), (3, [2_000.0; 3])]));
-    assert!(
-        text.contains(": not decided between nats 1.0 ms and kafka 1.50 ms (composite 2.00 ms)."),
-        "{text}"
-    );
+    assert!(text.contains("not decided between nats (1.0 ms) and kafka (1.50 ms)."), "{text}");
 }
 
 #[test]
@@ -274,10 +256,7 @@ fn where_all_subjects_refuse_the_headline_says_so() {
         trial.phases[2].errors = trial.phases[2].response_us.count;
     }
     let headline = headline_of(run);
-    assert!(
-        headline.contains("p95 at 10,000/s: not ranked for nats and kafka, which did not accept"),
-        "{headline}"
-    );
+    assert!(headline.starts_with("At 10,000/s, nats and kafka did not accept all requests."), "{headline}");
 }
 
 #[test]
@@ -289,11 +268,7 @@ fn quick_refusals_do_not_win() {
     }
     summarize(&mut run);
     let result = answer(&run);
-    assert!(
-        result.headline.starts_with("Lowest p95 at 10,000/s, not flushed: kafka,"),
-        "{}",
-        result.headline
-    );
+    assert!(result.headline.starts_with("At 10,000/s, kafka has the lowest p95"), "{}", result.headline);
     assert!(
         result.details.iter().any(|text| text.starts_with("nats did not accept all requests at 10,000")),
         "{result:?}"
@@ -312,8 +287,8 @@ fn a_varying_rate_is_described_by_its_phase_name() {
 #[test]
 fn two_trials_do_not_make_a_winner() {
     let headline = headline_of(sample::raw(2).0);
-    assert!(headline.contains("too few trials to tell"), "{headline}");
-    assert!(!headline.contains(": nats,") && !headline.contains("tie"), "{headline}");
+    assert!(headline.starts_with("A first look: "), "{headline}");
+    assert!(!headline.contains("lowest") && !headline.contains("tie"), "{headline}");
 }
 
 #[test]
@@ -326,7 +301,6 @@ fn a_broken_promise_comes_before_any_figure() {
     let result = answer(&run);
     assert!(result.headline.starts_with("kafka lost 1,234 of 3,"), "{}", result.headline);
     assert!(result.headline.ends_with(" acknowledged messages."), "{}", result.headline);
-    assert!(result.details[0].starts_with("Lowest p95 at 10,000/s"), "{}", result.details[0]);
 }
 
 #[test]
@@ -340,7 +314,7 @@ fn harness_limited_subjects_are_not_beaten_and_lagging_ones_are_named() {
     summarize(&mut run);
     let result = answer(&run);
     assert!(
-        result.headline.contains("the harness was the limit (kafka 118,000/s, nats at least 61,800/s"),
+        result.headline.contains("the highest throughput is not known, as the harness was the limit"),
         "{}",
         result.headline
     );
@@ -372,7 +346,7 @@ fn runs_with_one_or_no_subject_have_a_headline() {
     let mut run = pair(3);
     run.subjects.truncate(1);
     let headline = headline_of(run.clone());
-    assert!(headline.starts_with("p95 at 10,000/s: nats, 0.93 ms."), "{headline}");
+    assert!(headline.starts_with("At 10,000/s, nats has a p95 of 0.93 ms."), "{headline}");
     run.subjects.clear();
     assert_eq!(answer(&run).headline, "Nothing was measured.");
 }
@@ -443,9 +417,8 @@ proptest! {
         let run = run_of(&subjects);
         let text = answer_text(&run);
         let run = Concluded::of(&run);
-        for name in run.subjects.iter().map(|s| &s.name).chain(run.skipped.iter().map(|s| &s.subject)) {
-            prop_assert!(text.contains(name.as_str()), "{name} is in it: {text}");
-        }
+        let reply = joined(&sentences(&run).reply);
+        prop_assert!(reply.matches(". ").count() < 2 && reply.split(' ').count() <= 50, "it is short: {reply}");
         for forbidden in ["×", " 1/", "(1/", "NaN", "inf", " 0 times"] {
             prop_assert!(!text.contains(forbidden), "{forbidden} is not said: {text}");
         }
@@ -455,26 +428,22 @@ proptest! {
             let GeneratedSubject { is_embedded, durability, is_hit, .. } = subjects[at];
             (is_embedded, durability, is_hit && metric != Metric::Received)
         };
-        let named = |text: &str| -> Vec<usize> { text.split([' ', ',', '.', '(']).filter_map(known).collect() };
         for (metric, phase) in run.ranking_metrics().1 {
-            for line in ranking::by_metric(&run, &phase, metric).lines {
-                let (brackets, weaker) = line.rest.split_once(';').unwrap_or((&line.rest, ""));
-                let (stronger, weaker) = weaker.split_once("also beats").unwrap_or_default();
-                let winners = named(&line.result);
-                let losers = named(brackets).into_iter().filter(|_| !winners.is_empty());
-                let equals = [winners.clone(), named(brackets)].concat();
-                let claims = losers.map(|b| (equals.clone(), b));
-                for (candidates, b) in claims.chain(named(weaker).into_iter().map(|b| (named(stronger), b))) {
+            for rivals in crate::conclusion::ranking(&run, &phase, metric) {
+                let equals: Vec<usize> = rivals.all.iter().filter_map(|entry| known(entry.name())).collect();
+                let beaten = rivals.beaten.iter().map(|entry| (&equals[..], entry.name()));
+                for (candidates, b) in beaten.chain(rivals.also_beaten.iter().map(|name| (&equals[..1], *name))) {
+                    let b = known(b).unwrap();
                     let lost = terms(b, metric);
                     for won in candidates.iter().map(|a| terms(*a, metric)) {
-                        prop_assert!((won.0, won.2) == (lost.0, lost.2) && won.1 >= lost.1, "unfair: {line}");
+                        prop_assert!((won.0, won.2) == (lost.0, lost.2) && won.1 >= lost.1, "unfair: {text}");
                     }
                     let b = &subjects[b];
                     let is_beaten = candidates.iter().map(|a| &subjects[*a]).any(|a| match metric {
                         Metric::Received => a.per_s > b.per_s,
                         _ => !a.refuses && (0..4).filter(|at| a.p95_us[*at] < b.p95_us[*at]).count() >= 3,
                     });
-                    prop_assert!(is_beaten, "a loser has worse figures than another: {line}");
+                    prop_assert!(is_beaten, "a loser has worse figures than another: {text}");
                 }
             }
         }

@@ -46,7 +46,8 @@ fn two_versions_are_answered_by_their_change() {
         lines(&two(SLOWER, |it| it.version = "2.11.3".to_owned())),
         [
             "From nats 2.11.1 to 2.11.3: p95 48 % higher (43 to 53 %), from 200 ms to 296 ms at 10,000/s.",
-            "From nats 2.11.1 to 2.11.3: throughput the same within 1 %, from 61,800/s to 61,800/s with 256 in flight."
+            "From nats 2.11.1 to 2.11.3: throughput the same within 1 %, from 61,800/s to 61,800/s with 256 in flight. No \
+             message was lost."
         ]
     );
 }
@@ -67,7 +68,10 @@ fn beside_a_curve_the_change_of_a_burst_is_not_in_the_answer() {
 fn nothing_is_claimed_beyond_the_interval() {
     assert_says(&two([196.5, 200.0, 203.5], |_| ()), "From old to new: p95 the same within 5 %,");
     assert_says(&two([160.0, 200.0, 250.0], |_| ()), "p95 not clearly changed (43 % lower to 74 % higher)");
-    assert_says(&two(SLOWER, |it| it.trials.truncate(2)), "p95 not compared (too few trials)");
+    assert_says(
+        &two(SLOWER, |it| it.trials.truncate(2)),
+        "A first look: at 10,000/s, old has a p95 of 200 ms, and new",
+    );
     let rejects = |it: &mut Subject| it.trials.iter_mut().for_each(|it| it.phases[2].errors = 50_000);
     assert_says(&two([1.0; 3], rejects), "p95 not compared (a part of the load was rejected");
     assert_says(&two([1.0; 3], |it| it.durability = Durability::Volatile), "; it promises less.");
@@ -111,7 +115,9 @@ fn a_label_names_only_what_differs() {
     let run = two(SLOWER, |it| it.settings["connections"] = 4.into());
     assert_says(&run, "From nats with connections = 1 to 4: p95 48 % higher");
     assert!(crate::terminal::summary(&run, None).contains("new (connections = 4): not flushed"));
-    assert!(crate::render::html(&run, &Histograms::default()).unwrap().contains("<strong>connections = 4<"));
+    assert!(
+        crate::render::html(&run, &Histograms::default()).unwrap().contains("decisive\">connections = 4<")
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::{
         undecided_caveat,
     },
     text::without_log,
-    words::{answer::Line, summary::note_text},
+    words::{answer::Line, curve, summary::note_text},
 };
 
 impl Sweep {
@@ -24,6 +24,9 @@ impl Sweep {
             let caveats = place(run, false).caveats.into_iter().map(|it| (it.title, it.text));
             skipped.chain(caveats).collect()
         });
+        if let Some(curves) = self.slices().find_map(|slice| self.curves(&slice)) {
+            all.extend(curve::limits(&curves));
+        }
         all.extend(
             self.each().next().and_then(|run| undecided_caveat(run, lines.iter().any(|line| line.is_open))),
         );

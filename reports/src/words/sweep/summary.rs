@@ -11,8 +11,9 @@ use crate::{
     run::WarningCode,
     text::{Scale, capitalized, or_dash},
     words::{
+        answer::caveats,
         key_settings::{key_settings, many_changed_defaults},
-        summary::{caveats, logs},
+        summary::logs,
         summary_table::delivery,
     },
 };
@@ -24,9 +25,11 @@ impl Sweep {
             |measure: &Measure| (Some(capitalized(&self.title(measure))), self.table(measure, &self.points));
         let verdicts = self.verdict_tables().map(|(title, table)| (Some(title), table));
         let note = |Caveat { title, text }| Note { title, code: None, text, weight: Weight::Routine };
+        let (caveats, mut notes) = caveats::split(self.caveats(&lines));
+        notes.extend(self.notes().into_iter().map(note));
         Summary {
             title: self.name(),
-            caveats: caveats(self.caveats(&lines)),
+            caveats,
             lines,
             logs: logs([&self.whole].into_iter().chain(self.each())),
             is_partial: self.whole.partial,
@@ -34,7 +37,7 @@ impl Sweep {
             details: [findings.clone(), self.settings(|_| None)].concat(),
             findings,
             settings: self.settings(many_changed_defaults),
-            notes: self.notes().into_iter().map(note).collect(),
+            notes,
             command: self.whole.command.clone(),
             ..Summary::default()
         }

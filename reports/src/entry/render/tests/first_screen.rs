@@ -58,8 +58,8 @@ fn a_table_names_its_bursts_and_shows_a_hold_beside_them() {
     assert_in_order(
         &html(&run, &Histograms::default()).unwrap().replace("&#x2f;", "/"),
         &[
+            "<b>Slows down:",
             "falls from 38,000 to 18,000/s within a minute, then returns to",
-            "</header>",
             "<figcaption>End to end p95 at 10,000",
             "<figcaption>Delivered throughput with 256",
             "Delivered rate in the hold",
@@ -125,12 +125,13 @@ fn a_fault_leads_with_its_timeline_and_with_all_who_did_not_recover() {
         .iter_mut()
         .zip([27.0, 16.5, 15.0])
         .for_each(|(subject, until_s)| kill(subject, until_s));
-    let fates = "nats (unavailable for at least 5.0 s) had not recovered when the phase ended; the harness restarted the killed server of kafka before";
+    let fates = "nats (unavailable for at least 5.0 s) had not recovered when the phase ended.";
     assert_in_order(
         &top(&mut run),
         &[
             fates,
             "</header>",
+            "restarted the killed server of kafka before",
             "chart-events-rate",
             "f fault",
             "nats, kafka and composite: leader killed</text>",
@@ -188,7 +189,7 @@ fn a_latency_that_leaves_out_unsent_messages_is_no_bound_and_no_win() {
         phase.extra.insert("unsent".to_owned(), (499 * phase.response_us.count).into());
         phase.load_verdict = LoadVerdict::GeneratorLimited;
     }
-    assert_in_order(&top(&mut run), &["a part of the load was never sent", "</header>", "not all were sent"]);
+    assert_in_order(&top(&mut run), &["messages were never sent", "</header>", "not all were sent"]);
     run.subjects.retain(|subject| subject.name == "nats");
     let top = top(&mut run);
     assert!(top.contains("99.8 % of the messages were never sent") && !top.contains("at most"));

@@ -114,12 +114,11 @@ fn shop() -> Run {
 }
 
 #[test]
-fn the_answer_names_who_carries_the_whole_load_and_then_who_is_fastest_at_the_peak() {
+fn the_answer_names_who_carries_the_whole_load_and_how_far_the_others_fall_behind() {
     assert_eq!(
         answer(&shop()).headline,
-        "Only kafka keeps up with the whole load. composite falls 600 messages behind in sale, and needs 0.3 s to catch \
-         up. nats falls 3,600 messages behind in sale, and needs 4.5 s to catch up. Lowest p95 at 2,500/s: kafka, 18.0 ms \
-         (composite 291 ms, nats 2,770 ms)."
+        "Only kafka keeps up with the whole load, with a p95 of up to 18.0 ms. composite falls 600 messages behind in sale, \
+         and nats falls 3,600 messages behind in sale. No message was lost."
     );
 }
 
@@ -144,8 +143,9 @@ fn the_workers_are_named_only_if_no_queue_could_have_avoided_most_of_the_backlog
             });
         }
         summarize(&mut run);
-        let headline = answer(&run).headline;
-        assert_eq!(headline.contains(wanted.unwrap_or("The workers")), wanted.is_some(), "{headline}");
+        let said = summary_within(&run, None, 200);
+        let caveat = format!("△ Limited by the workers: {}", wanted.unwrap_or_default());
+        assert_eq!(said.contains(&caveat), wanted.is_some(), "{said}");
     }
 }
 
@@ -153,19 +153,23 @@ fn the_workers_are_named_only_if_no_queue_could_have_avoided_most_of_the_backlog
 fn each_outcome_has_its_sentence() {
     let [strong, weak] = [(1e4, 5.0), (1_300.0, 5.0)];
     for (load, queues, wanted) in [
-        (&SHOP[..], [strong, strong].as_slice(), "Both keep up with the whole load. Lowest p95 at 2,500/s"),
-        (&SHOP, &[strong], "nats keeps up with the whole load. p95 at 2,500/s"),
+        (
+            &SHOP[..],
+            [strong, strong].as_slice(),
+            "Both keep up with the whole load. At 2,500/s, nats and kafka tie",
+        ),
+        (&SHOP, &[strong], "nats keeps up with the whole load, with a p95 of up to 5.00 ms."),
         (&SHOP, &[weak, weak], "None keeps up with the whole load. nats falls"),
         (
             &SHOP[..2],
             &[(400.0, 5.0)],
-            "nats does not keep up with the whole load. It falls behind in usual. Its backlog reaches 6,800 messages in sale",
+            "nats does not keep up with the whole load. It falls behind in usual, reaches a backlog of 6,800 messages in sale",
         ),
-        (&SHOP[1..2], &[strong, strong], "Lowest p95 at 2,500/s"),
+        (&SHOP[1..2], &[strong, strong], "At 2,500/s, nats and kafka tie"),
         (
             &SHOP[1..2],
             &[weak],
-            "nats does not keep up with the load. It falls 3,600 messages behind, and has not caught up when the load ends.",
+            "nats does not keep up with 2,500 messages/s. It falls 3,600 messages behind, and has not caught up when the load ends.",
         ),
     ] {
         let headline = answer(&replayed(load, queues)).headline;
@@ -174,7 +178,7 @@ fn each_outcome_has_its_sentence() {
 }
 
 #[test]
-fn a_subject_that_the_harness_limited_hides_neither_its_backlog_nor_the_order_of_the_others() {
+fn the_backlog_of_a_subject_that_the_harness_limited_is_not_hidden() {
     let mut run = replayed(&SHOP[..2], &[(1_300.0, 5.0), (1e4, 18.0), (1e4, 60.0)]);
     for trial in &mut run.subjects[0].trials {
         trial.phases[1].edit(|phase| phase.set_bottleneck(Bottleneck::Machine { harness_share: 0.66 }));
@@ -183,10 +187,25 @@ fn a_subject_that_the_harness_limited_hides_neither_its_backlog_nor_the_order_of
     let headline = answer(&run).headline;
     for wanted in [
         "nats fell 3,600 messages behind, but the harness was the limit.",
-        "kafka, 18.0 ms (composite 60.0 ms); this leaves out nats, where the harness was the limit",
+        "kafka and composite keep up with the whole load",
     ] {
         assert!(headline.contains(wanted), "{headline}");
     }
+}
+
+#[test]
+fn no_ratio_is_taken_of_a_latency_in_a_backlog() {
+    let mut run = replayed(&SHOP[1..2], &[(1e4, 5.0), (1_300.0, 5.0)]);
+    run.subjects[1].backend = "nats".to_owned();
+    summarize(&mut run);
+    let page = html(&run, &Histograms::default()).unwrap();
+    assert!(
+        page.contains("p95 not compared</b> (the second fell behind)")
+            && page.contains("<small>kafka fell behind<")
+    );
+    let pairs =
+        page.split_once("Pair by pair").unwrap().1.split_once("data-label=\"End to end p95\"").unwrap().1;
+    assert!(!pairs.split_once("</td>").unwrap().0.contains(" times "));
 }
 
 #[test]
@@ -223,9 +242,8 @@ fn a_rush_that_is_not_measured_or_never_ran_is_not_kept_up_with() {
 #[test]
 fn of_equal_peaks_that_overload_the_worst_is_ranked() {
     let load = [("first", 2_500.0, 3.0), ("lull", 500.0, 1.0), ("second", 2_500.0, 3.0)];
-    let headline = answer(&replayed(&load, &[(1_300.0, 5.0)])).headline;
-    // 3,600 - 800 + 3,600 messages wait for 1,300/s.
-    assert!(headline.contains("4,930 ms"), "{headline}");
+    let run = crate::conclusion::Concluded::of(&replayed(&load, &[(1_300.0, 5.0)]));
+    assert_eq!(run.ranking_metrics().1[0].1, "second");
 }
 
 #[test]

@@ -25,12 +25,12 @@ fn acknowledgements_alone_do_not_win() {
     }
     summarize(&mut run);
     let page = page(&mut run);
-    assert!(page.contains("<b>nats, 61,800") && page.contains("△ consumer lag grew"));
+    assert!(page.contains("nats has the highest throughput: 61,800") && page.contains("△ consumer lag grew"));
     assert_eq!(page.matches("The consumers of kafka fell behind in saturation: they got 17 % of").count(), 1);
 
     run.profile["phase"] = json!([{ "name": "saturation", "consumers": "absent" }]);
     summarize(&mut run);
-    assert!(answer_text(&run).contains("Highest acked throughput with 256 in flight: kafka, 118,000/s"));
+    assert!(answer_text(&run).contains("kafka has the highest acked throughput: 118,000/s"));
     assert!(run.warnings.iter().all(|warning| warning.code != "consumers-fell-behind"));
 }
 
@@ -43,11 +43,8 @@ fn of_two_promises_only_the_stronger_can_win() {
     }
     let page = page(&mut run);
     assert!(page.contains("kafka also beats nats, which promises less"));
-    assert!(
-        page.contains("Not the same promise")
-            && page.contains("not flushed, replicated:</span> <span><b>nats")
-    );
-    assert!(!page.contains("Lowest p95") && !page.contains("</span> better"), "nats has the lower p95");
+    assert!(page.contains("Not the same promise") && page.contains("with replicas but no flushing"));
+    assert!(!page.contains("lowest p95") && !page.contains("</span> better"), "nats has the lower p95");
 }
 
 #[test]
@@ -71,7 +68,7 @@ fn neither_a_flush_nor_a_replica_covers_the_other() {
 fn a_subject_that_is_not_verified_does_not_win() {
     let mut run = pair(3);
     run.subjects[0].trials[0].set_not_verified("it hung");
-    assert!(!page(&mut run).contains("Lowest p95"));
+    assert!(!page(&mut run).contains("lowest p95"));
     assert!(headline_of(run).starts_with("nats is not verified"));
 }
 
@@ -87,7 +84,7 @@ fn the_settings_behind_a_figure_are_named() {
     let page = page(&mut run);
     for wanted in [
         "nats: not flushed, does not wait for a batch, with ids.",
-        ">waits 1 ms for a batch · <b>not default:</b> linger.ms=1<",
+        "waits 1 ms for a batch.</p><p>Not default: linger.ms=1.<",
         "a fixed heap, not a need, for kafka (1,024 MiB)",
     ] {
         assert!(page.contains(wanted), "{wanted}");
@@ -98,9 +95,9 @@ fn the_settings_behind_a_figure_are_named() {
 fn order_among_competing_consumers_is_not_claimed() {
     let mut run = pair(3);
     let competing = page(&mut run);
-    assert!(competing.contains("in order for each consumer<") && !competing.contains("in order<"));
+    assert!(competing.contains("in order for each consumer.<") && !competing.contains("in order.<"));
     run.profile["workload"]["consumers"] = 1.into();
-    assert!(page(&mut run).contains("in order<"));
+    assert!(page(&mut run).contains("in order.<"));
 }
 
 #[test]
@@ -132,8 +129,40 @@ fn a_long_list_of_changed_defaults_is_folded_and_not_hidden() {
     let changed_defaults = ["a=1", "b=2", "c=3", "d=4"].map(str::to_owned).into();
     run.subjects[1].edit(|subject| subject.setup = Setup { changed_defaults, ..Setup::default() });
     let page = page(&mut run);
-    assert!(page.contains("<summary><b>4 settings are not default</b></summary>a=1, b=2, c=3, d=4<"));
+    assert!(page.contains("<p>Not default: a=1, b=2, c=3, d=4.</p>"));
     let terminal = summary_within(&run, None, 200);
     assert!(terminal.contains("4 settings are not default") && !terminal.contains("a=1"), "{terminal}");
     assert!(answer_text(&run).contains("not default: a=1, b=2, c=3, d=4."));
+}
+
+#[test]
+fn a_first_look_keeps_the_promises_apart() {
+    let (mut run, _) = crate::sample::raw(1);
+    run.subjects[3].durability = Durability::PowerLoss;
+    let headline = headline_of(run);
+    assert!(
+        headline.starts_with("A first look: at 10,000/s with flushing, composite has a p95 of "),
+        "{headline}"
+    );
+    assert!(headline.contains(" ms; without flushing, nats has a p95 of "), "{headline}");
+}
+
+#[test]
+fn the_rows_of_the_table_hold_no_prose() {
+    let page = page(&mut pair(3));
+    let (table, below) = page.split_once("<table class=\"answer").unwrap().1.split_once("</table>").unwrap();
+    assert!(!table.contains("batch") && !table.contains("at-least-once"), "{table}");
+    assert_eq!(below.split_once("<p class=\"note\">").unwrap().0.matches("<details>").count(), 2);
+}
+
+#[test]
+fn a_backend_has_its_colour_whatever_else_is_on_the_page() {
+    let colour_of_redis = |mut run: Run, name: &str| {
+        let subject = run.subjects.last_mut().unwrap();
+        subject.name = name.to_owned();
+        subject.backend = "redis".to_owned();
+        let page = page(&mut run);
+        page.split_once(&format!("\"></span>{name}<")).unwrap().0.rsplit(' ').next().unwrap().to_owned()
+    };
+    assert_eq!(colour_of_redis(pair(3), "redis"), colour_of_redis(crate::sample::raw(3).0, "cache"));
 }
