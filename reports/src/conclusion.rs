@@ -41,7 +41,7 @@ pub mod undecided;
 mod upgrade;
 mod warnings;
 
-pub(crate) use caveats::{Caveat, is_routine, place, undecided_caveat};
+pub(crate) use caveats::{Caveat, QUIET, is_routine, place, undecided_caveat};
 pub(crate) use change::{Difference, Shown};
 pub(crate) use concluded::{Concluded, Subject, TrialSeries};
 #[cfg(test)]

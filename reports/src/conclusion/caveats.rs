@@ -19,6 +19,8 @@ use crate::{
     text::and,
 };
 
+pub(crate) const QUIET: &str = "Run it again on a quiet machine.";
+
 /// A reason to doubt the answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Caveat {
@@ -185,7 +187,6 @@ impl<'r> Question<'r> {
 
     /// The warning with its advice, if it could change the answer.
     fn caveat(&self, warning: &Warning) -> Option<String> {
-        const QUIET: &str = "Run it again on a quiet machine.";
         const LOWER_RATE: &str = "Lower the rate to measure latency without a backlog.";
         let run = self.run;
         let subject = warning.subject.as_deref().and_then(|name| run.subject(name));

@@ -148,7 +148,7 @@ impl Sweep {
     }
 
     /// `stored` has the record and the folder of each point.
-    fn of(whole: record::Run, axes: Vec<Axis>, stored: Vec<(record::Run, String)>) -> Self {
+    pub(crate) fn of(whole: record::Run, axes: Vec<Axis>, stored: Vec<(record::Run, String)>) -> Self {
         let mut records = vec![whole];
         let mut points = Vec::new();
         for (values, (record, folder)) in combinations(&axes).into_iter().zip(stored) {

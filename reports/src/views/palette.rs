@@ -38,18 +38,20 @@ impl Palette {
     /// One palette for all subjects of the given runs.
     pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a Concluded>) -> Self {
         let subjects = runs.into_iter().flat_map(|run| &run.subjects);
-        Self::of_backends(subjects.map(|subject| (subject.name.as_str(), subject.backend.as_str())).collect())
+        Self::of_backends(
+            &subjects.map(|subject| (subject.name.as_str(), subject.backend.as_str())).collect(),
+        )
     }
 
     /// A palette for these subject names, which may repeat.
     pub(crate) fn of_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         Self::of_backends(
-            names.into_iter().map(|name| (name, name.split('@').next().unwrap_or(name))).collect(),
+            &names.into_iter().map(|name| (name, name.split('@').next().unwrap_or(name))).collect(),
         )
     }
 
     /// `subjects` has the backend of each name.
-    fn of_backends(subjects: IndexMap<&str, &str>) -> Self {
+    fn of_backends(subjects: &IndexMap<&str, &str>) -> Self {
         let known = |name: &str| {
             let name = name.trim_start_matches("pipeline-");
             KNOWN.iter().find(|(_, known)| *known == name).map(|(place, _)| *place)

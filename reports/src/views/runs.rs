@@ -20,7 +20,10 @@ use crate::{
         curve,
         palette::Palette,
     },
-    words::{answer::short_noun, summary_table::State},
+    words::{
+        answer::{joined, sentences, short_noun},
+        summary_table::State,
+    },
 };
 use differences::{differences, unmatched};
 
@@ -120,7 +123,7 @@ impl Page {
             }
         }
         let ids: Vec<&str> = runs.iter().map(|one| one.run.id.as_str()).collect();
-        let mut headlines = Vec::new();
+        let mut headlines = Vec::from_iter(runs.iter().filter_map(what_went_wrong));
         let mut main_tables = Vec::new();
         for (later, (letter, found)) in runs.iter().skip(1).zip(&compared) {
             let changes = runs[0].run.main_changes(later.run);
@@ -158,6 +161,12 @@ impl Page {
             records,
         }
     }
+}
+
+/// A run that lost messages has not won by being faster.
+fn what_went_wrong(one: &LabelledRun<'_>) -> Option<String> {
+    let lines = sentences(one.run).first;
+    (!lines.is_empty()).then(|| format!("{}: {}", one.letter, joined(&lines)))
 }
 
 /// Like `p95 at 500/s`.
@@ -269,7 +278,10 @@ fn row(pair: [&Concluded; 2], comparison: &RunComparison, palette: &Palette) -> 
     Row {
         subject: comparison.subject.clone(),
         place: palette.place(&comparison.subject),
-        metric: comparison.metric.title().to_owned(),
+        metric: match comparison.metric {
+            Metric::Throughput => short_noun(Metric::Throughput, pair[1].counted).to_owned(),
+            metric => metric.title().to_owned(),
+        },
         unit: scale.word,
         first: scale.figure(&comparison.first),
         second: scale.figure(&comparison.second),

@@ -8,10 +8,7 @@ use super::{sections, tables};
 use crate::{
     conclusion::{Concluded, HEADROOM_FOLDER},
     views::{chart::Section, palette::Palette},
-    words::{
-        answer::{caveats, sentences},
-        summary_table,
-    },
+    words::{answer::sentences, summary_table},
 };
 
 /// The search for headroom or the hold, by the name of its folder.
@@ -35,7 +32,7 @@ pub(super) fn point(id: &str, title: &str, run: &Concluded, palette: &Palette) -
         id,
         title,
         lines => said.lines(),
-        findings => [said.findings, Vec::from_iter(caveats::of_figures(run).into_iter().map(|caveat| caveat.text))].concat(),
+        findings => said.findings,
         lead => lead(id, run, palette),
         summary => summary_table::of(run),
         ledger => tables::ledger(run, palette),

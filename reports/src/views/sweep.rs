@@ -32,7 +32,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
     let trials = sweep.each().flat_map(|run| run.trials()).count();
     let meta = [
         plural(sweep.points.len(), "point"),
-        plural(trials, "interleaved trial"),
+        plural(trials, "interleaved trial") + " in all",
         plural(whole.environment.cores as usize, "core"),
         page::when(&whole.started_at),
     ];

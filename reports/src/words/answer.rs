@@ -4,7 +4,7 @@
 //! fastest. The answer states a difference only if the trials prove it, and leaves every other figure to the table. What
 //! was lost or broke a promise stands before it: a fast queue that loses messages has not won.
 
-use queuebench_model::Metric;
+use queuebench_model::{Metric, Unit};
 
 use crate::{
     conclusion::{Concluded, DeliveryState, FindingKind, Scaling, Subject},
@@ -53,7 +53,7 @@ const WORDS_MAX: usize = 45;
 #[derive(Debug, Default)]
 pub(crate) struct Sentences {
     /// What was lost, broke a promise, failed a gate or was cut short, the gravest first.
-    first: Vec<Line>,
+    pub(crate) first: Vec<Line>,
     /// The answer to the run's question.
     reply: Vec<Line>,
     /// That nothing was lost, where that is proven.
@@ -172,18 +172,26 @@ impl Sentences {
     /// What faults did, and whether the subjects kept up.
     fn add_events(&mut self, run: &Concluded) {
         self.reply.extend(faults::sentences(run).into_iter().map(Line::from));
+        if self.reply.is_empty() && !is_broken(run) {
+            // A fault without an outage, such as the kill of a consumer, may still hold messages up for long.
+            let (events, _) = run.ranking_metrics();
+            let ranked = events.iter().filter_map(|(metric, phase)| ranking::sentence(run, phase, *metric));
+            self.reply.extend(ranked);
+        }
         if run.has_services() {
             self.reply.extend(service::sentences(run).into_iter().map(Line::from));
             return;
         }
-        let Some(replay::KeepingUp { verdict, shortfall }) = replay::keeping_up(run) else { return };
+        let Some(replay::KeepingUp { verdict, with_figure, shortfall }) = replay::keeping_up(run) else {
+            return;
+        };
         if is_broken(run) {
             self.findings.push(verdict);
             self.findings.extend(shortfall);
             return;
         }
         if self.reply.is_empty() {
-            self.reply.push(verdict.into());
+            self.reply.push(with_figure.into());
         } else {
             self.findings.push(verdict);
         }
@@ -192,16 +200,19 @@ impl Sentences {
 
     /// Who is fastest, or what a version or setting changes. A run that asked something else leaves that to its table.
     fn add_speed(&mut self, run: &Concluded) {
-        let (events, usual) = run.ranking_metrics();
+        let (events, mut usual) = run.ranking_metrics();
+        // A curve gives each subject one throughput, so that of a burst does not stand beside it.
+        if run.curves().is_some() {
+            usual.retain(|(metric, _)| metric.unit() != Unit::PerSecond);
+        }
         let ranked = |measures: &[(Metric, String)]| {
             Vec::from_iter(
                 measures.iter().filter_map(|(metric, phase)| ranking::sentence(run, phase, *metric)),
             )
         };
-        let all_keep_up = self.reply.len() == 1 && replay::is_a_tie(run);
+        let all_keep_up = self.reply.len() == 1 && replay::all_keep_up(run);
         let is_asked = (self.reply.is_empty() || all_keep_up) && !is_broken(run);
-        let leading = if events.is_empty() { &usual } else { &events };
-        self.changes = changes::lines(run, leading);
+        self.changes = changes::lines(run, &usual);
         if let Some(curves) = run.curves() {
             // A curve answers for every rate what the rounds answer for one. Only a rate that the user gave still leads.
             if is_asked && run.own_rate().is_some() {
@@ -210,18 +221,15 @@ impl Sentences {
             } else {
                 self.reply.extend(curve::sentences(curves).into_iter().map(Line::from));
             }
-        } else if is_asked && changes::are_the_question(run, leading, &self.changes) {
+        } else if is_asked && changes::are_the_question(run, &usual, &self.changes) {
             fill(&mut self.reply, &mut self.changes);
         } else if is_asked {
-            let mut rankings = ranked(leading);
-            if rankings.is_empty() {
-                rankings = ranked(&usual);
-            }
+            let mut rankings = ranked(&usual);
+            // Where all keep up, an undecided lead is not worth a sentence and its caveat.
+            rankings.retain(|line| !(all_keep_up && line.is_open));
             fill(&mut self.reply, &mut rankings);
         }
-        if !events.is_empty() {
-            self.changes.extend(changes::lines(run, &usual));
-        }
+        self.changes.splice(0..0, changes::lines(run, &events));
     }
 }
 

@@ -4,7 +4,7 @@ use indexmap::IndexMap;
 use queuebench_model::{RateStep, StepLimit, Unit};
 
 use crate::{
-    conclusion::{Caveat, Concluded, CurvePoint, Curves, Range, SubjectConclusion, SubjectCurve},
+    conclusion::{Caveat, Concluded, CurvePoint, Curves, QUIET, Range, SubjectConclusion, SubjectCurve},
     sort::sort_by,
     text::{Clause, Scale, and, capitalized, count, rate, span},
 };
@@ -187,9 +187,7 @@ fn limit_words(limit: StepLimit) -> [&'static str; 3] {
     match limit {
         StepLimit::Machine => ["Full machine", "The run filled this machine's cores", " on a larger one"],
         StepLimit::Harness => ["Limited by the harness", "Our own client could not do more", ""],
-        StepLimit::Workers => {
-            ["Limited by the workers", "The workers could not finish more", " with more of them"]
-        }
+        StepLimit::Workers => ["Limited by the workers", "The workers were all busy", " with more workers"],
     }
 }
 
@@ -278,9 +276,7 @@ pub(super) fn doubts(curves: &Curves) -> Vec<Caveat> {
     let disturbed = curves.points().filter(|point| point.is_disturbed()).count();
     if disturbed > 0 {
         let points = curves.points().count();
-        let text = format!(
-            "Other work disturbed {disturbed} of the {points} points. Run it again on a quiet machine."
-        );
+        let text = format!("Other work disturbed {disturbed} of the {points} points. {QUIET}");
         all.push(Caveat::new("Busy machine", text));
     }
     all

@@ -398,13 +398,16 @@ fn lost_messages(finding: &Finding) -> String {
     let Some(witness) = finding.in_witness else {
         return format!("{} of {} acknowledged {things}", count(lost), count(acknowledged));
     };
-    let some = |number: u64| if number == 0 { "none".to_owned() } else { count(number) };
+    let of_witness = format!("{} of the {}", count(witness.count), count(witness.out_of));
+    let of_load = lost.saturating_sub(witness.count);
+    // A sentence that opens with "lost none" is read as good news.
+    if of_load == 0 {
+        return format!("{of_witness} {things} that waited in a witness queue");
+    }
     format!(
-        "{} of the load's {} {things} and {} of the {} that waited in a witness queue",
-        some(lost.saturating_sub(witness.count)),
+        "{} of the load's {} {things} and {of_witness} that waited in a witness queue",
+        count(of_load),
         count(acknowledged.saturating_sub(witness.out_of)),
-        some(witness.count),
-        count(witness.out_of)
     )
 }
 

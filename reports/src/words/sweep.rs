@@ -5,7 +5,7 @@ use queuebench_model::{Direction, TRIALS_MIN, Verdict};
 
 use crate::{
     conclusion::{
-        DeliveryState, Lead,
+        DeliveryState, Lead, LoadOutcome,
         sweep::{Measure, Point, Slice, Sweep, label},
     },
     run::Counted,
@@ -28,6 +28,7 @@ const LEVEL: f64 = 1.1;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     Objective,
+    KeepingUp,
     Change,
     Lead,
     Tie,
@@ -94,7 +95,7 @@ impl Sweep {
             return Vec::new();
         }
         let mut all = self.objectives();
-
+        all.extend(self.keeping_up().map(|text| (Topic::KeepingUp, text)));
         all.extend(self.limits());
         for measure in self.ranked() {
             for slice in self.slices() {
@@ -166,6 +167,33 @@ impl Sweep {
             Topic::Objective,
             format!("{} is met {}.", capitalized(&objective.words()), clauses.join("; ")),
         )]
+    }
+
+    /// Where the subjects keep up, if that changes within the sweep. An objective includes it.
+    fn keeping_up(&self) -> Option<String> {
+        let mut by_places = IndexMap::<_, Vec<&str>>::new();
+        for name in self.subjects() {
+            let outcome = |point: &Point| {
+                point
+                    .run
+                    .carried()
+                    .into_iter()
+                    .find(|carried| carried.subject.name == name)
+                    .map(|carried| carried.outcome)
+            };
+            let kept = self.places(|point| outcome(point) == Some(LoadOutcome::KeptUp));
+            let behind = self.places(|point| matches!(outcome(point), Some(LoadOutcome::FellBehind { .. })));
+            if let Some(places) = kept.zip(behind) {
+                by_places.entry(places).or_default().push(name);
+            }
+        }
+        let clause = |((kept, behind), names): (&(String, String), &Vec<&str>)| {
+            let verbs = if names.len() == 1 { ["keeps", "falls"] } else { ["keep", "fall"] };
+            let behind = behind.replace(&format!("{} = ", self.axes[0].key), "");
+            format!("{} {} up {kept}, and {} behind {behind}", and(names), verbs[0], verbs[1])
+        };
+        let clauses: Vec<String> = by_places.iter().map(clause).collect();
+        (!clauses.is_empty()).then(|| format!("{}.", clauses.join("; ")))
     }
 
     /// What held each subject's consumers back, at the last point where something did.

@@ -117,7 +117,7 @@ fn a_stored_run_draws_into_its_folder() {
 fn the_folders_of_the_releases_draw_with_their_findings() {
     for (commit, findings) in [
         ("c493bb45", ["sweep of consumers", "memory meets end to end p99"]),
-        ("09d36436", ["valkey lost none of the load's 899 messages and 600 of", "nats meets end to end p50"]),
+        ("09d36436", ["valkey lost 600 of the 1,797 messages that waited", "nats meets end to end p50"]),
         ("c4f2e321", ["from 7.2.11 to 8.8.0", "1 message is only in nats"]),
         ("8d28b7da", ["the load waited", "unavailable for"]),
         ("7638a8b5", ["nats was unavailable for 2.6 s", "kv and etcd compared"]),

@@ -138,6 +138,20 @@ fn a_limit_of_the_harness_cannot_undo_an_objective_that_is_met() {
 }
 
 #[test]
+fn workers_without_room_are_a_caveat_of_an_objective_that_is_met() {
+    for (limit_per_s, matters) in [(2e3, true), (3e3, false)] {
+        let (mut run, _) = sample::raw(3);
+        let conditions = vec!["p99 < 1s".parse().unwrap()];
+        let worker_limit_per_s = Some(limit_per_s);
+        let objective =
+            Objective { conditions, phase: "steady-2k".to_owned(), rate_per_s: 2e3, worker_limit_per_s };
+        run.subjects.iter_mut().for_each(|subject| subject.edit(|subject| objective.describe(subject)));
+        summarize(&mut run);
+        assert_eq!(terminal::summary_within(&run, None, 200).contains("△ No room"), matters);
+    }
+}
+
+#[test]
 fn subjects_share_a_caveat_only_if_the_same_remedy_helps() {
     let (mut run, _) = sample::raw(3);
     for trial in &mut run.subjects[1].trials {

@@ -127,7 +127,7 @@ fn a_power_cut_tells_the_load_from_the_witness_queue() {
         });
     });
     let summary = terminal::summary_within(&run, None, 400);
-    let wanted = "In a power cut, nats lost none of the load's 50 messages and 401 of the 1,000 that waited in a \
+    let wanted = "In a power cut, nats lost 401 of the 1,000 messages that waited in a \
                   witness queue, as allowed.";
     assert!(summary.starts_with(wanted) && summary.contains("△ 401 lost in the witness queue"), "{summary}");
     let finding = json!(Conclusion::of(&run, &[]).findings[0]);

@@ -143,18 +143,19 @@ impl Sections<'_> {
             }
             Line::through(points.into_iter(), self.ink(subject), 1.8, 0.9)
         };
-        let fell_behind = self.run.carried().iter().any(|carried| {
-            let never_cleared = carried.backlog.is_some_and(|backlog| backlog.catch_up == CatchUp::NotYet);
-            let is_behind = match carried.outcome {
-                LoadOutcome::FellBehind { .. } => true,
-                LoadOutcome::NotDecided => never_cleared,
-                LoadOutcome::KeptUp | LoadOutcome::Failed { .. } => false,
+        let behind_by = self.run.carried().iter().find_map(|carried| {
+            let backlog = match carried.outcome {
+                LoadOutcome::FellBehind { .. } => carried.behind_by,
+                LoadOutcome::NotDecided => {
+                    carried.backlog.filter(|backlog| backlog.catch_up == CatchUp::NotYet)
+                }
+                LoadOutcome::KeptUp | LoadOutcome::Failed { .. } => None,
             };
-            carried.subject.name == subject.name && is_behind
+            backlog.filter(|_| carried.subject.name == subject.name)
         });
         ReplayLine {
             name: subject.name.clone(),
-            backlog: backlog(&moments, highest_per_s).filter(|_| fell_behind),
+            backlog: behind_by.and_then(|behind_by| backlog(&moments, highest_per_s, behind_by.messages)),
             rate_per_s: line(|moment| Some(moment.delivered_per_s)),
             latency_us: line(|moment| moment.p95_us),
         }
@@ -162,7 +163,8 @@ impl Sections<'_> {
 }
 
 /// Random arrivals exceed the rate that was asked for, which is drawn. So no area rises above `highest_per_s`.
-fn backlog(moments: &[Moment], highest_per_s: f64) -> Option<Backlog> {
+/// The label has the answer's count of `messages`.
+fn backlog(moments: &[Moment], highest_per_s: f64, messages: u64) -> Option<Backlog> {
     let peak = moments.iter().rev().max_by_key(|moment| moment.backlog).filter(|peak| peak.backlog > 0)?;
     let is_short = |moment: &Moment| moment.delivered_per_s < moment.offered_per_s.min(highest_per_s);
     let area = |stretch: &[Moment]| {
@@ -177,7 +179,7 @@ fn backlog(moments: &[Moment], highest_per_s: f64) -> Option<Backlog> {
             .map(area)
             .collect(),
         peak: (middle_s(peak), peak.delivered_per_s.min(highest_per_s)),
-        label: format!("{} behind", count(peak.backlog)),
+        label: format!("{} behind", count(messages)),
     })
 }
 

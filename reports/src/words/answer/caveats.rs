@@ -1,18 +1,22 @@
 //! Chooses the caveats below an answer. The others stand below the table.
 
+use queuebench_model::Verdict;
 use queuebench_outputs::summary::{self, Note, Weight};
 
 use super::{drift, faults, replay, service};
 use crate::{
-    conclusion::{Caveat, Concluded},
+    conclusion::{Caveat, Concluded, QUIET},
     run::WarningCode,
+    text::rate,
     words::curve,
 };
 
 const CAVEATS_MAX: usize = 2;
+/// Workers that are busy for more than this share of their time have no room.
+const BUSY_WORKERS: f64 = 0.95;
 
 /// The caveats that no warning gives, the gravest first.
-pub(crate) fn of_figures(run: &Concluded) -> Vec<Caveat> {
+pub(super) fn of_figures(run: &Concluded) -> Vec<Caveat> {
     [grave(run), limits(run)].concat()
 }
 
@@ -23,11 +27,16 @@ pub(crate) fn all(run: &Concluded, of_warnings: Vec<Caveat>) -> Vec<Caveat> {
 
 /// With these, the answer may be about something else than the user thinks.
 fn grave(run: &Concluded) -> Vec<Caveat> {
-    let mut all = Vec::from_iter(missing(run));
-    all.extend(run.curves().into_iter().flat_map(curve::doubts));
+    missing(run).into_iter().chain(of_subjects(run)).collect()
+}
+
+/// Those of the subjects that were measured.
+pub(crate) fn of_subjects(run: &Concluded) -> Vec<Caveat> {
+    let mut all = run.curves().map(curve::doubts).unwrap_or_default();
     all.extend(service::caveats(run));
     all.extend(faults::no_failover(run));
     all.extend(replay::limit_of_workers(run));
+    all.extend(no_room(run));
     all.extend(drift::slowing(run));
     all
 }
@@ -35,6 +44,18 @@ fn grave(run: &Concluded) -> Vec<Caveat> {
 /// With these, the figures hold, but a subject may do better elsewhere.
 fn limits(run: &Concluded) -> Vec<Caveat> {
     run.curves().map(curve::limits).unwrap_or_default()
+}
+
+/// Short trials can meet an objective with workers that are always busy, and a longer load then misses it.
+fn no_room(run: &Concluded) -> Option<Caveat> {
+    let objective = run.objective()?;
+    let limit_per_s = objective.worker_limit_per_s?;
+    let is_met = run.judgements().iter().any(|(_, judgement)| judgement.verdict == Verdict::Met);
+    let text = format!(
+        "The workers finish at most {}/s, so any delay leaves a backlog that hardly shrinks.",
+        rate(limit_per_s)
+    );
+    (is_met && objective.rate_per_s > BUSY_WORKERS * limit_per_s).then(|| Caveat::new("No room", text))
 }
 
 /// Names the skipped subjects that the user expects.
@@ -46,8 +67,13 @@ fn missing(run: &Concluded) -> Option<Caveat> {
 
 /// The caveats that stand below the answer, and the others as notes that no summary leaves out.
 pub(crate) fn split(mut all: Vec<Caveat>) -> (Vec<summary::Caveat>, Vec<Note>) {
-    // The answer says that it is a first look.
-    all.sort_by_key(|caveat| caveat.title.starts_with(WarningCode::TooFewTrials.title()));
+    // One caveat is enough to ask for a quiet machine, and the answer says that it is a first look.
+    let asks_for_quiet = |caveat: &Caveat| caveat.text.ends_with(QUIET);
+    let first_quiet = all.iter().find(|caveat| asks_for_quiet(caveat)).cloned();
+    all.sort_by_key(|caveat| {
+        let is_repeat = asks_for_quiet(caveat) && Some(caveat) != first_quiet.as_ref();
+        (is_repeat, caveat.title.starts_with(WarningCode::TooFewTrials.title()))
+    });
     let others = all.split_off(CAVEATS_MAX.min(all.len()));
     let note = |Caveat { title, text }| Note { title, code: None, text, weight: Weight::Grave };
     (

@@ -55,19 +55,28 @@ fn outage(run: &Concluded) -> Option<String> {
         let more = clauses.split_off(OUTAGES_MAX - 1).len();
         clauses.push(Clause::whole(format!("{more} more for longer")));
     }
-    let of_subject =
-        |subject: &'_ Subject| Vec::from_iter(subject.faults().map(|fault| occasion(subject, fault)));
-    let occasions: Vec<Option<String>> =
-        outages.iter().flat_map(|(subject, _)| of_subject(subject)).collect();
-    let first = occasions.first()?;
-    let shared = first.as_deref().filter(|_| occasions.iter().all(|other| other == first));
-    Some(format!("{}, {}.", shared.unwrap_or("After the fault"), Clause::join(&clauses)))
+    clauses.first()?;
+    Some(format!("{}, {}.", opening(run), Clause::join(&clauses)))
 }
 
-/// Like `When its leader was killed`, or `In the power cut`.
+/// Names the fault if all were alike.
+pub(super) fn opening(run: &Concluded) -> String {
+    let faults = run.subjects.iter().flat_map(|subject| subject.faults().map(move |fault| (subject, fault)));
+    let occasions: Vec<Option<String>> = faults.map(|(subject, fault)| occasion(subject, fault)).collect();
+    let kinds = distinct(run.subjects.iter().flat_map(Subject::faults).map(Fault::name));
+    match occasions.first() {
+        Some(Some(first)) if occasions.iter().all(|other| other.as_ref() == Some(first)) => first.clone(),
+        _ if kinds.len() > 1 => "After the faults".to_owned(),
+        _ => "After the fault".to_owned(),
+    }
+}
+
+/// Like `When its leader was killed`, or `After the power cut`.
 fn occasion(subject: &Subject, fault: &Fault) -> Option<String> {
     let verb = match fault.kind {
-        _ if fault.is_own() || fault.hit_client() => return None,
+        _ if fault.is_own() => return None,
+        FaultKind::KillConsumer => return Some("When a consumer was killed".to_owned()),
+        FaultKind::KillProducer => return Some("When a producer was killed".to_owned()),
         FaultKind::Kill => "killed",
         FaultKind::Pause => "paused",
         FaultKind::Restart => "restarted",

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use queuebench_model::{Direction, Metric, TRIALS_MIN};
 
-use super::{Line, phrases};
+use super::{Line, faults, phrases};
 use crate::{
     conclusion::{Concluded, Conditions, Entry, Rivals, Standing, ranking},
     sort::sort_by,
@@ -31,7 +31,10 @@ pub(super) fn sentence(run: &Concluded, phase: &str, metric: Metric) -> Option<L
     let subjects = groups.iter().map(|rivals| rivals.all.len()).sum::<usize>();
     let room = if subjects <= NAMED_MAX { NAMED_MAX } else { NAMED_MAX / groups.len() };
     let question = Question { run, phase, metric, is_only_group: groups.len() == 1, room };
-    let load = capitalized(&brief_load(run, phase));
+    let load = match metric {
+        Metric::Recovery => faults::opening(run),
+        _ => capitalized(&brief_load(run, phase)),
+    };
     let apart = |rivals: &Rivals<'_>| rivals.conditions.among(&conditions);
     let clauses: Vec<Clause> =
         groups.iter().flat_map(|rivals| question.clauses(rivals, &apart(rivals))).collect();

@@ -13,12 +13,14 @@ const NAMED_MAX: usize = 3;
 pub(super) struct KeepingUp {
     /// Who keeps up.
     pub(super) verdict: String,
+    /// The same with their p95, or with their backlog in a fault.
+    pub(super) with_figure: String,
     /// What became of the others.
     pub(super) shortfall: Option<String>,
 }
 
-/// Whether all kept up with a load without faults. The answer then goes on to rank them.
-pub(super) fn is_a_tie(run: &Concluded) -> bool {
+/// Whether all kept up with a load without faults. The answer then goes on to name the fastest.
+pub(super) fn all_keep_up(run: &Concluded) -> bool {
     let all = run.carried();
     let is_plain = |carried: &Carried<'_>| carried.subject.faults().next().is_none();
     all.len() > 1 && all.iter().all(|carried| carried.outcome == LoadOutcome::KeptUp && is_plain(carried))
@@ -40,19 +42,25 @@ pub(super) fn keeping_up(run: &Concluded) -> Option<KeepingUp> {
         ([], 1) => format!("{} does not keep up with {load}", all[0].subject.name),
         ([], _) if is_decided => format!("None keeps up with {load}"),
         ([], _) => format!("None is shown to keep up with {load}"),
-        ([_, _], 2) => format!("Both keep up with {load}"),
-        ([_, _, ..], subjects) if names.len() == subjects => format!("All keep up with {load}"),
-        (_, 2..) if is_decided => format!("Only {} {} with {load}", and(&names), keeps_up(&names)),
+        (_, subjects) if names.len() == subjects && subjects > NAMED_MAX => {
+            format!("All keep up with {load}")
+        }
+        (_, subjects) if is_decided && names.len() < subjects => {
+            format!("Only {} {} with {load}", and(&names), keeps_up(&names))
+        }
         _ => format!("{} {} with {load}", and(&names), keeps_up(&names)),
     };
     // It may be that of a stall which no fault explains, so the sentence names no cause.
     let in_faults = kept.iter().filter(|carried| carried.subject.faults().next().is_some());
     let price = match in_faults.filter_map(|carried| Some(carried.backlog?.messages)).max() {
         Some(messages) => format!(", with a backlog of up to {}", count(messages)),
-        None if is_a_tie(run) => String::new(),
         None => with_p95(run, &Vec::from_iter(kept.iter().map(|carried| carried.subject))),
     };
-    Some(KeepingUp { verdict: format!("{verdict}{price}."), shortfall: shortfall(run, &all) })
+    Some(KeepingUp {
+        with_figure: format!("{verdict}{price}."),
+        verdict: format!("{verdict}."),
+        shortfall: shortfall(run, &all),
+    })
 }
 
 /// Like `500 messages/s`, or `the whole load` if the rate changes.

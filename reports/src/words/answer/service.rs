@@ -18,7 +18,8 @@ pub(super) fn sentences(run: &Concluded) -> Vec<String> {
         all.iter().filter_map(|carried| verdict_and_lag(run, carried)).unzip();
     let with_name = |(lag, carried): (String, &Carried<'_>)| match all.len() {
         _ if lag.is_empty() => None,
-        1 => Some(format!("{}.", capitalized(&lag))),
+        // After an objective, it stands below the table.
+        1 if run.objective().is_none() => Some(format!("{}.", capitalized(&lag))),
         _ => Some(format!("{}: {lag}.", carried.subject.name)),
     };
     verdicts.into_iter().chain(lags.into_iter().zip(&all).filter_map(with_name)).collect()

@@ -123,7 +123,12 @@ fn after_a_consumer_died_the_slowest_delivery_decides() {
     }
     summarize(&mut run);
     let text = answer_text(&run);
-    assert!(text.contains("kafka has the shortest time to recover: 20 s, against 60 s for nats."), "{text}");
+    assert!(
+        text.contains(
+            "When a consumer was killed, kafka has the shortest time to recover: 20 s, against 60 s for nats."
+        ),
+        "{text}"
+    );
     assert!(text.contains("nats (a consumer killed): every delivery came within 90.0 s"), "{text}");
 }
 

@@ -9,7 +9,11 @@ use crate::{
         undecided_caveat,
     },
     text::without_log,
-    words::{answer::Line, curve, summary::note_text},
+    words::{
+        answer::{Line, caveats::of_subjects},
+        curve,
+        summary::note_text,
+    },
 };
 
 impl Sweep {
@@ -21,8 +25,8 @@ impl Sweep {
                 .iter()
                 .map(|it| (format!("{} was skipped", it.subject), without_log(&it.reason).0));
 
-            let caveats = place(run, false).caveats.into_iter().map(|it| (it.title, it.text));
-            skipped.chain(caveats).collect()
+            let all = [of_subjects(run), place(run, false).caveats].concat();
+            skipped.chain(all.into_iter().map(|caveat| (caveat.title, caveat.text))).collect()
         });
         if let Some(curves) = self.slices().find_map(|slice| self.curves(&slice)) {
             all.extend(curve::limits(&curves));
@@ -47,15 +51,19 @@ impl Sweep {
 
     /// Joins the titles and texts of all points. The first point with a title gives the text.
     fn gathered(&self, of: fn(&Concluded) -> Vec<(String, String)>) -> Vec<Caveat> {
-        let mut found = IndexMap::<_, (String, Vec<&Point>)>::new();
+        let mut found = IndexMap::<_, (Vec<String>, Vec<&Point>)>::new();
         for point in &self.points {
             for (title, text) in of(&point.run) {
-                found.entry(title).or_insert((text, Vec::new())).1.push(point);
+                let (texts, points) = found.entry(title).or_default();
+                texts.push(text);
+                points.push(point);
             }
         }
-        let all = found.into_iter().filter_map(|(title, (text, points))| {
-            let places = self.places(|point| points.iter().any(|it| it.values == point.values))?;
-            Some(Caveat { title: format!("{title} {places}"), text })
+        let all = found.into_iter().filter_map(|(title, (texts, points))| {
+            let places = self.places(|point| points.iter().any(|meant| meant.values == point.values))?;
+            // Its figures may hold only there.
+            let which = if texts.iter().all(|text| *text == texts[0]) { "" } else { "(the first is shown) " };
+            Some(Caveat { title: format!("{title} {places}"), text: format!("{which}{}", texts[0]) })
         });
         all.collect()
     }

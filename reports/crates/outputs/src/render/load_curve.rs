@@ -4,6 +4,7 @@ use plotters::style::text_anchor::HPos;
 
 use super::{
     curves,
+    dots::shortened,
     sheet::{Caption, Margin, Sheet, Size, chart, text_width},
 };
 use crate::{
@@ -16,6 +17,8 @@ const RADIUS: f64 = 3.6;
 const LEGEND_ROW: f64 = 17.0;
 /// The room of a mark in the legend, and the gap after its label.
 const LEGEND_PADDING: f64 = 30.0;
+/// On a phone, more names than this would cover the lines, so the legend has them.
+const NARROW_NAMES_MAX: usize = 3;
 const BAND_OPACITY: f64 = 0.13;
 const OWN_DELAY_OPACITY: f64 = 0.16;
 
@@ -56,9 +59,11 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &LoadCurve, width: Width) -> Str
         Axis::log(lowest / 1.15, highest * 1.15),
         Axis::decades(points().flat_map(drawn).chain(plot.limit_us)),
     );
-    let named: Vec<Curve> = plot.lines.iter().map(named).collect();
-    let legend = legend(plot, f64::from(size.width));
-    let rows = legend.last().map_or(0.0, |(_, _, (_, y))| *y);
+    let is_crowded = width == Width::Narrow && plot.lines.len() > NARROW_NAMES_MAX;
+    let (in_legend, at_points) = plot.lines.split_at(if is_crowded { plot.lines.len() } else { 0 });
+    let named: Vec<Curve> = at_points.iter().map(named).collect();
+    let legend = legend(plot, in_legend, f64::from(size.width));
+    let rows = legend.last().map_or(0.0, |entry| entry.place.1);
     let margin = Margin { top: rows + 14.0, bottom: 42.0, ..curves::margin(&named, width) };
     chart(caption, size, margin, axes, |sheet| {
         own_delay(sheet, &plot.own_delay_us);
@@ -82,9 +87,9 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &LoadCurve, width: Width) -> Str
             draw_line(sheet, line);
         }
         curves::labels_at_points(sheet, &named, width);
-        for (shape, label, (x, y)) in &legend {
-            draw_shape(sheet, (x + 5.0, y - 4.0), *shape, Ink::Dim);
-            sheet.text((x + 15.0, *y), HPos::Left, Ink::Dim, false, label);
+        for LegendEntry { shape, ink, label, place: (x, y) } in &legend {
+            draw_shape(sheet, (x + 5.0, y - 4.0), *shape, *ink);
+            sheet.text((x + 15.0, *y), HPos::Left, *ink, false, label);
         }
     })
 }
@@ -93,8 +98,15 @@ fn named(line: &LoadLine) -> Curve {
     Curve::new(line.name.clone(), line.ink, line.points.iter().map(LoadPoint::place).collect())
 }
 
-/// Each shape that the chart has, with its label and its place. A narrow chart needs several rows.
-fn legend(plot: &LoadCurve, width: f64) -> Vec<(Shape, &'static str, (f64, f64))> {
+struct LegendEntry {
+    shape: Shape,
+    ink: Ink,
+    label: String,
+    place: (f64, f64),
+}
+
+/// The names of `lines`, and each shape that the chart has. A narrow chart needs several rows.
+fn legend(plot: &LoadCurve, lines: &[LoadLine], width: f64) -> Vec<LegendEntry> {
     let points = || plot.lines.iter().flat_map(|line| &line.points);
     let entries = [
         (Shape::Dot, plot.legend[0], true),
@@ -108,13 +120,18 @@ fn legend(plot: &LoadCurve, width: f64) -> Vec<(Shape, &'static str, (f64, f64))
     ];
     let mut placed = Vec::new();
     let (mut x, mut y) = (0.0, 12.0);
-    for (shape, label, _) in entries.into_iter().filter(|(.., is_drawn)| *is_drawn) {
-        if x + text_width(label) + LEGEND_PADDING > width {
+    let names =
+        lines.iter().map(|line| (Shape::Dot, line.ink, shortened(&line.name, width - LEGEND_PADDING)));
+    let drawn = entries.into_iter().filter(|(.., is_drawn)| *is_drawn);
+    for (shape, ink, label) in names.chain(drawn.map(|(shape, label, _)| (shape, Ink::Dim, label.to_owned())))
+    {
+        let room = text_width(&label) + LEGEND_PADDING;
+        if x > 0.0 && x + room > width {
             x = 0.0;
             y += LEGEND_ROW;
         }
-        placed.push((shape, label, (x, y)));
-        x += text_width(label) + LEGEND_PADDING;
+        placed.push(LegendEntry { shape, ink, label, place: (x, y) });
+        x += room;
     }
     placed
 }

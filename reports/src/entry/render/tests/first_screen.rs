@@ -214,3 +214,14 @@ fn a_page_includes_its_search_and_its_hold() {
         &["The search for headroom", "61,800", "The trials of the soak test (hold)", "29,160"],
     );
 }
+
+#[test]
+fn a_comparison_of_runs_opens_with_what_one_of_them_lost() {
+    let (sound, histograms) = sample::run();
+    let mut lossy = sound.clone();
+    let delivery = &mut lossy.subjects[1].trials[0].delivery;
+    delivery.lost = 402;
+    delivery.verdict = crate::record::DeliveryVerdict::Violated;
+    let page = crate::render::html_runs(&[(&sound, &histograms), (&lossy, &histograms)]).unwrap();
+    assert_in_order(&page, &["<main", "B: nats lost 402 of", "<table"]);
+}

@@ -156,7 +156,7 @@ fn each_outcome_has_its_sentence() {
         (
             &SHOP[..],
             [strong, strong].as_slice(),
-            "Both keep up with the whole load. At 2,500/s, nats and kafka tie",
+            "nats and kafka keep up with the whole load, with a p95 of up to 5.00 ms. At 2,500/s, nats and kafka tie",
         ),
         (&SHOP, &[strong], "nats keeps up with the whole load, with a p95 of up to 5.00 ms."),
         (&SHOP, &[weak, weak], "None keeps up with the whole load. nats falls"),
@@ -383,4 +383,19 @@ fn a_baseline_whose_load_waited_at_other_places_is_another_load() {
         assert!(found.starts_with(wanted), "{found}");
     }
     assert_eq!(differences(&waiting, &old), [""; 0]);
+}
+
+#[test]
+fn a_sweep_says_where_its_subjects_keep_up() {
+    use crate::conclusion::sweep::{Axis, Sweep};
+    let points =
+        [1_300.0, 2_600.0, 5_200.0].map(|per_s| (replayed(&SHOP[1..2], &[(per_s, 5.0); 2]), String::new()));
+    let values = ["1", "2", "4"].map(str::to_owned).into();
+    let axis = Axis { key: "consumers".to_owned(), values, numbers: Some(vec![1.0, 2.0, 4.0]) };
+    let whole = Run { subjects: Vec::new(), ..points[0].0.clone() };
+    let headline = Sweep::of(whole, vec![axis], points.into()).answer().headline;
+    assert!(
+        headline.starts_with("nats and kafka keep up at consumers = 2 and 4, and fall behind at 1."),
+        "{headline}"
+    );
 }
