@@ -8,7 +8,7 @@ use queuebench::{LoadTest, Report};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::beside;
+use super::{beside, words};
 
 fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
@@ -69,7 +69,7 @@ async fn the_curve_of_fast_and_slow_calls_ends_at_its_capacity_and_tells_its_err
     let curve = &conclusion(&report)["curve"]["subjects"][0];
     assert!((400.0..615.0).contains(&curve["kept_up_to_per_s"].as_f64().unwrap()), "{report}\n{curve}");
     assert!(curve["kept_up_for_s"].as_f64() > Some(9.9), "{curve}");
-    let text = report.to_string();
+    let text = words(&report);
     assert!(!report.passed() && text.contains("wrong balance") && !text.contains("none failed"), "{text}");
 }
 
@@ -78,7 +78,7 @@ async fn the_curve_of_fast_and_slow_calls_ends_at_its_capacity_and_tells_its_err
 async fn a_curve_ends_at_a_service_that_has_died() {
     let test = pool(1_000, "dead", |number| (ms(1), (number > 2_000).then_some("connection refused")));
     let report = test.rate("200/s").duration("1s").curve().run().await.unwrap();
-    let text = report.to_string();
+    let text = words(&report);
     assert!(text.contains("connection refused") && !text.contains("none failed"), "{text}");
     let found = conclusion(&report);
     assert!(found["curve"]["subjects"][0]["ended_early"].as_str().unwrap().contains("every request failed"));

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use queuebench::LoadTest;
 use queuebench::profile::Profile;
 use queuebench::run::{Gates, RunSpec, Task};
 use queuebench::subject::SubjectRequest;
 use queuebench::ui::Ui;
+use queuebench::{LoadTest, Report};
 use queuebench_testcontainers::Via;
 use tempfile::TempDir;
 
@@ -38,6 +38,11 @@ static ONLY_REDIS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 /// A test that judges no speed.
 fn beside(name: &str) -> LoadTest {
     LoadTest::new(name).side_by_side()
+}
+
+/// The text of a report, wherever its lines break.
+fn words(report: &Report) -> String {
+    report.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// A test of `memory` with [`LOAD`] and further `keys`, and the folder of its profile.

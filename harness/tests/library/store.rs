@@ -281,8 +281,7 @@ async fn a_damaged_value_and_writes_that_end_with_the_warm_up_do_not_pass() {
         (Bug::TakesNoMeasuredWrites, "no write of the load succeeded"),
     ] {
         let report = load("damaged").store("mine", Memory::with(bug)).run().await.unwrap();
-        let words = report.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(!report.passed() && words.contains(wanted), "{bug:?}: {report}");
+        assert!(!report.passed() && super::words(&report).contains(wanted), "{bug:?}: {report}");
     }
 }
 

@@ -9,7 +9,7 @@ use queuebench::consistency::history;
 use queuebench::{LoadTest, Report, Store, StoreError};
 use tokio::time::sleep;
 
-use super::beside;
+use super::{beside, words};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Bug {
@@ -144,10 +144,6 @@ async fn run(test: LoadTest, bug: Bug, rate: &str, call: Duration) -> (Report, A
         std::future::ready(Ok::<_, String>(()))
     });
     (test.run().await.unwrap(), store)
-}
-
-fn words(report: &Report) -> String {
-    report.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Runs these stores at once. Returns those that were judged wrongly.

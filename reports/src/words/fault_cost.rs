@@ -60,18 +60,10 @@ pub(super) fn sides(results: &[&FaultResult]) -> String {
     }
 }
 
-/// Like ` (27 % of its load)`, of the longest outage. Empty if that hit the whole load.
-pub(super) fn share_hit(results: &[&FaultResult]) -> String {
+/// Like ` (its worst topic; 27 % of the load)`, of the longest outage. Empty if that hit the whole load.
+pub(super) fn worst_part(results: &[&FaultResult]) -> String {
     let longest = results.iter().max_by(|a, b| a.outage_s.total_cmp(&b.outage_s));
-    longest
-        .and_then(|result| result.part())
-        .map(|(_, share)| format!(" ({share} of its load)"))
-        .unwrap_or_default()
-}
-
-/// Like ` (its worst topic; 27 % of the load was hit)`. Empty if the outage hit the whole load.
-fn worst_part(result: &FaultResult) -> String {
-    let Some((kind, share)) = result.part() else { return String::new() };
+    let Some((kind, share)) = longest.and_then(|result| result.part()) else { return String::new() };
     let part = match kind {
         PartKind::Topic => "its worst topic",
         PartKind::Partition => "its worst partition",
@@ -79,7 +71,7 @@ fn worst_part(result: &FaultResult) -> String {
         PartKind::Reads => "its reads",
         PartKind::Writes => "its writes",
     };
-    format!(" ({part}; {share} of the load was hit)")
+    format!(" ({part}; {share} of the load)")
 }
 
 impl FaultResult {
@@ -186,7 +178,7 @@ pub(super) fn clause(name: &str, result: &FaultResult, counted: Counted, at: &st
     format!(
         "{name} had an outage of {}{} in the {}{at}, and {recovery}; {} hit: {}",
         result.outage(),
-        worst_part(result),
+        worst_part(&[result]),
         and(&distinct(&nouns)),
         counted.many(),
         hit(result.hit)
@@ -306,7 +298,7 @@ mod tests {
     fn the_headline_names_the_part_that_was_away_and_its_share() {
         let stall = [14_000, 17_000];
         let run = played(2, stall, &|due| frozen(&[stall][..usize::from(topic_of(due) == 0)])(due));
-        let wanted = "nats was unavailable for 3 s (50 % of its load).";
+        let wanted = "nats was unavailable for 3 s (its worst topic; 50 % of the load).";
         assert!(answer(&run).headline.contains(wanted), "{}", answer(&run).headline);
         let gate: Gate = "*.steady-10k.unavailable_us < 2s".parse().unwrap();
         assert!(!gate.evaluate(&run, None).unwrap()[0].holds);

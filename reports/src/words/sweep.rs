@@ -123,10 +123,7 @@ impl Sweep {
         if changes.len() > SENTENCES_MAX {
             changes.sort_by_key(|line| line.is_open);
         }
-        // A first look proves no change, so it gives the figures.
-        let is_first_look =
-            self.each().flat_map(|run| &run.subjects).all(|subject| subject.trials.len() < TRIALS_MIN);
-        if is_first_look || changes.is_empty() {
+        if self.is_first_look() || changes.is_empty() {
             fill(reply, &mut lines);
             return [lines, changes].concat();
         }
@@ -135,6 +132,11 @@ impl Sweep {
         lines.append(&mut changes);
         fill(reply, &mut lines);
         [lines, others].concat()
+    }
+
+    /// So few trials prove no lead and no change, so the answer gives the figures.
+    fn is_first_look(&self) -> bool {
+        self.each().flat_map(|run| &run.subjects).all(|subject| subject.trials.len() < TRIALS_MIN)
     }
 
     fn objectives(&self) -> Vec<(Topic, String)> {
@@ -253,6 +255,9 @@ impl Sweep {
 
     /// One sentence for each promise, about `points` that differ only in the key of `axis`.
     fn along(&self, axis: usize, points: &[&Point], measure: &Measure, fixed: &str) -> Vec<(Topic, String)> {
+        if self.is_first_look() {
+            return Vec::new();
+        }
         let mut by_promise = IndexMap::<_, Vec<(usize, Lead)>>::new();
         for (at, point) in points.iter().enumerate() {
             for (promise, lead) in point.run.leads(&measure.phase, measure.metric) {
@@ -291,8 +296,6 @@ impl Sweep {
             let promise = if has_several { format!("{promise}, ") } else { String::new() };
             (topic, capitalized(&format!("{}{promise}{text}", opening(fixed))))
         };
-        // The figures say more than that there are too few trials.
-        by_promise.retain(|_, leads| leads.iter().any(|(_, lead)| *lead != Lead::TooFewTrials));
         by_promise.into_iter().map(sentence).collect()
     }
 

@@ -114,7 +114,7 @@ fn leading_outage(run: &Concluded, subject: &Subject) -> Option<String> {
     }
     // Nobody expects an outage of a killed client.
     let is_news = seconds >= MIN_OUTAGE_S || !subject.faults().all(|fault| fault.hit_client());
-    is_news.then(|| fault_cost::total_outage(&results) + &fault_cost::share_hit(&results))
+    is_news.then(|| fault_cost::total_outage(&results) + &fault_cost::worst_part(&results))
 }
 
 /// Names the subjects whose recovery is not decided, in a sentence for each cause.
