@@ -71,7 +71,7 @@ fn timed_a_curve_ends_where_arithmetic_says() {
     let rows: Vec<Vec<&str>> = table.lines().skip(1).map(|line| line.split(',').collect()).collect();
     let verdicts: Vec<_> = rows.iter().map(|row| (row[1], row[6])).collect();
     assert_eq!(verdicts, [("200", "true"), ("500", "true"), ("1000", "true"), ("1500", "false")], "{table}");
-    assert!(page(dir.path()).contains("workers can finish no more"));
+    assert!(page(dir.path()).contains("Limited by the workers"));
 
     let record = record(dir.path());
     assert_eq!(record["subjects"][0]["trials"].as_array().map(Vec::len), Some(1));
