@@ -38,7 +38,7 @@ step() { # TITLE COMMAND...
 
 # Names the tests that failed, with their messages, and those that never ended.
 failed_tests() { # LOG
-    grep -E -A3 '^thread .* panicked|^ +(FAIL|TIMEOUT) \[|^error' "$1" | cut -c1-400 | tail -n 40
+    grep -E -A3 '^thread .* panicked| (FAIL|TIMEOUT) \[|^error' "$1" | cut -c1-400 | tail -n 40
     awk '/^test .* has been running/ { slow[$2] } /^test .* \.\.\. / { delete slow[$2] }
         END { for (name in slow) print "never ended: " name }' "$1"
 }
