@@ -279,8 +279,7 @@ fn a_first_look_gives_the_figures_of_each_subject() {
     let sweep = changed(&crossing(), |point, run| {
         run.subjects.iter_mut().for_each(|subject| subject.trials.truncate(1));
         if point == 1 {
-            run.subjects[0].trials[0].phases[0].load_verdict =
-                queuebench_model::LoadVerdict::GeneratorLimited;
+            run.subjects[0].trials[0].phases[0].load_verdict = LoadVerdict::GeneratorLimited;
         }
         summarize(run);
     });
