@@ -35,7 +35,8 @@ fn client_cpu(subject: &Subject) -> Option<String> {
 fn special_modes(run: &Concluded) -> Vec<String> {
     let mut all = Vec::new();
     for subject in &run.subjects {
-        let (name, tuning) = (&subject.name, &subject.tuning);
+        let name = &subject.name;
+        let tuning = &subject.tuning;
         if tuning.queue.is_leader_only {
             let loss = if tuning.replicas > Some(1) {
                 ", and a change of leader may lose acknowledged ones"

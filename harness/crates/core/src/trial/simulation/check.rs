@@ -44,7 +44,9 @@ pub(super) fn run(case: &Case) -> Checked {
         check.backlog(index, found);
         check.latency(index);
     }
-    check.headline(&queuebench_reports::answer::answer(&record).headline);
+    // After a fault, the sentence on keeping up is among the details.
+    let answer = queuebench_reports::answer::answer(&record);
+    check.headline(&format!("{} {}", answer.headline, answer.details.join(" ")));
     check.fault();
     check.objective();
     check.checked
