@@ -133,7 +133,10 @@ fn broken_rule(search: &SearchOptions, options: &RunOptions, names: &Names) -> O
             options.upgrade_to.is_none(),
             "--upgrade-to: a capacity search injects no faults; see `compare queues`".to_owned(),
         ),
-        (from <= to, format!("{} must not be over {}", names.from, names.to)),
+        (
+            from <= to,
+            format!("{} must not be over {}: the search would begin at {from}", names.from, names.to),
+        ),
         ((1.1..=100.0).contains(&growth), "--growth must be 1.1 to 100".to_owned()),
         ((0.5..=50.0).contains(&precision), "--precision must be 0.5 to 50 (percent)".to_owned()),
         (step.0.as_millis() >= 100 && step.0.as_secs() <= 3_600, "--step must be 100ms to 1h".to_owned()),
