@@ -69,6 +69,7 @@ fn why_behind(figures: &ConsumerFigures, about_idling: Option<String>) -> Option
     Some(if mean >= SATURATED {
         match all as u64 * u64::from(figures.concurrency) {
             1 => "the only worker was busy".to_owned(),
+            2 => "both workers were busy".to_owned(),
             workers => format!("all {} workers were busy", count(workers)),
         }
     } else if let Some(limit) = &figures.reached_limit {

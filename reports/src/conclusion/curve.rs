@@ -86,10 +86,10 @@ impl Curves {
 
     /// The groups of equals that an answer is about, the strongest promise first.
     pub(crate) fn main_groups(&self) -> Vec<Vec<&SubjectCurve>> {
+        let main = self.main_subjects();
         let mut all = groups(&self.subjects);
-        let has_servers = all.iter().any(|group| !group[0].conditions.is_embedded);
         all.retain(|group| {
-            group[0].conditions.is_ranked() && !(has_servers && group[0].conditions.is_embedded)
+            group[0].conditions.is_ranked() && main.iter().any(|subject| subject.name == group[0].name)
         });
         all
     }

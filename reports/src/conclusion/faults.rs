@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use queuebench_model::{
-    Fault, FaultCost, FaultKind, MessagesHit, Outage, Phase, RecoveryDoubt, Subject, Trial,
+    Fault, FaultCost, FaultKind, MessagesHit, Outage, RecoveryDoubt, Subject, Trial,
     recovery::{FaultRecovery, phase_of, recovery_after, recovery_after_client_fault},
 };
 use serde::Serialize;
@@ -192,19 +192,8 @@ pub(super) fn unrecovered(run: &Run, subject: &Subject) -> Option<Unrecovered> {
     Some(Unrecovered { lacks, outage_s })
 }
 
-/// The recovery in a record before 0.1.5, with medians over trials. Of several faults in a trial, it has the longest
-/// times and the total outage.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Estimate {
-    pub(crate) faults: usize,
-    pub(crate) unavailable_s: f64,
-    pub(crate) outlasts_phase: bool,
-    pub(crate) rate_s: Option<f64>,
-    pub(crate) p95_s: Option<f64>,
-    pub(crate) delivery_s: Option<f64>,
-}
-
-/// The same for each fault by itself. A figure is `None` unless most trials have it.
+/// The recovery from one fault in a record before 0.1.5, with medians over trials. A figure is `None` unless most trials
+/// have it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FaultEstimate {
     pub(crate) unavailable_s: Option<f64>,
@@ -235,10 +224,13 @@ impl super::Subject {
         self.measured().has_fault_costs()
     }
 
+    pub(crate) fn outage_outlasts_phase(&self) -> bool {
+        in_half(&recoveries(self.measured()), |after| after.outlasts_phase)
+    }
+
     /// Whether its outage outlasted the load, although it still had its servers and its queue.
     pub(crate) fn needs_longer_load(&self) -> bool {
-        in_half(&recoveries(self.measured()), |after| after.outlasts_phase)
-            && !self.hit_trials().any(Trial::lost_server_or_queue)
+        self.outage_outlasts_phase() && !self.hit_trials().any(Trial::lost_server_or_queue)
     }
 
     /// How long its killed servers usually were away.
@@ -247,41 +239,13 @@ impl super::Subject {
         median(&kills.filter_map(|fault| Some(fault.end_s? - fault.start_s)).collect::<Vec<_>>())
     }
 
-    /// The slowest of all trials with a fault; `None` if some had not come when a trial ended.
-    pub(crate) fn slowest_delivery_s(&self) -> Option<f64> {
-        let phases = self.hit_trials().flat_map(|trial| &trial.phases);
-        let slowest_us = phases.map(Phase::slowest_delivery_us).fold(0.0, f64::max);
-        (!self.hit_trials().any(Trial::lacks_messages)).then_some(slowest_us / 1e6)
-    }
-
     fn hit_trials(&self) -> impl Iterator<Item = &Trial> {
         self.measured().trials.iter().filter(|trial| !trial.faults.is_empty())
     }
 
-    /// `None` if too little load came before the fault.
-    pub(crate) fn estimated_recovery(&self) -> Option<Estimate> {
-        let trials = recoveries(self.measured());
-        let over = |of: &dyn Fn(&[FaultRecovery]) -> Option<f64>| {
-            let values: Vec<f64> = trials.iter().filter_map(|found| of(found)).collect();
-            median_of_most(&values, trials.len())
-        };
-        let worst = |found: &[FaultRecovery], of: fn(&FaultRecovery) -> Option<f64>| {
-            found.iter().map(of).collect::<Option<Vec<f64>>>()?.into_iter().reduce(f64::max)
-        };
-        let unavailable_s =
-            over(&|found| Some(found.iter().map(|after| after.unavailable_s).sum())).unwrap_or(0.0);
-        let rate_s = over(&|found| worst(found, |after| after.rate_back_s));
-        let p95_s = over(&|found| worst(found, |after| after.p95_back_s));
-        let delivery_s = over(&|found| worst(found, |after| after.delivery_back_s));
-        let outlasts_phase = in_half(&trials, |after| after.outlasts_phase);
-        Some(Estimate {
-            faults: trials.first()?.len(),
-            unavailable_s,
-            outlasts_phase,
-            rate_s,
-            p95_s,
-            delivery_s,
-        })
+    /// False if too little load came before the fault.
+    pub(crate) fn has_recovery_estimate(&self) -> bool {
+        !recoveries(self.measured()).is_empty()
     }
 
     /// Of the fault at this index in each trial.

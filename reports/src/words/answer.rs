@@ -65,13 +65,8 @@ pub(crate) struct Sentences {
 }
 
 impl Sentences {
-    /// The top of every output.
     pub(crate) fn lines(&self) -> Vec<Line> {
-        let mut lines = [&self.first[..], &self.reply].concat();
-        if let Some((last, closing)) = lines.last_mut().zip(self.closing) {
-            last.rest = format!("{} {closing}", last.rest);
-        }
-        lines
+        top(&self.first, &self.reply, self.closing)
     }
 
     /// All other sentences.
@@ -96,17 +91,28 @@ pub(crate) fn joined(lines: &[Line]) -> String {
     lines.iter().map(Line::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// Moves as many of `optional` to the answer as it has room for.
-pub(crate) fn fill(reply: &mut Vec<Line>, optional: &mut Vec<Line>) {
+/// Adds as many of `optional` to the answer as it has room for, and returns their number.
+pub(crate) fn fill(reply: &mut Vec<Line>, optional: impl IntoIterator<Item = Line>) -> usize {
     let words = |line: &Line| line.to_string().split_whitespace().count();
-    while let Some(next) = optional.first() {
+    let before = reply.len();
+    for next in optional {
         let has_room =
-            reply.len() < SENTENCES_MAX && reply.iter().chain([next]).map(words).sum::<usize>() <= WORDS_MAX;
+            reply.len() < SENTENCES_MAX && reply.iter().chain([&next]).map(words).sum::<usize>() <= WORDS_MAX;
         if !has_room && !reply.is_empty() {
-            return;
+            break;
         }
-        reply.push(optional.remove(0));
+        reply.push(next);
     }
+    reply.len() - before
+}
+
+/// The top of every output. `closing` ends its last line.
+pub(crate) fn top(first: &[Line], reply: &[Line], closing: Option<&str>) -> Vec<Line> {
+    let mut lines = [first, reply].concat();
+    if let Some((last, closing)) = lines.last_mut().zip(closing) {
+        last.rest = format!("{} {closing}", last.rest);
+    }
+    lines
 }
 
 /// Calls an answer a first look if its run has too few trials for a verdict on speed.
@@ -152,14 +158,14 @@ pub(crate) fn sentences(run: &Concluded) -> Sentences {
         if all.reply.is_empty() {
             all.reply.push("Nothing was measured.".to_owned().into());
         }
-        all.reply.extend(run.curves().into_iter().flat_map(curve::sentences).map(Line::from));
+        all.add_if_room(run.curves().into_iter().flat_map(curve::sentences));
         all.findings.extend(unmeasured(run));
     }
     let overflow = all.reply.split_off(SENTENCES_MAX.min(all.reply.len()));
     all.findings.splice(0..0, overflow.iter().map(Line::to_string));
     mark_first_look(run, &mut all.reply);
 
-    all.findings.extend(curve::findings(run));
+    all.findings.extend(curve::failed_above(run));
     all.findings.extend(stages::findings(run));
     all.findings.extend(evidence::findings(run));
     all.findings.extend(drift::findings(run));
@@ -185,17 +191,12 @@ impl Sentences {
         let Some(replay::KeepingUp { verdict, with_figure, shortfall }) = replay::keeping_up(run) else {
             return;
         };
-        if is_broken(run) {
-            self.findings.push(verdict);
-            self.findings.extend(shortfall);
-            return;
-        }
-        if self.reply.is_empty() {
+        if self.reply.is_empty() && !is_broken(run) {
             self.reply.push(with_figure.into());
         } else {
             self.findings.push(verdict);
         }
-        self.reply.extend(shortfall.map(Line::from));
+        self.add_if_room(shortfall.filter(|_| !is_broken(run)));
     }
 
     /// Who is fastest, or what a version or setting changes. A run that asked something else leaves that to its table.
@@ -212,24 +213,30 @@ impl Sentences {
         };
         let all_keep_up = self.reply.len() == 1 && replay::all_keep_up(run);
         let is_asked = (self.reply.is_empty() || all_keep_up) && !is_broken(run);
-        self.changes = changes::lines(run, &usual);
+        let mut changes = changes::lines(run, &usual);
         if let Some(curves) = run.curves() {
             // A curve answers for every rate what the rounds answer for one. Only a rate that the user gave still leads.
             if is_asked && run.own_rate().is_some() {
-                fill(&mut self.reply, &mut ranked(&usual));
-                self.reply.extend(curve::throughputs(curves).into_iter().map(Line::from));
+                fill(&mut self.reply, ranked(&usual));
+                self.add_if_room(curve::throughputs(curves));
             } else {
-                self.reply.extend(curve::sentences(curves).into_iter().map(Line::from));
+                self.add_if_room(curve::sentences(curves));
             }
-        } else if is_asked && changes::are_the_question(run, &usual, &self.changes) {
-            fill(&mut self.reply, &mut self.changes);
+        } else if is_asked && changes::are_the_question(run, &usual, &changes) {
+            let said = fill(&mut self.reply, changes.iter().map(|change| change.with_figures.clone()));
+            changes.drain(..said);
         } else if is_asked {
-            let mut rankings = ranked(&usual);
             // Where all keep up, an undecided lead is not worth a sentence and its caveat.
-            rankings.retain(|line| !(all_keep_up && line.is_open));
-            fill(&mut self.reply, &mut rankings);
+            fill(&mut self.reply, ranked(&usual).into_iter().filter(|line| !(all_keep_up && line.is_open)));
         }
-        self.changes.splice(0..0, changes::lines(run, &events));
+        self.changes =
+            changes::lines(run, &events).into_iter().chain(changes).map(|change| change.brief).collect();
+    }
+
+    /// For sentences whose figures the table has too, so that they need no place below it.
+    fn add_if_room(&mut self, sentences: impl IntoIterator<Item = String>) {
+        let room = SENTENCES_MAX.saturating_sub(self.reply.len());
+        self.reply.extend(sentences.into_iter().take(room).map(Line::from));
     }
 }
 

@@ -24,12 +24,21 @@ pub struct Change {
     /// The 95 % interval of the ratio, if there were enough trials.
     pub ci95: Option<[f64; 2]>,
     /// The words, without a question and a full stop.
-    words: Line,
+    words: ChangeLine,
+}
+
+/// A change in words.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ChangeLine {
+    /// For the answer.
+    pub(crate) with_figures: Line,
+    /// For its place below the table, which has the figures.
+    pub(crate) brief: Line,
 }
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.words.fmt(f)
+        self.words.with_figures.fmt(f)
     }
 }
 
@@ -68,13 +77,18 @@ pub(crate) struct Pair<'r> {
 }
 
 impl Pair<'_> {
-    /// The line for subjects that took turns in the same rounds. `None` if they went through different faults.
-    pub(crate) fn line(&self, question: &str, phase: &str, metric: Metric) -> Option<Line> {
+    /// The line for subjects that took turns in the same rounds. `None` if they went through different faults, and in a
+    /// first look.
+    pub(crate) fn line(&self, question: &str, phase: &str, metric: Metric) -> Option<ChangeLine> {
         let Self { run, from, to, .. } = *self;
-        let difference = Difference::in_rounds(run, [from, to], phase, metric)?;
-        let words = self.change(phase, metric, difference)?.words;
-        let promise = if to.promise.covers(from.promise) { "" } else { "; it promises less" };
-        Some(Line { question: question.to_owned(), rest: format!("{}{promise}.", words.rest), ..words })
+        let difference = Difference::in_rounds(run, [from, to], phase, metric)
+            .filter(|difference| !matches!(difference.shown, Shown::TooFewTrials))?;
+        let mut words = self.change(phase, metric, difference)?.words;
+        for line in [&mut words.with_figures, &mut words.brief] {
+            question.clone_into(&mut line.question);
+            line.rest.push_str(if to.promise.covers(from.promise) { "." } else { "; it promises less." });
+        }
+        Some(words)
     }
 
     fn across_runs(&self, phase: &str, metric: Metric) -> Option<Change> {
@@ -111,14 +125,15 @@ impl Pair<'_> {
         let bound = if metric.better() == Direction::Lower { "at most " } else { "at least " };
         let [from, to] = [0, 1]
             .map(|at| format!("{}{}", if are_bounds[at] { bound } else { "" }, scale.labelled(&figures[at])));
-        let words = Line {
-            question: String::new(),
+        let load = brief_load(self.run, phase);
+        let brief = Line {
             result: format!("{} {amount}", short_noun(metric, self.run.counted)),
-            rest: format!("{doubt}, from {from} to {to} {}", brief_load(self.run, phase)),
+            rest: format!("{doubt} {load}"),
             is_open: matches!(shown, Shown::Open(_)),
-            is_failure: false,
+            ..Line::default()
         };
-        Some(Change { ratio, ci95, words })
+        let with_figures = Line { rest: format!("{doubt}, from {from} to {to} {load}"), ..brief.clone() };
+        Some(Change { ratio, ci95, words: ChangeLine { with_figures, brief } })
     }
 }
 

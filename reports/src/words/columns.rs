@@ -89,7 +89,9 @@ impl Column {
             let is_searched = run.capacity.is_some() && metric.unit() == Unit::PerSecond;
             let is_aside = matches!(metric, Metric::ResponseP95 | Metric::Throughput)
                 && !is_leading(run, &phase, metric);
-            if is_searched || is_crowded && is_aside || !is_shown(metric) {
+            // The table of the faults has the recovery from each.
+            let is_of_fault = metric == Metric::Recovery && run.subjects.iter().any(Subject::has_fault_costs);
+            if is_searched || is_of_fault || is_crowded && is_aside || !is_shown(metric) {
                 continue;
             }
             columns.push(Self::Figure(metric, phase.clone()));

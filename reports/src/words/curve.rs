@@ -211,42 +211,8 @@ pub(crate) fn limit_label(limit: StepLimit) -> &'static str {
     }
 }
 
-/// What the holds showed, and which requests failed in overload.
-pub(super) fn findings(run: &Concluded) -> Vec<String> {
-    let Some(curves) = run.curves() else { return Vec::new() };
-    holds(curves).into_iter().chain(failed_above(run)).collect()
-}
-
-fn holds(curves: &Curves) -> Option<String> {
-    let held: Vec<&SubjectCurve> =
-        curves.main_subjects().into_iter().filter(|subject| !subject.holds.is_empty()).collect();
-    let length =
-        span(held.iter().flat_map(|subject| &subject.holds).map(|hold| hold.length_s).reduce(f64::min)?);
-    let clause = |subject: &&SubjectCurve| {
-        let (name, last) = (&subject.name, subject.holds.last()?);
-        let [first_rate, last_rate] = [&subject.holds[0], last].map(|hold| rate(hold.offered_per_s));
-        match (last.kept_up, subject.holds.len()) {
-            (true, 1) => None,
-            (true, _) => Some(format!("{name} kept up with {last_rate}/s but not with {first_rate}/s")),
-            (false, _) if last.undecided => Some(format!("{name} was not decided at {last_rate}/s")),
-            (false, _) => Some(format!("{name} fell behind even at {last_rate}/s")),
-        }
-    };
-    let lowered: Vec<String> = held.iter().filter_map(clause).collect();
-    let rest = if lowered.len() < held.len() { "; the others kept up with their highest rates" } else { "" };
-    Some(match (&held[..], &lowered[..]) {
-        ([only], []) => format!(
-            "In a hold of {length}, {} kept up with {}/s.",
-            only.name,
-            rate(only.holds[0].offered_per_s)
-        ),
-        (_, []) => format!("In a hold of {length}, each kept up with its highest rate."),
-        _ => format!("In a hold of {length}, {}{rest}.", and(&lowered)),
-    })
-}
-
 /// The requests that failed above the rates that a subject kept up with. They fail nothing, but they show how it ends.
-fn failed_above(run: &Concluded) -> Vec<String> {
+pub(super) fn failed_above(run: &Concluded) -> Vec<String> {
     let sentence = |subject: &SubjectConclusion| {
         let failed = Some(subject.failed_in_overload()).filter(|failed| *failed > 0)?;
         let most_frequent = subject.errors.iter().max_by_key(|(_, count)| **count);

@@ -46,18 +46,23 @@ pub(super) fn total_outage(results: &[&FaultResult]) -> String {
     if results.len() > 1 { format!("{total} in all") } else { total }
 }
 
-/// Like ` (publishing 1.2 s, delivering 9.5 s)`; empty without consumers, and without an outage.
-pub(super) fn sides(results: &[&FaultResult]) -> String {
-    let total = |of_side: fn(&FaultResult) -> Option<Outage>| {
-        let total_s: Option<f64> = results.iter().map(|result| Some(of_side(result)?.length_s)).sum();
-        total_s.map(|total_s| if total_s > 0.0 { time(total_s) } else { "no gap seen".to_owned() })
+/// Like `publishing stopped for 1.2 s`, for a side whose gaps are less than the outage.
+pub(super) fn shorter_sides(results: &[&FaultResult]) -> Vec<String> {
+    let outage = time(results.iter().map(|result| result.outage_s).sum());
+    let in_all = if results.len() > 1 { " in all" } else { "" };
+    let clause = |side: &str, of_side: fn(&FaultResult) -> Option<Outage>| {
+        let total_s: f64 =
+            results.iter().map(|result| Some(of_side(result)?.length_s)).sum::<Option<f64>>()?;
+        let what = if total_s > 0.0 {
+            format!("stopped for {}{in_all}", time(total_s))
+        } else {
+            "had no gap".to_owned()
+        };
+        (time(total_s) != outage).then(|| format!("{side} {what}"))
     };
-    match (total(|result| result.publishing), total(|result| result.delivering)) {
-        (Some(publishing), Some(delivering)) if results.iter().any(|result| result.outage_s > 0.0) => {
-            format!(" (publishing {publishing}, delivering {delivering})")
-        }
-        _ => String::new(),
-    }
+    let both =
+        [clause("publishing", |result| result.publishing), clause("delivering", |result| result.delivering)];
+    both.into_iter().flatten().collect()
 }
 
 /// Like ` (its worst topic; 27 % of the load)`, of the longest outage. Empty if that hit the whole load.
@@ -259,12 +264,26 @@ mod tests {
         );
         let text = summary_within(&run, None, 80).split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains("nats: paused 1.27 s 631 delayed 1.27 s 1.27 s"), "{text}");
-        assert!(
-            text.contains(
-                "nats (paused): unavailable for 1.27 s (publishing 1.27 s, delivering 1.27 s); none lost"
-            ),
-            "{text}"
-        );
+        // The answer has the outage, and one row has the outage, the longest delay and the recovery.
+        assert_eq!(text.matches("1.27").count(), 4, "{text}");
+        assert!(!text.contains("recovers in"), "{text}");
+    }
+
+    #[test]
+    fn only_a_side_that_was_back_sooner_gets_its_own_figure() {
+        let mut run = paused(2, [14_000, 15_270]);
+        for (length_s, wanted) in [(0.4, "publishing stopped for 0.4 s"), (0.0, "publishing had no gap")] {
+            run.subjects[0].trials[0].edit(|trial| {
+                trial.fault_costs[0].publishing.as_mut().unwrap().length_s = length_s;
+            });
+            assert!(
+                answer(&run)
+                    .details
+                    .contains(&format!("nats (paused): {wanted}; none duplicated, none reordered.")),
+                "{:?}",
+                answer(&run).details
+            );
+        }
     }
 
     #[test]

@@ -23,16 +23,12 @@ impl Scaling {
         let backend = &self.backend;
         let processors = |point: &ScalingPoint| plural(point.processors as usize, "processor");
         let (few, many) = (processors(first), processors(best));
-        let (few_per_s, many_per_s) = (rate(first.per_s), rate(best.per_s));
         let mut words = if best.processors == first.processors {
-            format!("{backend}: throughput does not rise above the {few_per_s}/s of {few}.")
+            format!("{backend}: throughput does not rise above that of {few}.")
         } else if grown < GROWTH {
-            format!("{backend}: {many} carry {many_per_s}/s, hardly more than {few} with {few_per_s}/s.")
+            format!("{backend}: {many} carry hardly more than {few}.")
         } else {
-            format!(
-                "{backend}: {many} carry {many_per_s}/s, {} times what {few} does.",
-                significant(grown, 2)
-            )
+            format!("{backend}: {many} carry {} times what {few} does.", significant(grown, 2))
         };
         // Three parameters can fit any three points, so report the fit only with more.
         if let Some(law) = self.law.as_ref().filter(|_| self.points.len() > 3) {

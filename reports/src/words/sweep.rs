@@ -11,7 +11,7 @@ use crate::{
     run::Counted,
     text::{Scale, and, capitalized, distinct},
     words::{
-        answer::{Answer, Line, SENTENCES_MAX, fill, joined, mark_first_look, none_lost, noun},
+        answer::{Answer, Line, SENTENCES_MAX, fill, joined, mark_first_look, none_lost, noun, top},
         curve,
         findings::Worded,
     },
@@ -58,14 +58,10 @@ impl Sweep {
         if let Some(run) = self.each().max_by_key(|run| run.trials().count()) {
             mark_first_look(run, &mut reply);
         }
-        let mut lines = [worded.first, reply].concat();
         let closings: Option<Vec<&str>> = self.points.iter().map(|point| none_lost(&point.run)).collect();
         // The longer one says less.
         let closing = closings.into_iter().flatten().max_by_key(|closing| closing.len());
-        if let Some((last, closing)) = lines.last_mut().zip(closing) {
-            last.rest = format!("{} {closing}", last.rest);
-        }
-        (lines, details)
+        (top(&worded.first, &reply, closing), details)
     }
 
     /// Like ` at consumers = 4 to 16`.
@@ -101,6 +97,7 @@ impl Sweep {
             for slice in self.slices() {
                 all.extend(self.winners(&measure, &slice));
                 all.extend(self.trends(&measure, &slice));
+                all.extend(self.levels(&measure, &slice));
             }
             all.extend(self.changes_across(&measure));
         }
@@ -116,22 +113,22 @@ impl Sweep {
                 .map(|at| (Topic::Aside, format!("Nothing was measured {at}."))),
         );
         all.sort_by_key(|(topic, _)| *topic);
-        let verdicts = all.iter().filter(|(topic, _)| *topic <= Topic::Change).count();
-        let mut lines: Vec<Line> = all.into_iter().map(|(_, text)| text.into()).collect();
         let mut changes = self.changes();
         // With many values, the undecided ones give way.
         if changes.len() > SENTENCES_MAX {
-            changes.sort_by_key(|line| line.is_open);
-        }
-        if self.is_first_look() || changes.is_empty() {
-            fill(reply, &mut lines);
-            return [lines, changes].concat();
+            changes.sort_by_key(|change| change.brief.is_open);
         }
         // Where a setting is swept, the question is what it changes, and not who leads.
-        let others = lines.split_off(verdicts);
-        lines.append(&mut changes);
-        fill(reply, &mut lines);
-        [lines, others].concat()
+        let asks_for_changes = !self.is_first_look() && !changes.is_empty();
+        let asked = all.iter().take_while(|(topic, _)| !asks_for_changes || *topic <= Topic::Change).count();
+        let said = fill(reply, all[..asked].iter().map(|(_, text)| Line::from(text.clone())));
+        if asks_for_changes && said == asked {
+            let said = fill(reply, changes.iter().map(|change| change.with_figures.clone()));
+            changes.drain(..said);
+        }
+        // A trend has only figures of the tables.
+        let others = all.drain(said..).filter(|(topic, _)| *topic != Topic::Trend);
+        changes.into_iter().map(|change| change.brief).chain(others.map(|(_, text)| text.into())).collect()
     }
 
     /// So few trials prove no lead and no change, so the answer gives the figures.
@@ -299,40 +296,23 @@ impl Sweep {
         by_promise.into_iter().map(sentence).collect()
     }
 
-    /// Each subject's figure at both ends, and where its rate stops growing.
+    /// Each subject's figure at both ends.
     fn trends(&self, measure: &Measure, slice: &Slice<'_>) -> Option<(Topic, String)> {
         let (axis, shown) = (&self.axes[0], |value| Scale::alone(measure.metric.unit(), value));
         let clause = |name: &&str| {
-            let line: Vec<_> = slice
-                .points
-                .iter()
-                .filter_map(|it| Some((&it.values[0], it.figure(name, measure)?.median)))
-                .collect();
+            let line = figures(slice, name, measure);
             let ((from, first), (to, last)) = (*line.first()?, *line.last()?);
             if line.len() == 1 {
                 return Some(format!("{name} has {} at {from}", shown(first)));
             }
-            if self.each().filter_map(|run| run.subject(name)).any(|it| it.ignored_keys.contains(&axis.key)) {
+            if self.ignores_first_key(name) {
                 let usual = Self::usual(slice, name, measure)?;
                 return Some(format!("{name}, to which the key does not apply, has {}", shown(usual)));
             }
-            let best = line.iter().map(|(_, value)| *value).fold(0.0, f64::max);
-            let level = line
-                .iter()
-                .rposition(|(_, value)| value * LEVEL < best)
-                .filter(|below| below + 2 < line.len());
-            let level =
-                level.filter(|_| axis.numbers.is_some() && measure.metric.better() == Direction::Higher);
-            let level =
-                level.map(|below| format!(", level from {} on", line[below + 1].0)).unwrap_or_default();
             let is_in_doubt =
                 slice.points.iter().filter_map(|it| it.about(name)).any(|it| it.not_verified().is_some());
             let doubt = if is_in_doubt { " (not verified)" } else { "" };
-            Some(format!(
-                "{name} goes from {} at {from} to {} at {to}{level}{doubt}",
-                shown(first),
-                shown(last)
-            ))
+            Some(format!("{name} goes from {} at {from} to {} at {to}{doubt}", shown(first), shown(last)))
         };
         let clauses: Vec<_> = self.subjects().iter().filter_map(clause).collect();
         let text = format!(
@@ -343,6 +323,27 @@ impl Sweep {
             clauses.join("; ")
         );
         (!clauses.is_empty()).then(|| (Topic::Trend, capitalized(&text)))
+    }
+
+    /// Where each subject's rate stops growing.
+    fn levels(&self, measure: &Measure, slice: &Slice<'_>) -> Option<(Topic, String)> {
+        let axis = &self.axes[0];
+        axis.numbers.as_ref().filter(|_| measure.metric.better() == Direction::Higher)?;
+        let clause = |name: &&str| {
+            let line = figures(slice, name, measure);
+            let best = line.iter().map(|(_, value)| *value).fold(0.0, f64::max);
+            let below = line.iter().rposition(|(_, value)| value * LEVEL < best)?;
+            (below + 2 < line.len() && !self.ignores_first_key(name))
+                .then(|| format!("{name} is level from {} = {} on", axis.key, line[below + 1].0))
+        };
+        let clauses: Vec<_> = self.subjects().iter().filter_map(clause).collect();
+        let text = format!("{}in {}, {}.", opening(&slice.label), self.title(measure), and(&clauses));
+        (!clauses.is_empty()).then(|| (Topic::Limit, capitalized(&text)))
+    }
+
+    fn ignores_first_key(&self, name: &str) -> bool {
+        let mut subjects = self.each().filter_map(|run| run.subject(name));
+        subjects.any(|subject| subject.ignored_keys.contains(&self.axes[0].key))
     }
 
     /// Names the points that meet a condition, like `at consumers = 4 to 16`; `None` if none does.
@@ -370,6 +371,12 @@ impl Sweep {
         };
         and(&indices.chunk_by(|a, b| a + 1 == *b).flat_map(words).collect::<Vec<_>>())
     }
+}
+
+/// A subject's medians, each with its value of the first key.
+fn figures<'s>(slice: &Slice<'s>, name: &str, measure: &Measure) -> Vec<(&'s String, f64)> {
+    let of_point = |point: &'s Point| Some((&point.values[0], point.figure(name, measure)?.median));
+    slice.points.iter().filter_map(of_point).collect()
 }
 
 /// The pairs of points between which the lead passes on. It does when none of those who have led so far still leads.

@@ -169,7 +169,9 @@ fn a_hold_lowers_a_rate_that_does_not_last_and_fails_nothing() {
     assert_eq!((held, played.exit_code()), (vec![Some(700.0), Some(500.0)], 0));
     let said = answer(&played.report.run);
     assert!(said.headline.contains("redis carries 500/s for 60 s."), "{said:?}");
-    assert!(said.details.concat().contains("redis kept up with 500/s but not with 700/s."), "{said:?}");
+    let table = queuebench_reports::terminal::summary_within(&played.report.run, None, 200);
+    let row = table.lines().find(|line| line.starts_with("  redis  ")).unwrap();
+    assert!(row.split_once("700/s").is_some_and(|(_, held)| held.contains("500/s")), "{table}");
 }
 
 #[test]

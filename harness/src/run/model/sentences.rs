@@ -89,7 +89,7 @@ fn a_hold_names_its_rate_and_what_it_cannot_judge() {
 #[test]
 fn the_answer_to_an_objective_has_the_duplicates() {
     for (stage, wanted) in
-        [(Stage::Rounds, "more than once: 2 duplicated"), (Stage::Holds, "redis duplicated 2 of")]
+        [(Stage::Rounds, "redis delivered 2 duplicates of"), (Stage::Holds, " messages in the hold.")]
     {
         let case = Case { load: Load::Join, ..case(Mode::Objective, SOUND, Some((Harm::Duplicates, stage))) };
         assert_says(&case, 0, &[wanted]);

@@ -276,10 +276,7 @@ fn what_fails_its_hold_is_not_claimed() {
         reasons: vec!["slow".to_owned()],
     };
     for (last, wanted) in [
-        (
-            Verdict::Met,
-            "held by kafka for 90 s at 2,000/s. kafka met it at 4,000/s in short trials, but not for 90 s",
-        ),
+        (Verdict::Met, "kafka met it at 4,000/s in short trials, but not for 90 s"),
         (Verdict::Missed, "kafka misses the objective: it passed short trials, but not a hold of 90 s."),
     ] {
         let mut run = run(|_| ());
@@ -289,5 +286,6 @@ fn what_fails_its_hold_is_not_claimed() {
         assert_eq!(answer(&run).headline.contains("in its hold (slow)"), last == Verdict::Missed);
         let details = answer(&run).details.join(" ");
         assert!(details.contains(wanted) && details.contains("nats met it for "), "{details}");
+        assert_eq!(crate::terminal::summary(&run, None).contains("held 90 s"), last == Verdict::Met);
     }
 }

@@ -257,17 +257,13 @@ mod tests {
             (
                 [1_700.0, 1_600.0],
                 false,
-                "nats: throughput does not rise above the 1,700/s of 1 processor. The machine's 4",
+                "nats: throughput does not rise above that of 1 processor. The machine's 4",
             ),
-            (
-                [1_700.0, 1_800.0],
-                false,
-                "nats: 2 processors carry 1,800/s, hardly more than 1 processor with 1,700/s.",
-            ),
+            ([1_700.0, 1_800.0], false, "nats: 2 processors carry hardly more than 1 processor."),
             (
                 [1_700.0, 3_400.0],
                 true,
-                "nats: 2 processors carry 3,400/s, 2.0 times what 1 processor does. The bottleneck is unknown",
+                "nats: 2 processors carry 2.0 times what 1 processor does. The bottleneck is unknown",
             ),
         ] {
             let words = scaling(rates, disturbed);

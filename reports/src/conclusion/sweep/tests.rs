@@ -57,8 +57,8 @@ fn the_answer_says_where_the_winner_changes_and_where_a_rate_levels_off() {
     assert_eq!(
         text(&crossing()),
         "The winner in delivered throughput with 256 in flight changes between consumers = 4 and 16: kafka leads at 1 to \
-         4; there is a tie at 8; nats leads at 16. No message was lost. Delivered throughput with 256 in flight, by consumers: \
-         nats goes from 100/s at 1 to 1,600/s at 16; kafka goes from 200/s at 1 to 800/s at 16, level from 4 on."
+         4; there is a tie at 8; nats leads at 16. No message was lost. In delivered throughput with 256 in flight, \
+         kafka is level from consumers = 4 on."
     );
 }
 
@@ -232,7 +232,7 @@ fn a_sweep_of_one_subjects_setting_gives_its_change() {
         "From kafka with num.io.threads = 1 to 4: throughput 50 % higher (49 to 51 %), from 200/s to 300/s with 256 in \
          flight. No message was lost."
     );
-    assert!(text(&sweep).contains("kafka goes from 200/s at 1 to 300/s at 4"), "{}", text(&sweep));
+    assert_eq!(text(&sweep).matches("300/s").count(), 1, "{}", text(&sweep));
 }
 
 #[test]

@@ -7,7 +7,6 @@ use super::{drift, faults, replay, service};
 use crate::{
     conclusion::{Caveat, Concluded, QUIET},
     run::WarningCode,
-    text::rate,
     words::curve,
 };
 
@@ -51,11 +50,9 @@ fn no_room(run: &Concluded) -> Option<Caveat> {
     let objective = run.objective()?;
     let limit_per_s = objective.worker_limit_per_s?;
     let is_met = run.judgements().iter().any(|(_, judgement)| judgement.verdict == Verdict::Met);
-    let text = format!(
-        "The workers finish at most {}/s, so any delay leaves a backlog that hardly shrinks.",
-        rate(limit_per_s)
-    );
-    (is_met && objective.rate_per_s > BUSY_WORKERS * limit_per_s).then(|| Caveat::new("No room", text))
+    let text = "The workers are nearly always busy, so any delay leaves a backlog that hardly shrinks.";
+    (is_met && objective.rate_per_s > BUSY_WORKERS * limit_per_s)
+        .then(|| Caveat::new("No room", text.to_owned()))
 }
 
 /// Names the skipped subjects that the user expects.

@@ -1,13 +1,13 @@
 //! Says how each variant of a backend differs from the first one.
 
-use queuebench_model::{Metric, TRIALS_MIN};
+use queuebench_model::Metric;
 
-use super::{Line, SENTENCES_MAX};
+use super::SENTENCES_MAX;
 use crate::{
     conclusion::{Concluded, Subject},
     text::distinct,
     words::{
-        change::Pair,
+        change::{ChangeLine, Pair},
         variants::{families, label, release},
     },
 };
@@ -16,7 +16,7 @@ use crate::{
 const LABEL_CHARS_MAX: usize = 32;
 
 /// A line for each later variant and metric. A subject whose delivery is in doubt is compared with nobody.
-pub(super) fn lines(run: &Concluded, metrics: &[(Metric, String)]) -> Vec<Line> {
+pub(super) fn lines(run: &Concluded, metrics: &[(Metric, String)]) -> Vec<ChangeLine> {
     let is_sound = |subject: &Subject| run.about(subject).is_sound();
     let mut lines = Vec::new();
     for family in families(run).iter().filter(|family| is_sound(family[0])) {
@@ -30,11 +30,10 @@ pub(super) fn lines(run: &Concluded, metrics: &[(Metric, String)]) -> Vec<Line> 
 }
 
 /// Among a few variants of one backend, the question is what changed, and not who wins. `lines` are those of `metrics`.
-pub(super) fn are_the_question(run: &Concluded, metrics: &[(Metric, String)], lines: &[Line]) -> bool {
+pub(super) fn are_the_question(run: &Concluded, metrics: &[(Metric, String)], lines: &[ChangeLine]) -> bool {
     families(run).len() == 1
         && (1..=SENTENCES_MAX).contains(&lines.len())
         && lines.len() == metrics.len() * (run.subjects.len() - 1)
-        && run.subjects.iter().all(|subject| subject.trials.len() >= TRIALS_MIN)
 }
 
 /// `From redis with io-threads = 1 to 4`: a key that both share is named once.

@@ -3,21 +3,16 @@
 use indexmap::IndexMap;
 use queuebench_model::Metric;
 
-use super::faults;
 use crate::{
     conclusion::{Concluded, LimitedJobs, Subject, SubjectConclusion},
-    text::{and, capitalized, count, in_millis, rate, rounded, span},
+    text::{and, capitalized, count, in_millis, rounded, span},
 };
 
 /// Work that takes this many times its plan shows the machine and not the subject.
 const STRETCHED: f64 = 1.1;
 
 pub(super) fn findings(run: &Concluded) -> Vec<String> {
-    let mut all: Vec<_> = run
-        .each()
-        .flat_map(|(subject, concluded)| [duplicates(run, subject), delivery_limit(concluded)])
-        .flatten()
-        .collect();
+    let mut all = Vec::from_iter(run.conclusion().subjects.iter().filter_map(delivery_limit));
     for phase in run.measured_phases() {
         all.extend(limits_in(run, &phase));
     }
@@ -49,39 +44,16 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
 
 /// A sentence for each limit that kept consumers behind in a phase.
 fn limits_in(run: &Concluded, phase: &str) -> Vec<String> {
-    let (_, usual) = run.ranking_metrics();
-    let is_ranked = usual.iter().any(|(metric, ranked)| *metric == Metric::Received && ranked == phase);
-    let mut by_limit: IndexMap<String, Vec<String>> = IndexMap::new();
+    let mut by_limit: IndexMap<String, Vec<&str>> = IndexMap::new();
     for subject in run.subjects.iter().filter(|subject| subject.row(phase).consumers_fell_behind) {
         let Some(limit) = subject.consumer_limit_in(phase) else { continue };
-        let Some(of_all_groups) = subject.median(phase, Metric::Received) else { continue };
-        let done = of_all_groups / run.profile.consumer_groups.max(1) as f64;
-        let subjects = by_limit.entry(limit).or_default();
-        let verb = if subjects.is_empty() { " finished" } else { "" };
-        let figure = if is_ranked { String::new() } else { format!("{verb} {}/s", rate(done)) };
-        subjects.push(format!("{}{figure}", subject.name));
+        by_limit.entry(limit).or_default().push(&subject.name);
     }
     let load = capitalized(&run.load_of(phase));
-    let sentence = |(limit, subjects): (&String, &Vec<String>)| match is_ranked {
-        true => format!("{load} the consumers of {} fell behind: {limit}.", and(subjects)),
-        false => format!("{load} {}: {limit}.", and(subjects)),
+    let sentence = |(limit, names): (&String, &Vec<&str>)| {
+        format!("{load} the consumers of {} fell behind: {limit}.", and(names))
     };
     by_limit.iter().map(sentence).collect()
-}
-
-/// The sentences on failures and on faults have their own count.
-fn duplicates(run: &Concluded, subject: &Subject) -> Option<String> {
-    let concluded = run.about(subject);
-    let duplicated = concluded.in_trials.duplicated;
-    let is_said = failures(run, subject).is_some() || subject.faults().next().is_some();
-    let received = count(concluded.in_trials.received);
-    (duplicated > 0 && !is_said).then(|| {
-        format!(
-            "{} delivered messages more than once: {} duplicated, {received} distinct.",
-            subject.name,
-            count(duplicated)
-        )
-    })
 }
 
 fn delivery_limit(concluded: &SubjectConclusion) -> Option<String> {
@@ -100,20 +72,11 @@ fn failures(run: &Concluded, subject: &Subject) -> Option<String> {
     let first = *subject.consumer_figures().first()?;
     let method = first.retry_method.as_ref()?;
     let mover = if first.server_moved_dead_letters { "the server" } else { "the consumers" };
-    let SubjectConclusion { name, consumer_jobs, in_trials, .. } = run.about(subject);
+    let SubjectConclusion { name, consumer_jobs, .. } = run.about(subject);
     let jobs = consumer_jobs.as_ref()?;
-    // The first lines have the count of a loss, and the sentence on a fault has both of these.
-    let mut counts = String::new();
-    if faults::sentence(run, subject).is_none() {
-        counts = format!(
-            "{}, {} duplicated",
-            if in_trials.lost == 0 { ", 0 lost" } else { "" },
-            count(in_trials.duplicated)
-        );
-    }
     let [done, dead, retries] = [jobs.done, jobs.dead_lettered, jobs.retries].map(count);
     Some(format!(
-        "{name}: {done} done, {dead} moved to a dead-letter queue by {mover}{counts}; {retries} retries, each by {method}."
+        "{name}: {done} done, {dead} moved to a dead-letter queue by {mover}; {retries} retries, each by {method}."
     ))
 }
 

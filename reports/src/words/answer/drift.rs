@@ -4,7 +4,7 @@ use queuebench_model::{Drift, Quantity, Trend};
 
 use crate::{
     conclusion::{Caveat, Concluded, Subject, Trends},
-    text::{Scale, and, at_rate, capitalized, significant, span, with_unit},
+    text::{Scale, and, at_rate, capitalized, distinct, significant, span, with_unit},
 };
 
 pub(crate) fn quantity_title(quantity: Quantity, end_to_end: bool) -> &'static str {
@@ -87,36 +87,19 @@ impl Trends<&Subject> {
         }
         all
     }
-
-    /// Each subject that slows down, with its first such drift.
-    fn slowing(&self) -> impl Iterator<Item = (&Subject, &Drift, &Trend)> {
-        self.subjects.iter().filter_map(|(subject, trend)| {
-            let drift = trend.drifts().iter().find(|drift| drift.quantity.is_speed() && drift.is_worse())?;
-            Some((*subject, drift, trend))
-        })
-    }
 }
 
 pub(crate) fn findings(run: &Concluded) -> Vec<String> {
     run.trends().iter().flat_map(Trends::sentences).collect()
 }
 
-/// Names the subjects that slow down, since their rank may not last.
+/// Names the subjects that slow down, since their rank may not last. The findings say by how much.
 pub(super) fn slowing(run: &Concluded) -> Option<Caveat> {
-    let text = run.trends().iter().find_map(|trends| {
-        let mut slowing = trends.slowing();
-        let (subject, drift, trend) = slowing.next()?;
-        let others = match &Vec::from_iter(slowing.map(|(other, ..)| other.name.as_str()))[..] {
-            [] => String::new(),
-            [one] => format!("; {one} slows down too"),
-            several => format!("; {} slow down too", and(several)),
-        };
-        let at_rate = trends.at_rate(subject);
-        Some(format!(
-            "Under a lasting load{at_rate}, {}'s {}{others}.",
-            subject.name,
-            drift_words(drift, trend.end_to_end)
-        ))
-    })?;
-    Some(Caveat::new("Slows down", text))
+    let slows =
+        |trend: &Trend| trend.drifts().iter().any(|drift| drift.quantity.is_speed() && drift.is_worse());
+    let trends = run.trends();
+    let slowing = trends.iter().flat_map(|trends| &trends.subjects).filter(|(_, trend)| slows(trend));
+    let names = distinct(slowing.map(|(subject, _)| subject.name.as_str()));
+    let text = format!("A lasting load slows down {}, so a longer one may give another answer.", and(&names));
+    (!names.is_empty()).then(|| Caveat::new("Slows down", text))
 }

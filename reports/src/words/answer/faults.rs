@@ -5,8 +5,8 @@ use queuebench_model::{Fault, FaultKind, Metric, RecoveryDoubt};
 
 use crate::{
     conclusion::{
-        Caveat, Concluded, DeliveryState, Detail, FindingKind, Subject, TrialSeries,
-        faults::{Estimate, Unrecovered},
+        Caveat, Concluded, DeliveryState, Detail, FindingKind, Subject,
+        faults::{FaultResult, Unrecovered},
     },
     run::Counted,
     sort::sort_by,
@@ -108,8 +108,7 @@ fn leading_outage(run: &Concluded, subject: &Subject) -> Option<String> {
     let seconds = outage_s(subject);
     let results = fault_cost::results(run, subject);
     if results.is_empty() {
-        let is_lower_bound = subject.estimated_recovery().is_some_and(|estimate| estimate.outlasts_phase);
-        let bound = if is_lower_bound { "at least " } else { "" };
+        let bound = if subject.outage_outlasts_phase() { "at least " } else { "" };
         return (seconds >= MIN_OUTAGE_S).then(|| format!("{bound}{seconds:.1} s"));
     }
     // Nobody expects an outage of a killed client.
@@ -132,27 +131,6 @@ pub(super) fn undecided(run: &Concluded) -> Vec<String> {
         }
     }
     sentences
-}
-
-/// The figures of a subject's recovery that the answer or its table gives.
-#[derive(Clone, Copy)]
-struct Said {
-    outage: bool,
-    recovery: bool,
-}
-
-impl Said {
-    fn about(run: &Concluded, subject: &Subject) -> Self {
-        let outage = match still_missing(run, subject) {
-            Some(state) => !state.outage().is_empty(),
-            None => leading_outage(run, subject).is_some(),
-        };
-        let (events, _) = run.ranking_metrics();
-        let recovery = events
-            .iter()
-            .any(|(metric, phase)| *metric == Metric::Recovery && subject.figure(phase, *metric).is_some());
-        Self { outage, recovery }
-    }
 }
 
 /// The outages, and who did not recover.
@@ -194,65 +172,30 @@ fn still_missing(run: &Concluded, subject: &Subject) -> Option<Unrecovered> {
     }
 }
 
-/// Describes the faults that hit a subject and their effect; `None` if none did.
+/// What a subject's faults did, beyond the figures of the tables; `None` if there is nothing more.
 pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
-    // The `failover` module describes a cluster's node failures.
-    if subject.failovers().next().is_some() {
-        return None;
-    }
-    let hit: Vec<&TrialSeries> = subject.trials.iter().filter(|trial| !trial.faults.is_empty()).collect();
-    let descriptions: Vec<String> = subject.faults().map(|fault| describe_fault(subject, fault)).collect();
-    if descriptions.is_empty() {
-        return None;
-    }
-    let estimate = subject.estimated_recovery();
+    subject.faults().next()?;
     let only_clients = subject.faults().all(|fault| fault.hit_client());
-    // The `program` module says what a kill did to its jobs.
-    if only_clients && subject.is_program {
+    // The modules `failover` and `program` describe these.
+    if subject.failovers().next().is_some() || only_clients && subject.is_program {
         return None;
     }
-    // The first lines have the outages of upgrades.
-    if subject.faults().all(|fault| fault.is_upgrade()) {
-        let trials =
-            if hit.len() > 1 { format!(" in {}", plural(hit.len(), "trial")) } else { String::new() };
-        let faults = and(&distinct(&descriptions));
-        let counts = delivery_counts(run, subject).join(", ");
-        return (!counts.is_empty()).then(|| format!("{} ({faults}): {counts}{trials}.", subject.name));
+    let results = fault_cost::results(run, subject);
+    let mut facts = Vec::from_iter(limit_of_record(subject, &results));
+    if !only_clients && !subject.faults().all(|fault| fault.is_upgrade()) {
+        facts.extend(fault_cost::shorter_sides(&results));
+        facts.extend(election(&results));
     }
-    let is_estimated = !only_clients && !subject.has_fault_costs();
-    let effect = if only_clients {
-        match subject.slowest_delivery_s() {
-            Some(seconds) => format!("every delivery came within {:.1} s", (seconds * 10.0).ceil() / 10.0),
-            None => "some deliveries had not come when the trial ended".to_owned(),
-        }
-    } else if is_estimated {
-        estimated_recovery(estimate, Said::about(run, subject))
-    } else {
-        total_outage(run, subject)
-    };
-    let dead_s = subject.killed_for_s();
-    let mut text = format!("{} ({}): {effect}", subject.name, and(&distinct(&descriptions)));
-    text.extend(
-        dead_s.map(|dead_s| format!("; the harness had the server running again after {dead_s:.1} s")),
-    );
-    let counts = delivery_counts(run, subject);
-    if !counts.is_empty() {
-        text.push_str(&format!("; {}", counts.join(", ")));
+    if let Some(dead_s) = subject.killed_for_s() {
+        facts.push(format!("the harness had the server running again after {dead_s:.1} s"));
     }
-    if hit.len() > 1 {
-        text.push_str(&format!(" in {}", plural(hit.len(), "trial")));
-    }
-    text.push('.');
-    if is_estimated && estimate.is_some() {
-        text.push_str(" These times are estimates from the record's windows.");
-    }
-    if fault_cost::results(run, subject).iter().any(|result| result.publishing.is_none()) {
-        text.push_str(" This record shows only outages of the whole load.");
-    }
+    facts.extend(repeats_and_order(run, subject));
     if subject.needs_longer_load() {
-        text.push_str(" A longer --duration may show its recovery.");
+        facts.push("a longer --duration may show its recovery".to_owned());
     }
-    Some(text)
+    let faults: Vec<String> = subject.faults().map(|fault| describe_fault(subject, fault)).collect();
+    (!facts.is_empty())
+        .then(|| format!("{} ({}): {}.", subject.name, and(&distinct(&faults)), facts.join("; ")))
 }
 
 /// Describes a fault, like `killed`, `leader killed`, or `kafka paused` for a composite.
@@ -280,88 +223,39 @@ pub(crate) fn describe_fault(subject: &Subject, fault: &Fault) -> String {
     }
 }
 
-/// The table has the other figures, fault by fault.
-fn total_outage(run: &Concluded, subject: &Subject) -> String {
-    let results = fault_cost::results(run, subject);
-    let mut text =
-        format!("unavailable for {}{}", fault_cost::total_outage(&results), fault_cost::sides(&results));
-    let elections: Vec<String> =
-        results.iter().filter_map(|result| result.new_leader_s).map(fault_cost::time).collect();
-    if !elections.is_empty() {
-        text.push_str(&format!(", with a new leader after {}", and(&elections)));
-        if let Some(timeout_s) = results[0].election_timeout_s {
-            text.push_str(&format!(" at an election timeout of {}", fault_cost::time(timeout_s)));
-        }
-    }
-    text
-}
-
-/// Describes the recovery in a record before 0.1.5.
-fn estimated_recovery(estimate: Option<Estimate>, said: Said) -> String {
-    let Some(Estimate { faults, unavailable_s, outlasts_phase, rate_s, p95_s, delivery_s }) = estimate else {
-        return "too little data before the fault to measure recovery".to_owned();
-    };
-    if unavailable_s < MIN_OUTAGE_S && [rate_s, p95_s, delivery_s] == [Some(0.0); 3] {
-        return "no measurable effect".to_owned();
-    }
-    let is_later = delivery_s.unwrap_or(f64::INFINITY) > rate_s.unwrap_or(f64::INFINITY);
-    let mut times = vec![("the offered rate", rate_s), ("the old p95", p95_s)];
-    if is_later {
-        times.push(("delivery to consumers", delivery_s));
-    }
-    let times = times_back(&times, said.recovery);
-    let outage = if unavailable_s < MIN_OUTAGE_S {
-        "kept answering".to_owned()
-    } else if outlasts_phase {
-        format!("unavailable for at least {unavailable_s:.1} s")
+/// What an earlier release did not measure of a fault.
+fn limit_of_record(subject: &Subject, results: &[&FaultResult]) -> Option<String> {
+    let words = if results.iter().any(|result| result.publishing.is_none()) {
+        "this record shows only outages of the whole load"
+    } else if subject.has_fault_costs()
+        || subject.faults().all(|fault| fault.is_upgrade() || fault.hit_client())
+    {
+        return None;
+    } else if subject.has_recovery_estimate() {
+        "its times are estimates from the record's windows"
     } else {
-        format!("unavailable for {unavailable_s:.1} s")
+        "too little data before the fault to measure recovery"
     };
-    match (faults, said.outage) {
-        (1, true) => times,
-        (1, false) => format!("{outage}, {times}"),
-        (faults, true) => format!("at worst of {faults} faults, {times}"),
-        (faults, false) => format!("{outage} over {faults} faults; at worst, {times}"),
-    }
+    Some(words.to_owned())
 }
 
-/// Says when each thing was back. The longest time is the time to recover, so it is left out if that `is_ranked`.
-fn times_back(times: &[(&str, Option<f64>)], is_ranked: bool) -> String {
-    let all_s: Option<Vec<f64>> = times.iter().map(|(_, after_s)| *after_s).collect();
-    let longest_s = all_s.filter(|_| is_ranked).and_then(|all_s| all_s.into_iter().reduce(f64::max));
-    let mut clauses = Vec::new();
-    let mut last = Vec::new();
-    for &(what, after_s) in times {
-        match after_s {
-            None => clauses.push(format!("{what} not back when the phase ended")),
-            Some(_) if after_s == longest_s => last.push(what),
-            Some(after_s) => clauses.push(format!("{what} back after {after_s:.1} s")),
-        }
-    }
-    if !last.is_empty() {
-        let when = if clauses.is_empty() { "at the same time" } else { "last" };
-        clauses.push(format!("{} back {when}", and(&last)));
-    }
-    clauses.join(", ")
+/// Like `a new leader after 0.6 s, at an election timeout of 0.5 s`.
+fn election(results: &[&FaultResult]) -> Option<String> {
+    let times: Vec<String> =
+        results.iter().filter_map(|result| result.new_leader_s).map(fault_cost::time).collect();
+    times.first()?;
+    let timeout = results[0].election_timeout_s.map(fault_cost::time);
+    let timeout = timeout.map(|time| format!(", at an election timeout of {time}")).unwrap_or_default();
+    Some(format!("a new leader after {}{timeout}", and(&times)))
 }
 
-/// The delivery counts, like `none lost, 12 duplicated, 3 reordered`. The first lines have those of a loss.
-fn delivery_counts(run: &Concluded, subject: &Subject) -> Vec<String> {
-    let concluded = run.about(subject);
-    let mut parts = Vec::new();
-    match concluded.state {
-        DeliveryState::NotVerified => parts.push("loss not verified".to_owned()),
-        // The run does not know what the calls of an operation did.
-        DeliveryState::NoneLost if !subject.is_function() => parts.push("none lost".to_owned()),
-        _ => {}
-    }
-    if run.counted == Counted::Messages {
-        for (messages, label) in
-            [(concluded.in_trials.duplicated, "duplicated"), (concluded.in_trials.reordered, "reordered")]
-        {
-            let number = if messages == 0 { "none".to_owned() } else { count(messages) };
-            parts.push(format!("{number} {label}"));
-        }
-    }
-    parts
+/// Like `12 duplicated, none reordered in 3 trials`. The table has what was lost.
+fn repeats_and_order(run: &Concluded, subject: &Subject) -> Option<String> {
+    let counts = run.about(subject).in_trials;
+    let [duplicated, reordered] = [counts.duplicated, counts.reordered]
+        .map(|messages| if messages == 0 { "none".to_owned() } else { count(messages) });
+    let hit = subject.trials.iter().filter(|trial| !trial.faults.is_empty()).count();
+    let trials = if hit > 1 { format!(" in {}", plural(hit, "trial")) } else { String::new() };
+    (run.counted == Counted::Messages)
+        .then(|| format!("{duplicated} duplicated, {reordered} reordered{trials}"))
 }

@@ -39,15 +39,9 @@ fn jobs_of(concluded: &SubjectConclusion) -> Option<String> {
     };
     let rest =
         if unaccounted > 0 { format!(", {} not accounted for", count(unaccounted)) } else { String::new() };
-    // The first lines have the count of a loss.
-    let none_lost = if lost == 0 {
-        format!("of {} jobs, 0 lost, ", count(concluded.counts.acknowledged))
-    } else {
-        String::new()
-    };
     let [twice, late, held] = [twice, late, held].map(count);
     Some(format!(
-        "{} ({}{}): {none_lost}{twice} done twice, {late} late{how_late}, {held} still held{rest}.",
+        "{} ({}{}): {twice} done twice, {late} late{how_late}, {held} still held{rest}.",
         concluded.name,
         concluded.promise.as_ref()?.delivery,
         events.concat(),

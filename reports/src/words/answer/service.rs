@@ -142,29 +142,21 @@ fn of_group(name: &str, group: GroupFigures) -> Vec<String> {
     all
 }
 
-/// The counts of each service whose results were read.
+/// The late and repeated results of each service. The table has the missing ones.
 pub(super) fn results(run: &Concluded) -> Vec<String> {
     let sentence = |(subject, service): (&Subject, Service)| {
         let ResultFigures { timeout_s, late, of_others, .. } = service.figures.results?;
-        let concluded = run.about(subject);
-        let counts = concluded.in_trials;
-        let open = match concluded.not_received() {
-            0 => String::new(),
-            open => format!(", {} still awaited", count(open)),
-        };
         let others = if of_others > 0 {
             format!(" The run ignored {} of others.", count(of_others))
         } else {
             String::new()
         };
         Some(format!(
-            "Results of {} for {}: {} missing{open}, {} later than {}, {} repeated.{others}",
+            "Results of {}: {} later than {}, {} repeated.{others}",
             subject.name,
-            messages(counts.acknowledged),
-            count(counts.lost),
             count(late),
             span(timeout_s),
-            count(counts.duplicated),
+            count(run.about(subject).in_trials.duplicated),
         ))
     };
     services(run).filter_map(sentence).collect()

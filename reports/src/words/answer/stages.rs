@@ -3,17 +3,21 @@
 use queuebench_model::{Capacity, Stage, Verdict};
 
 use crate::{
-    conclusion::{Concluded, Subject, how_cut},
+    conclusion::{Concluded, StageCounts, Subject, how_cut},
     run::highest_held,
-    text::{at_rate, capitalized, count, rate},
+    text::{at_rate, count, rate},
     words::findings::in_stage,
 };
 
 pub(super) fn headline(run: &Concluded) -> Vec<String> {
     let cuts = run.subjects.iter().filter_map(|subject| cut(run, subject));
-    let duplicates =
-        run.subjects.iter().flat_map(|subject| [many_duplicates(run, subject), forgotten(run, subject)]);
-    cuts.chain(duplicates.flatten()).collect()
+    let of_subject = |subject| duplicates(run, subject, true).into_iter().chain(forgotten(run, subject));
+    cuts.chain(run.subjects.iter().flat_map(of_subject)).collect()
+}
+
+/// The duplicates that are too few for the headline.
+pub(super) fn findings(run: &Concluded) -> Vec<String> {
+    run.subjects.iter().flat_map(|subject| duplicates(run, subject, false)).collect()
 }
 
 /// Names the bound of ours that made a composite deliver duplicates.
@@ -27,37 +31,26 @@ fn forgotten(run: &Concluded, subject: &Subject) -> Option<String> {
     ))
 }
 
-/// The stage with the most duplicates, if they are too many for a detail. The sentence on a fault has its own count.
-fn many_duplicates(run: &Concluded, subject: &Subject) -> Option<String> {
-    let is_of_fault = |stage: Stage| stage == Stage::Rounds && subject.faults().next().is_some();
-    let stages = run.about(subject).stages.iter().filter(|stage| !is_of_fault(stage.stage));
-    let worst =
-        stages.filter(|stage| stage.has_many_duplicates()).max_by_key(|stage| stage.counts.duplicated)?;
-    let place =
-        if worst.stage == Stage::Rounds { String::new() } else { format!(" {}", in_stage(worst.stage)) };
-    let rate = if worst.overload { ", in trials that overloaded it" } else { "" };
-    Some(format!(
-        "{} delivered {} duplicates of {} messages{place}{rate}.",
-        subject.name,
-        count(worst.counts.duplicated),
-        count(worst.counts.received)
-    ))
-}
-
-/// A sentence for each stage after the rounds that delivered messages more than once.
-pub(super) fn findings(run: &Concluded) -> Vec<String> {
-    let things = run.counted.many();
-    let mut all = Vec::new();
-    for subject in &run.conclusion().subjects {
-        let later = subject.stages.iter().filter(|stage| stage.stage != Stage::Rounds);
-        for stage in later.filter(|stage| stage.counts.duplicated > 0) {
-            let place = capitalized(in_stage(stage.stage));
-            let rate = if stage.overload { ", at a rate that failed" } else { "" };
-            let share = format!("{} of {}", count(stage.counts.duplicated), count(stage.counts.acknowledged));
-            all.push(format!("{place}{rate}, {} duplicated {share} {things}.", subject.name));
-        }
-    }
-    all
+/// A sentence for each stage with many duplicates, or for each with few. The sentence on a fault has its own count.
+fn duplicates(run: &Concluded, subject: &Subject, are_many: bool) -> Vec<String> {
+    let is_of_fault = |stage: &StageCounts| stage.stage == Stage::Rounds && subject.faults().next().is_some();
+    let sentence = |stage: &StageCounts| {
+        let place =
+            if stage.stage == Stage::Rounds { String::new() } else { format!(" {}", in_stage(stage.stage)) };
+        let rate = if stage.overload { ", in trials that overloaded it" } else { "" };
+        let duplicates = match stage.counts.duplicated {
+            1 => "1 duplicate".to_owned(),
+            several => format!("{} duplicates", count(several)),
+        };
+        format!(
+            "{} delivered {duplicates} of {} messages{place}{rate}.",
+            subject.name,
+            count(stage.counts.received)
+        )
+    };
+    let stages =
+        run.about(subject).stages.iter().filter(|stage| stage.counts.duplicated > 0 && !is_of_fault(stage));
+    stages.filter(|stage| stage.has_many_duplicates() == are_many).map(sentence).collect()
 }
 
 /// A cut that the sentence on the objective or capacity does not name.

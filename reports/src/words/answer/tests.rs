@@ -129,7 +129,7 @@ fn after_a_consumer_died_the_slowest_delivery_decides() {
         ),
         "{text}"
     );
-    assert!(text.contains("nats (a consumer killed): every delivery came within 90.0 s"), "{text}");
+    assert!(!text.contains("estimates"), "{text}");
 }
 
 #[test]

@@ -65,6 +65,23 @@ fn beside_a_curve_the_change_of_a_burst_is_not_in_the_answer() {
 }
 
 #[test]
+fn below_the_table_a_change_leaves_its_figures_to_it() {
+    let mut run = two(SLOWER, |_| ());
+    let mut third = run.subjects[1].clone();
+    third.name = "newest".to_owned();
+    run.subjects.push(third);
+    summarize(&mut run);
+    let details = answer(&run).details;
+    assert!(
+        details.contains(&"From old to new: p95 48 % higher (43 to 53 %) at 10,000/s.".to_owned()),
+        "{details:?}"
+    );
+
+    let first_look = answer(&two(SLOWER, |subject| subject.trials.truncate(2)));
+    assert!(!format!("{first_look:?}").contains("From "), "{first_look:?}");
+}
+
+#[test]
 fn nothing_is_claimed_beyond_the_interval() {
     assert_says(&two([196.5, 200.0, 203.5], |_| ()), "From old to new: p95 the same within 5 %,");
     assert_says(&two([160.0, 200.0, 250.0], |_| ()), "p95 not clearly changed (43 % lower to 74 % higher)");

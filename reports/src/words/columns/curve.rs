@@ -64,7 +64,10 @@ impl CurveColumn {
             Self::Held => {
                 let hold = found()?.holds.last()?;
                 if !hold.kept_up {
-                    return Some(CurveCell::plain("none"));
+                    let (value, why) =
+                        if hold.undecided { ("not decided", "at") } else { ("none", "falls behind at") };
+                    let aside = Some(format!("{why} {}/s", rate(hold.offered_per_s)));
+                    return Some(CurveCell { aside, ..CurveCell::plain(value) });
                 }
                 let p95 = format!("p95 {}", Scale::alone(Unit::Microseconds, hold.p95_us));
                 Some(CurveCell {
@@ -119,4 +122,26 @@ fn kept_up(run: &Concluded, subject: &SubjectCurve) -> Option<CurveCell> {
         interval: below,
         aside: megabytes_per_s(run, None, kept.offered_per_s),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use queuebench_model::RateStep;
+
+    use super::*;
+
+    #[test]
+    fn a_hold_that_did_not_last_names_its_rate_and_whether_it_was_decided() {
+        for (undecided, wanted) in [(false, "none, falls behind at 500/s"), (true, "not decided, at 500/s")] {
+            let (mut run, _) = crate::sample::raw(3);
+            let step = RateStep { offered_per_s: 500.0, p95_us: 1e3, kept_up: true, ..RateStep::default() };
+            run.subjects[1].edit(|subject| {
+                subject.curve.steps = vec![step; 3];
+                subject.curve.holds = vec![RateStep { kept_up: false, undecided, ..step }];
+            });
+            let run = Concluded::of(&run);
+            let cell = CurveColumn::Held.cell(&run, &run.subjects[1]).unwrap();
+            assert_eq!(format!("{}, {}", cell.value, cell.aside.unwrap()), wanted);
+        }
+    }
 }

@@ -12,16 +12,15 @@ pub(crate) fn held(subject: &Subject) -> Option<&HoldResult> {
     subject.holds.last().filter(|hold| hold.verdict == Some(Verdict::Met))
 }
 
-/// Says for how long `subjects` met the objective, and which of their rates did not last. `phase` is that of their
-/// short trials.
+/// Says which of `subjects` had no hold, and which of their rates did not last. `phase` is that of their short trials.
 pub(crate) fn sentences(run: &Concluded, subjects: &[&Subject], phase: &str) -> Vec<String> {
-    let (mut lasted, mut brief, mut fell) = (Vec::new(), Vec::new(), Vec::new());
+    let mut brief = Vec::new();
+    let mut fell = Vec::new();
     for subject in subjects {
         let (name, all) = (&subject.name, &subject.holds);
-        lasted.extend(
-            held(subject).map(|it| format!("{name} for {}{}", span(it.length_s), at_rate(it.rate_per_s))),
-        );
-        brief.extend(all.is_empty().then_some(name.as_str()));
+        if all.is_empty() {
+            brief.push(name.as_str());
+        }
         fell.extend(all.first().and_then(|hold| {
             let (at_rate, reasons) = (at_rate(hold.rate_per_s), hold.reasons.join("; "));
             let but = match hold.verdict? {
@@ -39,6 +38,5 @@ pub(crate) fn sentences(run: &Concluded, subjects: &[&Subject], phase: &str) -> 
     let brief = length_s.map(|length_s| {
         format!("{} met it for {} at a time; --hold adds a long trial.", and(&brief), span(length_s))
     });
-    let lasted = (!lasted.is_empty()).then(|| format!("The objective was held by {}.", and(&lasted)));
-    lasted.into_iter().chain(fell).chain(brief).collect()
+    fell.into_iter().chain(brief).collect()
 }

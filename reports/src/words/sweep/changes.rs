@@ -7,7 +7,7 @@ use crate::{
         Subject, SubjectConclusion,
         sweep::{Measure, Point, Slice, Sweep},
     },
-    words::{answer::Line, change::Pair},
+    words::change::{ChangeLine, Pair},
 };
 
 impl Point {
@@ -24,7 +24,7 @@ impl Point {
 
 impl Sweep {
     /// A line for each subject, later value and metric. Empty if the first key changes the load.
-    pub(super) fn changes(&self) -> Vec<Line> {
+    pub(super) fn changes(&self) -> Vec<ChangeLine> {
         let mut measures = self.ranked();
         measures.sort_by_key(|it| it.metric.better() == Direction::Higher);
         let mut lines = Vec::new();
@@ -41,7 +41,7 @@ impl Sweep {
         point.run.subject(name).filter(|_| point.about(name).is_some_and(SubjectConclusion::is_sound))
     }
 
-    fn changes_of(&self, name: &str, slice: &Slice<'_>, measures: &[Measure]) -> Vec<Line> {
+    fn changes_of(&self, name: &str, slice: &Slice<'_>, measures: &[Measure]) -> Vec<ChangeLine> {
         let (key, first) = (self.axes[0].key.as_str(), &slice.points[0]);
         if !slice.points.iter().all(|point| point.has_load_of(first)) {
             return Vec::new();

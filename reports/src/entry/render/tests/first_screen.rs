@@ -59,9 +59,9 @@ fn a_table_names_its_bursts_and_shows_a_hold_beside_them() {
         &html(&run, &Histograms::default()).unwrap().replace("&#x2f;", "/"),
         &[
             "<b>Slows down:",
-            "falls from 38,000 to 18,000/s within a minute, then returns to",
             "<figcaption>End to end p95 at 10,000",
             "<figcaption>Delivered throughput with 256",
+            "falls from 38,000 to 18,000/s within a minute, then returns to",
             "Delivered rate in the hold",
             "Memory (MiB) in the hold",
         ],
@@ -139,7 +139,10 @@ fn a_fault_leads_with_its_timeline_and_with_all_who_did_not_recover() {
             "faults: leader killed",
         ],
     );
-    assert_in_order(&answer(&run).details.join(" "), &["nats (leader killed): the offered rate not back"]);
+    assert_in_order(
+        &answer(&run).details.join(" "),
+        &["nats (leader killed): its times are estimates", "a longer --duration", "kafka (leader killed)"],
+    );
     let gate: Gate = "*.steady-10k.unavailable_us < 60s".parse().unwrap();
     let results = gate.evaluate(&run, None).unwrap();
     assert!(!results[1].holds && results[2].holds, "a lower bound proves no limit: {results:?}");
