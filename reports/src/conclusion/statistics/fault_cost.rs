@@ -240,7 +240,9 @@ impl<'l> Effect<'l> {
         let within = [from_s, to_s.min(self.episode.next_s)];
         [Side::Publishing, Side::Delivering].map(|side| {
             let has_break = |earlier, later| self.has_break(side, earlier, later);
-            self.load.gaps.worst(side, self.usual, within, self.felt_until_s, &has_break)
+            let follows_lull =
+                |at_s: f64| self.load.due_within([at_s - 2.0 * BRIEF_S, at_s - BRIEF_S]).is_empty();
+            self.load.gaps.worst(side, self.usual, within, self.felt_until_s, &has_break, &follows_lull)
         })
     }
 

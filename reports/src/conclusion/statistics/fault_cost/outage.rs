@@ -27,10 +27,10 @@ pub(super) struct Gaps {
 
 struct PartGaps {
     part: Part,
-    /// In order of time.
+    /// Those of different shards overlap. Short ones do so without any fault, so only the overdue ones may be joined.
     gaps: Vec<Period>,
-    /// The last gap ends with the load, and nothing was served after it.
-    outlasts_load: bool,
+    /// The longest gap that ends with the load, if nothing was served after it.
+    last_gap: Option<Period>,
 }
 
 /// The outage of one side's worst part.
@@ -53,7 +53,7 @@ impl Gaps {
         let all = &times.parts.all;
         let mut parts = Vec::new();
         for part in all {
-            let mut gaps = joined(part.gaps.iter().map(|gap| gap.map(seconds)).collect(), 0.0);
+            let mut gaps: Vec<Period> = part.gaps.iter().map(|gap| gap.map(seconds)).collect();
             let last_served_s = seconds(part.last_served);
             if Side::of(part.part) == Side::Delivering {
                 keep_while_read(&mut gaps, times, load_end_s);
@@ -61,12 +61,14 @@ impl Gaps {
                     gaps.push([last_served_s, f64::INFINITY]);
                 }
             }
-            let mut outlasts_load = false;
-            if let Some([_, end_s]) = gaps.last_mut().filter(|[_, end_s]| *end_s > last_served_s) {
-                outlasts_load = *end_s >= load_end_s - CALM_S;
-                *end_s = end_s.min(load_end_s);
+            let mut last_gap: Option<Period> = None;
+            for gap in gaps.iter_mut().filter(|[_, end_s]| *end_s > last_served_s) {
+                gap[1] = gap[1].min(load_end_s);
+                if gap[1] >= load_end_s - CALM_S && last_gap.is_none_or(|last| length(gap) > length(&last)) {
+                    last_gap = Some(*gap);
+                }
             }
-            parts.push(PartGaps { part: part.part, gaps, outlasts_load });
+            parts.push(PartGaps { part: part.part, gaps, last_gap });
         }
 
         let mut served: Vec<u64> = all.iter().map(|part| part.served).filter(|count| *count > 0).collect();
@@ -106,23 +108,27 @@ impl Gaps {
         [from_s, to_s]: Period,
         felt_until_s: f64,
         has_break: &dyn Fn(Period, Period) -> bool,
+        follows_lull: &dyn Fn(f64) -> bool,
     ) -> Away {
         let rivals = || self.parts.iter().filter(|part| Side::of(part.part) == side);
-        let limit_s = match side {
+        let silence_s = self.usual_gap_s(side, usual).max(2.0 * BRIEF_S);
+        let limit_s = |start_s: f64| match side {
             // A slow server still answers all the time if it has many requests. Its silence shows before the threshold.
-            Side::Publishing => usual.limit_s(side).min(self.usual_gap_s(side, usual).max(2.0 * BRIEF_S)),
-            Side::Delivering => usual.limit_s(side),
+            // After a lull in the load, it is silent for as long as one response takes.
+            Side::Publishing if silence_s < usual.limit_s(side) && !follows_lull(start_s) => silence_s,
+            _ => usual.limit_s(side),
         };
         let overdue_within = |&[start_s, end_s]: &Period| {
             let within = [start_s.max(from_s), end_s.min(to_s)];
-            (start_s <= felt_until_s && length(&within) > limit_s).then_some(within)
+            (start_s <= felt_until_s && length(&within) > limit_s(start_s)).then_some(within)
         };
         let mut worst = Away::default();
         let mut worst_part = None;
         let mut outlasts_load = false;
         for part in rivals() {
-            outlasts_load |= part.outlasts_load && part.gaps.last().and_then(overdue_within).is_some();
-            let periods = outages(&Vec::from_iter(part.gaps.iter().filter_map(overdue_within)), has_break);
+            outlasts_load |= part.last_gap.as_ref().and_then(overdue_within).is_some();
+            let periods =
+                outages(&joined(part.gaps.iter().filter_map(overdue_within).collect(), 0.0), has_break);
             let away = Away { periods, ..Away::default() };
             if away.length_s() > worst.length_s() {
                 worst = away;

@@ -101,9 +101,19 @@ fn play_partitions(
     partition_of: fn(u64) -> Option<u32>,
     server: &dyn Fn(u64) -> Fate,
 ) {
+    play_dues(trial, &Vec::from_iter((0..LOAD_MS).step_by(spacing_ms)), faults, partition_of, server);
+}
+
+fn play_dues(
+    trial: &mut record::Trial,
+    dues: &[u64],
+    faults: &[(&str, [u64; 2])],
+    partition_of: fn(u64) -> Option<u32>,
+    server: &dyn Fn(u64) -> Fate,
+) {
     let mut merged = MessageTimes { groups: 1, ..MessageTimes::default() };
     for number in 0..3 {
-        merged.absorb(shard((0..LOAD_MS).step_by(spacing_ms).skip(number).step_by(3), partition_of, server));
+        merged.absorb(shard(dues.iter().copied().skip(number).step_by(3), partition_of, server));
     }
     keep_open_phases(trial);
     let fault = |(kind, [from, to]): &(&str, [u64; 2])| {
@@ -319,6 +329,21 @@ fn a_server_that_answers_in_bursts_is_slow_and_not_away() {
     let cost = &costs(&[("slow-disk", [4_000, 8_000])], &server)[0];
     assert_near(cost.outage_s(), 50);
     assert_near(cost.recovered_at_s, 8_000);
+}
+
+#[test]
+fn a_distant_server_is_not_away_between_its_responses_or_after_a_lull_in_the_load() {
+    let outage_s = |lull: std::ops::Range<u64>, stalls: &[[u64; 2]]| {
+        let trial = &mut sample::raw(1).0.subjects[1].trials[0];
+        let dues = Vec::from_iter((0..LOAD_MS).step_by(2).filter(|due| !lull.contains(due)));
+        let server = |due| frozen(stalls)(due + 205);
+        play_dues(trial, &dues, &[("slow-link", [6_000, 10_000])], |_| None, &server);
+        trial.decode().fault_costs[0].outage_s()
+    };
+    assert_near(outage_s(0..0, &[]), 0);
+    assert_near(outage_s(7_000..7_300, &[]), 0);
+    // No message is hit by this stall, but the server is silent.
+    assert!((0.3..0.32).contains(&outage_s(0..0, &[[7_000, 7_300]])));
 }
 
 #[test]
