@@ -222,7 +222,7 @@ impl Sentences {
             } else {
                 self.add_if_room(curve::sentences(curves));
             }
-        } else if is_asked && changes::are_the_question(run, &usual, &changes) {
+        } else if !is_broken(run) && changes::are_the_question(run, &usual, &changes) {
             let said = fill(&mut self.reply, changes.iter().map(|change| change.with_figures.clone()));
             changes.drain(..said);
         } else if is_asked {

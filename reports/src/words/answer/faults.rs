@@ -111,8 +111,10 @@ fn leading_outage(run: &Concluded, subject: &Subject) -> Option<String> {
         let bound = if subject.outage_outlasts_phase() { "at least " } else { "" };
         return (seconds >= MIN_OUTAGE_S).then(|| format!("{bound}{seconds:.1} s"));
     }
-    // Nobody expects an outage of a killed client.
-    let is_news = seconds >= MIN_OUTAGE_S || !subject.faults().all(|fault| fault.hit_client());
+    // Nobody expects an outage of a killed client, or of a slow link or disk.
+    let is_mild =
+        |fault: &Fault| fault.hit_client() || matches!(fault.kind, FaultKind::SlowLink | FaultKind::SlowDisk);
+    let is_news = seconds >= MIN_OUTAGE_S || !subject.faults().all(is_mild);
     is_news.then(|| fault_cost::total_outage(&results) + &fault_cost::worst_part(&results))
 }
 

@@ -9,7 +9,10 @@ use crate::{
     conclusion::{Concluded, Conditions, Entry, Rivals, Standing, ranking},
     sort::sort_by,
     text::{Clause, and, capitalized, range_of_times},
-    words::load::{brief_load, column_scale},
+    words::{
+        fault_cost,
+        load::{brief_load, column_scale},
+    },
 };
 
 /// A sentence names at most so many subjects. The table has the others.
@@ -174,7 +177,11 @@ impl Question<'_> {
     }
 
     fn figure(&self, entry: &Entry<'_>) -> String {
-        let figure = column_scale(self.run, self.phase, self.metric).labelled(&entry.interval);
+        let figure = match self.metric {
+            // As the table of the faults writes it.
+            Metric::Recovery => fault_cost::time(entry.interval.median / 1e6),
+            _ => column_scale(self.run, self.phase, self.metric).labelled(&entry.interval),
+        };
         match (entry.is_limited, self.metric.better()) {
             _ if let Some(range) = entry.range => range_of_times(range),
             _ if entry.unsent.is_some() => format!("{figure} for the part that was sent"),

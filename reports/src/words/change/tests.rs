@@ -6,7 +6,10 @@ use super::*;
 use crate::{
     answer::answer,
     change::since,
-    conclusion::Concluded,
+    conclusion::{
+        Concluded,
+        samples::{frozen, play},
+    },
     histograms::Histograms,
     record::{Run, Subject},
     sample,
@@ -62,6 +65,18 @@ fn beside_a_curve_the_change_of_a_burst_is_not_in_the_answer() {
         subject.edit(|subject| subject.curve.steps = vec![step; 3]);
     }
     assert!(!has_burst(&run));
+}
+
+#[test]
+fn two_versions_at_a_distance_are_answered_by_their_change_too() {
+    let mut run = two(SLOWER, |subject| subject.version = "2.11.3".to_owned());
+    for trial in run.subjects.iter_mut().flat_map(|subject| &mut subject.trials) {
+        play(trial, 10, &[("slow-link", [0, 18_000])], &frozen(&[]));
+    }
+    summarize(&mut run);
+    let headline = answer(&run).headline;
+    assert!(headline.contains("From nats 2.11.1 to 2.11.3: p95 48 % higher"), "{headline}");
+    assert!(!headline.contains("unavailable"), "{headline}");
 }
 
 #[test]
