@@ -161,6 +161,8 @@ impl Concluded {
             .filter(|((_, worst), (_, first))| worst.messages as f64 > FAR_LARGER * first.messages as f64)
             .map(|((phase, _), _)| phase.clone());
         let behind_by = worst.map(|(phase, peak)| backlog_of(phase, peak));
+        // A backlog may reach its peak after the last judged phase.
+        let backlog = behind_by.into_iter().chain(backlog).max_by_key(|backlog| backlog.messages);
         Some(Carried { subject, outcome, backlog, behind_by, largest_in })
     }
 }

@@ -240,6 +240,22 @@ fn a_rush_that_is_not_measured_or_never_ran_is_not_kept_up_with() {
 }
 
 #[test]
+fn the_table_follows_a_backlog_as_far_as_the_answer() {
+    let mut run = replayed(&SHOP, &[(2_000.0, 1.0)]);
+    run.profile["phase"][2]["measured"] = false.into();
+    for after in run.subjects[0].trials.iter_mut().map(|trial| &mut trial.phases[2]) {
+        after.measured = false;
+        // The sale leaves 1,500 messages, and a stall just after it adds 100.
+        after.edit(|after| {
+            after.timeline.as_mut().unwrap().deliveries.as_mut().unwrap().slices[0].peak = 1_600
+        });
+    }
+    summarize(&mut run);
+    let text = summary_within(&run, None, 200);
+    assert_eq!(text.matches("1,600").count(), 2, "{text}");
+}
+
+#[test]
 fn of_equal_peaks_that_overload_the_worst_is_ranked() {
     let load = [("first", 2_500.0, 3.0), ("lull", 500.0, 1.0), ("second", 2_500.0, 3.0)];
     let run = crate::conclusion::Concluded::of(&replayed(&load, &[(1_300.0, 5.0)]));
