@@ -18,6 +18,8 @@ pub(crate) const TITLE: &str = "What each fault cost";
 pub(super) const MIN_OUTAGE_S: f64 = 0.05;
 /// An outage that hit this share of the load is not put down to one part of it.
 const WHOLE_LOAD_SHARE: f64 = 0.9;
+/// A side whose gaps reach this share of the outage would only repeat it.
+const SHORTER: f64 = 0.9;
 
 /// Like `0.38 s` or `42.1 s`. The times are precise to 10 ms at best.
 pub(super) fn time(seconds: f64) -> String {
@@ -46,9 +48,9 @@ pub(super) fn total_outage(results: &[&FaultResult]) -> String {
     if results.len() > 1 { format!("{total} in all") } else { total }
 }
 
-/// Like `publishing stopped for 1.2 s`, for a side whose gaps are less than the outage.
+/// Like `publishing stopped for 1.2 s`, for a side that was back clearly sooner than the other.
 pub(super) fn shorter_sides(results: &[&FaultResult]) -> Vec<String> {
-    let outage = time(results.iter().map(|result| result.outage_s).sum());
+    let outage_s: f64 = results.iter().map(|result| result.outage_s).sum();
     let in_all = if results.len() > 1 { " in all" } else { "" };
     let clause = |side: &str, of_side: fn(&FaultResult) -> Option<Outage>| {
         let total_s: f64 =
@@ -58,7 +60,7 @@ pub(super) fn shorter_sides(results: &[&FaultResult]) -> Vec<String> {
         } else {
             "had no gap".to_owned()
         };
-        (time(total_s) != outage).then(|| format!("{side} {what}"))
+        (total_s < SHORTER * outage_s).then(|| format!("{side} {what}"))
     };
     let both =
         [clause("publishing", |result| result.publishing), clause("delivering", |result| result.delivering)];

@@ -81,6 +81,8 @@ fn occasion(subject: &Subject, fault: &Fault) -> Option<String> {
         FaultKind::Pause => "paused",
         FaultKind::Restart => "restarted",
         FaultKind::Cut => return Some("In the network partition".to_owned()),
+        FaultKind::SlowLink => return Some("When a link became slow".to_owned()),
+        FaultKind::SlowDisk => return Some("When the disk became slow".to_owned()),
         FaultKind::RollingRestart => return Some("In the rolling restart".to_owned()),
         _ => return fault.cut_power().then(|| "After the power cut".to_owned()),
     };
