@@ -142,6 +142,7 @@ fn held_jobs_are_not_lost_and_hide_no_loss() {
     for ((run, dir), (_, lost, held, code)) in runs.into_iter().zip(cases) {
         assert_exit(&finish(run, Duration::from_secs(120)), code);
         let page = page(dir.path());
+        assert_eq!(trial(dir.path(), 0)["delivery"]["lost"], u64::from(code == 4), "{lost}");
         assert!([lost, " 0 done twice", held].iter().all(|words| page.contains(words)), "{lost}");
     }
 }
@@ -162,6 +163,7 @@ fn a_kill_interrupts_real_jobs_which_only_an_honest_queue_starts_again() {
         (&json!(100), &json!("kill-consumer"))
     );
     assert!(forgetful["delivery"]["lost"].as_u64() >= Some(interrupted(&forgetful).max(1)));
+    assert_eq!(honest["delivery"]["lost"], 0);
     assert!(page(dir.path()).contains("honest (at-least-once, 1 worker killed): "));
 }
 
@@ -189,6 +191,7 @@ fn a_job_that_raises_or_kills_its_process_is_lost_only_if_that_is_certain() {
     for ((run, dir), (trouble, code, wanted)) in runs.into_iter().zip(cases) {
         assert_exit(&finish(run, Duration::from_secs(120)), code);
         let page = page(dir.path());
+        assert!(code != 0 || trial(dir.path(), 0)["delivery"]["lost"] == 0, "{trouble}");
         assert!(page.contains(wanted) && page.contains("Program memory"), "{trouble}");
         assert!(!page.contains("queue still held") && !page.contains("1 still held"), "{trouble}");
         let logs = std::fs::read_dir(dir.path().join("reports/runs/latest/logs")).unwrap().flatten();

@@ -239,7 +239,7 @@ impl super::Subject {
         median(&kills.filter_map(|fault| Some(fault.end_s? - fault.start_s)).collect::<Vec<_>>())
     }
 
-    fn hit_trials(&self) -> impl Iterator<Item = &Trial> {
+    pub(crate) fn hit_trials(&self) -> impl Iterator<Item = &Trial> {
         self.measured().trials.iter().filter(|trial| !trial.faults.is_empty())
     }
 

@@ -119,7 +119,7 @@ impl Sweep {
             changes.sort_by_key(|change| change.brief.is_open);
         }
         // Where a setting is swept, the question is what it changes, and not who leads.
-        let asks_for_changes = !self.is_first_look() && !changes.is_empty();
+        let asks_for_changes = !changes.is_empty();
         let asked = all.iter().take_while(|(topic, _)| !asks_for_changes || *topic <= Topic::Change).count();
         let said = fill(reply, all[..asked].iter().map(|(_, text)| Line::from(text.clone())));
         if asks_for_changes && said == asked {

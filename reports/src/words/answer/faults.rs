@@ -258,7 +258,7 @@ fn repeats_and_order(run: &Concluded, subject: &Subject) -> Option<String> {
     let counts = run.about(subject).in_trials;
     let [duplicated, reordered] = [counts.duplicated, counts.reordered]
         .map(|messages| if messages == 0 { "none".to_owned() } else { count(messages) });
-    let hit = subject.trials.iter().filter(|trial| !trial.faults.is_empty()).count();
+    let hit = subject.hit_trials().count();
     let trials = if hit > 1 { format!(" in {}", plural(hit, "trial")) } else { String::new() };
     (run.counted == Counted::Messages)
         .then(|| format!("{duplicated} duplicated, {reordered} reordered{trials}"))

@@ -92,8 +92,13 @@ fn below_the_table_a_change_leaves_its_figures_to_it() {
         "{details:?}"
     );
 
-    let first_look = answer(&two(SLOWER, |subject| subject.trials.truncate(2)));
-    assert!(!format!("{first_look:?}").contains("From "), "{first_look:?}");
+    for errors in [0, 50_000] {
+        let first_look = answer(&two(SLOWER, |subject| {
+            subject.trials.truncate(2);
+            subject.trials.iter_mut().for_each(|trial| trial.phases[2].errors = errors);
+        }));
+        assert!(!format!("{first_look:?}").contains("From "), "{first_look:?}");
+    }
 }
 
 #[test]
