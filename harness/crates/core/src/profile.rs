@@ -53,7 +53,7 @@ pub(crate) use error::{did_you_mean, with_suggestion};
 pub use extension::{EndOrder, LoadEnd};
 pub use fault::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 pub use keys::Keys;
-pub(crate) use message::{ID_DIGITS, Values, first_id};
+pub(crate) use message::{ID_DIGITS, Values, first_id, id_of_uuid};
 #[doc(hidden)]
 pub use message::{MessageSet, MessageSource};
 pub use message_ids::MessageIds;

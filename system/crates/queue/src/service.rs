@@ -50,6 +50,24 @@ pub struct Destination {
     pub key: Option<String>,
     /// Whether results may be taken out of a queue that nobody else reads.
     pub may_take: bool,
+    /// For results: where our own messages go.
+    pub input: Option<Box<Destination>>,
+}
+
+/// A difference between what we saw and what the broker counts. It allows no pass.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// Follows "billing is not verified: ", like `its broker removed messages before it got them`.
+    pub cause: String,
+    /// Whether a result may be missing through no fault of the service. Then the gap allows no blame either.
+    pub explains_missing: bool,
+}
+
+impl Gap {
+    pub fn removed() -> Self {
+        let cause = "its broker removed messages before it got them, as a limit on length or age does";
+        Self { cause: cause.to_owned(), explains_missing: true }
+    }
 }
 
 /// Where a broker has stored a message. Within a partition, a later message has a higher offset.
@@ -75,16 +93,30 @@ pub enum Sight {
 pub struct GroupState {
     /// `None` if the broker does not tell.
     pub members: Option<u64>,
-    /// The messages that it has not passed, as the broker's own tools count them.
-    pub lag: u64,
+    /// The messages that it has not passed in all that it reads, as the broker's own tools count them. `None` if the broker
+    /// does not tell.
+    pub lag: Option<u64>,
     /// The messages that anybody has added for it since the first look; `None` if the broker does not tell.
     pub added: Option<u64>,
-    /// Whether the broker has removed messages since the first look that it had not handed to the group.
-    pub has_removed: bool,
+    /// Why a message that is passed may not be done, as when the broker has removed it or given up on it. One look with a
+    /// gap is enough.
+    pub gap: Option<Gap>,
     /// How many times it has handed the group a message since the first look; `None` if it does not tell.
     pub deliveries: Option<u64>,
     /// Empty where messages have no [`Place`].
     pub partitions: Vec<PartitionState>,
+    /// The partitions of the group's other topics. A stream processor does its later stages from there.
+    pub other_partitions: Vec<OtherPartition>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OtherPartition {
+    pub topic: String,
+    pub partition: u32,
+    /// The group has passed all offsets below this one. It equals `end` if no message is left in between.
+    pub passed: u64,
+    /// Read after all positions of this look. So it covers what the group wrote before it passed those.
+    pub end: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -108,7 +140,19 @@ pub trait Group: Send + Sync {
 pub trait Results: Send {
     /// Waits for at least one, and appends all that are there. After an error, some may have passed unseen. A further call
     /// goes on if the connection allows that. Cancel it only to stop for good.
+    /// The broker's own copy of one of our messages is no result.
     fn receive<'a>(&'a mut self, into: &'a mut Vec<Message>) -> BoxFuture<'a, Result<(), QueueError>>;
+
+    /// Stops reading without harm to others, and holds what was read against the broker's own counts. It appends the results
+    /// that were still on their way, and takes at most a few seconds.
+    fn finish<'a>(&'a mut self, _into: &'a mut Vec<Message>) -> BoxFuture<'a, Option<Gap>> {
+        Box::pin(async { None })
+    }
+
+    /// The broker's own copies of our messages that `receive` has left out so far.
+    fn copies(&self) -> u64 {
+        0
+    }
 }
 
 /// Whether a subject or a routing key fits a pattern. `*` stands for one word, `>` for one or more, and `#` for any number.

@@ -100,7 +100,7 @@ impl Service {
             let first = group.look().await?;
             observers.group = Some((group, first));
         }
-        if let Some(from) = config.destination_of_results() {
+        if let Some(from) = config.destination_of_results(&to) {
             observers.results = Some(service::read(broker, &from).await?);
         }
         let sight = observers.group.as_ref().map(|(group, _)| group.sight());

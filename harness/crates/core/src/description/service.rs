@@ -164,13 +164,14 @@ impl ServiceConfig {
         Destination { name: self.to.clone(), field: self.field.clone(), has_keys, ..Destination::default() }
     }
 
-    pub(crate) fn destination_of_results(&self) -> Option<Destination> {
+    pub(crate) fn destination_of_results(&self, input: &Destination) -> Option<Destination> {
         Some(Destination {
             name: self.results.clone()?,
             field: self.field.clone(),
             has_keys: false,
             key: self.results_key.clone(),
             may_take: self.allow_harm,
+            input: Some(Box::new(input.clone())),
         })
     }
 

@@ -15,9 +15,11 @@ use crate::units::Size;
 
 mod files;
 mod template;
+mod uuids;
 
 use template::Template;
 pub(crate) use template::{ID_DIGITS, Values};
+pub(crate) use uuids::{id_of_uuid, uuid_of};
 
 /// What the plan sends in place of a service's message: the envelope alone. The service's client exchanges the two.
 pub(super) const NO_PAYLOAD: Payload = Payload::Fixed { size: Size(envelope::LEN as u64) };
@@ -141,7 +143,7 @@ impl MessageSet {
         self.drafts.iter().chain([&self.common]).any(|draft| draft.key.is_some())
     }
 
-    /// Whether every message has `{{id}}` somewhere.
+    /// Whether every message has `{{id}}` or `{{uuid}}` somewhere.
     pub fn has_ids(&self) -> bool {
         let has_id = |draft: &Draft| {
             let headers = draft.headers.iter().map(|(_, value)| value);

@@ -223,10 +223,11 @@ impl Group for Consumer {
                 .zip(self.first_totals)
                 .map(|(now, first)| now.saturating_sub(first));
             Ok(GroupState {
-                has_removed: false,
+                gap: None,
+                other_partitions: Vec::new(),
                 deliveries: Some(info.delivered.consumer_sequence.saturating_sub(self.first_deliveries)),
                 members: is_deserted.then_some(0),
-                lag: info.num_pending + unacknowledged,
+                lag: Some(info.num_pending + unacknowledged),
                 added: added.min(),
                 partitions: vec![PartitionState { passed, pending: Vec::new(), untouched }],
             })

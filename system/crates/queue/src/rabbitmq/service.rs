@@ -149,7 +149,7 @@ impl Group for Depth {
             let counts = counts.ok_or_else(|| failed(format!("there is no queue `{}`", self.queue)))?;
             Ok(GroupState {
                 members: Some(counts.consumers.into()),
-                lag: counts.ready.into(),
+                lag: Some(counts.ready.into()),
                 ..GroupState::default()
             })
         })

@@ -16,7 +16,7 @@ use super::resp::{Malformed, Reply};
 use super::{Redis, RedisConfig, failed};
 use crate::message::Message;
 use crate::service::{
-    Broker, Destination, Group, GroupState, Opening, PartitionState, Results, Sight, Terms,
+    Broker, Destination, Gap, Group, GroupState, Opening, PartitionState, Results, Sight, Terms,
 };
 use crate::{ClientKind, Options, QueueError};
 
@@ -150,12 +150,14 @@ impl Group for ConsumerGroup {
             let total = group.entries_read.zip(group.lag).map(|(read, lag)| read + lag);
             let total = total.or(group.lag.filter(|_| group.last_delivered == EntryId(0, 0)));
             self.first_total = self.first_total.or(total);
+            let has_removed =
+                removed > self.first_removed && group.entries_read.is_some_and(|read| removed > Some(read));
             Ok(GroupState {
                 members: Some(group.consumers),
-                has_removed: removed > self.first_removed
-                    && group.entries_read.is_some_and(|read| removed > Some(read)),
+                gap: has_removed.then(Gap::removed),
+                other_partitions: Vec::new(),
                 deliveries: None,
-                lag: group.pending + group.lag.unwrap_or(0),
+                lag: group.lag.map(|lag| group.pending + lag),
                 added: total.zip(self.first_total).map(|(total, first)| total.saturating_sub(first)),
                 partitions: vec![PartitionState {
                     passed: unlisted.map_or(untouched, |unlisted| unlisted.min(untouched)),

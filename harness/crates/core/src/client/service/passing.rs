@@ -104,10 +104,10 @@ impl Passing {
             }
         }
         // A queue hands out its oldest messages first, so only the newest can be among those that wait.
-        let gone = look.unplaced.saturating_sub(state.lag).into();
+        let gone = look.unplaced.saturating_sub(state.lag.unwrap_or(u64::MAX)).into();
         let by_depth = PartitionState { passed: gone, pending: Vec::new(), untouched: gone };
         self.unplaced.take_passed(&by_depth, look.asked, now, &mut passed);
-        if state.partitions.is_empty() && state.lag > 0 {
+        if state.partitions.is_empty() && state.lag > Some(0) {
             self.unplaced.mark(&by_depth, look.asked);
         }
         passed
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn by_depth_alone_the_newest_messages_are_those_that_wait() {
         let mut passing = with_messages(Sight::Deliveries, 3, false);
-        let depth = |lag| GroupState { lag, ..GroupState::default() };
+        let depth = |lag| GroupState { lag: Some(lag), ..GroupState::default() };
         // Two older messages of others are in front.
         assert_eq!(look(&mut passing, 4, &depth(5)), []);
         assert_eq!(look(&mut passing, 5, &depth(1)), [(0, 4), (1, 4)]);

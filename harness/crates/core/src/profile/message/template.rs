@@ -4,7 +4,8 @@ use std::io::Write as _;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use uuid::Uuid;
+
+use super::uuid_of;
 
 pub(crate) const ID_DIGITS: usize = 16;
 
@@ -22,13 +23,12 @@ pub(super) struct UnknownPlaceholder(String);
 /// What the placeholders of one message stand for. Each has one value in its body, key and headers.
 pub(crate) struct Values {
     id: u64,
-    uuid: Option<Uuid>,
     now: Option<Timestamp>,
 }
 
 impl Values {
     pub(crate) fn new(id: u64) -> Self {
-        Self { id, uuid: None, now: None }
+        Self { id, now: None }
     }
 }
 
@@ -65,7 +65,7 @@ impl Template {
     }
 
     pub(super) fn has_id(&self) -> bool {
-        self.parts.iter().any(|(_, placeholder)| *placeholder == Placeholder::Id)
+        self.parts.iter().any(|(_, placeholder)| *placeholder != Placeholder::Now)
     }
 
     /// The length once it is filled.
@@ -91,7 +91,7 @@ impl Template {
             filled.extend_from_slice(before);
             let written = match placeholder {
                 Placeholder::Id => write!(filled, "{}", values.id),
-                Placeholder::Uuid => write!(filled, "{}", values.uuid.get_or_insert_with(Uuid::new_v4)),
+                Placeholder::Uuid => write!(filled, "{}", uuid_of(values.id)),
                 Placeholder::Now => write!(filled, "{:.3}", values.now.get_or_insert_with(Timestamp::now)),
             };
             written.expect("writing to memory cannot fail");

@@ -50,7 +50,7 @@ pub(super) async fn watch(
                 records.seen.figures.group = Some(GroupFigures { of_others, ..movement.figures });
                 // A broker moves a group beyond the messages that it removes.
                 records.seen.has_removed |=
-                    state.has_removed || state.deliveries.is_some_and(|count| count < passed_count);
+                    state.gap.is_some() || state.deliveries.is_some_and(|count| count < passed_count);
                 if gives_latencies {
                     records.seen.blind = None;
                     records.pass(passed, now);
@@ -85,8 +85,8 @@ impl Movement {
     fn new(sight: Sight, first: &GroupState, now: Nanos) -> Self {
         Self {
             figures: GroupFigures {
-                largest_lag: first.lag,
-                earlier_backlog: first.lag,
+                largest_lag: first.lag.unwrap_or(0),
+                earlier_backlog: first.lag.unwrap_or(0),
                 ..GroupFigures::default()
             },
             standstill_ns: if sight == Sight::Commits { STANDSTILL_OF_COMMITS_NS } else { STANDSTILL_NS },
@@ -116,7 +116,7 @@ impl Movement {
         }
         self.before.clone_from(state);
         let figures = &mut self.figures;
-        figures.largest_lag = figures.largest_lag.max(state.lag);
+        figures.largest_lag = figures.largest_lag.max(state.lag.unwrap_or(0));
         let was_said =
             figures.had_no_member || figures.longest_standstill_s >= clock::seconds(self.standstill_ns);
         figures.longest_standstill_s = figures.longest_standstill_s.max(clock::seconds(now - self.moved_at));
@@ -128,7 +128,7 @@ impl Movement {
             format!(
                 "has not moved for {:.0} s, with a lag of {}",
                 clock::seconds(self.standstill_ns),
-                state.lag
+                state.lag.unwrap_or(0)
             )
         })
     }
@@ -140,7 +140,7 @@ mod tests {
 
     /// The second at which something is said, and the words. The lag grows by one each second.
     fn said(sight: Sight, members: u64, moves_every_s: u64) -> Vec<(u64, String)> {
-        let state = |lag| GroupState { members: Some(members), lag, ..GroupState::default() };
+        let state = |lag| GroupState { members: Some(members), lag: Some(lag), ..GroupState::default() };
         let mut movement = Movement::new(sight, &state(0), 0);
         let note = |second: u64| {
             let words = movement.note(

@@ -175,17 +175,18 @@ impl Offsets {
         let ends = offsets(&ends.map_err(|error| failed("asking for the ends of the partitions", &error))?);
         let mut state = GroupState { members: self.members, ..GroupState::default() };
         let mut added = 0;
+        let mut lag = 0;
         for ((committed, end), first_end) in
             self.committed(ANSWER_WAIT)?.into_iter().zip(ends).zip(&self.first_ends)
         {
             let end = end.unwrap_or(*first_end);
             added += end.saturating_sub(*first_end);
             // Without a commit, nobody knows whether the group will read the older messages.
-            state.lag += end.saturating_sub(committed.unwrap_or(*first_end));
+            lag += end.saturating_sub(committed.unwrap_or(*first_end));
             let passed = committed.unwrap_or(0).into();
             state.partitions.push(PartitionState { passed, pending: Vec::new(), untouched: passed });
         }
-        Ok(GroupState { added: Some(added), ..state })
+        Ok(GroupState { added: Some(added), lag: Some(lag), ..state })
     }
 }
 
