@@ -55,7 +55,7 @@ pub use fault::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 pub use keys::Keys;
 pub(crate) use message::{ID_DIGITS, Values, first_id, id_of_uuid};
 #[doc(hidden)]
-pub use message::{MessageSet, MessageSource};
+pub use message::{MessageSet, MessageSource, is_credential};
 pub use message_ids::MessageIds;
 pub use payload::Payload;
 pub(crate) use payload::fitted;

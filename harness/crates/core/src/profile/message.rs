@@ -13,10 +13,12 @@ use super::{Keys, Payload, Profile, ProfileError};
 use crate::envelope::{self, Stamp};
 use crate::units::Size;
 
+mod credentials;
 mod files;
 mod template;
 mod uuids;
 
+pub use credentials::is_credential;
 use template::Template;
 pub(crate) use template::{ID_DIGITS, Values};
 pub(crate) use uuids::{id_of_uuid, uuid_of};
