@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     record::{self, Calibration, Comparison, Environment, GateResult, Verdicts},
-    run::{Counted, PlannedPhase, Profile, Run, Skipped, Warning, WarningCode},
+    run::{Counted, PlannedPhase, Profile, Run, Skipped, SubjectKind, Warning, WarningCode},
 };
 
 mod series;
@@ -49,6 +49,8 @@ pub(crate) struct Concluded {
     pub(crate) calibration: Option<Calibration>,
     pub(crate) verdicts: Verdicts,
     pub(crate) subjects: Vec<Subject>,
+    /// That of its subjects taken together.
+    pub(crate) kind: SubjectKind,
     pub(crate) counted: Counted,
     pub(crate) pacing: Option<PacingFacts>,
     pub(crate) rule: Rule,
@@ -86,6 +88,7 @@ impl Concluded {
             calibration: run.calibration,
             verdicts: run.verdicts.clone(),
             subjects: (0..run.subjects.len()).map(|index| Subject::of(&run, &table, index)).collect(),
+            kind: run.kind(),
             counted: run.counted(),
             pacing: run.pacing(),
             rule: Rule::of(&run),
@@ -180,16 +183,6 @@ impl Concluded {
 
     pub(crate) fn has_warning(&self, code: WarningCode, subject: &Subject) -> bool {
         self.run.has_warning(code, subject.measured())
-    }
-
-    /// Whether it compares the operations of a load test, and so says nothing about delivery or durability.
-    pub(crate) fn has_functions(&self) -> bool {
-        self.run.has_functions()
-    }
-
-    /// Whether it loads services. It then says nothing about their brokers' durability or cost.
-    pub(crate) fn has_services(&self) -> bool {
-        self.run.has_services()
     }
 
     pub(crate) fn trials(&self) -> impl Iterator<Item = &TrialSeries> {
@@ -305,10 +298,10 @@ impl Concluded {
 
     /// CPU, disk, network and memory. They are those of the latency's phase, in which all subjects have one rate.
     pub(crate) fn cost_columns(&self) -> Vec<PhaseMetric> {
-        // We do not know the server behind a user's function.
-        let has_unknown_servers =
-            self.has_functions() || self.has_services() || self.subjects.iter().any(Subject::is_own_store);
-        let Some(phase) = self.latency_phase().filter(|_| !has_unknown_servers) else { return Vec::new() };
+        if !self.kind.knows_cost {
+            return Vec::new();
+        }
+        let Some(phase) = self.latency_phase() else { return Vec::new() };
         // A very short phase has no samples of its own.
         let cpu = if self
             .subjects

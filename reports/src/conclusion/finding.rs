@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     record::GateResult,
-    run::{Counted, Run},
+    run::{Counted, Run, SubjectKind},
     text::last_lines,
 };
 
@@ -108,9 +108,8 @@ pub struct Finding {
     pub(crate) fault: Option<Box<FaultResult>>,
     #[serde(skip)]
     pub(crate) counted: Counted,
-    /// Whether a lost message is one that a service gave no result for.
     #[serde(skip)]
-    pub(crate) is_of_service: bool,
+    pub(crate) subject_kind: SubjectKind,
     /// How the count divides among the stages.
     #[serde(skip)]
     pub(crate) by_stage: Vec<StageCount>,
@@ -222,7 +221,7 @@ impl Finding {
             upgrade: None,
             fault: None,
             counted: run.counted(),
-            is_of_service: subject.is_some_and(Subject::is_service),
+            subject_kind: subject.map(SubjectKind::of).unwrap_or_default(),
             by_stage: Vec::new(),
             detail: Detail::None,
             breach: None,

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     conclusion::{Counts, DeliveryState, StageCounts, SubjectConclusion, Table, ranking::leaders::leads},
-    run::{Run, WarningCode},
+    run::{Proof, Run, SubjectKind, WarningCode},
     text::distinct,
 };
 
@@ -287,7 +287,7 @@ impl Finder<'_> {
         let rejected = |stage: &StageCounts| {
             if stage.overload { 0 } else { stage.counts.rejected }
         };
-        let mut finding = if self.subject.is_function() {
+        let mut finding = if SubjectKind::of(self.subject).proof == Proof::Calls {
             self.failed_calls()?
         } else {
             self.counting(FindingKind::Rejections, rejected, |counts| counts.attempted)?

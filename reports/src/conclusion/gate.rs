@@ -23,7 +23,7 @@ use queuebench_model::{
 use crate::{
     conclusion::table::{Compared, Pairing, Table},
     record,
-    run::Run,
+    run::{Run, SubjectKind},
     text::{Scale, ratio, significant, whole},
 };
 use reading::Reading;
@@ -368,7 +368,7 @@ impl Gate {
         before: Option<Judged<'_>>,
     ) -> GateResult {
         let Judged { subject, table } = now;
-        let metric = if subject.takes_operations() { metric.for_operations() } else { metric };
+        let metric = if SubjectKind::of(subject).has_consumers { metric } else { metric.for_operations() };
         let is_error_metric = matches!(metric, Metric::Errors | Metric::ErrorShare);
         let read = |Judged { subject, table }: Judged<'_>| {
             if is_error_metric {

@@ -86,10 +86,9 @@ pub(crate) enum CatchUp {
 impl Concluded {
     /// Each subject that had a trial, in the order of the table. Empty unless the run has one open load.
     pub(crate) fn carried(&self) -> Vec<Carried<'_>> {
-        // Whether a service keeps up is asked beside any objective or curve.
-        let of_services =
-            || (self.has_services() && self.capacity.is_none()).then(|| self.run.measured_phases());
-        let Some(mut phases) = open_load(&self.run).or_else(of_services) else { return Vec::new() };
+        let is_asked = self.kind.leads_with_lag && self.capacity.is_none();
+        let measured = || is_asked.then(|| self.run.measured_phases());
+        let Some(mut phases) = open_load(&self.run).or_else(measured) else { return Vec::new() };
         // An interrupted run has not judged all of its load.
         let unrun =
             self.run.profile.phases.iter().filter(|phase| phase.is_measured && !phases.contains(&phase.name));

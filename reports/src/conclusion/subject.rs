@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     conclusion::{Judgement, Objective, Table},
-    run::{Run, WarningCode, is_unfinished},
+    run::{Proof, Run, SubjectKind, WarningCode, is_unfinished},
     text::distinct,
 };
 
@@ -175,15 +175,10 @@ impl DeliveryState {
             _ if subject.total(|stage| stage.lost) + subject.in_witness(|witness| witness.lost) > 0 => {
                 Self::Missing
             }
-            _ if subject.is_only_watched() => Self::Passed,
+            _ if SubjectKind::of(subject).proof == Proof::GroupOnly => Self::Passed,
             _ => Self::NoneLost,
         }
     }
-}
-
-/// A user's own client or function is embedded too, but it is what the user asks about.
-fn is_in_process_queue(subject: &Subject) -> bool {
-    matches!(subject.backend.as_str(), "memory" | "null")
 }
 
 impl SubjectConclusion {
@@ -248,7 +243,7 @@ impl SubjectConclusion {
             limited_jobs: LimitedJobs::of(subject),
             outrun_child: outrun_child(subject),
             carried_over: messages_carried_over(subject),
-            is_yardstick: is_in_process_queue(subject) && !run.subjects.iter().all(is_in_process_queue),
+            is_yardstick: SubjectKind::of(subject).is_yardstick && !run.kind().is_yardstick,
             judgement: None,
         };
         let mut searched = run.capacity.iter().flat_map(|search| &search.subjects);

@@ -7,7 +7,7 @@ use queuebench_model::{
 };
 use serde::Serialize;
 
-use crate::conclusion::statistics::median;
+use crate::{conclusion::statistics::median, run::SubjectKind};
 
 /// One upgrade or rollback of a profile that reached all members. Its figures are medians over the trials.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -49,7 +49,7 @@ fn result(subject: &Subject, trials: &[(&Trial, &Upgrade)]) -> Option<UpgradeRes
         |step: usize| median(&Vec::from_iter(outages.iter().filter_map(|steps| steps.get(step).copied())));
     let upgrades = || trials.iter().map(|(_, upgrade)| upgrade);
     Some(UpgradeResult {
-        child: subject.backend.ends_with("composite").then(|| first.server.clone()),
+        child: SubjectKind::of(subject).has_children.then(|| first.server.clone()),
         from: first.from.clone(),
         to: first.to.clone(),
         is_rollback: first.is_rollback,

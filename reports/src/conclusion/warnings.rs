@@ -9,7 +9,7 @@ use crate::{
         Table,
         statistics::{by_round, describe_disturbance, is_busy, skips_limited_trials},
     },
-    run::{AckPromise, Counted, Run, Warning, WarningCode},
+    run::{AckPromise, Counted, Proof, Run, SubjectKind, Warning, WarningCode},
     sort::sort_by,
     text::{and, capitalized, count, distinct, plural},
 };
@@ -65,8 +65,8 @@ impl Warnings {
         self.about_cpu_steal(run);
         let trials = run.subjects.iter().map(|subject| subject.trials.len()).min().unwrap_or(0);
         // Each further trial would make a service act again, and alone it is ranked against nobody.
-        let is_one_service = matches!(&run.subjects[..], [only] if only.is_service());
-        if trials < TRIALS_MIN && !run.subjects.is_empty() && !is_one_service {
+        let is_one_trial_enough = run.subjects.len() == 1 && run.kind().acts_on_messages;
+        if trials < TRIALS_MIN && !run.subjects.is_empty() && !is_one_trial_enough {
             let text = format!(
                 "{}: intervals and rankings need at least {TRIALS_MIN} trials of each subject.",
                 plural(trials, "trial")
@@ -153,7 +153,7 @@ impl Warnings {
         for subject in &run.subjects {
             by_durability.entry(AckPromise::of(subject)).or_default().push(&subject.name);
             // An embedded queue is a different system, not another way to start the same one. A test starts its store itself.
-            if !subject.is_embedded() && !subject.is_own_store() {
+            if !subject.is_embedded() && !SubjectKind::of(subject).is_test_code {
                 by_provisioner.entry(provisioner_word(subject.provisioner)).or_default().push(&subject.name);
             }
         }
@@ -194,7 +194,8 @@ impl Warnings {
             self.push(WarningCode::DeliveryViolated, Some(subject), text);
         }
         let late = subject.trials.iter().filter(|trial| trial.delivery.drain_deadline_passed).count();
-        if late > 0 && !subject.is_service() {
+        let proof = SubjectKind::of(subject).proof;
+        if late > 0 && proof == Proof::Ledger {
             let text = format!(
                 "{} still had messages to deliver when the drain deadline passed in {late} of {}: what is \
                  missing may only be late.",
@@ -205,7 +206,7 @@ impl Warnings {
         }
         let errors = subject.total(|delivery| delivery.rejected);
         let unknown = subject.total(|delivery| delivery.unknown);
-        if errors + unknown > 0 && !subject.is_function() {
+        if errors + unknown > 0 && proof != Proof::Calls {
             let text = format!(
                 "{} rejected {errors} {} and left {unknown} without a clear answer; only those that timed out \
                  are in the response times.",
@@ -265,7 +266,7 @@ impl Warnings {
                 Some(found) => format!("up to {} messages waited at its peak", count(found.largest_backlog)),
                 None => format!("they got {:.0} % of what it acknowledged", share * 100.0),
             };
-            let text = if subject.is_service() {
+            let text = if SubjectKind::of(subject).is_behind_broker {
                 format!(
                     "{} fell behind in {phase}, so its latencies grow with the length of the load.",
                     subject.name
@@ -281,7 +282,7 @@ impl Warnings {
 
     fn about_cost(&mut self, subject: &Subject) {
         let is_observed = subject.trials.iter().any(|trial| trial.resources.subject_observed);
-        if subject.trials.is_empty() || is_observed || subject.is_service() {
+        if subject.trials.is_empty() || is_observed || !SubjectKind::of(subject).sees_its_work {
             return;
         }
         let (code, text) = if subject.is_embedded() {

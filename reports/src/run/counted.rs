@@ -1,25 +1,11 @@
 //! Tells a run of stores or clusters from one of queues, and names the operation that it measured.
 
-use queuebench_model::Subject;
-
 use super::Run;
 
 impl Run {
     pub(crate) fn counted(&self) -> Counted {
-        // The record of a capacity search does not say what kind of subject it compared.
-        let has_no_queue = !self.subjects.is_empty() && self.subjects.iter().all(Subject::takes_operations);
-        let has_operations = has_no_queue || matches!(self.compared.as_str(), "kv" | "cluster");
+        let has_operations = !self.kind().has_consumers || matches!(self.compared.as_str(), "kv" | "cluster");
         if has_operations { Counted::Operations } else { Counted::Messages }
-    }
-
-    /// Whether it compares the operations of a load test, and so says nothing about delivery or durability.
-    pub(crate) fn has_functions(&self) -> bool {
-        self.subjects.iter().any(Subject::is_function)
-    }
-
-    /// Whether it loads services. It then says nothing about their brokers' durability or cost.
-    pub(crate) fn has_services(&self) -> bool {
-        self.subjects.iter().any(Subject::is_service)
     }
 }
 

@@ -2,6 +2,8 @@
 
 use queuebench_model::{Durability, Provisioner, Subject, When};
 
+use super::SubjectKind;
+
 /// What has happened to a message when it is acknowledged. The derived order is for lists; see [`Self::covers`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AckPromise {
@@ -9,7 +11,7 @@ pub(crate) struct AckPromise {
     /// `None` if the record does not tell.
     is_flushed: Option<bool>,
     is_replicated: bool,
-    /// For a test's own store, and for a service. The other fields then have the weakest promise.
+    /// If so, the other fields have the weakest promise.
     is_unknown: bool,
 }
 
@@ -30,7 +32,7 @@ impl AckPromise {
             class,
             is_flushed: flush.or(of_class),
             is_replicated: replica.unwrap_or(class == Durability::NodeLoss),
-            is_unknown: subject.is_own_store() || subject.is_service(),
+            is_unknown: !SubjectKind::of(subject).knows_promise,
         }
     }
 

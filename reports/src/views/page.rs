@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use super::{sections, stages, tables};
 use crate::{
-    conclusion::{Concluded, FindingKind, Subject},
+    conclusion::{Concluded, FindingKind},
     histograms::Histograms,
-    run::{Counted, PlannedPhase, WarningCode},
+    run::{Counted, PlannedPhase, Proof, WarningCode},
     text::{distinct, plural, span, unquoted},
     views::{chart::Section, palette::Palette},
     words::{
@@ -51,9 +51,10 @@ pub(crate) struct Page {
     ledger: tables::Ledger,
     /// Whether the load consists of operations rather than messages.
     operations: bool,
-    /// Whether those are calls of a test's functions.
-    functions: bool,
-    services: bool,
+    /// Whether the table of the objective has costs.
+    has_costs: bool,
+    /// What the ledger's table shows.
+    counts: &'static str,
     backlog: Option<Table>,
     consumers: Vec<Table>,
     faults: Option<Table>,
@@ -113,8 +114,8 @@ impl Page {
             pairs: tables::pairs(run, &palette),
             ledger: tables::ledger(run, &palette),
             operations: run.counted == Counted::Operations,
-            functions: run.has_functions(),
-            services: run.has_services(),
+            has_costs: run.kind.sees_its_work,
+            counts: run.kind.terms.counts,
             faults: tables::faults(run),
             backlog: tables::backlog(run),
             consumers: tables::consumers(run),
@@ -178,8 +179,8 @@ pub(super) fn load(run: &Concluded) -> String {
     let work = &run.profile.work;
     facts.extend((work.concurrency > 1).then(|| format!("{} workers per consumer", work.concurrency)));
     facts.extend(work_words(run));
-    if run.has_services() {
-        facts = Vec::from_iter(messages_of_services(run));
+    if run.kind.acts_on_messages {
+        facts = Vec::from_iter(users_messages(run));
     }
     if run.counted == Counted::Operations {
         facts = Vec::from_iter(only_operation(run).map(|name| format!("operation {name}")));
@@ -214,15 +215,15 @@ pub(super) fn load(run: &Concluded) -> String {
     facts.join(" · ")
 }
 
-fn messages_of_services(run: &Concluded) -> Option<String> {
+fn users_messages(run: &Concluded) -> Option<String> {
     let path = std::path::Path::new(run.profile.as_written["workload"]["message"]["path"].as_str()?);
     Some(format!("messages of {}", path.file_name()?.display()))
 }
 
 fn workload(run: &Concluded) -> Vec<String> {
     let mut facts = vec![format!("profile {}", run.profile.name)];
-    if run.has_services() {
-        facts.extend(messages_of_services(run));
+    if run.kind.acts_on_messages {
+        facts.extend(users_messages(run));
     } else if run.counted == Counted::Messages {
         facts.extend(message_size(run, None).map(|(number, unit)| format!("{number} {unit} messages")));
         let count = |key: &str| usize::try_from(run.profile.as_written["workload"][key].as_u64()?).ok();
@@ -267,32 +268,29 @@ fn delivery_in_words(run: &Concluded) -> String {
     if run.trials().next().is_none() {
         return "nothing was measured".to_owned();
     }
-    if run.has_functions() {
+    let terms = run.kind.terms;
+    let has_lost = conclusion.subjects.iter().any(|subject| subject.counts.lost > 0);
+    if run.kind.proof == Proof::Calls {
         let words = if conclusion.has(FindingKind::CallsFailed) {
             "calls failed"
         } else if conclusion.subjects.iter().any(|subject| subject.failed_in_overload() > 0) {
             "calls failed only in overload"
         } else {
-            "no call failed"
+            terms.nothing_lost
         };
         return words.to_owned();
     }
-    if run.has_services() && !conclusion.has(FindingKind::NotVerified) {
-        let words = if conclusion.subjects.iter().any(|subject| subject.counts.lost > 0) {
-            "results are missing"
-        } else if run.subjects.iter().any(Subject::is_only_watched) {
-            "results were not read"
-        } else {
-            "no result is missing"
-        };
-        return words.to_owned();
+    if let Some(some_lost) = terms.some_lost
+        && !conclusion.has(FindingKind::NotVerified)
+    {
+        return if has_lost { some_lost } else { terms.nothing_lost }.to_owned();
     }
     if conclusion.has(FindingKind::NotVerified) && !is_broken {
         let checked = if counted == Counted::Messages { "delivery" } else { "consistency" };
         return format!("{checked} is not verified");
     }
     let outcome = if conclusion.has(FindingKind::Undelivered) { "not received" } else { "lost" };
-    if conclusion.subjects.iter().any(|subject| subject.counts.lost > 0) {
+    if has_lost {
         // The answer below it has the counts.
         format!("acknowledged {} were {outcome}", counted.many())
     } else if is_broken {
@@ -300,7 +298,7 @@ fn delivery_in_words(run: &Concluded) -> String {
     } else if conclusion.has(FindingKind::AllowedWitnessLoss) {
         "messages of a witness queue were lost".to_owned()
     } else {
-        "nothing acknowledged was lost".to_owned()
+        terms.nothing_lost.to_owned()
     }
 }
 
@@ -339,23 +337,18 @@ fn interval_note(run: &Concluded) -> String {
             format!("Medians over {trials} trials; below each is its 95 % bootstrap confidence interval.")
         }
     };
-    note += match run.counted {
-        Counted::Messages if run.subjects.iter().any(Subject::is_only_watched) => {
-            " End to end runs from the moment a message was due until the group has passed it. The broker shows that only \
-             within a range, and the charts have its upper end."
-        }
-        Counted::Messages if run.has_services() => {
-            " End to end runs from the moment a message was due until its result arrives."
-        }
-        Counted::Messages if work_words(run).is_empty() => {
-            " End to end runs from the moment a message was due until a consumer has it, and publish latency (the \
-             response time) until it is acknowledged."
-        }
+    note += &match run.counted {
         Counted::Messages => {
-            " End to end runs from the moment a message was due until it is done, with work and retries, and publish \
-             latency (the response time) until it is acknowledged."
+            let end = run.kind.terms.latency_ends.unwrap_or(if work_words(run).is_empty() {
+                "a consumer has it, and publish latency (the response time) until it is acknowledged"
+            } else {
+                "it is done, with work and retries, and publish latency (the response time) until it is acknowledged"
+            });
+            format!(" End to end runs from the moment a message was due until {end}.")
         }
-        Counted::Operations => " Response time runs from the moment an operation was due to its answer.",
+        Counted::Operations => {
+            " Response time runs from the moment an operation was due to its answer.".to_owned()
+        }
     };
     if run.profile.consumer_groups > 1 {
         note += &format!(" Delivered is the sum over {} consumer groups.", run.profile.consumer_groups);

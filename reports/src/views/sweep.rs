@@ -44,7 +44,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
             name,
             place => palette.place(name),
             how => variants(all().map(|(_, it)| format!("{} {}", provisioner(it.provisioner), it.version)).collect()).join(", "),
-            has_promise => !all().any(|(_, subject)| subject.is_function() || subject.is_service()),
+            has_promise => all().all(|(_, subject)| subject.kind.has_promise),
             survives => variants(all().map(|(_, it)| it.promise.survives()).collect()).join(", or "),
             settings => sweep.settings_of(name, |_| None).unwrap_or_default(),
         }

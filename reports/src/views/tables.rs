@@ -120,7 +120,7 @@ pub(super) fn name(subject: &Subject, palette: &Palette) -> Name {
 
 fn how(subject: &Subject) -> String {
     let provisioner = provisioner(subject.provisioner);
-    if subject.is_function() || subject.is_own_store() {
+    if subject.kind.is_test_code {
         subject.backend.clone()
     } else if subject.version.is_empty() || subject.is_embedded() {
         provisioner.to_owned()
@@ -307,19 +307,18 @@ fn flag(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Opti
 }
 
 fn promise(run: &Concluded, subject: &Subject) -> String {
-    run.about(subject)
-        .promise
-        .as_ref()
-        .filter(|_| !subject.is_function() && !subject.is_service())
-        .map_or_else(String::new, |promise| {
-            if promise.ordered_per_key && run.profile.consumers_compete {
-                format!("{}, in order for each consumer", promise.delivery)
-            } else if promise.ordered_per_key {
-                format!("{}, in order", promise.delivery)
-            } else {
-                promise.delivery.clone()
-            }
-        })
+    if !subject.kind.has_promise {
+        return String::new();
+    }
+    run.about(subject).promise.as_ref().map_or_else(String::new, |promise| {
+        if promise.ordered_per_key && run.profile.consumers_compete {
+            format!("{}, in order for each consumer", promise.delivery)
+        } else if promise.ordered_per_key {
+            format!("{}, in order", promise.delivery)
+        } else {
+            promise.delivery.clone()
+        }
+    })
 }
 
 /// The id of a subject's rows in the table of trials. Another name than that of a measured phase gives the first.

@@ -8,7 +8,7 @@ use queuebench_model::{Metric, Unit};
 
 use crate::{
     conclusion::{Concluded, DeliveryState, FindingKind, Scaling, Subject},
-    run::{Counted, WarningCode},
+    run::{Proof, WarningCode},
     text::and,
     words::{curve, findings::Worded, key_settings::key_settings, variants::label},
 };
@@ -184,7 +184,7 @@ impl Sentences {
             let ranked = events.iter().filter_map(|(metric, phase)| ranking::sentence(run, phase, *metric));
             self.reply.extend(ranked);
         }
-        if run.has_services() {
+        if run.kind.leads_with_lag {
             self.reply.extend(service::sentences(run).into_iter().map(Line::from));
             return;
         }
@@ -257,7 +257,7 @@ fn findings_of_trials(run: &Concluded) -> Vec<String> {
         );
     }
     all.extend(clients::sentences(run));
-    if !run.has_services() && replay::keeping_up(run).is_none() {
+    if !run.kind.leads_with_lag && replay::keeping_up(run).is_none() {
         all.extend(run.measured_phases().iter().filter_map(|phase| fell_behind(run, phase)));
     }
     all.extend(run.headline_phase().and_then(|phase| refused(run, &phase)));
@@ -273,14 +273,12 @@ pub(crate) fn none_lost(run: &Concluded) -> Option<&'static str> {
         .all(|subject| subject.state == DeliveryState::NoneLost && subject.not_received() == 0);
     if !is_proven || subjects.is_empty() {
         None
-    } else if run.has_services() {
-        Some("No result is missing.")
-    } else if run.counted == Counted::Operations {
-        run.subjects.iter().all(|subject| subject.is_store).then_some("Every history is linearizable.")
-    } else if subjects.iter().any(|subject| subject.counts.rejected + subject.counts.unknown > 0) {
+    } else if run.kind.proof == Proof::Ledger
+        && subjects.iter().any(|subject| subject.counts.rejected + subject.counts.unknown > 0)
+    {
         Some("No acknowledged message was lost.")
     } else {
-        Some("No message was lost.")
+        run.kind.terms.all_kept
     }
 }
 

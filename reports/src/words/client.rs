@@ -5,36 +5,63 @@ use crate::{
     text::count,
 };
 
-/// A sentence on a tuned or stock client. Backticks enclose a name or a setting. `None` if the backend has no choice.
-pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
-    let library = match subject.backend.as_str() {
-        "postgres" => "tokio-postgres",
-        "nats" => "async-nats",
-        "kafka" => "rdkafka",
-        "rabbitmq" => "lapin",
-        "redis" | "valkey" => "the redis crate",
+/// The stock client of a backend that also has a tuned one.
+#[derive(Clone, Copy)]
+struct Clients {
+    library: &'static str,
+    tuned: Tuned,
+}
+
+/// What the tuned client does differently.
+#[derive(Clone, Copy, PartialEq)]
+enum Tuned {
+    CommitsInBatches,
+    CallsLibrdkafka,
+    SpeaksProtocol,
+}
+
+fn clients(subject: &Subject) -> Option<Clients> {
+    let (library, tuned) = match subject.backend.as_str() {
+        "postgres" => ("tokio-postgres", Tuned::CommitsInBatches),
+        "nats" => ("async-nats", Tuned::SpeaksProtocol),
+        "kafka" => ("rdkafka", Tuned::CallsLibrdkafka),
+        "rabbitmq" => ("lapin", Tuned::SpeaksProtocol),
+        "redis" | "valkey" => ("the redis crate", Tuned::SpeaksProtocol),
         _ => return None,
     };
-    let is_postgres = subject.backend == "postgres";
+    Some(Clients { library, tuned })
+}
+
+fn has_commits(subject: &Subject) -> bool {
+    clients(subject).is_some_and(|clients| clients.tuned == Tuned::CommitsInBatches)
+}
+
+/// A sentence on a tuned or stock client. Backticks enclose a name or a setting. `None` if the backend has no choice.
+pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
+    let Clients { library, tuned } = clients(subject)?;
     if subject.tuning.is_stock() {
-        let how = if is_postgres { ", with a commit for each message" } else { "" };
+        let how = if has_commits(subject) { ", with a commit for each message" } else { "" };
         return Some(format!("The client is {library}{how}."));
     }
     subject.tuning.client.as_ref().filter(|client| *client == "tuned")?;
     let twin = twin(run, subject);
-    Some(match (subject.backend.as_str(), subject.tuning.batch_messages) {
-        ("postgres", batch) if batch != Some(1) => {
+    Some(match (tuned, subject.tuning.batch_messages) {
+        (Tuned::CommitsInBatches, batch) if batch != Some(1) => {
             let many = batch.map_or_else(|| "many".to_owned(), |most| format!("up to {}", count(most)));
             format!("Our tuned client commits {many} messages at once; `{twin}` commits each by itself.")
         }
-        ("kafka", _) => format!("Our tuned client calls librdkafka directly; `{twin}` uses {library}."),
+        (Tuned::CallsLibrdkafka, _) => {
+            format!("Our tuned client calls librdkafka directly; `{twin}` uses {library}.")
+        }
         _ => format!("Our tuned client speaks the protocol itself; `{twin}` uses {library}."),
     })
 }
 
 /// How the client of a queue in PostgreSQL commits. That decides its throughput.
 pub(super) fn commits(subject: &Subject) -> Option<&'static str> {
-    subject.tuning.client.as_ref().filter(|_| subject.backend == "postgres")?;
+    if subject.tuning.client.is_none() || !has_commits(subject) {
+        return None;
+    }
     let is_single = subject.tuning.is_stock() || subject.tuning.batch_messages == Some(1);
     Some(if is_single { "one commit for each message" } else { "commits in batches" })
 }
@@ -48,7 +75,7 @@ pub(super) fn is_same_queue(a: &Subject, b: &Subject) -> bool {
 fn twin<'r>(run: &'r Concluded, tuned: &Subject) -> &'r str {
     match run.subjects.iter().find(|other| other.tuning.is_stock() && is_same_queue(other, tuned)) {
         Some(stock) => &stock.name,
-        None if tuned.backend == "postgres" && tuned.tuning.queue.kind.is_none() => "postgres-stock",
+        None if has_commits(tuned) && tuned.tuning.queue.kind.is_none() => "postgres-stock",
         None => "client = \"stock\"",
     }
 }

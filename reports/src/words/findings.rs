@@ -245,7 +245,7 @@ impl Located<'_> {
         let number = count(finding.count.unwrap_or(0));
         let share = format!("{number} of {}", count(finding.out_of.unwrap_or(0)));
         let place = format!("{}{at}", stages(finding));
-        let verb = if finding.is_of_service { "gave no result for" } else { "lost" };
+        let verb = finding.subject_kind.terms.lost_verb;
         let loss = format!("{name} {verb} {}{place}", lost_messages(finding));
         let broke = format!("broke its {}", finding.counted.promise());
         match finding.kind {
@@ -308,7 +308,7 @@ impl Located<'_> {
                 format!("{name} had not yet delivered {share} acknowledged {things}{place}")
             }
             FindingKind::ServerLimit => format!("{name} reached {cause}{place}"),
-            FindingKind::Rejections if finding.is_of_service => {
+            FindingKind::Rejections if finding.subject_kind.is_behind_broker => {
                 format!("The broker of {name} rejected {share} {things}{place}")
             }
             FindingKind::Rejections => format!("{name} rejected {share} {things}{place}"),

@@ -22,13 +22,12 @@ pub(crate) fn decisive_settings(run: &Concluded, subject: &Subject) -> String {
 }
 
 fn facts(run: &Concluded, subject: &Subject) -> Vec<String> {
-    if subject.is_embedded() || subject.is_function() || subject.is_own_store() || subject.is_service() {
+    if subject.is_embedded() || !subject.kind.knows_promise {
         return Vec::new();
     }
     let stated = if subject.is_durability_stated { " (as stated by you)" } else { "" };
-    // A pipeline's record does not hold the settings of its queue.
-    let others_wait = !subject.backend.starts_with("pipeline")
-        && run.subjects.iter().any(|other| other.tuning.linger_ms.is_some());
+    let others_wait =
+        subject.kind.knows_client && run.subjects.iter().any(|other| other.tuning.linger_ms.is_some());
     let batch =
         |most| if most == 1 { "no batches".to_owned() } else { format!("batches up to {}", count(most)) };
     let tuning = subject.tuning.clone();

@@ -77,18 +77,16 @@ pub(crate) fn rate_unit(run: &Concluded) -> String {
 
 /// The operation of a run of stores or clusters, if it measured only one.
 pub(crate) fn only_operation(run: &Concluded) -> Option<&str> {
-    if run.has_functions() {
-        return None;
-    }
+    run.kind.terms.default_operation?;
     let mut phases: Vec<_> = run.profile.phases.iter().filter(|phase| phase.is_measured).collect();
     // A search repeats the first open phase, or else the first phase.
     if run.capacity.is_some() {
         phases = vec![phases.into_iter().min_by_key(|phase| !phase.is_open)?];
     }
     let names = run.subjects.iter().flat_map(|subject| {
-        let default = if subject.backend == "cluster" { "lookup" } else { "put" };
-        phases.iter().map(move |&phase| phase.operation.as_deref().unwrap_or(default))
+        let default = subject.kind.terms.default_operation;
+        phases.iter().map(move |&phase| phase.operation.as_deref().or(default))
     });
-    let names: Vec<&str> = names.collect();
+    let names: Vec<&str> = names.collect::<Option<_>>()?;
     names.first().copied().filter(|first| names.iter().all(|name| name == first))
 }

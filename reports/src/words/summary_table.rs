@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::{
     conclusion::{Concluded, DeliveryState, Finding, FindingKind, Subject},
-    run::{Counted, provisioner},
+    run::{Proof, provisioner},
     text::{count, or_dash, with_unit},
     words::{
         columns::{CapacityCell, Column, CurveColumn, behind_note, phase_heading},
@@ -30,16 +30,12 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         return objective.table(run);
     }
     let columns = Column::all(run, is_shown);
-    let verdict = if run.counted == Counted::Messages { "delivery" } else { "verdict" };
     let mut head = vec!["subject".to_owned()];
     head.extend(columns.iter().map(|column| heading(run, column)));
-    if run.has_functions() {
-        head.push("errors".to_owned());
-    } else if run.has_services() {
-        head.push(verdict.to_owned());
-    } else {
-        head.extend(["ack survives", verdict].map(str::to_owned));
+    if run.kind.has_promise {
+        head.push("ack survives".to_owned());
     }
+    head.push(run.kind.terms.verdict_heading.to_owned());
     let is_secondary = |at: &usize| match &columns[at - 1] {
         Column::Figure(Metric::Recovery | Metric::DrainTime | Metric::RssPeak, _) => false,
         Column::Figure(metric, phase) => !is_leading(run, phase, *metric),
@@ -48,18 +44,17 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         _ => false,
     };
     // The lines of the answer name the promises where they differ, so that column is secondary too.
-    let promise = (!run.has_functions() && !run.has_services()).then_some(columns.len() + 1);
+    let promise = run.kind.has_promise.then_some(columns.len() + 1);
     let row = |subject: &Subject| {
         let how = with_unit(provisioner(subject.provisioner), &subject.version);
-        let is_of_test = subject.is_function() || subject.is_own_store();
         let below = match decisive_settings(run, subject) {
-            _ if is_of_test => String::new(),
+            _ if subject.kind.is_test_code => String::new(),
             decisive if decisive.is_empty() => how,
             decisive => format!("{how}; {decisive}"),
         };
         let mut cells = vec![(subject.name.clone(), below)];
         cells.extend(columns.iter().map(|column| cell(run, subject, column)));
-        if !subject.is_function() && !run.has_services() {
+        if run.kind.has_promise {
             cells.push((subject.promise.brief(), String::new()));
         }
         cells.push((delivery(run, subject).to_string(), String::new()));
@@ -132,31 +127,28 @@ pub(crate) fn delivery(run: &Concluded, subject: &Subject) -> State {
         let words = format!("{} failed", count(failed.count().unwrap_or(0)));
         return if failed.is_of_forbidden_errors() { State::bad(words) } else { State::plain("△", words) };
     }
+    let terms = subject.kind.terms;
     match concluded.state {
-        DeliveryState::NoneLost if subject.is_function() => match concluded.failed_in_overload() {
-            0 => State::good("none failed"),
-            failed => State::plain("△", format!("{} failed in overload", count(failed))),
+        DeliveryState::NoneLost => match concluded.failed_in_overload() {
+            failed @ 1.. if subject.kind.proof == Proof::Calls => {
+                State::plain("△", format!("{} failed in overload", count(failed)))
+            }
+            _ => State::good(terms.none_lost),
         },
-        DeliveryState::NoneLost if subject.is_service() => State::good("no result missing"),
         DeliveryState::Passed => State::plain("–", "results not read"),
         DeliveryState::NotMeasured => State::plain("–", "not measured"),
         DeliveryState::Broken => {
             match run.finding(subject, FindingKind::PromiseBroken).and_then(Finding::count) {
-                Some(lost) if subject.is_service() => State::bad(format!("{} without a result", count(lost))),
-                Some(lost) => State::bad(format!("{} lost", count(lost))),
+                Some(lost) => State::bad(format!("{} {}", count(lost), terms.lost)),
                 None => State::bad("promise broken"),
             }
         }
         DeliveryState::NotVerified => State::plain("?", "not verified"),
         DeliveryState::Undecided => State::plain("?", "undecided"),
-        DeliveryState::NoneLost if subject.is_store => State::good("linearizable"),
-        DeliveryState::NoneLost => State::good("none lost"),
         DeliveryState::Missing => {
+            let allowed = format!("{}, as allowed", terms.lost);
             let kinds = [
-                (
-                    FindingKind::AllowedLoss,
-                    if subject.is_service() { "without a result, as allowed" } else { "lost, as allowed" },
-                ),
+                (FindingKind::AllowedLoss, allowed.as_str()),
                 (FindingKind::AllowedWitnessLoss, IN_WITNESS),
                 (FindingKind::Undelivered, "not yet received"),
             ];

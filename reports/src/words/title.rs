@@ -59,11 +59,9 @@ pub(crate) fn description(run: &Concluded, subject: &Subject) -> String {
 
 /// The same, and what its acknowledgements mean, for an output whose table has no groups. `None` for a function.
 pub(super) fn description_with_promise(run: &Concluded, subject: &Subject) -> Option<String> {
-    if subject.is_function() {
-        return None;
-    }
-    if subject.is_service() {
-        return Some(description(run, subject));
+    if !subject.kind.has_promise {
+        // A test's own code needs no description.
+        return (!subject.kind.is_test_code).then(|| description(run, subject));
     }
     let fsync = subject.promise.fsync().map(|words| format!("; {words}")).unwrap_or_default();
     let text = format!(

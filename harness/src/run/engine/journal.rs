@@ -194,7 +194,7 @@ impl Journal {
     fn take_figures(&mut self, name: &str, Finished { result, histograms, warnings, .. }: Finished) {
         let subject = self.subject(name);
         // A shard reads nothing of a given store's flushing, so the class stays what the user stated.
-        if !(subject.takes_operations() && subject.flushing == Some(When::Unknown)) {
+        if !(result.store.is_some() && subject.flushing == Some(When::Unknown)) {
             subject.durability = result.durability;
         }
         if subject.version.is_empty() {

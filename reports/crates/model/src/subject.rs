@@ -178,33 +178,6 @@ impl Subject {
         self.provisioner == Provisioner::Embedded
     }
 
-    /// Whether it answers requests, and so has no consumers.
-    pub fn takes_operations(&self) -> bool {
-        matches!(self.backend.as_str(), "kv" | "etcd" | "cluster")
-            || self.is_function()
-            || self.is_own_store()
-    }
-
-    /// Whether it is a store of a load test. The run knows its history, but neither its servers nor its durability.
-    pub fn is_own_store(&self) -> bool {
-        self.backend == "store"
-    }
-
-    /// Whether it is an operation of a load test. The run knows only what its calls returned.
-    pub fn is_function(&self) -> bool {
-        self.backend == "operation"
-    }
-
-    /// Whether it is somebody's service, which the run loaded through its broker.
-    pub fn is_service(&self) -> bool {
-        self.backend == "service"
-    }
-
-    /// Whether it is a service of which only the broker was asked. The run then knows nothing about what it did with a message.
-    pub fn is_only_watched(&self) -> bool {
-        self.is_service() && !self.trials.iter().any(Trial::has_results)
-    }
-
     /// Whether the machine's disturbance was measured during its trials.
     pub fn is_metered(&self) -> bool {
         self.phases().any(|phase| phase.disturbance.is_some())

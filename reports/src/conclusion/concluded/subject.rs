@@ -17,7 +17,7 @@ use crate::{
         table::{Figure, Row, Table},
     },
     histograms::{Histograms, Kind},
-    run::{AckPromise, Run, Tuning},
+    run::{AckPromise, Run, SubjectKind, Tuning},
 };
 
 /// A field without a comment is that of [`model::Subject`], or what its method of that name returns.
@@ -25,6 +25,7 @@ use crate::{
 pub(crate) struct Subject {
     pub(crate) name: String,
     pub(crate) backend: String,
+    pub(crate) kind: SubjectKind,
     pub(crate) version: String,
     pub(crate) provisioner: Provisioner,
     pub(crate) durability: Durability,
@@ -44,9 +45,6 @@ pub(crate) struct Subject {
     pub(crate) open_search: Option<(Verdict, String)>,
     /// The gravest fate of a message outside the rounds, and a file of evidence that has it.
     pub(crate) evidence_of_stages: Option<(Fate, String)>,
-    pub(crate) is_program: bool,
-    /// Whether its trials were judged by the linearizability of their histories.
-    pub(crate) is_store: bool,
     pub(crate) trials: Vec<TrialSeries>,
     run: Arc<Run>,
     table: Arc<Table>,
@@ -59,6 +57,7 @@ impl Subject {
         Self {
             name: subject.name.clone(),
             backend: subject.backend.clone(),
+            kind: SubjectKind::of(subject),
             version: subject.version.clone(),
             provisioner: subject.provisioner,
             durability: subject.durability,
@@ -76,8 +75,6 @@ impl Subject {
             holds: subject.stages.holds.clone(),
             open_search: subject.stages.open_search.clone(),
             evidence_of_stages: subject.stages.evidence.clone(),
-            is_store: subject.trials.iter().any(|trial| trial.delivery.promise.delivery == "linearizable"),
-            is_program: subject.trials.iter().any(|trial| trial.program.is_some()),
             trials: subject.trials.iter().map(|trial| TrialSeries::of(run, trial)).collect(),
             run: Arc::clone(run),
             table: Arc::clone(table),
@@ -91,22 +88,6 @@ impl Subject {
 
     pub(crate) fn is_embedded(&self) -> bool {
         self.measured().is_embedded()
-    }
-
-    pub(crate) fn is_function(&self) -> bool {
-        self.measured().is_function()
-    }
-
-    pub(crate) fn is_service(&self) -> bool {
-        self.measured().is_service()
-    }
-
-    pub(crate) fn is_only_watched(&self) -> bool {
-        self.measured().is_only_watched()
-    }
-
-    pub(crate) fn is_own_store(&self) -> bool {
-        self.measured().is_own_store()
     }
 
     pub(crate) fn memory_note(&self) -> Option<&'static str> {

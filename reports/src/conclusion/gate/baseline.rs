@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::Operator;
 use crate::{
     record::{self, AgainstBaseline, Environment},
-    run::{Run, WarningCode, durability},
+    run::{Run, SubjectKind, WarningCode, durability},
     text::plural,
 };
 
@@ -252,9 +252,9 @@ pub(crate) fn counterpart<'b>(run: &Run, subject: &Subject, baseline: &'b Run) -
     let of_backend = || baseline.subjects.iter().filter(|other| other.backend == subject.backend);
     let of_name = of_backend().filter(|other| without_version(other) == without_version(subject));
     // Two programs have nothing in common but the way they are started.
-    let is_program = subject.trials.iter().any(|trial| trial.program.is_some());
+    let has_workers = SubjectKind::of(subject).has_workers;
     only(of_name)
-        .or_else(|| only(of_backend()).filter(|other| !is_program && run.subject(&other.name).is_none()))
+        .or_else(|| only(of_backend()).filter(|other| !has_workers && run.subject(&other.name).is_none()))
 }
 
 fn without_version(subject: &Subject) -> &str {

@@ -3,9 +3,12 @@
 use queuebench_model::{KeptUp, Metric, Stage, Subject, condition::LedgerCount};
 
 use super::total;
-use crate::conclusion::{
-    statistics::{by_round, median},
-    table::{Omission, Row},
+use crate::{
+    conclusion::{
+        statistics::{by_round, median},
+        table::{Omission, Row},
+    },
+    run::{Proof, SubjectKind},
 };
 
 /// Whether a trial failed or ended early, so that every count is only a lower bound.
@@ -35,7 +38,7 @@ impl Reading {
         let is_open = match count {
             // These are known whatever the consumers get.
             LedgerCount::Rejected | LedgerCount::Unknown | LedgerCount::ConsumerRestarts => false,
-            _ if subject.is_only_watched() => true,
+            _ if SubjectKind::of(subject).proof == Proof::GroupOnly => true,
             LedgerCount::Lost => {
                 is_unread() || subject.trials.iter().any(|trial| trial.outcome().cause().is_some())
             }

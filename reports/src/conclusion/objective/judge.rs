@@ -16,7 +16,7 @@ use crate::{
         statistics::{Vote, by_round, peak_per_s},
         table::{Omission, Row, Table},
     },
-    run::{Run, WarningCode},
+    run::{Run, SubjectKind, WarningCode},
     text::{Scale, range_of_times, rate, span},
 };
 
@@ -100,7 +100,7 @@ impl Objective {
                 first.insert_str(0, &format!("in {phase}, "));
             }
             let cause = consumers::consumer_limit(run, table, subject)
-                .or_else(|| self.where_time_goes(subject, phase).filter(|_| !subject.is_service()));
+                .or_else(|| self.where_time_goes(subject, phase));
             misses.extend(cause.filter(|cause| !reasons.contains(cause)));
             match self.excuse(run, subject, row, phase) {
                 Some(excuse) => misses.push(excuse.to_owned()),
@@ -160,22 +160,28 @@ impl Objective {
         let is_cut_short = run.partial && subject.trials.iter().all(|trial| trial.phases.len() < planned);
         // A trial that is cut short does not wait for the messages on their way.
         let has_lost = |trial: &Trial| trial.delivery.lost > 0 && trial.cut_short.is_none();
-        Some(if subject.broke_promise() && subject.is_service() && subject.trials.iter().any(has_lost) {
-            (Verdict::Missed, "results are missing".to_owned())
-        } else if subject.broke_promise() {
-            (Verdict::Missed, format!("it broke its {}", run.counted().promise()))
-        } else if subject.trials.iter().any(has_lost) && !subject.is_service() {
-            (Verdict::Missed, "it lost acknowledged messages, as its settings allow".to_owned())
-        } else if is_cut_short || !subject.summary.contains_key(&self.phase) {
-            let has_failed = subject.trials.is_empty() && subject.not_verified().is_some();
-            let is_cut = subject.cut_round().is_some() || run.partial && !has_failed;
-            let verdict = if is_cut { Verdict::CutShort } else { Verdict::NotJudged };
-            (verdict, subject.cut_round().unwrap_or_else(|| "it completed no trial".to_owned()))
-        } else if is_spared {
-            (Verdict::NotJudged, "it was spared a fault of this load".to_owned())
-        } else {
-            return None;
-        })
+        let kind = SubjectKind::of(subject);
+        Some(
+            if subject.broke_promise()
+                && subject.trials.iter().any(has_lost)
+                && let Some(clause) = kind.terms.some_lost
+            {
+                (Verdict::Missed, clause.to_owned())
+            } else if subject.broke_promise() {
+                (Verdict::Missed, format!("it broke its {}", run.counted().promise()))
+            } else if subject.trials.iter().any(has_lost) && kind.has_promise {
+                (Verdict::Missed, "it lost acknowledged messages, as its settings allow".to_owned())
+            } else if is_cut_short || !subject.summary.contains_key(&self.phase) {
+                let has_failed = subject.trials.is_empty() && subject.not_verified().is_some();
+                let is_cut = subject.cut_round().is_some() || run.partial && !has_failed;
+                let verdict = if is_cut { Verdict::CutShort } else { Verdict::NotJudged };
+                (verdict, subject.cut_round().unwrap_or_else(|| "it completed no trial".to_owned()))
+            } else if is_spared {
+                (Verdict::NotJudged, "it was spared a fault of this load".to_owned())
+            } else {
+                return None;
+            },
+        )
     }
 
     /// The conditions that fail in a phase, and the reasons: their figures, and the ways in which the subject did not
@@ -224,7 +230,7 @@ impl Objective {
             found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
         } else if !may_queue && row.lasting_backlog.is_some() {
             let each = median(Metric::Received) / run.profile.consumer_groups as f64;
-            let who = if subject.is_service() { "it finished" } else { "its consumers got" };
+            let who = SubjectKind::of(subject).terms.finished;
             found.push(format!("{who} only {}/s, so the backlog grew", rate(each)));
         }
         (conditions, found)
@@ -253,8 +259,8 @@ impl Objective {
             None
         } else if row.doubt.is_limited {
             Some("the harness was the limit")
-        } else if row.doubt.is_disturbed && !subject.is_service() {
-            // For a service, that work may be its own.
+        } else if row.doubt.is_disturbed && SubjectKind::of(subject).sees_its_work {
+            // Otherwise that work may be the subject's own.
             Some("the machine was busy with other work")
         } else {
             row.doubt.sent_late.then_some("the harness sent late")
@@ -263,6 +269,9 @@ impl Objective {
 
     /// For a missed end-to-end latency, tells a slow publish from a slow delivery and from the wait for a worker.
     fn where_time_goes(&self, subject: &Subject, phase: &str) -> Option<String> {
+        if SubjectKind::of(subject).is_behind_broker {
+            return None;
+        }
         self.conditions.iter().find_map(|condition| {
             let response = condition.metric().until_acknowledged()?;
             let whole = subject.median(phase, condition.metric()).filter(|us| !condition.holds(*us))?;

@@ -28,7 +28,7 @@ pub(crate) fn load_of(run: &Run, phase: &str) -> String {
 /// The p95 that a user gets: end to end if consumers run and their latency is known, otherwise the response time.
 pub(crate) fn latency_metric(run: &Run, phase: &str) -> Metric {
     // The response time of a service is that of its broker.
-    if run.has_services() || reaches_consumers(run, phase, Metric::EndToEndP95) {
+    if run.kind().is_behind_broker || reaches_consumers(run, phase, Metric::EndToEndP95) {
         Metric::EndToEndP95
     } else {
         Metric::ResponseP95

@@ -4,6 +4,7 @@ use queuebench_model::{Bottleneck, Subject};
 
 use crate::{
     conclusion::{Table, statistics::measured_as},
+    run::SubjectKind,
     text::capitalized,
 };
 
@@ -20,8 +21,7 @@ fn usual<'s>(subject: &'s Subject, phase: &'s str) -> Option<&'s Bottleneck> {
 /// What the user can do, if the harness was the limit.
 pub(in crate::conclusion) fn what_to_raise(subject: &Subject, table: &Table, phase: &str) -> Option<String> {
     table.row(subject, phase).doubt.is_limited.then(|| match usual(subject, phase) {
-        // A user's function cannot run on other machines.
-        None | Some(Bottleneck::Machine { .. }) if subject.is_function() || subject.is_own_store() => {
+        None | Some(Bottleneck::Machine { .. }) if SubjectKind::of(subject).is_test_code => {
             "give the test more cores".to_owned()
         }
         bottleneck => bottleneck.map_or_else(|| MORE_CPU.to_owned(), Bottleneck::remedy),

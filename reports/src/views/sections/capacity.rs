@@ -42,14 +42,7 @@ impl Sections<'_> {
             table: table(search, metric),
             ..chart.with_caption(&capitalized(&title)).with_widths(Width::BOTH)
         };
-        let promise = match self.run.counted {
-            Counted::Messages => "every message arrives",
-            Counted::Operations if self.run.has_functions() => "no call fails unless it allows that",
-            Counted::Operations if self.run.subjects.iter().any(|it| it.backend == "cluster") => {
-                "no acknowledged write is lost"
-            }
-            Counted::Operations => "the history is linearizable",
-        };
+        let promise = self.run.kind.terms.must_keep;
         let text = format!(
             "Each point is one trial at an offered rate, or the median if the rate was repeated. The objective: {}, \
              and {promise}. A rate is confirmed once most of {} further trials \

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::{Name, State, name, promise};
 use crate::{
-    conclusion::{Concluded, ReadCount, Subject},
-    run::Counted,
+    conclusion::{Concluded, ReadCount},
+    run::{Counted, Proof},
     text::{count, significant},
     views::palette::Palette,
     words::summary_table::delivery,
@@ -35,26 +35,26 @@ type Field = (&'static str, ReadCount);
 
 /// The columns that apply to the run.
 fn fields(run: &Concluded) -> Vec<Field> {
-    if run.has_functions() {
-        return vec![("Succeeded", |d| d.acknowledged), ("Failed", |d| d.rejected + d.unknown)];
+    let of_broker: [Field; 3] =
+        [("Acknowledged", |d| d.acknowledged), ("Unknown", |d| d.unknown), ("Rejected", |d| d.rejected)];
+    let of_results: [Field; 3] =
+        [("With a result", |d| d.received), ("Missing", |d| d.lost), ("Repeated", |d| d.duplicated)];
+    match run.kind.proof {
+        Proof::Calls => vec![("Succeeded", |d| d.acknowledged), ("Failed", |d| d.rejected + d.unknown)],
+        Proof::GroupOnly => [&of_broker[..], &[("Passed", |d| d.received)]].concat(),
+        Proof::Results => [of_broker, of_results].concat(),
+        Proof::Ledger | Proof::ReadBack | Proof::History => fields_of_promise(run),
     }
-    if run.has_services() {
-        let of_broker: [Field; 3] =
-            [("Acknowledged", |d| d.acknowledged), ("Unknown", |d| d.unknown), ("Rejected", |d| d.rejected)];
-        let of_results: [Field; 3] =
-            [("With a result", |d| d.received), ("Missing", |d| d.lost), ("Repeated", |d| d.duplicated)];
-        return match run.subjects.iter().any(Subject::is_only_watched) {
-            true => [&of_broker[..], &[("Passed", |d| d.received)]].concat(),
-            false => [of_broker, of_results].concat(),
-        };
-    }
+}
+
+fn fields_of_promise(run: &Concluded) -> Vec<Field> {
     let occurs = |count: ReadCount| run.each().any(|(_, concluded)| count(&concluded.counts) > 0);
     let of_operations: [(bool, Field); 5] = [
         (true, ("Done", |d| d.acknowledged)),
         (true, ("Refused", |d| d.rejected)),
         (true, ("Unknown", |d| d.unknown)),
         (true, ("Writes lost", |d| d.lost)),
-        (run.compared == "cluster", ("Wrong answers", |d| d.corrupted)),
+        (run.kind.proof == Proof::ReadBack, ("Wrong answers", |d| d.corrupted)),
     ];
     let of_messages: [(bool, Field); 11] = [
         (true, ("Acknowledged", |d| d.acknowledged)),
@@ -82,13 +82,13 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
         .filter(|subject| !subject.trials.is_empty())
         .map(|subject| {
             let concluded = run.about(subject);
-            let errors = concluded.errors.iter().filter(|_| subject.is_function());
+            let errors = concluded.errors.iter().filter(|_| subject.kind.proof == Proof::Calls);
             LedgerRow {
                 subject: name(subject, palette),
                 counts: fields.iter().map(|(_, field)| count(field(&concluded.counts))).collect(),
                 promise: promise(run, subject),
                 verdict: match concluded.outcome {
-                    _ if subject.is_function() || subject.is_service() => delivery(run, subject),
+                    _ if !subject.kind.has_promise => delivery(run, subject),
                     Some(Outcome::Kept) => State::good("kept"),
                     Some(Outcome::Broken) => State::bad("broken"),
                     _ => State::plain("?", "not verified"),
@@ -106,7 +106,7 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
     Ledger {
         head: fields.iter().map(|(title, _)| *title).collect(),
         rows,
-        has_promises: !run.has_functions() && !run.has_services(),
+        has_promises: run.kind.has_promise,
     }
 }
 

@@ -20,11 +20,7 @@ pub(super) fn findings(run: &Concluded) -> Vec<String> {
 }
 
 pub(crate) fn where_messages_lie(subject: &Subject) -> Option<String> {
-    let owner = messages::Owner {
-        name: &subject.name,
-        is_program: subject.is_program,
-        is_service: subject.is_service(),
-    };
+    let owner = messages::Owner { name: &subject.name, kind: subject.kind };
     messages::sentences(owner, &subject.trials)
 }
 

@@ -181,7 +181,7 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
     subject.faults().next()?;
     let only_clients = subject.faults().all(|fault| fault.hit_client());
     // The modules `failover` and `program` describe these.
-    if subject.failovers().next().is_some() || only_clients && subject.is_program {
+    if subject.failovers().next().is_some() || only_clients && subject.kind.has_workers {
         return None;
     }
     let results = fault_cost::results(run, subject);

@@ -5,6 +5,7 @@ use queuebench_model::{GroupFigures, ResultFigures};
 use super::replay::{load_words, with_p95};
 use crate::{
     conclusion::{Backlog, Carried, CatchUp, Caveat, Concluded, LoadOutcome, Service, Subject},
+    run::Proof,
     text::{Clause, capitalized, count, rate, span},
 };
 
@@ -66,7 +67,7 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
         (Some(seconds), _) if hides_work => {
             format!("it has taken all messages {} after the load", span(seconds))
         }
-        (Some(seconds), _) if subject.is_only_watched() => {
+        (Some(seconds), _) if subject.kind.proof == Proof::GroupOnly => {
             format!("it has caught up at most {} after the load", span(seconds))
         }
         (Some(seconds), _) => format!("it has caught up {} after the load", span(seconds)),
@@ -105,7 +106,7 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
         Some(
             "This broker shows only that it has handed a message out. The service may still hold it, or drop it; `--results` shows that.",
         )
-    } else if services(run).any(|(subject, _)| subject.is_only_watched()) {
+    } else if services(run).any(|(subject, _)| subject.kind.proof == Proof::GroupOnly) {
         Some(
             "The broker shows only that the group has passed a message, and about when. The service may have dropped it; \
              `--results` shows that, with exact latencies.",

@@ -33,8 +33,7 @@ const ALL: [ProgramColumn; 2] = [
 impl ProgramColumn {
     /// None, unless the run has a program.
     pub(crate) fn of(run: &Concluded) -> &'static [Self] {
-        let has_program = run.subjects.iter().any(|subject| subject.is_program);
-        if has_program { &ALL } else { &[] }
+        if run.kind.has_workers { &ALL } else { &[] }
     }
 
     pub(crate) fn heading(&self) -> String {

@@ -17,6 +17,14 @@ use crate::{
 /// A text, and the smaller one below it.
 type Cell = (String, String);
 
+fn plain(text: String) -> Cell {
+    (text, String::new())
+}
+
+fn when_held(subject: &Subject, metric: Metric) -> Option<String> {
+    Some(Scale::alone(metric.unit(), subject.hold.as_ref()?.figure(metric)?))
+}
+
 impl Objective {
     pub(crate) fn table(&self, run: &Concluded) -> SummaryTable {
         let mut head = vec!["subject", "objective"];
@@ -25,13 +33,11 @@ impl Objective {
             head.extend(hold::held(run).map(|_| "when held"));
         }
         head.push("headroom");
-        if run.has_services() {
-            head.push("delivery");
-        } else {
+        if run.kind.sees_its_work {
             head.extend(["server cores", "client cores", "server memory", "disk writes"]);
             head.extend(ProgramColumn::of(run).iter().map(|column| column.title));
-            head.push(if run.has_functions() { "errors" } else { "ack survives" });
         }
+        head.push(if run.kind.has_promise { "ack survives" } else { run.kind.terms.verdict_heading });
         SummaryTable {
             right_aligned: (0..head.len()).map(|at| (2..head.len() - 1).contains(&at)).collect(),
             head: head.into_iter().map(str::to_owned).collect(),
@@ -55,9 +61,7 @@ impl Objective {
     }
 
     fn row(&self, run: &Concluded, subject: &Subject, judgement: &Judgement) -> Vec<Cell> {
-        let plain = |text: String| (text, String::new());
         let verdict = verdict_label(judgement.verdict);
-        let held = |metric: Metric| Some(Scale::alone(metric.unit(), subject.hold.as_ref()?.figure(metric)?));
         let lasted = super::hold::held(subject).filter(|_| judgement.verdict == Verdict::Met);
         let lasted = lasted.map(|hold| format!("held {}", span(hold.length_s)));
         let mut row = vec![plain(subject.name.clone()), (verdict.to_owned(), lasted.unwrap_or_default())];
@@ -76,16 +80,26 @@ impl Objective {
                 or_dash(range.or(figure.map(|figure| scale.labelled(&figure)))),
                 below.unwrap_or_default(),
             ));
-            let rate = held(metric)
+            let rate = when_held(subject, metric)
                 .and(subject.hold.as_ref())
                 .map(|hold| at_rate(hold.offered_per_s).trim_start().to_owned());
-            row.extend(hold::held(run).map(|_| (or_dash(held(metric)), rate.unwrap_or_default())));
+            row.extend(
+                hold::held(run).map(|_| (or_dash(when_held(subject, metric)), rate.unwrap_or_default())),
+            );
         }
         row.push(self.headroom_cell(subject, judgement));
-        if run.has_services() {
-            row.push(plain(delivery(run, subject).to_string()));
-            return row;
+        if run.kind.sees_its_work {
+            row.extend(self.cost_cells(run, subject));
         }
+        row.push(plain(if run.kind.has_promise {
+            subject.promise.brief()
+        } else {
+            delivery(run, subject).to_string()
+        }));
+        row
+    }
+
+    fn cost_cells(&self, run: &Concluded, subject: &Subject) -> Vec<Cell> {
         let usage = self.usage(subject);
         let bytes = |bytes| Scale::alone(Unit::Bytes, bytes);
         let cores = |cores: Option<f64>| plain(or_dash(cores.map(|cores| significant(cores, 2))));
@@ -93,24 +107,19 @@ impl Objective {
         let memory = match subject.memory_note() {
             Some(note) => Some(note.to_owned()),
             None if is_embedded => Some("with clients".to_owned()),
-            None => held(Metric::RssPeak)
+            None => when_held(subject, Metric::RssPeak)
                 .zip(subject.hold.as_ref())
                 .map(|(peak, hold)| format!("{peak} held{}", at_rate(hold.offered_per_s))),
         };
-        row.extend([
+        let mut row = vec![
             cores(usage.cpu_cores.filter(|_| !is_embedded)),
             cores(subject.client_cores(&self.phase)),
             (or_dash(usage.rss_peak_bytes.map(bytes)), memory.unwrap_or_default()),
             plain(or_dash(usage.disk_bytes_per_s.map(|per_s| bytes(per_s) + "/s"))),
-        ]);
+        ];
         row.extend(ProgramColumn::of(run).iter().map(|column| match column.cell(subject) {
             Some(value) => (value, column.detail.to_owned()),
             None => plain(or_dash(None)),
-        }));
-        row.push(plain(if subject.is_function() {
-            delivery(run, subject).to_string()
-        } else {
-            subject.promise.brief()
         }));
         row
     }

@@ -6,6 +6,7 @@ use queuebench_model::{Evidence, Fate, Fault, FaultKind};
 
 use crate::{
     conclusion::TrialSeries,
+    run::SubjectKind,
     text::{and, count, plural},
     words::findings::fault_noun,
 };
@@ -19,8 +20,7 @@ const PLACES_MAX: usize = 3;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Owner<'a> {
     pub(super) name: &'a str,
-    pub(super) is_program: bool,
-    pub(super) is_service: bool,
+    pub(super) kind: SubjectKind,
 }
 
 /// The messages that lie nearest to one fault, in all trials.
@@ -46,13 +46,13 @@ pub(super) fn sentences(subject: Owner<'_>, trials: &[TrialSeries]) -> Option<St
 
 /// It leaves the total to the sentence that reports these messages.
 fn sentence(subject: Owner<'_>, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> Option<String> {
-    let Owner { name, is_program, is_service } = subject;
-    let noun = if is_program { "job" } else { "message" };
+    let Owner { name, kind } = subject;
+    let noun = kind.terms.item;
     let total: u64 = found.iter().map(|(_, evidence)| evidence.count(fate)).sum();
-    let word = if fate == Fate::Lost && is_service { "unanswered" } else { fate.word() };
+    let word = if fate == Fate::Lost { kind.terms.lost_adjective } else { fate.word() };
     let verb = if fate.is_acknowledged() { "acknowledged" } else { "sent" };
     let were = |messages| if messages == 1 { "was" } else { "were" };
-    Some(match &places(is_program, fate, found)[..] {
+    Some(match &places(kind.has_workers, fate, found)[..] {
         [] if total == 0 => return None,
         [] => format!("{name} has {word} {noun}s whose times are not known."),
         [place] if total == 1 => format!("The {word} {noun} of {name} was {verb} {}.", place.words()),
@@ -68,7 +68,7 @@ fn sentence(subject: Owner<'_>, fate: Fate, found: &[(&TrialSeries, &Evidence)])
 }
 
 /// In the order of the faults.
-fn places(is_program: bool, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> Vec<Place> {
+fn places(has_workers: bool, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> Vec<Place> {
     let mut by_fault = BTreeMap::new();
     for (trial, evidence) in found {
         for (count, [from, to]) in evidence.of(fate).filter_map(|it| Some((it.count, it.time_s?))) {
@@ -78,7 +78,7 @@ fn places(is_program: bool, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> 
             let time_s = [from, to].map(|at| at - nearest.map_or(0.0, |(_, fault)| fault.start_s));
             // Messages from both sides of an outage would seem to fill it.
             let side = nearest.map(|(index, _)| (index, time_s[0] > STRIKE_S));
-            let fault = nearest.map(|(_, fault)| fault_name(is_program, trial, fault));
+            let fault = nearest.map(|(_, fault)| fault_name(has_workers, trial, fault));
             let place = by_fault.entry(side).or_insert(Place { fault, count: 0, time_s });
             place.count += count;
             place.time_s = [place.time_s[0].min(time_s[0]), place.time_s[1].max(time_s[1])];
@@ -87,9 +87,9 @@ fn places(is_program: bool, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> 
     by_fault.into_values().collect()
 }
 
-fn fault_name(is_program: bool, trial: &TrialSeries, fault: &Fault) -> String {
+fn fault_name(has_workers: bool, trial: &TrialSeries, fault: &Fault) -> String {
     let kind = match fault.kind {
-        FaultKind::KillConsumer if is_program => "kill of a worker".to_owned(),
+        FaultKind::KillConsumer if has_workers => "kill of a worker".to_owned(),
         _ => fault_noun(fault.name()),
     };
     match trial.faults.iter().filter(|other| other.kind == fault.kind).count() {

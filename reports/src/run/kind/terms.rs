@@ -1,0 +1,105 @@
+//! The words that differ between kinds of subject.
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Terms {
+    /// One piece of its work.
+    pub(crate) item: &'static str,
+    /// The heading above each subject's verdict.
+    pub(crate) verdict_heading: &'static str,
+    /// The verdict in a table, if all went well.
+    pub(crate) none_lost: &'static str,
+    /// The same in the line below a page's title.
+    pub(crate) nothing_lost: &'static str,
+    /// The same as the last sentence of the answer; `None` if the proof is too weak for one.
+    pub(crate) all_kept: Option<&'static str>,
+    /// The same as a condition of a search.
+    pub(crate) must_keep: &'static str,
+    /// After a count: `3 lost`.
+    pub(crate) lost: &'static str,
+    /// Before a noun: `the lost messages`.
+    pub(crate) lost_adjective: &'static str,
+    /// Between a name and a count: `nats lost 3 messages`.
+    pub(crate) lost_verb: &'static str,
+    /// A loss as a clause, if it breaks no promise of delivery.
+    pub(crate) some_lost: Option<&'static str>,
+    /// Before a rate: `its consumers got 90/s`.
+    pub(crate) finished: &'static str,
+    /// What stands between `End to end runs from the moment a message was due until` and the full stop; `None` if that
+    /// depends on the profile's consumers.
+    pub(crate) latency_ends: Option<&'static str>,
+    /// What the table of counts shows.
+    pub(crate) counts: &'static str,
+    /// The operation of a phase that names none.
+    pub(crate) default_operation: Option<&'static str>,
+}
+
+pub(super) const MESSAGES: Terms = Terms {
+    item: "message",
+    verdict_heading: "delivery",
+    none_lost: "none lost",
+    nothing_lost: "nothing acknowledged was lost",
+    all_kept: Some("No message was lost."),
+    must_keep: "every message arrives",
+    lost: "lost",
+    lost_adjective: "lost",
+    lost_verb: "lost",
+    some_lost: None,
+    finished: "its consumers got",
+    latency_ends: None,
+    counts: "The harness checks that every acknowledged message reached a consumer, over all phases and trials.",
+    default_operation: None,
+};
+
+pub(super) const JOBS: Terms = Terms { item: "job", ..MESSAGES };
+
+pub(super) const RESULTS: Terms = Terms {
+    none_lost: "no result missing",
+    nothing_lost: "no result is missing",
+    all_kept: Some("No result is missing."),
+    lost: "without a result",
+    lost_adjective: "unanswered",
+    lost_verb: "gave no result for",
+    some_lost: Some("results are missing"),
+    finished: "it finished",
+    latency_ends: Some("its result arrives"),
+    counts: "What the broker acknowledged and what the service did with it, over all phases and trials. Only its \
+             results prove that it has processed a message.",
+    ..MESSAGES
+};
+
+pub(super) const GROUP_ONLY: Terms = Terms {
+    nothing_lost: "results were not read",
+    all_kept: None,
+    latency_ends: Some(
+        "the group has passed it. The broker shows that only within a range, and the charts have its upper end",
+    ),
+    ..RESULTS
+};
+
+pub(super) const READ_BACK: Terms = Terms {
+    verdict_heading: "verdict",
+    all_kept: None,
+    must_keep: "no acknowledged write is lost",
+    counts: "Every acknowledged write is read again after the load, over all phases and trials.",
+    default_operation: Some("lookup"),
+    ..MESSAGES
+};
+
+pub(super) const HISTORY: Terms = Terms {
+    none_lost: "linearizable",
+    all_kept: Some("Every history is linearizable."),
+    must_keep: "the history is linearizable",
+    default_operation: Some("put"),
+    ..READ_BACK
+};
+
+pub(super) const CALLS: Terms = Terms {
+    verdict_heading: "errors",
+    none_lost: "none failed",
+    nothing_lost: "no call failed",
+    must_keep: "no call fails unless it allows that",
+    counts: "What the calls returned, over all phases and trials. A call that outlasts its deadline has failed. The \
+             run does not check what a call did.",
+    default_operation: None,
+    ..READ_BACK
+};
