@@ -529,7 +529,7 @@ fn kind_of(request: &Request, names_profile: bool) -> Kind {
     let mut backends = request.backends.iter().map(|name| name.backend);
     if request.backends.is_empty() {
         if names_profile { Kind::Profile } else { Kind::Queues }
-    } else if backends.clone().any(Backend::is_function) {
+    } else if backends.clone().any(|backend| backend.traits().is_test_code) {
         Kind::Functions
     } else if backends.clone().all(Backend::is_store) {
         Kind::Stores

@@ -55,11 +55,7 @@ pub(crate) struct Victim {
 impl Victim {
     /// Only a queue with a server of ours can have a client in another process.
     pub(crate) fn is_possible(backend: Backend) -> bool {
-        !backend.server_kinds().is_empty()
-            && !backend.is_store()
-            && !backend.has_own_processes()
-            && !backend.is_program()
-            && !backend.is_service()
+        !backend.server_kinds().is_empty() && backend.traits().has_queue_clients
     }
 
     pub(crate) fn new(config: Value, trial_id: u64, profile: &Profile) -> Self {

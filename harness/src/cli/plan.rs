@@ -69,7 +69,7 @@ impl Plan {
         }
         request.tables_without_effect().iter().for_each(|remark| warn(remark));
         let backend = request.backend;
-        if backend.is_store() || backend.has_own_processes() || backend.is_program() || backend.is_service() {
+        if !backend.traits().has_queue_clients {
             return Err(Usage::new(format!(
                 "{backend} is loaded by one process: only queues support shards"
             ))

@@ -201,7 +201,7 @@ fn isolation(resolved: &Resolved, own_code: Option<OwnCode>, has_clients: bool) 
     }
     let mut backends = experiment.spec.subjects.iter().map(|subject| subject.backend);
     if own_code == Some(OwnCode::Messages)
-        && let Some(other) = backends.find(|backend| backend.takes_operations())
+        && let Some(other) = backends.find(|backend| !backend.traits().has_consumers)
     {
         bail!(Error::of_method("messages", &format!("{other} takes operations, not messages")));
     }

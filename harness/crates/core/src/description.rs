@@ -14,6 +14,7 @@ mod composite;
 mod config;
 pub(crate) mod custom;
 mod deployment;
+mod family;
 #[doc(hidden)]
 pub mod function;
 mod ids;
@@ -34,6 +35,8 @@ use composite::ChildServers;
 pub use config::SubjectConfig;
 #[doc(hidden)]
 pub use deployment::{Deployment, Part};
+#[doc(hidden)]
+pub use family::{Family, Replicas, Traits};
 pub use limits::longest_message;
 #[doc(hidden)]
 pub use name::BackendName;
@@ -162,43 +165,40 @@ impl Backend {
 
     /// Whether it runs inside the trial's process.
     pub fn is_embedded(self) -> bool {
-        matches!(self, Self::Memory | Self::Null)
-            || self.is_function()
+        self.family() == Family::InProcessQueue
+            || self.traits().is_test_code
             || self.custom().is_some_and(|custom| custom.is_in_process)
     }
 
     /// Whether it is a key-value store, which takes operations instead of messages.
     pub fn is_store(self) -> bool {
-        Self::STORES.contains(&self)
+        self.family() == Family::Store
     }
 
     /// Whether a user's program added it.
     #[doc(hidden)]
     pub fn is_custom(self) -> bool {
-        matches!(self.0, Kind::Named(_)) && !Self::ALL.contains(&self)
+        self.family() == Family::Custom
     }
 
     /// Whether it is a queue that can be replicated over several servers, or a pipeline over one.
     pub fn has_replicas(self) -> bool {
         let servers = self.server_kinds();
-        !self.is_service() && !servers.is_empty() && servers.iter().all(|server| server.has_replicas())
+        self.traits().replicas != Replicas::None
+            && !servers.is_empty()
+            && servers.iter().all(|server| server.has_replicas())
     }
 
     /// Whether it runs as our own processes, started anew for every trial.
     pub fn has_own_processes(self) -> bool {
-        self == Self::Cluster || self.of_pipeline().is_some()
+        self.traits().has_own_processes
     }
 
     /// Whether one process must generate all of a trial's load. That is so if the subject is embedded, or if the
     /// process holds state that the verdict needs: a store's history, a pipeline's ids, or the message ids by which a
     /// composite detects duplicates.
     pub fn takes_one_shard(self) -> bool {
-        self.is_embedded()
-            || self.is_store()
-            || self.has_own_processes()
-            || self.is_composite()
-            || self.is_program()
-            || self.is_service()
+        self.is_embedded() || self.traits().needs_one_process
     }
 
     /// The servers that it needs. Empty for a cluster, which starts its own nodes.

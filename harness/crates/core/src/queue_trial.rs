@@ -156,7 +156,9 @@ impl QueueTrial<'_> {
         let opening = Program::open_all(config, &self.spec, witness_load, &failure);
         let opened = crate::runtime::block_on(self.runtime, self.stop.run_until_cancelled(opening));
         let queues = opened.unwrap_or_else(|| Err("interrupted before the program was ready".to_owned()));
-        let mut topics = trial::erase(&queues.map_err(anyhow::Error::msg)?);
+        let programs = queues.map_err(anyhow::Error::msg)?;
+        let mut topics =
+            Vec::from_iter(programs.into_iter().map(|program| trial::erase_receivers(program, None)));
         if let Some(queue) = config.witness_queue().filter(|_| self.needs_witness() && !has_own_witness) {
             topics.extend(with_queues(&self.spec.subject, &queue.into(), 0..1, self.runtime, Erase)?);
         }
@@ -170,7 +172,7 @@ impl QueueTrial<'_> {
         let opening = Service::open(config, broker, &self.spec.profile, self.spec.trial_id, failure.clone());
         let opened = crate::runtime::block_on(self.runtime, self.stop.run_until_cancelled(Box::pin(opening)));
         let service = opened.context("interrupted before the first message")??;
-        let topics = trial::erase_with(&[Arc::new(service)], broker.abilities());
+        let topics = [trial::erase_receivers(Arc::new(service), Some(broker.abilities()))];
         let result = QueueTrial { stop: &failure.stop, ..self }.over(&topics);
         failure.reason().map_or(Ok(result), |reason| Err(anyhow::anyhow!("{reason}")))
     }

@@ -7,7 +7,8 @@ pub use crate::description::{
 };
 #[doc(hidden)]
 pub use crate::description::{
-    BackendName, ClientSettings, Configured, Deployment, Endpoints, Part, configure_at, function,
+    BackendName, ClientSettings, Configured, Deployment, Endpoints, Family, Part, Replicas, Traits,
+    configure_at, function,
 };
 pub use crate::queue_trial::{QueueTrial, Task, with_queues};
 

@@ -34,6 +34,7 @@ mod pacer;
 mod phase;
 mod producer;
 mod queue_phases;
+mod receivers;
 mod resubscribe;
 mod sender;
 mod service;
@@ -59,7 +60,7 @@ pub(crate) use coordinator::run_erased;
 pub use driver::LEAD_NS;
 #[doc(hidden)]
 pub use measurement::Measurement;
-pub(crate) use topic::{Topic, erase, erase_with};
+pub(crate) use topic::{Topic, erase, erase_receivers, erase_with};
 
 /// What trials of operated subjects ([`operation`](crate::operation)) share with those of queues.
 pub(crate) mod parts {

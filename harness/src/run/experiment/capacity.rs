@@ -10,7 +10,7 @@ use super::resolve::Draft;
 use super::{CapacityTask, Names, Remarks, Task, Usage, question, quoted, systems};
 use crate::capacity::Bounds;
 use crate::profile::Profile;
-use crate::subject::{Backend, BackendName, SubjectRequest};
+use crate::subject::{Backend, BackendName, Family, SubjectRequest};
 use crate::units::{Rate, Span};
 
 /// How a search chooses its rates.
@@ -76,7 +76,7 @@ pub(super) fn search(
     options.load.is_whole_load = profile_name.is_none();
     let mut slo = std::mem::take(&mut options.load.slo);
     let gates = options.gates.read(&[])?;
-    let has_own_store = backends.iter().any(|named| named.backend.is_own_store());
+    let has_own_store = backends.iter().any(|named| named.backend.family() == Family::TestStore);
     let default = if has_own_store { super::compare::OWN_STORE_PROFILE } else { "standard" };
     let mut profile = load_profile(profile_name.unwrap_or(default), options, remarks)?;
     if profile.has_faults() || !profile.consumer_events().is_empty() {

@@ -6,7 +6,9 @@ use queuebench_testcontainers::{External, Server};
 
 use super::{Gates, Remarks, Usage};
 use crate::profile::Profile;
-use crate::subject::{BackendName, Deployment, Endpoints, SubjectRequest, configure_at, longest_message};
+use crate::subject::{
+    BackendName, Deployment, Endpoints, Replicas, SubjectRequest, configure_at, longest_message,
+};
 use crate::units::Size;
 
 /// Refuses a profile that `run` refuses. One without subjects may be meant for any `--backends`, so what only the
@@ -93,7 +95,8 @@ pub(crate) fn check_settings(
             subject.backend.server_kinds().iter().copied().filter(|server| is_external(*server)).collect();
         let asks_for_members =
             subject.overrides.contains_key("replicas") && Deployment::of(subject).replicas > 1;
-        if subject.backend.is_store() && asks_for_members && !external.is_empty() {
+        if subject.backend.traits().replicas == Replicas::Members && asks_for_members && !external.is_empty()
+        {
             let message = format!("{} runs already, so `replicas` cannot choose its members", subject.name);
             return Err(Usage::new(message).into());
         }

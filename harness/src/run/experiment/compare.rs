@@ -1,5 +1,6 @@
 //! `queuebench compare queues` and `kv`, `queuebench run FILE`, and the code that all comparisons share.
 
+use indexmap::IndexSet;
 use queuebench_testcontainers::{External, Server, Via};
 
 use super::checks::{check_gates, check_pipelines, check_settings, subjects_of};
@@ -7,7 +8,7 @@ use super::options::{RunOptions, load_profile};
 use super::resolve::Draft;
 use super::{Remarks, Task, Usage, faults, quoted};
 use crate::profile::Profile;
-use crate::subject::{Backend, BackendName, SubjectRequest};
+use crate::subject::{Backend, BackendName, Family, SubjectRequest};
 
 /// The default load of a load test's store.
 pub(super) const OWN_STORE_PROFILE: &str = "kv-mixed";
@@ -57,7 +58,7 @@ pub(super) fn functions(
     options: &mut RunOptions,
     remarks: Remarks<'_>,
 ) -> anyhow::Result<Draft> {
-    let has_stores = named.iter().any(|subject| subject.backend.is_own_store());
+    let has_stores = named.iter().any(|subject| subject.backend.family() == Family::TestStore);
     // The usual default saturates its subject, which may be somebody's service.
     let default = if has_stores { OWN_STORE_PROFILE } else { "steady" };
     let name = profile.map_or_else(|| options.load.choose_profile(&options.sweep).map(|_| default), Ok)?;
@@ -117,18 +118,8 @@ pub(super) fn file(name: &str, options: &RunOptions, remarks: Remarks<'_>) -> an
     let profile = load_profile(name, options, remarks)?;
     let durability = options.place.durability;
     let subjects = subjects_of(&profile, durability)?;
-    let all = |is: fn(Backend) -> bool| subjects.iter().all(|subject| is(subject.backend));
-    let compared = if all(|backend| backend == Backend::Cluster) {
-        "cluster"
-    } else if all(Backend::is_store) {
-        "kv"
-    } else if all(|backend| backend.of_pipeline().is_some()) {
-        "pipeline"
-    } else if all(Backend::is_service) {
-        super::service::COMPARED
-    } else {
-        "queues"
-    };
+    let words = IndexSet::<_>::from_iter(subjects.iter().map(|subject| subject.backend.traits().compared));
+    let compared = if words.len() == 1 { words[0] } else { "queues" };
     rounds(compared, subjects, profile, format!("run {}", quoted(name)), options)
 }
 

@@ -4,7 +4,7 @@ use queuebench_testcontainers::{Disk, Release, Server, Via};
 
 use super::{Names, Point, Usage};
 use crate::profile::{FaultTarget, Profile, ScheduledFault};
-use crate::subject::{Backend, Deployment, Part, SubjectRequest};
+use crate::subject::{Backend, Deployment, Part, Replicas, SubjectRequest};
 use crate::victim::Victim;
 
 mod upgrades;
@@ -12,8 +12,9 @@ mod upgrades;
 pub(crate) use upgrades::upgrade_cautions;
 
 pub(crate) fn check(profile: &Profile, subjects: &[SubjectRequest], via: Via) -> Result<(), Usage> {
-    let has_members =
-        subjects.iter().any(|subject| subject.backend.is_store() || subject.backend == Backend::Cluster);
+    let has_members = subjects
+        .iter()
+        .any(|subject| matches!(subject.backend.traits().replicas, Replicas::Members | Replicas::Nodes));
     if via == Via::Docker && (profile.breaks_disks() || has_members && profile.degrades_links()) {
         return Err(Usage::new(
             "--via docker: these faults need the servers as child processes; use --via native",
@@ -82,7 +83,7 @@ pub(crate) fn hits_own_processes(fault: &ScheduledFault, subject: &SubjectReques
         return true;
     }
     if fault.hits_client() {
-        return Victim::is_possible(subject.backend) || subject.backend.is_program();
+        return Victim::is_possible(subject.backend) || subject.backend.traits().runs_commands;
     }
     let is_plain = fault.release().is_none() && fault.child.is_none();
     subject.backend == Backend::Cluster && is_plain && fault.member().is_some()

@@ -137,7 +137,9 @@ impl<'a> Writer<'a> {
             profile.timeline().into_iter().partition(|fault| fault.is_own());
         profile.set_timeline(faults);
         let mut outside = Vec::new();
-        for (number, subject) in (1..).zip(subjects).filter(|(_, subject)| !subject.backend.is_function()) {
+        for (number, subject) in
+            (1..).zip(subjects).filter(|(_, subject)| !subject.backend.traits().is_test_code)
+        {
             let table = self.table_of(place, number, subject)?;
             find_outside_files(&table.clone().into(), &mut outside);
             profile.subjects.insert(subject.name.clone(), table);
@@ -148,7 +150,7 @@ impl<'a> Writer<'a> {
             "In this folder, this command repeats the run:".to_owned(),
             format!("    queuebench {command}"),
         ];
-        if subjects.iter().any(|subject| subject.backend.is_function()) {
+        if subjects.iter().any(|subject| subject.backend.traits().is_test_code) {
             head = vec![
                 "Give this file to `LoadTest::profile` to repeat the load on the test's operations or stores."
                     .to_owned(),

@@ -20,7 +20,7 @@ impl Experiment {
     /// What cannot run on threads, if anything.
     pub(crate) fn needs_trial_processes(&self) -> Option<String> {
         self.points.iter().find_map(|Point { profile, subjects, .. }| {
-            let program = subjects.iter().find(|it| it.backend.is_program());
+            let program = subjects.iter().find(|it| it.backend.traits().runs_commands);
             let needs = [
                 (profile.shards > 1).then(|| "each shard".to_owned()),
                 // goose installs a logger and a signal handler.

@@ -177,10 +177,10 @@ fn addresses(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<Vec<(S
     }
     let mut addresses = Vec::new();
     for subject @ SubjectRequest { name, backend, .. } in subjects {
-        if backend.is_program() {
+        if backend.traits().runs_commands {
             return Err(Usage::new(format!("--on does not go with {name}: a program runs on this machine")));
         }
-        if backend.is_store() || backend.has_own_processes() || backend.is_service() {
+        if !backend.traits().has_queue_clients {
             return Err(Usage::new(format!("--on loads queues only, and {name} is none")));
         }
         for Part { server, deployment, .. } in subject.parts() {

@@ -10,7 +10,7 @@ use super::question::{TRIAL_OVERHEAD, time_behind};
 use super::{CapacityTask, Experiment, Point, Task, remote_servers, service, sweep};
 use crate::profile::{Profile, builtin};
 use crate::run::testbed::warm_up::WarmUpPlan;
-use crate::subject::{Deployment, SubjectRequest};
+use crate::subject::{Deployment, Replicas, SubjectRequest};
 use crate::units::Span;
 
 /// A run that is planned for longer than this names a shorter one.
@@ -70,7 +70,9 @@ fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
     let names = subjects.iter().map(|subject| match Deployment::of(subject).replicas {
         1 => subject.name.clone(),
         // The store may be one that runs already, with any number of members.
-        _ if subject.backend.is_store() && !subject.overrides.contains_key("replicas") => {
+        _ if subject.backend.traits().replicas == Replicas::Members
+            && !subject.overrides.contains_key("replicas") =>
+        {
             subject.name.clone()
         }
         replicas => format!("{} ({replicas} replicas)", subject.name),

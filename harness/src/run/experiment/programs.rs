@@ -24,7 +24,7 @@ pub(crate) fn of_servers(experiment: &Experiment) -> IndexSet<String> {
 }
 
 pub(crate) fn needs_consent(subject: &SubjectRequest) -> bool {
-    subject.backend.is_program()
+    subject.backend.traits().runs_commands
         || !configuration(subject).is_empty()
         || subject.children().iter().any(needs_consent)
 }
@@ -32,7 +32,7 @@ pub(crate) fn needs_consent(subject: &SubjectRequest) -> bool {
 /// Refuses a run that can run commands, for a user who has not allowed them.
 pub(crate) fn refuse(experiment: &Experiment) -> Result<(), Usage> {
     let mut subjects = experiment.points.iter().flat_map(|point| &point.subjects);
-    let danger = if experiment.spec.subjects.iter().any(|subject| subject.backend.is_program()) {
+    let danger = if experiment.spec.subjects.iter().any(|subject| subject.backend.traits().runs_commands) {
         format!("profile {} runs commands with your rights; if you trust them", experiment.spec.profile.name)
     } else if subjects.any(needs_consent) {
         "a server's configuration can run commands with your rights; if you trust this one".to_owned()
@@ -46,7 +46,7 @@ pub(crate) fn refuse(experiment: &Experiment) -> Result<(), Usage> {
 }
 
 fn own_command(profile: &Profile, subject: &SubjectRequest) -> Option<String> {
-    if !subject.backend.is_program() {
+    if !subject.backend.traits().runs_commands {
         return None;
     }
     let config = configure_at(subject, profile, &Endpoints::default(), "probe").ok()?;

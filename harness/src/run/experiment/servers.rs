@@ -7,7 +7,7 @@ use queuebench_testcontainers::{External, Server};
 
 use super::{Remarks, Usage};
 use crate::cluster::ClusterConfig;
-use crate::subject::{Backend, Deployment, SubjectRequest};
+use crate::subject::{Backend, Deployment, Replicas, SubjectRequest};
 
 /// The environment variable that stands in for `--data-dir`.
 pub(crate) const DATA_DIR_VARIABLE: &str = "QUEUEBENCH_DATA_DIR";
@@ -57,18 +57,20 @@ impl ServerOptions {
             subject.overrides.entry(Deployment::ALLOW_HARM).or_insert(true.into());
         }
         let Some(replicas) = self.replicas else { return Ok(()) };
-        let is_cluster = |subject: &SubjectRequest| subject.backend == Backend::Cluster;
-        for cluster in subjects.iter_mut().filter(|subject| is_cluster(subject)) {
+        let has_nodes = |subject: &SubjectRequest| subject.backend.traits().replicas == Replicas::Nodes;
+        for cluster in subjects.iter_mut().filter(|subject| has_nodes(subject)) {
             set_nodes(cluster, replicas, remarks);
         }
         if replicas == 1 {
             // Only a store has more by default.
-            for store in subjects.iter_mut().filter(|subject| subject.backend.is_store()) {
+            for store in
+                subjects.iter_mut().filter(|subject| subject.backend.traits().replicas == Replicas::Members)
+            {
                 store.overrides.entry("replicas").or_insert(1.into());
             }
             return Ok(());
         }
-        if !subjects.iter().any(|subject| subject.backend.takes_replicas() || is_cluster(subject)) {
+        if !subjects.iter().any(|subject| subject.backend.takes_replicas() || has_nodes(subject)) {
             let able = Server::ALL.into_iter().filter(|server| server.has_replicas()).map(Server::name);
             let able = able.collect::<Vec<_>>().join(", ");
             return Err(Usage::naming(|names| {
@@ -81,7 +83,7 @@ impl ServerOptions {
         for subject in subjects {
             if subject.backend.takes_replicas() {
                 subject.overrides.entry("replicas").or_insert(replicas.into());
-            } else if !is_cluster(subject) {
+            } else if !has_nodes(subject) {
                 remarks.warn(&format!("--replicas does not apply to {}", subject.name));
             }
         }

@@ -13,7 +13,7 @@ use crate::subject::service::{IdPlace, show};
 use crate::subject::{Backend, Deployment, SubjectRequest};
 use crate::units::Span;
 
-pub(super) const COMPARED: &str = "services";
+const COMPARED: &str = "services";
 
 /// The load without a profile. `--rate` replaces its rate.
 const ONE_PHASE: &str = r#"

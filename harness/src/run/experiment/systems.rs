@@ -9,12 +9,9 @@ use crate::profile::Profile;
 use crate::store::StoreOperation;
 use crate::subject::{Backend, SubjectRequest};
 
-fn takes_operations(subject: &SubjectRequest) -> bool {
-    subject.backend.takes_operations()
-}
-
 fn is_queue(subject: &SubjectRequest) -> bool {
-    !takes_operations(subject) && subject.backend.of_pipeline().is_none()
+    let traits = subject.backend.traits();
+    traits.has_consumers && !traits.has_own_processes
 }
 
 /// The backends for a profile that names no subjects. Its users and its operations tell what it is for.
@@ -78,10 +75,11 @@ pub(super) fn choose_profile(
 
 /// Makes `p99` mean the response time if no subject has consumers.
 pub(super) fn fit_objective(objective: &mut [Slo], subjects: &[SubjectRequest], remarks: Remarks<'_>) {
-    let Some(first) = subjects.iter().find(|subject| takes_operations(subject)) else { return };
+    let has_consumers = |subject: &SubjectRequest| subject.backend.traits().has_consumers;
+    let Some(first) = subjects.iter().find(|subject| !has_consumers(subject)) else { return };
     for slo in objective {
         let fitted = slo.for_operations();
-        if subjects.iter().all(takes_operations) {
+        if !subjects.iter().any(has_consumers) {
             *slo = fitted;
         } else if fitted != *slo {
             remarks.warn(&format!(

@@ -21,7 +21,7 @@ pub(crate) struct Benchmark {
 impl Benchmark {
     /// Whether its subject delivers messages. Otherwise it answers requests.
     pub(crate) fn has_consumers(&self) -> bool {
-        !self.request.backend.takes_operations()
+        self.request.backend.traits().has_consumers
     }
 }
 

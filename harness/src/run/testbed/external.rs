@@ -37,7 +37,7 @@ pub(super) async fn examine(
     let given = given_servers(testbed, request);
     let admitting = Box::pin(admission::admit(config, request, profile, !given.is_empty()));
     let mut admission = testbed.stop.run_until_cancelled(admitting).await.unwrap_or_default();
-    if !given.is_empty() && !admission.lists_leftovers && !request.backend.is_service() {
+    if !given.is_empty() && !admission.lists_leftovers && request.backend.traits().may_leave_data {
         let folder = StartOptions::default().cache_dir.join("visits");
         let server = format!("{:016x}", xxh3_64(given.concat().as_bytes()));
         for prefix in UsageLock::abandoned(&folder, &server) {

@@ -7,7 +7,7 @@ use super::benchmark::Benchmark;
 use super::servers::Servers;
 use crate::admission::queue_of;
 use crate::profile::{MessageIds, Profile};
-use crate::subject::{Backend, SubjectRequest};
+use crate::subject::{Backend, Family, Replicas, SubjectRequest};
 
 pub(super) fn of(
     servers: &Servers,
@@ -19,10 +19,7 @@ pub(super) fn of(
     let of_servers = servers.iter().flat_map(|server| server.changed_defaults());
     let changed: indexmap::IndexSet<_> =
         of_servers.chain(queue.iter().flat_map(|queue| queue.changed_defaults())).collect();
-    // A pipeline assigns its own ids, and a service's messages have the user's.
-    let ids = request
-        .message_ids(profile, config)
-        .filter(|_| !request.backend.has_own_processes() && !request.backend.is_service());
+    let ids = if request.backend.traits().chooses_ids { request.message_ids(profile, config) } else { None };
     Setup {
         description: description(request, profile),
         has_ids: ids.map(|ids| ids == MessageIds::Unique || request.abilities(profile).assigns_ids),
@@ -34,30 +31,34 @@ pub(super) fn of(
 
 /// What the subject is. A queue's client says that itself.
 fn description(request: &SubjectRequest, profile: &Profile) -> Option<String> {
-    let children: Vec<String> = request.children().into_iter().map(|child| child.name).collect();
-    Some(match request.backend {
-        backend if let Some(queue) = backend.of_pipeline() => {
+    let backend = request.backend;
+    Some(match backend.family() {
+        Family::Pipeline(queue) => {
             format!("HTTP requests through gateway, ingest and processor, with {queue} as the queue.")
         }
-        backend if backend.is_own_store() => {
+        Family::TestStore => {
             "The test's own store. The run does not know what its acknowledgements survive.".to_owned()
         }
-        _ if let Some(service) = request.service() => {
-            format!(
-                "Your own service, which reads the {} {} of {}.",
-                service.terms().destination,
-                service.to,
-                service.server
-            )
+        Family::Service => {
+            let service = request.service()?;
+            let destination = service.terms().destination;
+            format!("Your own service, which reads the {destination} {} of {}.", service.to, service.server)
         }
-        Backend::Kv => "Our own key-value store on Raft, through HTTP.".to_owned(),
-        Backend::Etcd => "A key-value store on Raft, through gRPC.".to_owned(),
-        Backend::Cluster => "Our own cluster, which tells the nodes of a key.".to_owned(),
-        Backend::Null => "Acknowledges and delivers at once, and so shows only the harness.".to_owned(),
-        _ if !children.is_empty() => {
+        Family::Store if backend == Backend::Kv => {
+            "Our own key-value store on Raft, through HTTP.".to_owned()
+        }
+        Family::Store => "A key-value store on Raft, through gRPC.".to_owned(),
+        Family::Cluster => "Our own cluster, which tells the nodes of a key.".to_owned(),
+        Family::InProcessQueue if backend == Backend::Null => {
+            "Acknowledges and delivers at once, and so shows only the harness.".to_owned()
+        }
+        Family::Composite => {
+            let children: Vec<String> = request.children().into_iter().map(|child| child.name).collect();
             format!("Writes to {}. The first copy that arrives counts.", children.join(" and "))
         }
-        _ => request.abilities(profile).description?.to_owned(),
+        Family::Queue | Family::InProcessQueue | Family::Custom | Family::Program | Family::Function => {
+            request.abilities(profile).description?.to_owned()
+        }
     })
 }
 
@@ -76,7 +77,7 @@ pub(super) fn describe_members(
     Benchmark { request, .. }: &Benchmark,
     subject: &mut Subject,
 ) {
-    if !request.backend.is_store() {
+    if request.backend.traits().replicas != Replicas::Members {
         return;
     }
     let members = servers.endpoints(request).running;

@@ -166,7 +166,7 @@ impl Program {
     }
 
     /// Adds the program's figures and the kills to the record, after the workers have ended.
-    pub(crate) fn describe(&self, trial: &mut Trial) {
+    pub(crate) fn add_figures(&self, trial: &mut Trial) {
         let mut activity = self.activity.lock();
         let exact = activity.depth.filter(|(_, asked)| activity.changed + clock::nanos(IDLE) <= *asked);
         trial.program = Some(ProgramFigures {

@@ -22,11 +22,12 @@ impl SubjectRequest {
         if self.backend.is_service() || profile.message().is_some() {
             return super::service::cannot_run(self, profile).map(str::to_owned);
         }
-        if self.backend.is_program() {
+        let traits = self.backend.traits();
+        if traits.runs_commands {
             return super::program::cannot_run(self, profile).map(str::to_owned);
         }
         let consumer = profile.consumer()?;
-        if self.backend.takes_operations() || self.backend.has_own_processes() {
+        if !traits.has_queue_clients {
             return Some("[consumer] is for queues, and it is not one".to_owned());
         }
         // A wrong setting is an error, and must not hide behind a skipped subject.

@@ -32,7 +32,7 @@ impl Backend {
     /// Whether it writes to several queues, be they the usual two or others.
     #[doc(hidden)]
     pub fn is_composite(self) -> bool {
-        self == Self::Composite || matches!(self.0, Kind::Composite(_))
+        self.family() == super::Family::Composite
     }
 
     /// [`configure`] refuses a composite with more children than the list has room for.

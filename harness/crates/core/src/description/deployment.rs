@@ -6,7 +6,7 @@ use queuebench_queue::Durability;
 use queuebench_testcontainers::{External, Server, ServerSetup};
 
 use super::overrides::Source;
-use super::{Backend, SettingsError, SubjectRequest};
+use super::{Backend, Replicas, SettingsError, SubjectRequest};
 
 pub(super) mod setup;
 
@@ -19,9 +19,15 @@ impl Backend {
     /// Whether `replicas` sets the number of its servers: a queue's replicas, or a store's members.
     #[doc(hidden)]
     pub fn takes_replicas(self) -> bool {
-        let of_a_child =
-            self.is_composite() && self.server_kinds().iter().any(|server| server.has_replicas());
-        self.has_replicas() || self.is_store() || of_a_child
+        match self.traits().replicas {
+            // One child of a composite is enough.
+            Replicas::Copies => {
+                self.has_replicas()
+                    || self.is_composite() && self.server_kinds().iter().any(|server| server.has_replicas())
+            }
+            Replicas::Members => true,
+            Replicas::Nodes | Replicas::None => false,
+        }
     }
 }
 
@@ -102,7 +108,8 @@ impl Deployment {
         let text = |key| table.get(key)?.as_str().map(str::to_owned);
         let class = |table: &toml::Table| table.get("durability")?.clone().try_into::<Durability>().ok();
         let asked = class(table).or(request.durability);
-        let is_replicated = asked == Some(Durability::NodeLoss) || request.backend.is_store();
+        let has_members = request.backend.traits().replicas == Replicas::Members;
+        let is_replicated = asked == Some(Durability::NodeLoss) || has_members;
         let usual = if is_replicated { REPLICAS_FOR_NODE_LOSS } else { 1 };
         let replicas = table.get("replicas").and_then(|count| u8::try_from(count.as_integer()?).ok());
         let mut this = Self {
@@ -115,7 +122,7 @@ impl Deployment {
             twin: 0,
         };
         // Stores always flush.
-        if !request.backend.is_store() {
+        if !has_members {
             let of_servers = request.backend.server_kinds().iter().map(|server| server.default_durability());
             this.durability = asked.unwrap_or(of_servers.fold(this.usual_durability(), Durability::max));
         }

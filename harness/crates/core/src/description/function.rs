@@ -11,24 +11,6 @@ pub(super) const STORE_NAME: &str = "store";
 const FUNCTION: Backend = Backend(Kind::Function);
 const OWN_STORE: Backend = Backend(Kind::OwnStore);
 
-#[doc(hidden)]
-impl Backend {
-    /// Whether it is an operation or a store of a load test.
-    pub fn is_function(self) -> bool {
-        self == FUNCTION || self == OWN_STORE
-    }
-
-    /// Whether it is a store of a load test. [`is_store`](Self::is_store) is about those with servers.
-    pub fn is_own_store(self) -> bool {
-        self == OWN_STORE
-    }
-
-    /// Whether it answers requests, and so has no consumers.
-    pub fn takes_operations(self) -> bool {
-        self.is_store() || self == Self::Cluster || self.is_function()
-    }
-}
-
 impl BackendName {
     /// The operation of this name.
     pub fn of_function(name: &str) -> Self {
@@ -46,12 +28,17 @@ impl SubjectRequest {
     #[doc(hidden)]
     pub fn of_function(named: &BackendName) -> Option<Self> {
         let BackendName { name, backend } = named.clone();
-        backend.is_function().then(|| Self { name, backend, durability: None, overrides: toml::Table::new() })
+        backend.traits().is_test_code.then(|| Self {
+            name,
+            backend,
+            durability: None,
+            overrides: toml::Table::new(),
+        })
     }
 }
 
 pub(super) fn configure(source: Source<'_>) -> Result<Configured, SettingsError> {
-    let is_store = source.request.backend.is_own_store();
+    let is_store = source.request.backend == OWN_STORE;
     if let Some(key) = source.request.overrides.keys().next() {
         let what = if is_store { "a test's store" } else { "an operation" };
         return Err(source.refuse_key(&[key], format!("{what} has no settings")));

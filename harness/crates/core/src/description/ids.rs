@@ -46,9 +46,7 @@ pub(super) fn check(source: Source<'_>) -> Result<(), SettingsError> {
     match source.request.own_ids() {
         _ if !source.request.overrides.contains_key(MESSAGE_IDS) => Ok(()),
         None => Err(source.refuse_key(&[MESSAGE_IDS], "want \"unique\" or \"none\"")),
-        Some(_) if backend.is_store() || backend.has_own_processes() || backend.is_program() => {
-            refuse_any(source)
-        }
+        Some(_) if !backend.traits().chooses_ids => refuse_any(source),
         Some(_) => Ok(()),
     }
 }

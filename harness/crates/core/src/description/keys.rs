@@ -6,7 +6,7 @@ use super::deployment::setup;
 use super::ids::MESSAGE_IDS;
 use super::pipeline::PipelineConfig;
 use super::program::ProgramConfig;
-use super::{Backend, Deployment, SubjectRequest, release};
+use super::{Backend, Deployment, Family, SubjectRequest, release};
 use crate::cluster::ClusterConfig;
 use crate::store::StoreConfig;
 
@@ -42,20 +42,16 @@ impl SubjectRequest {
     /// `None` for a user's client whose settings are no struct, and so may have any key.
     fn client_keys(&self) -> Option<Vec<&'static str>> {
         let backend = self.backend;
-        let keys = if let Some(custom) = backend.custom() {
-            (custom.keys)()
-        } else if backend.is_program() {
-            fields::of::<ProgramConfig>()
-        } else if backend.is_composite() {
-            fields::of::<CompositeConfig<QueueConfig>>()
-        } else if backend.is_store() {
-            fields::of::<StoreConfig>()
-        } else if backend == Backend::Cluster {
-            fields::of::<ClusterConfig>()
-        } else if backend.of_pipeline().is_some() {
-            fields::of::<PipelineConfig>()
-        } else {
-            return Some(QueueConfig::keys(backend.name()));
+        let keys = match backend.family() {
+            Family::Custom => (backend.custom()?.keys)(),
+            Family::Program => fields::of::<ProgramConfig>(),
+            Family::Composite => fields::of::<CompositeConfig<QueueConfig>>(),
+            Family::Store => fields::of::<StoreConfig>(),
+            Family::Cluster => fields::of::<ClusterConfig>(),
+            Family::Pipeline(_) => fields::of::<PipelineConfig>(),
+            Family::Queue | Family::InProcessQueue => return Some(QueueConfig::keys(backend.name())),
+            // A service's client is that of its broker.
+            Family::Service | Family::Function | Family::TestStore => return Some(Vec::new()),
         };
         keys.map(<[_]>::to_vec)
     }

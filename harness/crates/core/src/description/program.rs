@@ -34,7 +34,7 @@ impl Backend {
     pub fn finds_own_server(self) -> bool {
         self.is_custom() && self.server_kinds().is_empty() && !self.is_embedded()
             || self == WITHOUT_SERVER
-            || self.is_function()
+            || self.traits().is_test_code
     }
 }
 

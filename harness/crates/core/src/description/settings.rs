@@ -9,7 +9,9 @@ use serde_json::Value;
 use super::keys::STRATEGY;
 use super::overrides::Source;
 use super::pipeline::PipelineConfig;
-use super::{Backend, ClientSettings, Configured, Deployment, SettingsError, SubjectConfig, SubjectRequest};
+use super::{
+    Backend, ClientSettings, Configured, Deployment, Family, SettingsError, SubjectConfig, SubjectRequest,
+};
 use crate::cluster::{ClusterConfig, ClusterOperation};
 use crate::profile::{Keys, Profile};
 use crate::store::{Api, StoreAccess, StoreConfig, StoreOperation};
@@ -108,35 +110,39 @@ pub(super) fn configure_from(
     endpoints: &Endpoints<'_>,
     name: &str,
 ) -> Result<Configured, SettingsError> {
-    let Source { request, profile, .. } = source;
-    if request.backend.is_service() {
-        return super::service::configure(source, endpoints, name);
-    }
-    let deployment = Deployment::check(source)?;
-    super::deployment::setup::check(source, deployment.at.is_some() || endpoints.has_given())?;
-    super::ids::check(source)?;
-    if request.backend.is_function() {
-        return super::function::configure(source);
-    }
-    if request.backend.is_program() {
-        return super::program::configure(source, endpoints, name);
-    }
-    if request.backend.is_composite() {
-        return super::composite::configure(source, endpoints, name);
-    }
-    if request.backend.is_store() {
-        return configure_store(source, &endpoints.running, name);
-    }
-    if request.backend == Backend::Cluster {
-        return configure_cluster(source, name);
-    }
-    if let Some(queue) = request.backend.of_pipeline() {
-        // The processor uses an external server's stream or topic as it is, so the replica count cannot be verified.
-        if deployment.replicas > 1 && endpoints.has_given() {
-            return Err(source.refuse("a pipeline has replicas only on servers that the run starts"));
+    let checked = || {
+        let deployment = Deployment::check(source)?;
+        super::deployment::setup::check(source, deployment.at.is_some() || endpoints.has_given())?;
+        super::ids::check(source).map(|()| deployment)
+    };
+    match source.request.backend.family() {
+        // It is checked as a client of its broker.
+        Family::Service => super::service::configure(source, endpoints, name),
+        Family::Function | Family::TestStore => checked().and_then(|_| super::function::configure(source)),
+        Family::Program => checked().and_then(|_| super::program::configure(source, endpoints, name)),
+        Family::Composite => checked().and_then(|_| super::composite::configure(source, endpoints, name)),
+        Family::Store => checked().and_then(|_| configure_store(source, &endpoints.running, name)),
+        Family::Cluster => checked().and_then(|_| configure_cluster(source, name)),
+        Family::Pipeline(queue) => {
+            // The processor uses an external server's stream or topic as it is, so the replica count cannot be verified.
+            if checked()?.replicas > 1 && endpoints.has_given() {
+                return Err(source.refuse("a pipeline has replicas only on servers that the run starts"));
+            }
+            pipeline(source, queue)
         }
-        return pipeline(source, queue);
+        Family::Queue | Family::InProcessQueue | Family::Custom => {
+            configure_queue(source, &checked()?, endpoints, name)
+        }
     }
+}
+
+fn configure_queue(
+    source: Source<'_>,
+    deployment: &Deployment,
+    endpoints: &Endpoints<'_>,
+    name: &str,
+) -> Result<Configured, SettingsError> {
+    let Source { request, profile, .. } = source;
     // The client asks for no more than the server is set to give. It finds a stronger class by itself.
     let weakened = request.configured_durability().filter(|class| *class == Durability::Volatile);
     let spec = QueueSpec {

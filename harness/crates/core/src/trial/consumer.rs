@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::clocks::ConsumerClock;
 use super::first_receipts::FirstReceipts;
-use super::jobs::{Jobs, program, worker};
+use super::jobs::Jobs;
 use super::phase::ReplySender;
 use super::resubscribe::Resubscriber;
 use super::{Topic, TrialConfig, TrialError, service};
@@ -119,15 +119,7 @@ pub(super) fn start(
     let work = move || {
         let (driver, ready) = super::phase::client_runtime(task.ready)?;
         let task = ConsumerTask { ready, ..task };
-        let consuming = match (&jobs, topic.program()) {
-            (Some(jobs), Some(own)) => Box::pin(async { Ok(program::run(own, jobs, task).await) }) as _,
-            (Some(jobs), None) => Box::pin(worker::run(&*topic, jobs, task)) as _,
-            (None, _) => match topic.service() {
-                Some(own) => Box::pin(async { Ok(service::run(own, task).await) }),
-                None => topic.consume(task),
-            },
-        };
-        runtime::block_on(&driver, consuming)
+        runtime::block_on(&driver, topic.receivers().run(&*topic, jobs.as_deref(), task))
     };
     let thread = runtime::spawn_thread(name, Box::new(work))?;
     Ok(ConsumerHandle { group, received, recent_p95_ns, ledger, thread })

@@ -105,9 +105,9 @@ impl Coordinator<'_> {
 
     /// The user should hear of a dead service while the load runs.
     async fn pass_on_warnings(&self, emit: &dyn Fn(Event)) -> ! {
+        let Some(notices) = self.topics[0].receivers().notices() else { std::future::pending().await };
         loop {
-            let Some(service) = self.topics[0].service() else { std::future::pending().await };
-            service.notices.take_warnings().into_iter().for_each(|text| emit(Event::Warning { text }));
+            notices.take_warnings().into_iter().for_each(|text| emit(Event::Warning { text }));
             tokio::time::sleep(QUEUE_POLL_INTERVAL).await;
         }
     }
@@ -167,8 +167,8 @@ impl Coordinator<'_> {
         outcome.trial.doubt = drained.doubt;
         outcome.trial.queue_gone = drained.gone;
         outcome.ledger.give_verdict(&mut outcome.trial, promise, groups);
-        if let Some((seen, service)) = of_service.zip(topics[0].service()) {
-            seen.describe(&mut outcome.trial, service, &spec.profile);
+        if let Some(seen) = of_service {
+            topics[0].receivers().add_seen(seen, &mut outcome.trial, &spec.profile);
         }
         super::evidence::add(&mut outcome, plan, spec, &*topics[0]);
         Ok(outcome)
@@ -257,9 +257,7 @@ impl Coordinator<'_> {
         if let Some(jobs) = jobs {
             jobs.describe(trial);
         }
-        if let Some(program) = queue.program() {
-            program.describe(trial);
-        }
+        queue.receivers().describe(trial);
         trial.rejections = outcome.ledger.rejections(errors).into_iter().collect();
         trial.consumer_restarts = errors.consumer_restarts();
         trial.client_errors = errors.most_frequent().map(|error| (errors.count(), error.to_owned()));

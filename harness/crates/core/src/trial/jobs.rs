@@ -37,7 +37,7 @@ use client::Sink;
 use tally::Tally;
 
 /// What the working consumers of a trial share.
-pub(super) struct Jobs {
+pub(crate) struct Jobs {
     settings: Consumer,
     handler: Option<Handler>,
     /// The consumers of each group.
@@ -65,8 +65,7 @@ impl Jobs {
         trial: &TrialConfig,
     ) -> Result<Option<Arc<Self>>, QueueError> {
         let profile = &trial.profile;
-        // A program's workers report jobs even if those take no time.
-        let instant = queues[0].program().map(|_| Consumer::default());
+        let instant = queues[0].receivers().always_have_jobs().then(Consumer::default);
         let Some(settings) = profile.consumer().or(instant.as_ref()) else { return Ok(None) };
         let backend = queues[0].backend();
         if trial.shard.of > 1 {

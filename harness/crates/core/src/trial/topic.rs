@@ -18,20 +18,16 @@ use super::TrialError;
 use super::consumer::{self, ConsumerResult, ConsumerTask};
 use super::jobs::client::{Sink, Source};
 use super::producer::{self, ProducerResult, ProducerTask};
-use crate::client::program::Program;
-use crate::client::service::Service;
+use super::receivers::{Consumers, Receivers};
 
 /// Workers wait while so many dead letters have no acknowledgement.
 const DEAD_LETTERS_IN_FLIGHT: usize = 256;
 
-type Pending<'a, T, E = QueueError> = LocalBoxFuture<'a, Result<T, E>>;
+pub(super) type Pending<'a, T, E = QueueError> = LocalBoxFuture<'a, Result<T, E>>;
 
 /// The methods of [`Queue`] that a trial needs, and its clients' loops.
 pub(crate) trait Topic: Send + Sync {
-    /// The queue, if a user's program has its consumers.
-    fn program(&self) -> Option<&Program>;
-    /// The queue, if it stands for somebody's service.
-    fn service(&self) -> Option<&Service>;
+    fn receivers(&self) -> &dyn Receivers;
     /// The queue, if it writes to several children.
     fn composite(&self) -> Option<&Composite<SingleQueue>>;
     fn promise(&self) -> Promise;
@@ -59,132 +55,148 @@ pub(crate) trait Topic: Send + Sync {
     fn consume(&self, task: ConsumerTask) -> Pending<'_, ConsumerResult, TrialError>;
 }
 
-/// Each queue as a topic. An open queue does not tell its settings, so it has the abilities of its backend's defaults.
+/// Each queue as a topic that our consumers read.
 pub(crate) fn erase<Q: Queue>(queues: &[Arc<Q>]) -> Vec<Arc<dyn Topic>> {
     let Some(first) = queues.first() else { return Vec::new() };
+    erase_with(queues, usual_abilities(&**first))
+}
+
+/// The same with these abilities.
+pub(crate) fn erase_with<Q: Queue>(queues: &[Arc<Q>], abilities: Abilities) -> Vec<Arc<dyn Topic>> {
+    let topic =
+        |queue| Arc::new(Erased { queue: Arc::clone(queue), abilities, receivers: Arc::new(Consumers) }) as _;
+    queues.iter().map(topic).collect()
+}
+
+/// A queue that has receivers of its own as a topic. Without `abilities`, it has the usual ones.
+pub(crate) fn erase_receivers<Q: Queue + Receivers>(
+    queue: Arc<Q>,
+    abilities: Option<Abilities>,
+) -> Arc<dyn Topic> {
+    let abilities = abilities.unwrap_or_else(|| usual_abilities(&*queue));
+    Arc::new(Erased { queue: Arc::clone(&queue), abilities, receivers: queue })
+}
+
+/// An open queue does not tell its settings, so it has the abilities of its backend's defaults.
+fn usual_abilities(queue: &impl Queue) -> Abilities {
     let usual =
-        QueueConfig::fresh(first.backend(), &QueueSpec { address: None, ..QueueSpec::new("usual", "") });
+        QueueConfig::fresh(queue.backend(), &QueueSpec { address: None, ..QueueSpec::new("usual", "") });
     let mut abilities = usual.map(|config| config.abilities()).unwrap_or_default();
-    abilities.retry = first.retry_method().or(abilities.retry);
+    abilities.retry = queue.retry_method().or(abilities.retry);
     abilities.unacknowledged_limit = None;
     abilities.linger = Duration::ZERO;
-    erase_with(queues, abilities)
+    abilities
 }
 
-/// Each queue as a topic with these abilities.
-pub(crate) fn erase_with<Q: Queue>(queues: &[Arc<Q>], abilities: Abilities) -> Vec<Arc<dyn Topic>> {
-    queues.iter().map(|queue| Arc::new(Erased(Arc::clone(queue), abilities)) as _).collect()
+struct Erased<Q> {
+    queue: Arc<Q>,
+    abilities: Abilities,
+    receivers: Arc<dyn Receivers>,
 }
-
-struct Erased<Q>(Arc<Q>, Abilities);
 
 impl<Q: Queue> Topic for Erased<Q> {
-    fn program(&self) -> Option<&Program> {
-        (&*self.0 as &dyn std::any::Any).downcast_ref()
-    }
-
-    fn service(&self) -> Option<&Service> {
-        (&*self.0 as &dyn std::any::Any).downcast_ref()
+    fn receivers(&self) -> &dyn Receivers {
+        &*self.receivers
     }
 
     fn composite(&self) -> Option<&Composite<SingleQueue>> {
-        match (&*self.0 as &dyn std::any::Any).downcast_ref()? {
+        match (&*self.queue as &dyn std::any::Any).downcast_ref()? {
             AnyQueue::Composite(composite) => Some(composite),
             AnyQueue::Single(_) => None,
         }
     }
 
     fn promise(&self) -> Promise {
-        self.0.promise()
+        self.queue.promise()
     }
 
     fn abilities(&self) -> Abilities {
-        self.1
+        self.abilities
     }
 
     fn bounds(&self) -> Vec<Bound> {
-        self.0.bounds()
+        self.queue.bounds()
     }
 
     fn statistics(&self) -> Statistics {
-        self.0.statistics()
+        self.queue.statistics()
     }
 
     fn client_errors(&self) -> ClientErrors {
-        self.0.client_errors()
+        self.queue.client_errors()
     }
 
     fn depth(&self) -> Pending<'_, Depth, DepthError> {
-        Box::pin(self.0.depth_or_gone())
+        Box::pin(self.queue.depth_or_gone())
     }
 
     fn storage(&self) -> Pending<'_, Option<Storage>> {
-        Box::pin(self.0.storage())
+        Box::pin(self.queue.storage())
     }
 
     fn effective_settings(&self) -> Pending<'_, BTreeMap<String, String>> {
-        Box::pin(self.0.effective_settings())
+        Box::pin(self.queue.effective_settings())
     }
 
     fn close(&self, deadline: Duration) -> Pending<'_, ()> {
-        Box::pin(self.0.close(deadline))
+        Box::pin(self.queue.close(deadline))
     }
 
     fn remove(&self) -> Pending<'_, ()> {
-        Box::pin(self.0.remove())
+        Box::pin(self.queue.remove())
     }
 
     fn backend(&self) -> &'static str {
-        self.0.backend()
+        self.queue.backend()
     }
 
     fn assignments(&self) -> Vec<Assignment> {
-        self.0.assignments()
+        self.queue.assignments()
     }
 
     fn assignments_at_server<'a>(&'a self, group: &'a str) -> LocalBoxFuture<'a, Vec<Assignment>> {
-        Box::pin(self.0.assignments_at_server(group))
+        Box::pin(self.queue.assignments_at_server(group))
     }
 
     fn delay_messages(&self, delay: Duration) -> Result<(), QueueError> {
-        self.0.delay_messages(delay)
+        self.queue.delay_messages(delay)
     }
 
     fn set_concurrency(&self, workers: usize) {
-        self.0.set_concurrency(workers);
+        self.queue.set_concurrency(workers);
     }
 
     fn dead_letter_address(&self) -> Option<&str> {
-        self.0.dead_letter_address()
+        self.queue.dead_letter_address()
     }
 
     fn send_dead_letters_to(&self, address: &str) -> bool {
-        self.0.send_dead_letters_to(address)
+        self.queue.send_dead_letters_to(address)
     }
 
     fn hold_snapshot(&self, duration: Duration) -> Pending<'_, ()> {
-        Box::pin(self.0.hold_snapshot(duration))
+        Box::pin(self.queue.hold_snapshot(duration))
     }
 
     fn declare_group<'a>(&'a self, group: &'a str) -> Pending<'a, ()> {
-        Box::pin(self.0.declare_group(group))
+        Box::pin(self.queue.declare_group(group))
     }
 
     fn subscribe(&self, options: SubscribeOptions) -> Pending<'_, Box<dyn Source>> {
-        Box::pin(async { Ok(Box::new(self.0.subscriber(options).await?) as Box<dyn Source>) })
+        Box::pin(async { Ok(Box::new(self.queue.subscriber(options).await?) as Box<dyn Source>) })
     }
 
     fn sink(&self) -> Pending<'_, Box<dyn Sink>> {
         Box::pin(async {
-            Ok(Box::new(Producer::open(&*self.0, DEAD_LETTERS_IN_FLIGHT).await?) as Box<dyn Sink>)
+            Ok(Box::new(Producer::open(&*self.queue, DEAD_LETTERS_IN_FLIGHT).await?) as Box<dyn Sink>)
         })
     }
 
     fn produce(&self, task: ProducerTask) -> Pending<'_, ProducerResult, TrialError> {
-        Box::pin(producer::work(&*self.0, task))
+        Box::pin(producer::work(&*self.queue, task))
     }
 
     fn consume(&self, task: ConsumerTask) -> Pending<'_, ConsumerResult, TrialError> {
-        Box::pin(consumer::work(&*self.0, task))
+        Box::pin(consumer::work(&*self.queue, task))
     }
 }

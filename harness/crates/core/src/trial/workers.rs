@@ -140,7 +140,7 @@ impl WorkerPool {
                 ready.push(answered);
             }
         }
-        let start_up = topics[0].program().map_or(Duration::ZERO, |it| it.launcher.config.ready_timeout.0);
+        let start_up = topics[0].receivers().start_up();
         pool.await_ready(std::mem::take(&mut ready), "subscribe", SETTLE_DEADLINE + start_up).await?;
         if let (Some(jobs), Some(dead_letters)) = (&pool.jobs, topics.get(usize::from(workload.topics))) {
             jobs.connect(&**dead_letters).await.inspect_err(|_| pool.consumer_stop.cancel())?;

@@ -74,7 +74,7 @@ impl Servers {
 
     /// Refuses a started server that is too old for a built-in client. Users' own clients may need less.
     pub(super) fn check_age(&self, request: &SubjectRequest) -> Result<(), String> {
-        if request.backend.is_program() || request.backend.is_custom() {
+        if !request.backend.traits().has_built_in_client {
             return Ok(());
         }
         let mut started = self.of(request).filter(|it| it.external_access().is_none());

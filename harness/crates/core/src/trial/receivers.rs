@@ -1,0 +1,142 @@
+//! Who gets the messages of a trial: our consumers, the workers of a user's program, or somebody's service.
+
+use std::time::Duration;
+
+use queuebench_model::{DeliveryEvidence, MessageEvidence, Trial};
+
+use super::consumer::{ConsumerResult, ConsumerTask};
+use super::jobs::{Jobs, program, worker};
+use super::service::{self, Seen};
+use super::topic::Pending;
+use super::{Topic, TrialError};
+use crate::client::program::{History, Program};
+use crate::client::service::{Notices, Service};
+use crate::clock::Nanos;
+use crate::profile::Profile;
+
+/// The trial calls these in the order in which they stand here.
+pub(crate) trait Receivers: Send + Sync {
+    /// Whether they report jobs even if the profile has no `[consumer]`.
+    fn always_have_jobs(&self) -> bool {
+        false
+    }
+
+    /// How much longer than a subscription they may need to get ready.
+    fn start_up(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// The work of one consumer's thread, until the trial stops it.
+    fn run<'a>(
+        &'a self,
+        topic: &'a dyn Topic,
+        jobs: Option<&'a Jobs>,
+        task: ConsumerTask,
+    ) -> Pending<'a, ConsumerResult, TrialError>;
+
+    /// What the user should hear while the load runs; `None` if they never have anything to say.
+    fn notices(&self) -> Option<&Notices> {
+        None
+    }
+
+    /// Adds what the ledger needs for its verdict.
+    fn describe(&self, _trial: &mut Trial) {}
+
+    /// Adds what a consumer has seen beyond its ledger, once that has given its verdict.
+    fn add_seen(&self, _seen: Seen, _trial: &mut Trial, _profile: &Profile) {}
+
+    /// Adds what they know of single messages. Times count from `origin`.
+    fn add_evidence(&self, _messages: &mut [MessageEvidence], _origin: Nanos) {}
+}
+
+/// Our own consumers. With `[consumer]`, they work on each message as a job.
+pub(super) struct Consumers;
+
+impl Receivers for Consumers {
+    fn run<'a>(
+        &'a self,
+        topic: &'a dyn Topic,
+        jobs: Option<&'a Jobs>,
+        task: ConsumerTask,
+    ) -> Pending<'a, ConsumerResult, TrialError> {
+        match jobs {
+            Some(jobs) => Box::pin(worker::run(topic, jobs, task)),
+            None => topic.consume(task),
+        }
+    }
+}
+
+impl Receivers for Program {
+    fn always_have_jobs(&self) -> bool {
+        true
+    }
+
+    fn start_up(&self) -> Duration {
+        self.launcher.config.ready_timeout.0
+    }
+
+    fn run<'a>(
+        &'a self,
+        _: &'a dyn Topic,
+        jobs: Option<&'a Jobs>,
+        task: ConsumerTask,
+    ) -> Pending<'a, ConsumerResult, TrialError> {
+        let jobs = jobs.expect("a program always has jobs");
+        Box::pin(async { Ok(program::run(self, jobs, task).await) })
+    }
+
+    fn describe(&self, trial: &mut Trial) {
+        self.add_figures(trial);
+    }
+
+    fn add_evidence(&self, messages: &mut [MessageEvidence], origin: Nanos) {
+        let history = self.history.lock();
+        messages.iter_mut().for_each(|job| add_history(job, &history, origin));
+    }
+}
+
+/// A program knows a job by another id, and its workers report every attempt.
+fn add_history(job: &mut MessageEvidence, history: &History, origin: Nanos) {
+    let known =
+        job.producer.zip(job.sequence).and_then(|(producer, sequence)| history.get(producer, sequence));
+    job.id = known.map(|it| it.id.to_string());
+    let Some(known) = known else { return };
+    let seconds = |at: Nanos| (at.saturating_sub(origin) / 1_000) as f64 / 1e6;
+    job.sent_s = known.sent.map(|at| [seconds(at); 2]).or(job.sent_s);
+    job.acknowledged_s = known.acknowledged.map(|at| [seconds(at); 2]).or(job.acknowledged_s);
+    let attempts = known.attempts().map(|attempt| DeliveryEvidence {
+        to: format!("worker {}", attempt.worker + 1),
+        outcome: attempt.end.to_string(),
+        at_s: Some(seconds(attempt.began)),
+        ended_s: attempt.ended.map(seconds),
+        ..DeliveryEvidence::default()
+    });
+    job.deliveries = attempts.collect();
+}
+
+impl Receivers for Service {
+    fn run<'a>(
+        &'a self,
+        _: &'a dyn Topic,
+        _: Option<&'a Jobs>,
+        task: ConsumerTask,
+    ) -> Pending<'a, ConsumerResult, TrialError> {
+        Box::pin(async { Ok(service::run(self, task).await) })
+    }
+
+    fn notices(&self) -> Option<&Notices> {
+        Some(&self.notices)
+    }
+
+    fn add_seen(&self, seen: Seen, trial: &mut Trial, profile: &Profile) {
+        seen.describe(trial, self, profile);
+    }
+
+    fn add_evidence(&self, messages: &mut [MessageEvidence], _: Nanos) {
+        for message in messages {
+            let sender = message.producer.zip(message.sequence);
+            message.id =
+                sender.map(|(producer, sequence)| self.under_way.ids.id_of(producer, sequence).to_string());
+        }
+    }
+}
