@@ -8,7 +8,8 @@
 //! - [`message_status`] and [`message_age`]: whether the broker may have stored a failed message.
 //! - [`has_own_response`]: whether a broker acknowledged a message, or librdkafka inferred that.
 //! - [`ShareConsumer`] and [`alter_group`]: share groups.
-//! - [`partitions_of_members`]: groups of the protocol `consumer`.
+//! - [`describe_group`]: groups of the protocol `consumer`.
+//! - [`group_offsets()`]: a group's offsets in all its topics.
 //! - [`topic_id()`]: the identity of a topic.
 
 use std::ffi::{CString, c_char, c_int, c_void};
@@ -29,11 +30,13 @@ use super::arena::Arena;
 use crate::message::{Headers, Message, MessageId};
 
 mod group_members;
+mod group_offsets;
 mod group_settings;
 mod share;
 mod topic_id;
 
-pub(super) use group_members::partitions_of_members;
+pub(super) use group_members::{Description, describe_group};
+pub(super) use group_offsets::group_offsets;
 pub(super) use group_settings::{Change, alter_group};
 pub(super) use share::{Answer, ShareConsumer};
 pub(super) use topic_id::topic_id;
@@ -236,6 +239,25 @@ unsafe fn checked(error: *mut c::rd_kafka_error_t) -> Result<(), Failure> {
 unsafe fn text_of(text: *const c_char) -> String {
     // SAFETY: as required of this function's caller.
     unsafe { std::ffi::CStr::from_ptr(text) }.to_string_lossy().into_owned()
+}
+
+/// A topic's name, and the number of one of its partitions.
+pub(super) type TopicPartition = (String, i32);
+
+/// # Safety
+/// `list` must be null, or stay unchanged for `'a`.
+unsafe fn elements_of<'a>(
+    list: *const c::rd_kafka_topic_partition_list_t,
+) -> &'a [c::rd_kafka_topic_partition_t] {
+    // SAFETY: as required of this function's caller. A list has `cnt` elements, and may have no array if that is 0.
+    unsafe {
+        match list.as_ref() {
+            Some(list) if list.cnt > 0 => {
+                slice::from_raw_parts(list.elems, list.cnt.cast_unsigned() as usize)
+            }
+            _ => &[],
+        }
+    }
 }
 
 /// An object of librdkafka and the function that destroys it.

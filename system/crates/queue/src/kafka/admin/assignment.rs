@@ -6,7 +6,7 @@ use rdkafka::groups::GroupInfo;
 
 use super::Admin;
 use crate::Assignment;
-use crate::kafka::native::partitions_of_members;
+use crate::kafka::native::{Description, TopicPartition, describe_group};
 
 /// The protocol's word for a group whose members all have their assignment.
 const STABLE: &str = "Stable";
@@ -23,9 +23,15 @@ impl Admin {
             Vec::new()
         } else {
             // A member has joined with the newer protocol, so the broker knows the newer request too.
-            partitions_of_members(self.probe.client(), group, self.config.connect_timeout())
+            let description = describe_group(self.probe.client(), group, self.config.connect_timeout());
+            match description
                 .inspect_err(|error| tracing::debug!(%error, "cannot describe the group"))
                 .ok()?
+            {
+                Description::Members(members) => members.iter().map(Vec::len).collect(),
+                Description::NoConsumerGroup => Vec::new(),
+                Description::HasHiddenTopic => return None,
+            }
         };
         Some(Assignment { partitions: self.config.partitions as usize, members })
     }
@@ -36,24 +42,28 @@ fn of_classic_members(groups: &[GroupInfo]) -> Option<Vec<usize>> {
     let Some(stable) = groups.iter().find(|found| found.state() == STABLE) else {
         return Some(Vec::new());
     };
-    stable.members().iter().map(|member| count_partitions(member.assignment().unwrap_or_default())).collect()
+    stable
+        .members()
+        .iter()
+        .map(|member| Some(partitions_in(member.assignment().unwrap_or_default())?.len()))
+        .collect()
 }
 
 /// Reads a `ConsumerProtocolAssignment`: a version, and a list of topics with the numbers of their partitions.
-fn count_partitions(mut assignment: &[u8]) -> Option<usize> {
+pub(super) fn partitions_in(mut assignment: &[u8]) -> Option<Vec<TopicPartition>> {
+    let mut partitions = Vec::new();
     if assignment.is_empty() {
-        return Some(0);
+        return Some(partitions);
     }
     let _version = assignment.try_get_u16().ok()?;
-    let mut count = 0;
     for _ in 0..assignment.try_get_u32().ok()? {
         let name_bytes = usize::from(assignment.try_get_u16().ok()?);
-        assignment = assignment.get(name_bytes..)?;
-        let partitions = assignment.try_get_u32().ok()? as usize;
-        assignment = assignment.get(partitions.checked_mul(size_of::<u32>())?..)?;
-        count += partitions;
+        let topic = String::from_utf8_lossy(assignment.split_off(..name_bytes)?);
+        for _ in 0..assignment.try_get_u32().ok()? {
+            partitions.push((topic.to_string(), assignment.try_get_i32().ok()?));
+        }
     }
-    Some(count)
+    Some(partitions)
 }
 
 #[cfg(test)]
@@ -61,11 +71,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_whole_assignment_is_counted_and_a_cut_one_is_not() {
+    fn a_whole_assignment_is_read_and_a_cut_one_is_not() {
         let two_of_one_topic = b"\0\0\0\0\0\x01\0\x02qb\0\0\0\x02\0\0\0\0\0\0\0\x03";
-        assert_eq!(count_partitions(two_of_one_topic), Some(2));
+        assert_eq!(partitions_in(two_of_one_topic), Some(vec![("qb".to_owned(), 0), ("qb".to_owned(), 3)]));
         for length in 1..two_of_one_topic.len() {
-            assert_eq!(count_partitions(&two_of_one_topic[..length]), None, "{length} bytes");
+            assert_eq!(partitions_in(&two_of_one_topic[..length]), None, "{length} bytes");
         }
     }
 }

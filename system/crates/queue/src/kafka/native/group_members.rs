@@ -7,17 +7,28 @@ use std::time::Duration;
 use rdkafka::ClientContext;
 use rdkafka::bindings as c;
 use rdkafka::client::Client;
+use rdkafka::types::RDKafkaErrorCode;
 
-use super::{Owned, millis, text_of};
+use super::{Owned, TopicPartition, elements_of, millis, text_of};
 
-/// How many partitions each member has taken over so far. Blocks until the broker has answered, at most for `limit`.
+#[derive(Debug)]
+pub(in crate::kafka) enum Description {
+    /// The partitions that each member has taken over so far.
+    Members(Vec<Vec<TopicPartition>>),
+    /// There is no such group, or it is of a type that librdkafka cannot describe.
+    NoConsumerGroup,
+    /// The group reads a topic that we may not describe.
+    HasHiddenTopic,
+}
+
+/// Blocks until the broker has answered, at most for `limit`.
 ///
 /// Ask only a broker that knows the protocol. librdkafka can abort the process if the coordinator lacks the request.
-pub(in crate::kafka) fn partitions_of_members<C: ClientContext>(
+pub(in crate::kafka) fn describe_group<C: ClientContext>(
     client: &Client<C>,
     group: &str,
     limit: Duration,
-) -> Result<Vec<usize>, String> {
+) -> Result<Description, String> {
     let group = CString::new(group).map_err(|error| error.to_string())?;
     let client = client.native_ptr();
     // SAFETY: the client is live. librdkafka copies the name and the options. The description belongs to the event, and
@@ -47,16 +58,25 @@ pub(in crate::kafka) fn partitions_of_members<C: ClientContext>(
         let description = *descriptions;
         let error = c::rd_kafka_ConsumerGroupDescription_error(description);
         if !error.is_null() {
-            return Err(text_of(c::rd_kafka_error_string(error)));
+            return match c::rd_kafka_error_code(error).into() {
+                RDKafkaErrorCode::GroupIdNotFound => Ok(Description::NoConsumerGroup),
+                RDKafkaErrorCode::TopicAuthorizationFailed => Ok(Description::HasHiddenTopic),
+                _ => Err(text_of(c::rd_kafka_error_string(error))),
+            };
+        }
+        if c::rd_kafka_ConsumerGroupDescription_state(description)
+            == c::rd_kafka_consumer_group_state_t::RD_KAFKA_CONSUMER_GROUP_STATE_DEAD
+        {
+            return Ok(Description::NoConsumerGroup);
         }
 
         let mut members = Vec::new();
         for index in 0..c::rd_kafka_ConsumerGroupDescription_member_count(description) {
             let member = c::rd_kafka_ConsumerGroupDescription_member(description, index);
             let assignment = c::rd_kafka_MemberDescription_assignment(member);
-            let partitions = c::rd_kafka_MemberAssignment_partitions(assignment).as_ref();
-            members.push(partitions.map_or(0, |list| usize::try_from(list.cnt).unwrap_or(0)));
+            let partitions = elements_of(c::rd_kafka_MemberAssignment_partitions(assignment));
+            members.push(partitions.iter().map(|one| (text_of(one.topic), one.partition)).collect());
         }
-        Ok(members)
+        Ok(Description::Members(members))
     }
 }
