@@ -25,7 +25,7 @@ const ATTEMPT: Duration = Duration::from_secs(1);
 
 pub(super) async fn until_ready(target: &Target<'_>, limit: Duration) -> Result<Ready, NotReady> {
     let config = config(target.address, target.credentials, target.kafka_client);
-    let is_plain = config.get("security.protocol").is_none_or(|name| !name.to_uppercase().contains("SSL"));
+    let is_plain = !is_encrypted(&config);
     let identity = target.identity.map(str::to_owned);
     let cancelled = CancellationToken::new();
     let _cancel_on_drop = cancelled.clone().drop_guard();
@@ -86,7 +86,7 @@ fn ask(
     let deadline = Instant::now() + limit;
     let consumer: ProbeConsumer = config
         .create_with_context(Listener::default())
-        .map_err(|error: KafkaError| NotReady::Never(error.to_string()))?;
+        .map_err(|error: KafkaError| NotReady::Never(why_no_client(config, &error, &builtin_features())))?;
     let mut last = "no answer".to_owned();
     while !cancelled.is_cancelled() {
         let left = deadline.saturating_duration_since(Instant::now());
@@ -106,6 +106,33 @@ fn ask(
         std::thread::sleep(Duration::from_millis(50).min(left));
     }
     Err(NotReady::Yet(last))
+}
+
+fn is_encrypted(config: &ClientConfig) -> bool {
+    config.get("security.protocol").is_some_and(|name| name.to_uppercase().contains("SSL"))
+}
+
+/// What this librdkafka was built with, separated by commas.
+fn builtin_features() -> String {
+    let features =
+        ClientConfig::new().create_native_config().and_then(|native| native.get("builtin.features"));
+    features.unwrap_or_default().trim_end_matches('\0').to_owned()
+}
+
+/// librdkafka's own error for a missing feature does not say how to get it.
+fn why_no_client(config: &ClientConfig, error: &KafkaError, features: &str) -> String {
+    let lacks = |feature: &str| !features.split(',').any(|built_in| built_in == feature);
+    let uses_tls = is_encrypted(config) || config.config_map().keys().any(|key| key.starts_with("ssl."));
+    let uses_scram =
+        config.get("sasl.mechanism").is_some_and(|name| name.to_uppercase().starts_with("SCRAM"));
+    let missing = if uses_tls && lacks("ssl") {
+        "TLS"
+    } else if uses_scram && lacks("sasl_scram") {
+        "SCRAM"
+    } else {
+        return error.to_string();
+    };
+    format!("{missing} needs a build with the cargo feature `kafka-tls`")
 }
 
 fn attempt(consumer: &ProbeConsumer, identity: Option<&str>, limit: Duration) -> Result<(), String> {
@@ -154,4 +181,29 @@ fn config(address: &str, credentials: &Credentials, client: Option<&KafkaConfig>
         }
     }
     config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_build_without_tls_names_the_feature() {
+        let error = KafkaError::ClientCreation("its own words".to_owned());
+        for (protocol, mechanism, missing) in
+            [("SASL_SSL", "PLAIN", "TLS"), ("SASL_PLAINTEXT", "SCRAM-SHA-512", "SCRAM")]
+        {
+            let credentials = Credentials {
+                security_protocol: Some(protocol.to_owned()),
+                sasl_mechanism: Some(mechanism.to_owned()),
+                ..Credentials::default()
+            };
+            let config = config("127.0.0.1:1", &credentials, None);
+            assert_eq!(
+                why_no_client(&config, &error, "gzip,sasl,sasl_plain"),
+                format!("{missing} needs a build with the cargo feature `kafka-tls`")
+            );
+            assert!(why_no_client(&config, &error, "ssl,sasl,sasl_scram").contains("its own words"));
+        }
+    }
 }
