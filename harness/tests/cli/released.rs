@@ -90,6 +90,16 @@ fn charts_of(id: &str) -> Vec<String> {
 /// Repeats the run `id` that `commit` wrote, and returns the contents of the new folder.
 #[track_caller]
 fn assert_nothing_is_gone(commit: &str, id: &str) -> BTreeSet<String> {
+    assert_nothing_is_gone_with(commit, id, &[])
+}
+
+/// The same with parts of the command replaced, such as the address of a server.
+#[track_caller]
+pub(super) fn assert_nothing_is_gone_with(
+    commit: &str,
+    id: &str,
+    replaced: &[(&str, &str)],
+) -> BTreeSet<String> {
     let dir = Folder::new();
     let archive =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../reports/tests/data/{commit}.tar.gz"));
@@ -98,7 +108,14 @@ fn assert_nothing_is_gone(commit: &str, id: &str) -> BTreeSet<String> {
     let stored = dir.path().join(id);
     let record = queuebench_reports::folder::read_record(&stored.join("result.json")).expect("a record");
     let (_, arguments) = record.command.split_once("queuebench ").expect("the program's name");
-    let arguments = shlex::split(arguments).expect("a shell line");
+    let arguments = replaced.iter().fold(arguments.to_owned(), |line, (old, new)| line.replace(old, new));
+    let arguments = shlex::split(&arguments).expect("a shell line");
+    // The folder has the command's files, each with a number before its name.
+    for input in fs::read_dir(stored.join("inputs")).into_iter().flatten().flatten() {
+        let numbered = input.file_name().into_string().expect("a plain name");
+        let (_, name) = numbered.split_once('-').expect("a number");
+        fs::copy(input.path(), dir.path().join(name)).expect("the file is copied");
+    }
     assert_exit(&queuebench(dir.path(), &Vec::from_iter(arguments.iter().map(String::as_str))), 0);
 
     let mut wanted = contents(&stored);
@@ -146,4 +163,10 @@ fn a_kill_with_several_topics() {
 #[ignore = "needs two versions of Redis"]
 fn long_check_an_upgrade() {
     assert_nothing_is_gone("c4f2e321", "20261230T130936Z-steady-baf894-39df2c");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn long_check_three_trials_with_workers() {
+    assert_nothing_is_gone("1c4d65c8", "20270102T215208Z-steady-4f11f2-9283ad");
 }

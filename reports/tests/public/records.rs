@@ -121,6 +121,7 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
         ("c4f2e321", ["from 7.2.11 to 8.8.0", "1 message is only in nats"]),
         ("8d28b7da", ["the load waited", "unavailable for"]),
         ("7638a8b5", ["nats was unavailable for 2.6 s", "kv and etcd compared"]),
+        ("1c4d65c8", ["billing meets end to end p99", "billing does not keep up with 150 messages/s"]),
     ] {
         let root = tempfile::TempDir::new().unwrap();
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/{commit}.tar.gz"));
