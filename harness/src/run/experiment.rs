@@ -115,6 +115,14 @@ impl From<RunSpec> for Experiment {
 }
 
 impl Point {
+    /// Whether a curve, a search or a hold sends more than the profile's own trials.
+    fn has_more_trials(&self, task: &Task) -> bool {
+        self.curve.is_some()
+            || self.headroom.is_some()
+            || !self.holds.is_empty()
+            || !matches!(task, Task::Rounds)
+    }
+
     /// A load about which nothing is asked yet.
     pub(crate) fn new(profile: Profile, subjects: Vec<SubjectRequest>) -> Self {
         Self {

@@ -17,6 +17,7 @@ mod etcd;
 mod guest;
 mod host;
 mod jobs;
+mod messages;
 mod postgres;
 mod service;
 mod stages;

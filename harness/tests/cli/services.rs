@@ -27,11 +27,42 @@ fn an_error_names_the_flag() {
             "--results-key covers",
         ),
         ("--at nats=127.0.0.1:1 --field body", "--field has no effect"),
+        (
+            "--at redis=127.0.0.1:1 --field {{now}}",
+            "--field is the same for all messages, so it cannot have {{now}}",
+        ),
+        ("--at nats=127.0.0.1:1 --results a.{{id}} --match body", "--results is the same for all messages"),
+        ("--at nats=127.0.0.1:1 --header nats-msg-id=a", "as with --header 'nats-msg-id={{uuid}}'"),
+        ("--at nats=127.0.0.1:1 --sweep message.headers.cookie=a,b", "the report would show a credential"),
         ("--at nats=127.0.0.1:1 --work 5ms", "--work has no effect"),
         ("--at nats=127.0.0.1:1 --shards 2", "it has one shard"),
     ] {
         assert_fails(&queuebench(dir.path(), &words(&format!("{LOAD} {flags}"))), 2, wanted);
     }
+}
+
+#[test]
+fn a_placeholder_in_the_destination_is_refused_with_the_places_that_the_broker_has() {
+    let dir = with_profile("{}");
+    let load = LOAD.replace("orders", "orders.{{id}}");
+    for (broker, places) in [("kafka", "--key, --header"), ("nats", "--header")] {
+        let refused = queuebench(dir.path(), &words(&format!("{load} --at {broker}=127.0.0.1:1")));
+        assert_fails(&refused, 2, "--to is the same for all messages, so it cannot have {{id}}");
+        assert_fails(&refused, 2, &format!("goes into {places} or the body"));
+    }
+}
+
+#[test]
+fn an_array_is_said_to_go_out_as_one_message() {
+    let dir = with_profile("[{\"id\":1}, {\"id\":2}]");
+    let shown = queuebench(dir.path(), &words(&format!("{LOAD} --at nats=127.0.0.1:1")));
+    assert_exit(&shown, 0);
+    let said = text(&shown.stderr);
+    assert!(
+        said.contains("warning: quick.toml is a JSON array, and goes out whole as ONE message"),
+        "{said}"
+    );
+    assert!(text(&shown.stdout).contains("body: [{\"id\":1}, {\"id\":2}]"));
 }
 
 #[test]

@@ -53,9 +53,9 @@ pub(crate) use error::{did_you_mean, with_suggestion};
 pub use extension::{EndOrder, LoadEnd};
 pub use fault::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 pub use keys::Keys;
-pub(crate) use message::{ID_DIGITS, Values, first_id, id_of_uuid};
+pub(crate) use message::{ID_DIGITS, Values, first_id, id_of_uuid, placeholder_in};
 #[doc(hidden)]
-pub use message::{MessageSet, MessageSource, is_credential};
+pub use message::{MessageOutline, MessageSet, MessageSource, is_credential};
 pub use message_ids::MessageIds;
 pub use payload::Payload;
 pub(crate) use payload::fitted;
@@ -225,8 +225,11 @@ impl Profile {
         if let Some(trace) = &trace {
             self.phases.iter().filter_map(|phase| cut_note(phase, trace)).for_each(|note| say(&note));
         }
-        if let Some(message) = &self.message {
-            return Ok((message.read()?.longest(), trace.map(|trace| trace.summary())));
+        if let Some(messages) = self.message_outline()? {
+            if let Some(warning) = &messages.warning {
+                say(&format!("warning: {warning}"));
+            }
+            return Ok((messages.longest, trace.map(|trace| trace.summary())));
         }
         let of_phases = self.phases.iter().filter_map(|phase| phase.payload.as_ref());
         let of_users = self.users.iter().filter_map(|user| user.payload.as_ref());

@@ -129,7 +129,9 @@ impl<'a> Writer<'a> {
         subjects: &[SubjectRequest],
         command: &str,
     ) -> anyhow::Result<()> {
+        self.inputs.withhold_credentials(profile);
         let mut profile = profile.clone().with_absolute_paths();
+        profile.mask_credentials(secrets::HIDDEN);
         let of_inputs = self.copy_inputs(place, &mut profile)?;
         profile.gates.retain(|gate| !needs_baseline(gate));
         profile.subjects.clear();

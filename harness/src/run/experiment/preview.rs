@@ -39,9 +39,7 @@ pub(crate) fn plan(Experiment { spec, axes, points, .. }: &Experiment) -> String
                 ));
             }
         }
-        let has_more =
-            curve.is_some() || headroom.is_some() || !holds.is_empty() || !matches!(spec.task, Task::Rounds);
-        lines.extend(service::preview(profile, subjects, has_more));
+        lines.extend(service::preview(profile, subjects, point.has_more_trials(&spec.task)));
         if let Some(curve) = curve {
             let first = per_second(curve.first_per_s);
             let step = Span(curve.step_at(curve.first_per_s));

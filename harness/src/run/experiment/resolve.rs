@@ -143,6 +143,7 @@ impl Draft {
         for point in &mut points {
             let label = label(&axes, &point.values);
             question::ask(options, &self.task, point, &label, remarks)?;
+            service::check_ids(point, &self.task)?;
         }
         // The command names the profile and the trials, which turns the curve off by default.
         fitted.curve = Some(points[0].curve.is_some());

@@ -3,7 +3,7 @@
 use queuebench_testcontainers::External;
 use serde_json::Value;
 
-use crate::profile::Profile;
+use crate::profile::{Profile, is_credential};
 use crate::subject::Deployment;
 
 pub(super) const HIDDEN: &str = "***";
@@ -29,12 +29,22 @@ const SECRET_WORDS: &[&str] = &[
 
 /// The profile as it is recorded, with its secrets hidden.
 pub(crate) fn shown(profile: &Profile) -> serde_json::Result<Value> {
+    let mut profile = profile.clone();
+    profile.mask_credentials(HIDDEN);
     let mut value = serde_json::to_value(profile)?;
     // Only `subjects` holds server settings.
     if let Some(subjects) = value.get_mut("subjects") {
         hide(subjects);
     }
     Ok(value)
+}
+
+/// Whether `value` at the dotted `key` gives a service's messages a header that is a credential.
+pub(super) fn sets_credential(key: &str, value: &toml::Value) -> bool {
+    match value.as_table() {
+        Some(table) => table.iter().any(|(name, value)| sets_credential(&format!("{key}.{name}"), value)),
+        None => key.split_once("message.headers.").is_some_and(|(_, header)| is_credential(header)),
+    }
 }
 
 /// Replaces the secrets among settings.

@@ -7,7 +7,7 @@ use queuebench_testcontainers::{Server, Via};
 use super::compare::{external_server, rounds};
 use super::options::{RunOptions, adjust, load_profile};
 use super::resolve::Draft;
-use super::{Remarks, RunSpec, Task, Usage, quoted};
+use super::{Point, Remarks, RunSpec, Task, Usage, quoted, secrets};
 use crate::profile::{MessageSource, Profile};
 use crate::subject::service::{IdPlace, show};
 use crate::subject::{Backend, Deployment, SubjectRequest};
@@ -60,7 +60,7 @@ impl ServiceOptions {
     }
 
     fn command(&self, profile: Option<&str>) -> String {
-        let MessageSource { path, key, headers } = &self.message;
+        let MessageSource { path, key, headers } = &self.message.masked(secrets::HIDDEN);
         let mut flags: Vec<_> = self.keys().collect();
         flags.push(("message", path.display().to_string()));
         flags.extend(key.iter().map(|key| ("key", key.clone())));
@@ -181,10 +181,20 @@ pub(super) fn check_brokers(options: &RunOptions, subjects: &[SubjectRequest]) -
     Ok(())
 }
 
+/// Refuses a dump whose ids suffice for one trial, if a curve, a search or a hold would send them again.
+pub(super) fn check_ids(point: &Point, task: &Task) -> Result<(), Usage> {
+    let services = point.subjects.iter().filter_map(SubjectRequest::service);
+    let mut headers = services.filter_map(|config| config.terms().id_header);
+    match headers.find_map(|header| point.profile.repeated_id(header, point.has_more_trials(task))) {
+        Some(reason) => Err(Usage::new(format!("--to {reason}"))),
+        None => Ok(()),
+    }
+}
+
 /// What `--dry-run` says of each service: how many messages would go where, and the first of them. `has_more` says
 /// that the run goes on after the profile's own phases.
 pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: bool) -> Vec<String> {
-    let Some(messages) = profile.message().and_then(|source| source.read().ok()) else { return Vec::new() };
+    let Some(messages) = profile.message_outline().ok().flatten() else { return Vec::new() };
     let count = profile.phases.iter().map(|phase| profile.planned_messages(phase)).sum::<Option<f64>>();
     let count = count.map_or("Its".to_owned(), |count| format!("{count:.0}"));
     let each = if profile.trials == 1 { "" } else { " in each trial" };

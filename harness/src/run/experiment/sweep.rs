@@ -154,6 +154,11 @@ fn axis(text: &str) -> Result<Axis, Usage> {
     let given = serde_json::json!({ key: values.iter().map(|text| typed(text)).collect::<Vec<_>>() });
     let mut shown = given.clone();
     secrets::hide(&mut shown);
+    if values.iter().any(|text| secrets::sets_credential(key, &typed(text))) {
+        return Err(Usage::naming(|names| {
+            format!("{} {key}: the report would show a credential; make a run for each value", names.sweep)
+        }));
+    }
     // An image's digest and a fork's version follow an `@`, as the host does in an address with a password.
     if shown != given && !key.ends_with("image") && !key.ends_with("version") {
         return Err(Usage::naming(|names| {

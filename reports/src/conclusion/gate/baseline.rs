@@ -164,10 +164,15 @@ fn differing_keys(a: &Value, b: &Value) -> BTreeSet<String> {
     found
 }
 
+/// What a record has in place of a credential.
+const MASKED: &str = "***";
+
 /// `a` and `b` are the values of `key`.
 fn add_differences(a: &Value, b: &Value, key: &str, found: &mut BTreeSet<String>) {
     match (a, b) {
         _ if a == b => {}
+        // A record before 0.1.8 has the true value of a header that is masked today.
+        (Value::String(a), Value::String(b)) if a == MASKED || b == MASKED => {}
         (Value::Object(of_a), Value::Object(of_b)) => {
             for name in of_a.keys().chain(of_b.keys().filter(|name| !of_a.contains_key(*name))) {
                 add_differences(&a[name], &b[name], &key_below(key, name), found);
@@ -293,6 +298,14 @@ mod tests {
             assert_eq!(differing_keys(&plain, &other), named, "{other}");
             assert_eq!(differing_keys(&other, &plain), named, "{other}");
         }
+    }
+
+    #[test]
+    fn a_masked_header_does_not_make_another_load() {
+        let with =
+            |value| json!({ "workload": { "message": { "path": "a", "headers": { "cookie": value } } } });
+        assert!(differing_keys(&with("***"), &with("a=1")).is_empty());
+        assert_eq!(differing_keys(&with("a=2"), &with("a=1")).len(), 1);
     }
 
     #[test]

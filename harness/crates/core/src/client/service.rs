@@ -91,7 +91,7 @@ impl Service {
     ) -> anyhow::Result<Self> {
         let source =
             profile.message().ok_or_else(|| anyhow::anyhow!("a service needs `workload.message`"))?;
-        let messages = source.read()?;
+        let messages = profile.read_messages(source)?;
         let to = config.destination(messages.has_keys() || profile.workload.has_keys());
         let queue = service::attach(broker, &to).await?;
         let mut observers = Observers::default();

@@ -15,7 +15,7 @@ use super::settings::configure_from;
 use super::{
     Backend, ClientSettings, Configured, Deployment, Endpoints, Kind, SettingsError, SubjectRequest,
 };
-use crate::profile::{Consumers, MessageSet, Model, Profile};
+use crate::profile::{Consumers, MessageOutline, Model, Profile, placeholder_in};
 use crate::units::Span;
 
 pub(crate) const NAME: &str = "service";
@@ -175,23 +175,49 @@ impl ServiceConfig {
         })
     }
 
-    fn reads_own_messages(&self, messages: Option<&MessageSet>) -> bool {
+    fn reads_own_messages(&self, messages: Option<&MessageOutline>) -> bool {
         let Some(results) = &self.results else { return false };
         let Some(pattern) = &self.results_key else { return service::matches(results, &self.to) };
         let key = messages.map(|messages| messages.example().key).unwrap_or_default();
         *results == self.to && service::matches(pattern, &String::from_utf8_lossy(&key))
     }
 
+    /// The first name that has a placeholder, which nothing would fill.
+    fn unfilled_name(&self) -> Option<(&'static str, String)> {
+        let names = [
+            ("to", Some(&self.to)),
+            ("results", self.results.as_ref()),
+            ("group", self.group.as_ref()),
+            ("results_key", self.results_key.as_ref()),
+            ("field", self.field.as_ref()),
+        ];
+        let (key, placeholder) =
+            names.into_iter().find_map(|(key, name)| Some((key, placeholder_in(name?)?)))?;
+        let places = if self.terms().has_keys { "--key, --header" } else { "--header" };
+        Some((
+            key,
+            format!(
+                "is the same for all messages, so it cannot have {placeholder}; that goes into {places} or the body"
+            ),
+        ))
+    }
+
     /// The first key that cannot be as it is, and why.
     pub fn problem(&self, profile: &Profile) -> Option<(&'static str, String)> {
         // The check of the profile's files reports one that cannot be read.
-        let messages = profile.message().and_then(|message| message.read().ok());
-        let messages = messages.as_ref();
+        let messages = profile.message_outline().ok().flatten();
+        let messages = messages.as_deref();
         let Self { server, group, results, id_place, timeout, .. } = self;
         let terms = self.terms();
-        let has_keys = profile.workload.has_keys() || messages.is_some_and(MessageSet::has_keys);
+        let has_keys = profile.workload.has_keys() || messages.is_some_and(MessageOutline::has_keys);
         let is_empty = |name: &Option<String>| name.as_deref() == Some("");
         let deadline = profile.drain_deadline;
+        if let Some(problem) = self.unfilled_name() {
+            return Some(problem);
+        }
+        if let Some(reason) = terms.id_header.and_then(|header| profile.repeated_id(header, false)) {
+            return Some(("to", reason));
+        }
         let rules = [
             (self.to.is_empty(), "to", format!("must name the {} that the service reads", terms.destination)),
             (

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
 
 use super::validate::{Problem, Step};
-use super::{Recording, TraceSource};
+use super::{MessageOutline, MessageSource, Recording, TraceSource};
 
 /// Why a profile cannot be run.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,6 +67,8 @@ pub(crate) struct Source {
     text: Arc<str>,
     /// The cached trace, with its source and whether timestamps were required.
     pub(super) trace: Arc<OnceLock<(TraceSource, bool, Arc<Recording>)>>,
+    /// The cached outline of a service's messages, with their source.
+    pub(super) messages: Arc<OnceLock<(MessageSource, Arc<MessageOutline>)>>,
     /// The longest message, kept when the cached trace is dropped.
     pub(super) longest: Option<crate::units::Size>,
 }
@@ -80,7 +82,7 @@ impl PartialEq for Source {
 
 impl Source {
     pub(super) fn new(origin: &str, text: &str) -> Self {
-        Self { origin: origin.to_owned(), text: text.into(), trace: Arc::default(), longest: None }
+        Self { origin: origin.to_owned(), text: text.into(), ..Self::default() }
     }
 
     /// Whether this is a built-in profile, and not a user's copy of one.

@@ -2,7 +2,9 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use indexmap::IndexMap;
 use queuebench_queue::message::Message;
 use serde::de::value::MapAccessDeserializer;
@@ -14,13 +16,21 @@ use crate::envelope::{self, Stamp};
 use crate::units::Size;
 
 mod credentials;
+mod dump;
+mod encoding;
 mod files;
+mod json_lines;
+mod lines;
+mod outline;
+mod surprises;
 mod template;
 mod uuids;
 
 pub use credentials::is_credential;
+use files::Drafts;
+pub use outline::MessageOutline;
 use template::Template;
-pub(crate) use template::{ID_DIGITS, Values};
+pub(crate) use template::{ID_DIGITS, Values, placeholder_in};
 pub(crate) use uuids::{id_of_uuid, uuid_of};
 
 /// What the plan sends in place of a service's message: the envelope alone. The service's client exchanges the two.
@@ -70,22 +80,55 @@ impl<'de> Deserialize<'de> for MessageSource {
 }
 
 /// One message before its placeholders are filled.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Draft {
     body: Template,
     key: Option<Template>,
-    headers: Vec<(bytes::Bytes, Template)>,
+    headers: Vec<(Bytes, Template)>,
 }
 
-/// The messages of a load, which repeat in their order.
+impl Draft {
+    fn with_body(body: Template) -> Self {
+        Self { body, ..Self::default() }
+    }
+
+    /// `common` replaces its key, and its headers of the same names.
+    fn fill(&self, common: &Self, values: &mut Values) -> Message {
+        let key = common.key.as_ref().or(self.key.as_ref());
+        let headers = self.headers.iter().filter(|(name, _)| !common.has_header(name)).chain(&common.headers);
+        Message {
+            key: key.map(|key| key.fill(values)).unwrap_or_default(),
+            headers: headers.map(|(name, value)| (name.clone(), value.fill(values))).collect(),
+            ..Message::new(self.body.fill(values))
+        }
+    }
+
+    fn has_header(&self, name: &[u8]) -> bool {
+        self.headers.iter().any(|(own, _)| own == name)
+    }
+
+    fn has_id(&self) -> bool {
+        let headers = self.headers.iter().map(|(_, value)| value);
+        headers.chain(&self.key).chain([&self.body]).any(Template::has_id)
+    }
+
+    /// A copy that does not keep the buffer of a whole file alive.
+    fn detached(&self) -> Self {
+        let header = |(name, value): &(Bytes, Template)| (Bytes::copy_from_slice(name), value.detached());
+        Self {
+            body: self.body.detached(),
+            key: self.key.as_ref().map(Template::detached),
+            headers: self.headers.iter().map(header).collect(),
+        }
+    }
+}
+
+/// The messages of a load, which repeat in their order. It holds their whole file, so only a trial should keep one.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct MessageSet {
-    drafts: Vec<Draft>,
-    /// They replace the key of a draft, and its headers of the same names.
-    common: Draft,
-    /// Like `3 JSON lines`.
-    pub format: String,
+    drafts: Drafts,
+    outline: Arc<MessageOutline>,
 }
 
 impl MessageSource {
@@ -99,63 +142,58 @@ impl MessageSource {
 
     fn common(&self) -> Result<Draft, template::UnknownPlaceholder> {
         let mut common =
-            Draft { key: self.key.as_deref().map(Template::parse).transpose()?, ..Draft::default() };
+            Draft { key: self.key.clone().map(Template::parse).transpose()?, ..Draft::default() };
         for (name, value) in &self.headers {
-            common.headers.push((name.clone().into(), Template::parse(value)?));
+            common.headers.push((name.clone().into(), Template::parse(value.clone())?));
         }
         Ok(common)
+    }
+
+    /// The same with `mask` in place of each header's value that is a credential.
+    #[must_use]
+    pub fn masked(&self, mask: &str) -> Self {
+        let mut masked = self.clone();
+        for (name, value) in &mut masked.headers {
+            // A bare `{{uuid}}` is no secret, and the command that repeats the run needs it.
+            let has_own_text = Template::parse(value.clone()).map_or(true, |value| value.has_own_text());
+            if is_credential(name) && has_own_text {
+                mask.clone_into(value);
+            }
+        }
+        masked
     }
 
     /// # Errors
     /// Names the file that cannot be read, and the line where that is known.
     pub fn read(&self) -> Result<MessageSet, ProfileError> {
         let unreadable = |reason: String| ProfileError::unreadable(&self.path.display().to_string(), &reason);
-        let (drafts, format) = files::read(&self.path).map_err(|error| unreadable(error.to_string()))?;
-        Ok(MessageSet {
-            drafts,
-            common: self.common().map_err(|error| unreadable(error.to_string()))?,
-            format,
-        })
+        let drafts = Drafts::read(&self.path).map_err(|error| unreadable(error.to_string()))?;
+        let common = self.common().map_err(|error| unreadable(error.to_string()))?;
+        let outline =
+            MessageOutline::of(&drafts, common, &self.path).map_err(|error| unreadable(error.to_string()))?;
+        Ok(MessageSet { drafts, outline: Arc::new(outline) })
     }
 }
 
 impl MessageSet {
     /// Message `number` of the load, from 0.
     pub(crate) fn message(&self, number: u64, values: &mut Values) -> Message {
-        let draft = &self.drafts[usize::try_from(number % self.drafts.len() as u64).unwrap_or_default()];
-        let key = self.common.key.as_ref().or(draft.key.as_ref());
-        Message {
-            key: key.map(|key| key.fill(values)).unwrap_or_default(),
-            headers: self.headers_of(draft).map(|(name, value)| (name.clone(), value.fill(values))).collect(),
-            ..Message::new(draft.body.fill(values))
-        }
+        let index = usize::try_from(number % self.drafts.len() as u64).unwrap_or_default();
+        self.drafts.get(index).fill(&self.outline.common, values)
     }
 
     /// The first message, as a trial might send it.
     pub fn example(&self) -> Message {
-        self.message(0, &mut Values::new(first_id(rand::random())))
-    }
-
-    fn headers_of<'a>(&'a self, draft: &'a Draft) -> impl Iterator<Item = &'a (bytes::Bytes, Template)> {
-        let is_replaced = |name| self.common.headers.iter().any(|(common, _)| common == name);
-        draft.headers.iter().filter(move |(name, _)| !is_replaced(name)).chain(&self.common.headers)
+        self.outline.example()
     }
 
     pub fn has_keys(&self) -> bool {
-        self.drafts.iter().chain([&self.common]).any(|draft| draft.key.is_some())
+        self.outline.has_keys()
     }
 
     /// Whether every message has `{{id}}` or `{{uuid}}` somewhere.
     pub fn has_ids(&self) -> bool {
-        let has_id = |draft: &Draft| {
-            let headers = draft.headers.iter().map(|(_, value)| value);
-            headers.chain(&draft.key).chain([&draft.body]).any(Template::has_id)
-        };
-        has_id(&self.common) || self.drafts.iter().all(has_id)
-    }
-
-    pub(super) fn longest(&self) -> Size {
-        Size(self.drafts.iter().map(|draft| draft.body.len() as u64).max().unwrap_or(0))
+        self.outline.has_ids()
     }
 }
 
@@ -173,6 +211,48 @@ impl Profile {
     #[doc(hidden)]
     pub fn message(&self) -> Option<&MessageSource> {
         self.message.as_ref()
+    }
+
+    /// Reads the messages of `source`, which is the profile's own. It keeps their outline, for all copies of the profile.
+    pub(crate) fn read_messages(&self, source: &MessageSource) -> Result<MessageSet, ProfileError> {
+        let messages = source.read()?;
+        let _ = self.source.messages.set((source.clone(), Arc::clone(&messages.outline)));
+        Ok(messages)
+    }
+
+    /// What a check needs to know of `workload.message`. Only the first call reads the file.
+    ///
+    /// # Errors
+    /// As [`MessageSource::read`].
+    #[doc(hidden)]
+    pub fn message_outline(&self) -> Result<Option<Arc<MessageOutline>>, ProfileError> {
+        let Some(source) = &self.message else { return Ok(None) };
+        match self.source.messages.get() {
+            Some((of, outline)) if of == source => Ok(Some(Arc::clone(outline))),
+            _ => Ok(Some(self.read_messages(source)?.outline)),
+        }
+    }
+
+    /// Why the destination would drop messages of this load, if it takes the header `id_header` for their id. Each trial
+    /// begins with the first message again, and `has_more_trials` says that a curve, a search or a hold follows.
+    #[doc(hidden)]
+    pub fn repeated_id(&self, id_header: &str, has_more_trials: bool) -> Option<String> {
+        let (name, distinct) = self.message_outline().ok()??.repeating_header(id_header)?;
+        let is_one_trial = self.trials == 1 && !has_more_trials && self.warm_up_limit().is_zero();
+        let planned: Option<f64> = self.phases.iter().map(|phase| self.planned_messages(phase)).sum();
+        if is_one_trial && planned.is_some_and(|planned| planned <= distinct as f64) {
+            return None;
+        }
+        Some(format!(
+            "is stored by a stream, which drops each message that repeats a {name}, and this load would repeat one. \
+             Give each message its own, as with --header '{name}={{{{uuid}}}}'"
+        ))
+    }
+
+    /// Puts `mask` in place of the credentials among the headers of `workload.message`.
+    #[doc(hidden)]
+    pub fn mask_credentials(&mut self, mask: &str) {
+        self.message = self.message.as_ref().map(|message| message.masked(mask));
     }
 
     /// Makes it a profile for services.

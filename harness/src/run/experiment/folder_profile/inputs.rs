@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use queuebench_reports::folder::RunFolder;
 
+use crate::profile::Profile;
 use crate::units::Size;
 
 pub(super) const FOLDER: &str = "inputs";
@@ -47,6 +48,20 @@ impl Inputs {
         };
         self.known.push((identity(path), input.clone()));
         Ok(input)
+    }
+
+    /// Leaves out the profile's messages if they are a dump that has a credential among its headers.
+    pub(super) fn withhold_credentials(&mut self, profile: &Profile) {
+        let Some(path) = profile.message().map(|message| &message.path) else { return };
+        // A file that gets no copy anyway is not worth reading.
+        let is_small = path.metadata().is_ok_and(|file| file.is_file() && file.len() <= BYTES_MAX);
+        if !is_small || self.find(path).is_some() {
+            return;
+        }
+        let messages = profile.message_outline().ok().flatten();
+        if let Some(name) = messages.and_then(|messages| messages.credential_in_file()) {
+            self.known.push((identity(path), Input::LeftOut(format!("its header {name:?} is a credential"))));
+        }
     }
 
     /// The name of a file's copy below the run's folder.

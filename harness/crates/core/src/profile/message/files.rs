@@ -1,16 +1,20 @@
 //! Reads the messages of a service from a template, JSON lines, a dump of `kcat -J`, or a folder.
+//!
+//! A file is read once, into one buffer. Its messages are slices of that.
 
+use std::borrow::Cow;
 use std::fs;
 use std::io::{self, Read as _};
 use std::path::Path;
 
 use bytes::Bytes;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
 
+use super::dump::{self, Dump};
+use super::encoding::{self, Content};
+use super::json_lines::{self, JsonLines};
+use super::lines::BadLine;
 use super::template::{Template, UnknownPlaceholder};
-use super::{Draft, Values};
-use crate::profile::text;
+use super::{Draft, surprises};
 use crate::profile::validate::MAX_PAYLOAD_BYTES;
 use crate::units::Size;
 
@@ -27,29 +31,74 @@ pub(super) enum FileError {
     TooLarge,
     #[error("a message has more than {}", Size(MAX_PAYLOAD_BYTES))]
     LongMessage,
+    #[error("a message has more than {most}. The file {0}", most = Size(MAX_PAYLOAD_BYTES))]
+    LongBySurprise(String),
     #[error("{0}. The files of a folder go out as they are")]
     Template(#[from] UnknownPlaceholder),
-    #[error("line {0}: {1}")]
-    Line(usize, String),
+    #[error(transparent)]
+    Line(#[from] BadLine),
 }
 
-/// The messages, and their format in words.
-pub(super) fn read(path: &Path) -> Result<(Vec<Draft>, String), FileError> {
-    let (drafts, one, many) =
-        if fs::metadata(path)?.is_dir() { (of_folder(path)?, "file", "files") } else { of_file(path)? };
-    if drafts.iter().any(|draft| draft.body.len() as u64 > MAX_PAYLOAD_BYTES) {
-        return Err(FileError::LongMessage);
+/// The messages of a file or a folder.
+#[derive(Debug)]
+pub(super) enum Drafts {
+    Template(Draft),
+    Binary(Draft),
+    Folder(Vec<Draft>),
+    JsonLines(JsonLines),
+    Dump(Dump),
+}
+
+impl Drafts {
+    /// There is at least one.
+    pub(super) fn read(path: &Path) -> Result<Self, FileError> {
+        let drafts =
+            if fs::metadata(path)?.is_dir() { Self::Folder(of_folder(path)?) } else { of_file(path)? };
+        if drafts.len() == 0 { Err(FileError::Empty) } else { Ok(drafts) }
     }
-    let format = match drafts.len() {
-        0 => return Err(FileError::Empty),
-        1 => format!("one {one}"),
-        count => format!("{count} {many}, in turn"),
-    };
-    Ok((drafts, format))
-}
 
-fn with_body(body: Template) -> Draft {
-    Draft { body, ..Draft::default() }
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Template(_) | Self::Binary(_) => 1,
+            Self::Folder(files) => files.len(),
+            Self::JsonLines(lines) => lines.len(),
+            Self::Dump(dump) => dump.len(),
+        }
+    }
+
+    pub(super) fn get(&self, index: usize) -> Cow<'_, Draft> {
+        match self {
+            Self::Template(draft) | Self::Binary(draft) => Cow::Borrowed(draft),
+            Self::Folder(files) => Cow::Borrowed(&files[index]),
+            Self::JsonLines(lines) => Cow::Owned(Draft::with_body(lines.get(index))),
+            Self::Dump(dump) => Cow::Owned(dump.get(index)),
+        }
+    }
+
+    /// Like `3 JSON lines, in turn`.
+    pub(super) fn format(&self) -> String {
+        let (one, many) = match self {
+            Self::Template(_) => ("template", ""),
+            Self::Binary(_) => ("binary file", ""),
+            Self::Folder(_) => ("file", "files"),
+            Self::JsonLines(_) => ("JSON line", "JSON lines"),
+            Self::Dump(_) => ("message of a kcat dump", "messages of a kcat dump"),
+        };
+        match self.len() {
+            1 => format!("one {one}"),
+            count => format!("{count} {many}, in turn"),
+        }
+    }
+
+    /// What the user may not expect of the file at `path`, as a sentence without its subject.
+    pub(super) fn surprise(&self, path: &Path) -> Option<String> {
+        match self {
+            Self::Template(draft) => surprises::of_text(&draft.body, path),
+            Self::JsonLines(lines) if lines.len() == 1 => surprises::of_text(&lines.get(0), path),
+            Self::Binary(draft) => surprises::of_binary(draft.body.text()),
+            Self::JsonLines(_) | Self::Folder(_) | Self::Dump(_) => None,
+        }
+    }
 }
 
 /// Hidden files and further folders are left out.
@@ -67,7 +116,7 @@ fn of_folder(folder: &Path) -> Result<Vec<Draft>, FileError> {
     for path in paths {
         let bytes = read_within(&path, room)?;
         room -= bytes.len() as u64;
-        drafts.push(with_body(Template::fixed(bytes)));
+        drafts.push(Draft::with_body(Template::fixed(bytes)));
     }
     Ok(drafts)
 }
@@ -77,95 +126,31 @@ fn read_within(path: &Path, most: u64) -> Result<Vec<u8>, FileError> {
     if !path.is_file() {
         return Err(io::Error::other("it is not a regular file").into());
     }
-    let mut bytes = Vec::new();
-    fs::File::open(path)?.take(most + 1).read_to_end(&mut bytes)?;
+    let file = fs::File::open(path)?;
+    let length = file.metadata()?.len();
+    if length > most {
+        return Err(FileError::TooLarge);
+    }
+    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or_default());
+    // It may grow meanwhile.
+    file.take(most + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > most { Err(FileError::TooLarge) } else { Ok(bytes) }
 }
 
-/// The drafts, and what one and several of them are called.
-fn of_file(path: &Path) -> Result<(Vec<Draft>, &'static str, &'static str), FileError> {
-    let bytes = read_within(path, BYTES_MAX)?;
-    // An editor's byte order mark or UTF-16 is not meant for the service.
-    let text = text::read(path).ok();
-    let content = text.as_ref().map_or(&bytes[..], String::as_bytes);
-    if lines(content).next().is_some_and(|(_, first)| serde_json::from_slice::<DumpedPlace>(first).is_ok()) {
-        let drafts =
-            lines(content).map(|(number, line)| of_dump(line).map_err(|e| FileError::Line(number, e.0)));
-        return Ok((drafts.collect::<Result<_, _>>()?, "message of a kcat dump", "messages of a kcat dump"));
-    }
-    let Some(text) = &text else { return Ok((vec![with_body(Template::fixed(bytes))], "binary file", "")) };
-    if text.trim().is_empty() {
+fn of_file(path: &Path) -> Result<Drafts, FileError> {
+    let text = match encoding::decode(read_within(path, BYTES_MAX)?) {
+        Content::Text(bytes) | Content::Binary(bytes) if dump::is_dump(&bytes) => {
+            return Ok(Drafts::Dump(Dump::parse(bytes)?));
+        }
+        Content::Binary(bytes) => return Ok(Drafts::Binary(Draft::with_body(Template::fixed(bytes)))),
+        Content::Text(text) => Bytes::from(text),
+    };
+    if std::str::from_utf8(&text).is_ok_and(|text| text.trim().is_empty()) {
         return Err(FileError::Empty);
     }
     let is_named_so = path.extension().is_some_and(|end| end == "jsonl" || end == "ndjson");
-    // The first line of one indented document is no JSON by itself.
-    let has_lines = lines(content).nth(1).is_some()
-        && lines(content)
-            .next()
-            .is_some_and(|(_, first)| first.trim_ascii().starts_with(b"{") && of_line(first).is_ok());
-    if !is_named_so && !has_lines {
-        return Ok((vec![with_body(Template::parse(text)?)], "template", ""));
+    if is_named_so || json_lines::has_several(&text) {
+        return Ok(Drafts::JsonLines(JsonLines::parse(text)?));
     }
-    let drafts = lines(content).map(|(number, line)| of_line(line).map_err(|e| FileError::Line(number, e.0)));
-    Ok((drafts.collect::<Result<_, _>>()?, "JSON line", "JSON lines"))
-}
-
-/// The lines that are not blank, each with its number and without its end.
-fn lines(content: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let all = (1..).zip(content.split(|byte| *byte == b'\n'));
-    all.map(|(number, line)| (number, line.strip_suffix(b"\r").unwrap_or(line)))
-        .filter(|(_, line)| !line.trim_ascii().is_empty())
-}
-
-struct BadLine(String);
-
-impl From<serde_json::Error> for BadLine {
-    fn from(error: serde_json::Error) -> Self {
-        Self(error.to_string().replace(" at line 1 column ", " in column "))
-    }
-}
-
-fn of_line(line: &[u8]) -> Result<Draft, BadLine> {
-    let body =
-        Template::parse(&String::from_utf8_lossy(line)).map_err(|unknown| BadLine(unknown.to_string()))?;
-    let filled = body.fill(&mut Values::new(1));
-    serde_json::from_slice::<IgnoredAny>(&filled)
-        .map_err(|error| BadLine(format!("not JSON: {}", BadLine::from(error).0)))?;
-    Ok(with_body(body))
-}
-
-/// The fields by which a line of `kcat -J` is known.
-#[derive(Deserialize)]
-#[expect(dead_code, reason = "only their presence counts")]
-struct DumpedPlace {
-    topic: IgnoredAny,
-    partition: u32,
-    offset: u64,
-    payload: IgnoredAny,
-}
-
-/// kcat writes bytes as they are, so its strings need not be UTF-8.
-#[derive(Deserialize)]
-struct Dumped {
-    key: Option<Bytes>,
-    payload: Option<Bytes>,
-    /// Names and values in turn.
-    #[serde(default)]
-    headers: Vec<Option<Bytes>>,
-}
-
-fn of_dump(line: &[u8]) -> Result<Draft, BadLine> {
-    let Dumped { key, payload, headers } = serde_json::from_slice(line).map_err(|error| {
-        BadLine(format!("{}; want a dump of `kcat -C -J`, without `-s`", BadLine::from(error).0))
-    })?;
-    let payload =
-        payload.ok_or_else(|| BadLine("a tombstone cannot be sent; take the line out".to_owned()))?;
-    let header = |pair: &[Option<Bytes>]| {
-        (pair[0].clone().unwrap_or_default(), Template::fixed(pair[1].clone().unwrap_or_default()))
-    };
-    Ok(Draft {
-        body: Template::fixed(payload),
-        key: key.map(Template::fixed),
-        headers: headers.chunks_exact(2).map(header).collect(),
-    })
+    Ok(Drafts::Template(Draft::with_body(Template::parse(text)?)))
 }

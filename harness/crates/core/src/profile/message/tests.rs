@@ -14,7 +14,7 @@ fn source(path: &Path) -> MessageSource {
     MessageSource { path: path.to_owned(), ..MessageSource::default() }
 }
 
-fn bodies(messages: &MessageSet, count: u64) -> Vec<bytes::Bytes> {
+fn bodies(messages: &MessageSet, count: u64) -> Vec<Bytes> {
     (0..count).map(|number| messages.message(number, &mut Values::new(ID + number)).payload).collect()
 }
 
@@ -24,7 +24,7 @@ fn a_template_goes_out_as_given_but_for_its_placeholders() {
         read("order.json", b"{\n  \"a\": {\"id\":{{id}}},\n  \"b\": \"{{ id }} {{}}\"\n}\n").unwrap();
     let expected = format!("{{\n  \"a\": {{\"id\":{ID}}},\n  \"b\": \"{ID} {{{{}}}}\"\n}}\n");
     assert_eq!(bodies(&messages, 1), [expected.as_bytes()]);
-    assert_eq!(messages.longest(), Size(expected.len() as u64));
+    assert_eq!(messages.outline.longest, Size(expected.len() as u64));
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_placeholder_has_one_value_in_a_message_and_another_in_the_next() {
     let messages = MessageSource { path, key: Some("{{uuid}}".to_owned()), headers }.read().unwrap();
     let first = messages.example();
     assert_eq!(first.payload, [&first.key[..], b" ", &first.headers[0].1].concat());
-    assert_eq!(messages.longest(), Size(first.payload.len() as u64));
+    assert_eq!(messages.outline.longest, Size(first.payload.len() as u64));
     assert_ne!(first.key, messages.example().key);
     let sent_at: jiff::Timestamp = std::str::from_utf8(&first.headers[0].1).unwrap().parse().unwrap();
     assert!(jiff::Timestamp::now().duration_since(sent_at).as_secs() < 60);
@@ -62,7 +62,7 @@ fn a_dump_keeps_its_bytes_keys_and_headers() {
     let message = read("dump.json", dump).unwrap().example();
     assert_eq!(message.payload, &b"\x08\x96\x01{{id}}"[..]);
     assert_eq!(message.key, &b"k\x80"[..]);
-    assert_eq!(message.headers, [("a".into(), b"\xff"[..].into()), ("b".into(), bytes::Bytes::new())]);
+    assert_eq!(message.headers, [("a".into(), b"\xff"[..].into()), ("b".into(), Bytes::new())]);
 }
 
 #[test]
@@ -113,5 +113,169 @@ fn a_profile_for_services_sends_its_load_once_unless_it_says_otherwise() {
     ] {
         let error = parse(head).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
+    }
+}
+
+#[test]
+fn a_long_template_is_parsed_in_linear_time() {
+    // To search backwards from each `}}` would take hours.
+    let closings = "{\"a\":{\"b\":1}},".repeat(300_000);
+    let openings = "{{ ".repeat(300_000);
+    let text = format!("{closings}{openings}{{{{id}}}}");
+    let (sender, parsed) = std::sync::mpsc::channel();
+    std::thread::spawn(move || sender.send(Template::parse(text).unwrap().fill(&mut Values::new(ID))));
+    let filled = parsed.recv_timeout(std::time::Duration::from_secs(60)).unwrap();
+    assert!(filled == format!("{closings}{openings}{ID}"));
+}
+
+#[test]
+fn only_a_name_between_double_braces_is_a_placeholder() {
+    for (text, filled) in [
+        ("{{{id}}}", "{7}"),
+        ("{{id}}{{id}}", "77"),
+        ("{{ {{\u{a0}id\n}} }}", "{{ 7 }}"),
+        ("{{id} } { {id}} {{a b}} {{id", "{{id} } { {id}} {{a b}} {{id"),
+        ("{", "{"),
+    ] {
+        assert_eq!(Template::parse(text).unwrap().fill(&mut Values::new(7)), filled);
+    }
+}
+
+#[test]
+fn text_in_windows_1252_is_filled_and_keeps_its_other_bytes() {
+    let id = ID.to_string();
+    let template = read("a.txt", b"\xc4nderung {{id}}\r\n5 \x80").unwrap();
+    assert_eq!(bodies(&template, 1), [[b"\xc4nderung ", id.as_bytes(), b"\r\n5 \x80"].concat()]);
+    let lines = read("a.json", b"{\"Z\xfcrich\":{{id}}}\n{\"a\":\"\xe9\"}\n").unwrap();
+    let first = [b"{\"Z\xfcrich\":", id.as_bytes(), b"}"].concat();
+    assert_eq!(bodies(&lines, 2), [&first[..], b"{\"a\":\"\xe9\"}"]);
+}
+
+#[test]
+fn a_binary_file_keeps_what_looks_like_a_placeholder() {
+    let protobuf = &b"\x08\x96\x01\x12\x06{{id}}"[..];
+    let message_pack = b"\x82\xa2id\xa6{{id}}\xa1n\xc3";
+    let utf16_without_mark = b"{\0{\0i\0d\0}\0}\0";
+    for content in [protobuf, message_pack, utf16_without_mark] {
+        let messages = read("a.bin", content).unwrap();
+        assert_eq!(bodies(&messages, 1), [content]);
+        assert!(messages.outline.warning.as_ref().unwrap().contains("placeholders are not filled"));
+    }
+    assert_eq!(read("a.bin", b"\x08\x96\x01").unwrap().outline.warning, None);
+}
+
+#[test]
+fn a_file_that_looks_like_many_messages_goes_out_as_one_with_a_warning() {
+    for (name, content, words) in [
+        ("a.json", "[\n  {\"a\": 1},\n  {\"a\": 2}\n]\n", "is a JSON array"),
+        ("a.jsonl", "[1, 2]", "is a JSON array"),
+        ("a.json", "{\n\"a\": 1\n}\n{\n\"a\": 2\n}\n", "has 2 JSON values"),
+        ("a.json", "# orders\n{\"a\":1}\n{\"a\":2}\n", "line 1 is no JSON object"),
+        ("a.csv", "Orders\nid,item\n1,tea\n", "is a table"),
+        ("a.txt", "id;item\r\n1;\"tea; green\"\r\n", "is a table"),
+    ] {
+        let messages = read(name, content.as_bytes()).unwrap();
+        assert_eq!(bodies(&messages, 2), [content; 2]);
+        let warning = messages.outline.warning.as_ref().unwrap();
+        assert!(warning.contains(words) && warning.contains("ONE message"), "{warning}");
+    }
+    for (name, content) in [
+        ("a.json", "{\"items\": [\n{\"a\":{{id}}},\n{\"a\":2}\n]}"),
+        ("a.csv", "{{id}},tea\n"),
+        ("a.xml", "<a>1,2\n3,4</a>"),
+        ("a.txt", "Dear customer,\nyour order {{id}} is late.\n"),
+    ] {
+        assert_eq!(read(name, content.as_bytes()).unwrap().outline.warning, None, "{content}");
+    }
+}
+
+fn dump_line(fields: &str) -> String {
+    format!("{{\"topic\":\"t\",\"partition\":0,\"offset\":7,{fields}}}\n")
+}
+
+#[test]
+fn each_message_of_a_dump_has_its_own_fields() {
+    let dump = [
+        r#""key":null,"payload":"a\n","headers":["h","1"]"#,
+        r#""key":"k","payload":"""#,
+        r#""key":"l","payload":"c","headers":["h","2","i","3"]"#,
+    ];
+    let messages = read("dump.json", dump.map(dump_line).concat().as_bytes()).unwrap();
+    let fields = |number| {
+        let message = messages.message(number, &mut Values::new(ID));
+        format!("{:?} {:?} {:?}", message.key, message.payload, message.headers)
+    };
+    assert_eq!(fields(0), r#"b"" b"a\n" [(b"h", b"1")]"#);
+    assert_eq!(fields(1), r#"b"k" b"" []"#);
+    assert_eq!(fields(2), r#"b"l" b"c" [(b"h", b"2"), (b"i", b"3")]"#);
+    assert_eq!(fields(3), fields(0));
+}
+
+#[test]
+fn the_messages_of_a_file_are_slices_of_one_buffer() {
+    let dump = dump_line(r#""payload":"abc""#).repeat(2);
+    for (content, distance) in [("{\"a\":1}\n{\"a\":2}\n", 8), (&dump, 3)] {
+        let bodies = bodies(&read("a.json", content.as_bytes()).unwrap(), 2);
+        assert_eq!(bodies[1].as_ptr(), bodies[0].as_ptr().wrapping_add(distance));
+    }
+}
+
+/// A profile that sends `count` messages of `source`.
+fn profile_of(source: MessageSource, count: u32) -> Profile {
+    let phase = format!("[[phase]]\nname = 'p'\nmodel = 'open'\nrate = '{count}/s'\nduration = '1s'");
+    let mut profile =
+        Profile::parse(&format!("name = 'a'\nworkload.payload = '1KiB'\n{phase}"), "a").unwrap();
+    profile.set_message(source);
+    profile
+}
+
+#[test]
+fn the_checks_of_a_profile_read_its_file_once() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "{{id}}").unwrap();
+    let profile = profile_of(source(file.path()), 1);
+    assert_eq!(profile.clone().check_files().unwrap(), Size(16));
+    file.close().unwrap();
+    assert!(profile.message_outline().unwrap().unwrap().has_ids());
+}
+
+#[test]
+fn an_id_header_may_not_repeat_within_the_load() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let repeats = |ids: &[&str], header: Option<&str>, count: u32, has_more_trials: bool| {
+        let line = |id: &&str| dump_line(&format!(r#""payload":"a","headers":["Nats-Msg-Id","{id}"]"#));
+        std::fs::write(file.path(), ids.iter().map(line).collect::<String>()).unwrap();
+        let mut source = source(file.path());
+        source.headers.extend(header.map(|value| ("Nats-Msg-Id".to_owned(), value.to_owned())));
+        profile_of(source, count).repeated_id("nats-msg-id", has_more_trials).is_some()
+    };
+    assert!(!repeats(&["a", "b", "c"], None, 3, false));
+    assert!(repeats(&["a", "b", "c"], None, 4, false));
+    assert!(repeats(&["a", "b", "c"], None, 3, true));
+    assert!(repeats(&["a", "b", "a"], None, 3, false));
+    assert!(!repeats(&[""], None, 3, false), "an empty id is none");
+    assert!(!repeats(&["a"], Some("order-{{id}}"), 3, true));
+    assert!(!repeats(&["a"], Some("order"), 1, false));
+    assert!(repeats(&["a", "b"], Some("{{now}}"), 2, false));
+}
+
+#[test]
+fn only_credentials_are_masked() {
+    for (name, value, shown) in [
+        ("Authorization", "Bearer a", "***"),
+        ("X-API-Key", "a", "***"),
+        ("x_auth", "a{{id}}", "***"),
+        ("Set-Cookie", "a", "***"),
+        ("accessToken", "a", "***"),
+        ("X-Hub-Signature-256", "a", "***"),
+        ("request-token", "{{uuid}}", "{{uuid}}"),
+        ("author", "a", "a"),
+        ("Idempotency-Key", "a", "a"),
+    ] {
+        let source = MessageSource {
+            headers: [(name.to_owned(), value.to_owned())].into(),
+            ..MessageSource::default()
+        };
+        assert_eq!(source.masked("***").headers[name], shown, "{name}");
     }
 }

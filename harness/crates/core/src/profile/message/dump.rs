@@ -1,0 +1,94 @@
+//! A dump of `kcat -C -J`, which has a message in each line.
+
+use bytes::Bytes;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::Draft;
+use super::lines::{BadLine, Cursor, json_error, lines, narrow};
+use super::template::Template;
+
+/// The fields by which a line of `kcat -J` is known.
+#[derive(Deserialize)]
+#[expect(dead_code, reason = "only their presence counts")]
+struct DumpedPlace {
+    topic: IgnoredAny,
+    partition: u32,
+    offset: u64,
+    payload: IgnoredAny,
+}
+
+/// kcat writes bytes as they are, so its strings need not be UTF-8.
+#[derive(Deserialize)]
+struct Dumped {
+    key: Option<Bytes>,
+    payload: Option<Bytes>,
+    /// Names and values in turn.
+    #[serde(default)]
+    headers: Vec<Option<Bytes>>,
+}
+
+pub(super) fn is_dump(content: &[u8]) -> bool {
+    lines(content).next().is_some_and(|first| {
+        let first = &content[first.place];
+        serde_json::from_slice::<DumpedPlace>(first).is_ok()
+    })
+}
+
+#[derive(Debug)]
+pub(super) struct Dump {
+    /// The fields of all messages, without their escapes: a body, a key if there is one, then names and values in turn.
+    fields: Bytes,
+    /// Field `n` lies between the bounds `n` and `n + 1`.
+    bounds: Vec<u32>,
+    /// For each message, the number of its first field.
+    firsts: Vec<u32>,
+}
+
+impl Dump {
+    /// The fields overwrite the lines that were read. They always fit, since JSON is longer than what it holds.
+    pub(super) fn parse(mut content: Vec<u8>) -> Result<Self, BadLine> {
+        let mut bounds = vec![0];
+        let mut firsts = Vec::new();
+        let mut end = 0;
+        let mut cursor = Cursor::default();
+        while let Some(line) = cursor.next_line(&content) {
+            let bad = |reason: String| BadLine { number: line.number, reason };
+            let Dumped { key, payload, headers } =
+                serde_json::from_slice(&content[line.place]).map_err(|error| {
+                    bad(format!("{}; want a dump of `kcat -C -J`, without `-s`", json_error(&error)))
+                })?;
+            let body =
+                payload.ok_or_else(|| bad("a tombstone cannot be sent; take the line out".to_owned()))?;
+            let headers = headers.chunks_exact(2).flatten().map(|field| field.as_deref().unwrap_or_default());
+            firsts.push(narrow(bounds.len() - 1));
+            for field in [&body[..]].into_iter().chain(key.as_deref()).chain(headers) {
+                content[end..end + field.len()].copy_from_slice(field);
+                end += field.len();
+                bounds.push(narrow(end));
+            }
+        }
+        content.truncate(end);
+        content.shrink_to_fit();
+        Ok(Self { fields: content.into(), bounds, firsts })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.firsts.len()
+    }
+
+    pub(super) fn get(&self, index: usize) -> Draft {
+        let first = self.firsts[index] as usize;
+        let end = self.firsts.get(index + 1).map_or(self.bounds.len() - 1, |next| *next as usize);
+        let field =
+            |number: usize| self.fields.slice(self.bounds[number] as usize..self.bounds[number + 1] as usize);
+        // Headers come in pairs, so only a key makes the number of fields even.
+        let has_key = (end - first).is_multiple_of(2);
+        let names = (first + 1 + usize::from(has_key)..end).step_by(2);
+        Draft {
+            body: Template::fixed(field(first)),
+            key: has_key.then(|| Template::fixed(field(first + 1))),
+            headers: names.map(|name| (field(name), Template::fixed(field(name + 1)))).collect(),
+        }
+    }
+}

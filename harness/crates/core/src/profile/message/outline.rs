@@ -1,0 +1,108 @@
+//! What the checks before a run need to know of its messages. It is small, so they need not keep or read the file again.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use bytes::Bytes;
+use indexmap::IndexMap;
+use queuebench_queue::message::Message;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::files::{Drafts, FileError};
+use super::{Draft, Values, first_id, is_credential};
+use crate::profile::validate::MAX_PAYLOAD_BYTES;
+use crate::units::Size;
+
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct MessageOutline {
+    /// Like `3 JSON lines, in turn`.
+    pub format: String,
+    /// What the user may not expect of the file.
+    pub(in crate::profile) warning: Option<String>,
+    pub(in crate::profile) longest: Size,
+    /// The key and the headers that every message gets.
+    pub(super) common: Draft,
+    first: Draft,
+    has_keys: bool,
+    has_ids: bool,
+    /// Each header of the file, with the number of the first message that repeats one of its values.
+    headers: IndexMap<Bytes, usize>,
+}
+
+/// Follows the values of one header through a file.
+struct Repetition {
+    /// The number of the first message that repeats a value.
+    at: usize,
+    /// Of the values before that message.
+    hashes: HashSet<u64>,
+}
+
+impl MessageOutline {
+    pub(super) fn of(drafts: &Drafts, common: Draft, path: &Path) -> Result<Self, FileError> {
+        let mut longest = 0;
+        let mut has_keys = common.key.is_some();
+        let mut all_have_ids = true;
+        let mut headers: IndexMap<Bytes, Repetition> = IndexMap::new();
+        for number in 0..drafts.len() {
+            let draft = drafts.get(number);
+            longest = longest.max(draft.body.len() as u64);
+            has_keys |= draft.key.is_some();
+            all_have_ids &= draft.has_id();
+            for (name, value) in draft.headers.iter().filter(|(_, value)| value.has_own_text()) {
+                // At the latest, this message repeats itself when the file begins again.
+                let unseen = || Repetition { at: drafts.len() + number, hashes: HashSet::new() };
+                let repetition = headers.entry(name.clone()).or_insert_with(unseen);
+                if number < repetition.at && !repetition.hashes.insert(xxh3_64(value.text())) {
+                    repetition.at = number;
+                }
+            }
+        }
+        let surprise = drafts.surprise(path);
+        if longest > MAX_PAYLOAD_BYTES {
+            return Err(surprise.map_or(FileError::LongMessage, FileError::LongBySurprise));
+        }
+        Ok(Self {
+            format: drafts.format(),
+            warning: surprise.map(|surprise| format!("{} {surprise}", path.display())),
+            longest: Size(longest),
+            first: drafts.get(0).detached(),
+            has_keys,
+            has_ids: all_have_ids || common.has_id(),
+            headers: headers.iter().map(|(name, seen)| (Bytes::copy_from_slice(name), seen.at)).collect(),
+            common,
+        })
+    }
+
+    /// The first message, as a trial might send it.
+    pub fn example(&self) -> Message {
+        self.first.fill(&self.common, &mut Values::new(first_id(rand::random())))
+    }
+
+    pub fn has_keys(&self) -> bool {
+        self.has_keys
+    }
+
+    /// Whether every message has `{{id}}` or `{{uuid}}` somewhere.
+    pub fn has_ids(&self) -> bool {
+        self.has_ids
+    }
+
+    /// The name of a header in the file itself that is a credential.
+    pub fn credential_in_file(&self) -> Option<String> {
+        let mut names = self.headers.keys().map(|name| String::from_utf8_lossy(name));
+        names.find(|name| is_credential(name)).map(|name| name.into_owned())
+    }
+
+    /// The header `name` as the messages spell it, and how many of them go out before one repeats its value. `None` if
+    /// they lack the header, or each has a value of its own.
+    pub(super) fn repeating_header(&self, name: &str) -> Option<(String, usize)> {
+        let of_file = self.headers.iter().filter(|(name, _)| !self.common.has_header(name));
+        let fixed =
+            self.common.headers.iter().filter(|(_, value)| !value.has_id() && !value.text().is_empty());
+        let repeating = of_file.map(|(name, at)| (name, *at)).chain(fixed.map(|(name, _)| (name, 1)));
+        let named = repeating.filter(|(spelt, _)| spelt.eq_ignore_ascii_case(name.as_bytes()));
+        let (spelt, at) = named.min_by_key(|(_, at)| *at)?;
+        Some((String::from_utf8_lossy(spelt).into_owned(), at))
+    }
+}
