@@ -43,7 +43,7 @@ mod warnings;
 
 pub(crate) use caveats::{Caveat, QUIET, is_routine, place, undecided_caveat};
 pub(crate) use change::{Difference, Shown};
-pub(crate) use concluded::{Concluded, Subject, TrialSeries};
+pub(crate) use concluded::{Concluded, Progress, Subject, TrialSeries};
 #[cfg(test)]
 pub(crate) use curve::RangeRanking;
 pub(crate) use curve::{Curves, Range, SubjectCurve};

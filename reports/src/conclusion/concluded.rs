@@ -23,9 +23,11 @@ use crate::{
     run::{Counted, PlannedPhase, Profile, Run, Skipped, SubjectKind, Warning, WarningCode},
 };
 
+mod progress;
 mod series;
 mod subject;
 
+pub(crate) use progress::Progress;
 pub(crate) use series::TrialSeries;
 pub(crate) use subject::Subject;
 

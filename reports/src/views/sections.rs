@@ -27,6 +27,7 @@ mod drift;
 mod events;
 mod failover;
 mod first_screen;
+mod lag;
 mod latency;
 mod over_time;
 mod rate;
@@ -92,7 +93,19 @@ pub(super) fn all(run: &Concluded, histograms: &Histograms, palette: &Palette) -
     {
         section.text += &sections.promise_note();
     }
-    Charts { first: sections.first_screen(&mut drawn), sections: drawn, files_only }
+    let mut first = sections.first_screen(&mut drawn);
+    if let Some(lag) = sections.lag() {
+        // A curve answers another question, and follows below the table.
+        match first.replace(lag) {
+            Some(curve) if curve.id == "curve" => drawn.push(curve),
+            replaced => files_only.extend(replaced.into_iter().flat_map(|section| section.charts)),
+        }
+        // Beside an objective, the timeline of a changing load is still among the others.
+        files_only.extend(
+            drawn.extract_if(.., |section| section.id == "replay").flat_map(|section| section.charts),
+        );
+    }
+    Charts { first, sections: drawn, files_only }
 }
 
 /// The charts of a search or of events, for a run within a run. They need no histograms.

@@ -15,12 +15,12 @@ use crate::{
         gate::Slo,
         sweep::{self, Measure, Point, Slice, Sweep},
     },
-    run::provisioner,
     text::{and, bounds, capitalized, plural},
     views::{
         chart::{estimate, extent, tick_of, with_direction},
         palette::Palette,
     },
+    words::title::origin,
 };
 
 /// Values that span this factor get a logarithmic axis.
@@ -43,7 +43,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
         context! {
             name,
             place => palette.place(name),
-            how => variants(all().map(|(_, it)| format!("{} {}", provisioner(it.provisioner), it.version)).collect()).join(", "),
+            how => variants(all().map(|(_, it)| origin(it, " ")).collect()).join(", "),
             has_promise => all().all(|(_, subject)| subject.kind.has_promise),
             survives => variants(all().map(|(_, it)| it.promise.survives()).collect()).join(", or "),
             settings => sweep.settings_of(name, |_| None).unwrap_or_default(),

@@ -10,12 +10,15 @@ use crate::{
     views::palette::Palette,
     words::{
         answer::slo_words,
-        columns::{CapacityCell, Column, CurveCell, CurveColumn, behind_note, phase_heading},
+        columns::{
+            CapacityCell, Column, CurveCell, CurveColumn, behind_note, heading_in, phase_heading,
+            short_heading_in,
+        },
         hold,
         key_settings::{decisive_settings, key_settings},
         load::{brief_load, column_scale, is_leading, megabytes_per_s, range_cell, rate_unit},
         summary_table::{State, delivery},
-        title::description,
+        title::{description, origin},
     },
 };
 
@@ -119,13 +122,12 @@ pub(super) fn name(subject: &Subject, palette: &Palette) -> Name {
 }
 
 fn how(subject: &Subject) -> String {
-    let provisioner = provisioner(subject.provisioner);
     if subject.kind.is_test_code {
         subject.backend.clone()
-    } else if subject.version.is_empty() || subject.is_embedded() {
-        provisioner.to_owned()
+    } else if subject.is_embedded() {
+        provisioner(subject.provisioner).to_owned()
     } else {
-        format!("{provisioner} · {}", subject.version)
+        origin(subject, " · ")
     }
 }
 
@@ -193,6 +195,9 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
             href: "replay".to_owned(),
             ..Cell::default()
         },
+        Column::Lag(column) => {
+            Cell { figure: column.cell(run, subject).map(plain), href: "lag".to_owned(), ..Cell::default() }
+        }
         Column::Program(column) => {
             Cell { figure: column.cell(subject).map(plain), href: of_trial(), ..Cell::default() }
         }
@@ -227,6 +232,12 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
         Column::Backlog(column) => Heading {
             title: capitalized(column.heading()),
             unit: String::new(),
+            brief: column.heading().to_owned(),
+            leads: false,
+        },
+        Column::Lag(column) => Heading {
+            title: capitalized(column.heading()),
+            unit: column.detail().to_owned(),
             brief: column.heading().to_owned(),
             leads: false,
         },
@@ -273,9 +284,9 @@ fn heading_of_figure(run: &Concluded, metric: Metric, phase: &str) -> Heading {
     let (events, usual) = run.ranking_metrics();
     let leads = run.capacity.is_none() && events.iter().chain(&usual).any(|(ranked, _)| *ranked == metric);
     Heading {
-        title: capitalized(counted.heading(metric)),
+        title: capitalized(heading_in(run, metric)),
         unit,
-        brief: counted.short_heading(metric, word),
+        brief: short_heading_in(run, metric, word),
         leads,
     }
 }
@@ -296,7 +307,7 @@ fn flag(run: &Concluded, subject: &Subject, phase: &str, metric: Metric) -> Opti
     } else if subject.row(phase).unsent_share.is_some() {
         Some("△ not all were sent")
     } else if subject.row(phase).consumers_fell_behind {
-        Some("△ consumer lag grew")
+        Some(if subject.kind.is_behind_broker { "△ its lag grew" } else { "△ consumer lag grew" })
     } else if subject.row(phase).doubt.is_limited {
         Some("△ harness was the limit")
     } else if subject.row(phase).producers_fell_behind() {

@@ -14,11 +14,13 @@ mod capacity;
 mod curve;
 mod program;
 mod replay;
+mod service;
 
 pub(crate) use capacity::CapacityCell;
 pub(crate) use curve::{CurveCell, CurveColumn};
 pub(crate) use program::ProgramColumn;
 pub(crate) use replay::{BacklogColumn, behind_note, phase_heading};
+pub(crate) use service::LagColumn;
 
 /// The columns of the answer: what a user gets, with the acknowledgement beside it, then CPU and memory.
 pub(crate) fn answer_columns(run: &Concluded) -> Vec<PhaseMetric> {
@@ -45,6 +47,19 @@ pub(crate) fn answer_columns(run: &Concluded) -> Vec<PhaseMetric> {
     columns
 }
 
+/// A metric's name above a column of this run.
+pub(crate) fn heading_in(run: &Concluded, metric: Metric) -> &'static str {
+    if metric == Metric::Received { run.kind.terms.delivered } else { run.counted.heading(metric) }
+}
+
+/// The same for a narrow column, with its unit.
+pub(crate) fn short_heading_in(run: &Concluded, metric: Metric, unit: &str) -> String {
+    match metric {
+        Metric::Received => with_unit(heading_in(run, metric), unit),
+        _ => run.counted.short_heading(metric, unit),
+    }
+}
+
 /// Whether a subject acknowledged clearly more or less in a phase than each of its consumer groups got.
 pub(crate) fn acknowledged_rate_differs(run: &Concluded, phase: &str) -> bool {
     let differs = |subject: &Subject| {
@@ -66,13 +81,16 @@ pub(crate) enum Column {
     Program(&'static ProgramColumn),
     Curve(CurveColumn),
     Backlog(BacklogColumn),
+    Lag(LagColumn),
 }
 
 impl Column {
     /// The columns of every output's table, with only those metrics that are shown.
     pub(crate) fn all(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Vec<Self> {
-        // The held figures, or those of a program, take the place of the acknowledgements'.
-        let is_crowded = hold::held(run).is_some() || !ProgramColumn::of(run).is_empty();
+        // The held figures, or those of a program or a service, take the place of the acknowledgements'.
+        let is_crowded = hold::held(run).is_some()
+            || !ProgramColumn::of(run).is_empty()
+            || !LagColumn::all(run).is_empty();
         let mut columns = Vec::from_iter(run.capacity.as_ref().map(|_| Self::Capacity));
         columns.extend(run.own_rate().map(|(phase, _)| Self::Figure(run.latency_metric(&phase), phase)));
         columns.extend(
@@ -103,6 +121,7 @@ impl Column {
         let before_costs = columns.iter().position(is_cost).unwrap_or(columns.len());
         columns
             .splice(before_costs..before_costs, BacklogColumn::all(run).iter().copied().map(Self::Backlog));
+        columns.extend(LagColumn::all(run).iter().copied().map(Self::Lag));
         columns.extend(ProgramColumn::of(run).iter().map(Self::Program));
         columns
     }

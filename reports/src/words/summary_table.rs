@@ -8,13 +8,14 @@ use serde::Serialize;
 
 use crate::{
     conclusion::{Concluded, DeliveryState, Finding, FindingKind, Subject},
-    run::{Proof, provisioner},
-    text::{count, or_dash, with_unit},
+    run::Proof,
+    text::{count, or_dash},
     words::{
-        columns::{CapacityCell, Column, CurveColumn, behind_note, phase_heading},
+        columns::{CapacityCell, Column, CurveColumn, behind_note, phase_heading, short_heading_in},
         hold,
         key_settings::decisive_settings,
         load::{brief_load, column_scale, is_leading, range_cell},
+        title::origin,
     },
 };
 
@@ -40,13 +41,15 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
         Column::Figure(Metric::Recovery | Metric::DrainTime | Metric::RssPeak, _) => false,
         Column::Figure(metric, phase) => !is_leading(run, phase, *metric),
         // Under a fault, the time to recover says more.
+        // The lines of the answer have them too.
+        Column::Lag(_) => true,
         Column::Backlog(_) => !run.ranking_metrics().0.is_empty(),
         _ => false,
     };
     // The lines of the answer name the promises where they differ, so that column is secondary too.
     let promise = run.kind.has_promise.then_some(columns.len() + 1);
     let row = |subject: &Subject| {
-        let how = with_unit(provisioner(subject.provisioner), &subject.version);
+        let how = origin(subject, " ");
         let below = match decisive_settings(run, subject) {
             _ if subject.kind.is_test_code => String::new(),
             decisive if decisive.is_empty() => how,
@@ -71,7 +74,7 @@ pub(crate) fn with(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Summar
 }
 
 fn heading(run: &Concluded, column: &Column) -> String {
-    let short = |metric, phase| run.counted.short_heading(metric, column_scale(run, phase, metric).word);
+    let short = |metric, phase| short_heading_in(run, metric, column_scale(run, phase, metric).word);
     match column {
         Column::Capacity => format!("highest {}/s", run.counted.many()),
         Column::Figure(metric @ (Metric::CpuPerMessage | Metric::RssPeak), phase) => short(*metric, phase),
@@ -85,6 +88,7 @@ fn heading(run: &Concluded, column: &Column) -> String {
         Column::Program(column) => column.heading(),
         Column::Curve(column) => column.heading(run),
         Column::Backlog(column) => column.heading().to_owned(),
+        Column::Lag(column) => column.heading().to_owned(),
     }
 }
 
@@ -109,6 +113,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String)
             hold::cell(run, subject, phase, *metric).map(|(value, drift)| (value, drift.map(str::to_owned)))
         }
         Column::Backlog(column) => column.cell(run, subject).map(|value| (value, None)),
+        Column::Lag(column) => column.cell(run, subject).map(|value| (value, None)),
         Column::Program(column) => column.cell(subject).map(|value| (value, None)),
         Column::Curve(column) => column.cell(run, subject).map(|cell| match column {
             // That some trials fell behind matters more than the rate in MB/s.

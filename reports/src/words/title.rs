@@ -2,9 +2,10 @@
 
 use queuebench_model::Fault;
 
+use super::variants::release;
 use crate::{
     conclusion::{Concluded, Subject},
-    run::WarningCode,
+    run::{WarningCode, provisioner},
     text::{and, capitalized},
 };
 
@@ -44,6 +45,21 @@ pub(crate) fn title(run: &Concluded) -> String {
         "under load"
     };
     format!("{who} {what}")
+}
+
+/// What stands below a subject's name: how it was started and its version, with `separator` between them. A service has
+/// neither, and names its broker: `through Kafka 4.1.0`.
+pub(crate) fn origin(subject: &Subject, separator: &str) -> String {
+    if subject.kind.is_behind_broker {
+        let (broker, version) = release(subject);
+        return format!("through {broker} {version}").trim_end().to_owned();
+    }
+    let provisioner = provisioner(subject.provisioner);
+    if subject.version.is_empty() {
+        provisioner.to_owned()
+    } else {
+        [provisioner, &subject.version].join(separator)
+    }
 }
 
 /// What a subject is, and what in this run explains its figures. Empty if the record says neither. Backticks enclose a

@@ -23,7 +23,18 @@ const OF_CLIENT: [&str; 2] = ["batch_messages", "pool_size"];
 /// The server's name and its version. A fork has its name in its version, like `Valkey 9.1.0`.
 pub(crate) fn release(subject: &Subject) -> (&str, &str) {
     let named = subject.version.split_once(' ').filter(|(name, _)| name.chars().all(char::is_alphabetic));
-    named.unwrap_or((&subject.backend, &subject.version))
+    let server = if subject.kind.is_behind_broker { broker(subject) } else { &subject.backend };
+    named.unwrap_or((server, &subject.version))
+}
+
+fn broker(subject: &Subject) -> &str {
+    match subject.settings.get("server").and_then(Value::as_str) {
+        Some("kafka") => "Kafka",
+        Some("nats") => "NATS",
+        Some("rabbitmq") => "RabbitMQ",
+        Some("redis") => "Redis",
+        other => other.unwrap_or("a broker"),
+    }
 }
 
 /// The backend, and those of its children. Composites of different children have no settings in common.
@@ -46,7 +57,11 @@ pub(crate) fn label(run: &Concluded, subject: &Subject) -> Option<String> {
     if family.iter().any(|other| release(other).0 != server) {
         words.push(format!("{server} {version}"));
     } else if family.iter().any(|other| other.version != subject.version) {
-        words.push(version.to_owned());
+        words.push(if subject.kind.is_behind_broker {
+            format!("{server} {version}")
+        } else {
+            version.to_owned()
+        });
     }
     let (own, all): (_, Vec<_>) = (choices(subject), family.iter().map(|it| choices(it)).collect());
     let has_both_clients = family.len() == 2 && family[0].tuning.is_stock() != family[1].tuning.is_stock();

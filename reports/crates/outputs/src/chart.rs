@@ -133,6 +133,7 @@ pub enum Plot {
     Panel(Panel),
     Timeline(Timeline),
     Replay(ReplayPlot),
+    Stack(Stack),
     Scaling(ScalingPlot),
     Sweep(SweepPlot),
     History(HistoryPlot),
@@ -383,6 +384,58 @@ pub struct Backlog {
     pub peak: (f64, f64),
     /// Like `3,600 behind`.
     pub label: String,
+}
+
+/// Panels on one time axis.
+#[derive(Debug)]
+pub struct Stack {
+    pub panels: Vec<StackPanel>,
+    /// In order of time.
+    pub phases: Vec<Band>,
+    pub end_s: f64,
+}
+
+#[derive(Debug)]
+pub struct StackPanel {
+    pub title: String,
+    pub axis: Axis,
+    pub tick: Tick,
+    pub areas: Vec<Area>,
+    /// The last lies on top.
+    pub lines: Vec<Line>,
+    /// Each stands at the right edge, level with its only point.
+    pub labels: Vec<Curve>,
+    /// A labelled line.
+    pub limit: Option<(f64, String)>,
+}
+
+impl StackPanel {
+    /// An empty one.
+    pub fn new(title: &str, axis: Axis, tick: Tick) -> Self {
+        let title = title.to_owned();
+        Self { title, axis, tick, areas: Vec::new(), lines: Vec::new(), labels: Vec::new(), limit: None }
+    }
+
+    /// Names a line at its end, if it has any point.
+    pub fn label(&mut self, name: &str, line: &Line) {
+        if let Some(end) = line.pieces.last().and_then(|piece| piece.last()) {
+            self.labels.push(Curve::new(name.to_owned(), line.ink, vec![*end]));
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct Area {
+    /// In the units of the axes.
+    pub corners: Vec<(f64, f64)>,
+    pub ink: Ink,
+    pub opacity: f64,
+}
+
+impl Area {
+    pub fn between(above: &[(f64, f64)], below: &[(f64, f64)], ink: Ink, opacity: f64) -> Self {
+        Self { corners: above.iter().chain(below.iter().rev()).copied().collect(), ink, opacity }
+    }
 }
 
 /// Latency against the offered rate.

@@ -20,6 +20,7 @@ mod parts;
 mod replay;
 mod scaling;
 mod sheet;
+mod stack;
 mod sweep;
 mod time;
 mod timeline;
@@ -108,6 +109,7 @@ fn draw(chart: &Chart, id: &str, width: Width) -> String {
         Plot::Panel(plot) => time::draw(caption, plot),
         Plot::Timeline(plot) => plot.draw(caption, width),
         Plot::Replay(plot) => replay::draw(caption, plot, width),
+        Plot::Stack(plot) => stack::draw(caption, plot, width),
         Plot::Scaling(plot) => scaling::draw(caption, plot, width),
         Plot::Sweep(plot) => sweep::draw(caption, plot, width),
         Plot::Bars(plot) => bars::draw(caption, plot, width),

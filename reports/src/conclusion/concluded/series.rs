@@ -4,6 +4,7 @@ use queuebench_model::{
     Backlog, Counterexample, Evidence, Fault, Moment, Phase, Series, Trial, Window, moments,
 };
 
+use super::Progress;
 use crate::{conclusion::statistics::reading_groups, run::Run};
 
 /// A field without a comment is that of [`Trial`].
@@ -14,6 +15,8 @@ pub(crate) struct TrialSeries {
     pub(crate) series: Series,
     /// All its open phases over time, in order.
     pub(crate) moments: Vec<Moment>,
+    /// `None` unless it is a trial of a service.
+    pub(crate) progress: Option<Progress>,
     pub(crate) faults: Vec<Fault>,
     pub(crate) evidence: Option<Evidence>,
     pub(crate) counterexample: Option<Counterexample>,
@@ -30,6 +33,7 @@ impl TrialSeries {
             phases: trial.phases.clone(),
             series: trial.series.clone(),
             moments: trial.phases.iter().flat_map(of_phase).collect(),
+            progress: trial.service.is_some().then(|| Progress::of(trial)),
             faults: trial.faults.clone(),
             evidence: trial.evidence.clone(),
             counterexample: trial.counterexample.clone(),

@@ -22,6 +22,8 @@ pub(crate) struct Terms {
     pub(crate) lost_verb: &'static str,
     /// A loss as a clause, if it breaks no promise of delivery.
     pub(crate) some_lost: Option<&'static str>,
+    /// Above a column of such rates.
+    pub(crate) delivered: &'static str,
     /// Before a rate: `its consumers got 90/s`.
     pub(crate) finished: &'static str,
     /// What stands between `End to end runs from the moment a message was due until` and the full stop; `None` if that
@@ -44,6 +46,7 @@ pub(super) const MESSAGES: Terms = Terms {
     lost_adjective: "lost",
     lost_verb: "lost",
     some_lost: None,
+    delivered: "delivered",
     finished: "its consumers got",
     latency_ends: None,
     counts: "The harness checks that every acknowledged message reached a consumer, over all phases and trials.",
@@ -60,6 +63,7 @@ pub(super) const RESULTS: Terms = Terms {
     lost_adjective: "unanswered",
     lost_verb: "gave no result for",
     some_lost: Some("results are missing"),
+    delivered: "finished",
     finished: "it finished",
     latency_ends: Some("its result arrives"),
     counts: "What the broker acknowledged and what the service did with it, over all phases and trials. Only its \
@@ -69,6 +73,7 @@ pub(super) const RESULTS: Terms = Terms {
 
 pub(super) const GROUP_ONLY: Terms = Terms {
     nothing_lost: "results were not read",
+    delivered: "passed",
     all_kept: None,
     latency_ends: Some(
         "the group has passed it. The broker shows that only within a range, and the charts have its upper end",

@@ -95,7 +95,7 @@ impl Sections<'_> {
     }
 
     /// How long a phase offered its load. A rolling fault prolongs it.
-    fn load_s(&self, trial: &TrialSeries, phase: &Phase) -> f64 {
+    pub(super) fn load_s(&self, trial: &TrialSeries, phase: &Phase) -> f64 {
         if trial.is_extended { phase.length_s() } else { self.run.length_s(phase) }
     }
 
@@ -111,7 +111,7 @@ impl Sections<'_> {
     }
 
     /// A constant rate is drawn as it was asked for, and a changing one as it was due.
-    fn offered(&self, trial: &TrialSeries) -> Line {
+    pub(super) fn offered(&self, trial: &TrialSeries) -> Line {
         let moments = self.smooth_moments(trial);
         let mut points = Vec::new();
         let mut last_end_s = 0.0;

@@ -16,8 +16,10 @@ pub(crate) enum BacklogColumn {
 impl BacklogColumn {
     /// None if no subject had a backlog.
     pub(crate) fn all(run: &Concluded) -> &'static [Self] {
-        let has_backlog =
-            run.replay.is_some() && run.carried().iter().any(|carried| carried.backlog.is_some());
+        // The columns on the lag say the same.
+        let has_backlog = run.replay.is_some()
+            && !run.kind.leads_with_lag
+            && run.carried().iter().any(|carried| carried.backlog.is_some());
         if has_backlog { &[Self::Largest, Self::CaughtUp] } else { &[] }
     }
 

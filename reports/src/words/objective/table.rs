@@ -7,7 +7,7 @@ use crate::{
     conclusion::{Concluded, Judgement, Objective, Subject, verdict_label},
     text::{Scale, at_rate, or_dash, significant, span, with_unit},
     words::{
-        columns::ProgramColumn,
+        columns::{LagColumn, ProgramColumn},
         hold,
         load::{column_scale, range_cell},
         summary_table::delivery,
@@ -33,6 +33,14 @@ impl Objective {
             head.extend(hold::held(run).map(|_| "when held"));
         }
         head.push("headroom");
+        let lag_columns = LagColumn::all(run);
+        let first_of_lag = head.len();
+        if !lag_columns.is_empty() {
+            head.push(run.kind.terms.delivered);
+            head.extend(lag_columns.iter().map(|column| column.heading()));
+        }
+        // The lines of the answer have these too.
+        let secondary = (first_of_lag..head.len()).collect();
         if run.kind.sees_its_work {
             head.extend(["server cores", "client cores", "server memory", "disk writes"]);
             head.extend(ProgramColumn::of(run).iter().map(|column| column.title));
@@ -41,7 +49,7 @@ impl Objective {
         SummaryTable {
             right_aligned: (0..head.len()).map(|at| (2..head.len() - 1).contains(&at)).collect(),
             head: head.into_iter().map(str::to_owned).collect(),
-            secondary: Vec::new(),
+            secondary,
             rows: run
                 .judgements()
                 .into_iter()
@@ -88,6 +96,11 @@ impl Objective {
             );
         }
         row.push(self.headroom_cell(subject, judgement));
+        if !LagColumn::all(run).is_empty() {
+            let per_s = subject.median(&self.phase, Metric::Received);
+            row.push(plain(or_dash(per_s.map(|per_s| Scale::alone(Unit::PerSecond, per_s)))));
+            row.extend(LagColumn::all(run).iter().map(|column| plain(or_dash(column.cell(run, subject)))));
+        }
         if run.kind.sees_its_work {
             row.extend(self.cost_cells(run, subject));
         }

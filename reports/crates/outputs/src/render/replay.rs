@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     axis::{Axis, Tick, latency_tick, rate_tick, trimmed},
-    chart::{Curve, Ink, Line, ReplayPlot, Width},
+    chart::{Band, Curve, Ink, Line, ReplayPlot, Width},
     numbers::rate,
 };
 
@@ -51,7 +51,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> St
     chart(caption, size, margin, (Axis::linear(0.0, plot.end_s), latency_axis.clone()), |sheet| {
         let rates = sheet.panel(top + TITLE_HEIGHT, top + TITLE_HEIGHT + RATE_HEIGHT, plot.rate_axis.clone());
         let latencies = sheet.panel(sheet.bottom - latency_height, sheet.bottom, latency_axis);
-        phases(sheet, plot);
+        phases(sheet, &plot.phases);
         events(sheet, plot, size.width.into());
         time_axis(sheet, if is_wide { 12 } else { 4 });
         rates.y_axis(&rates.y.ticks(3), tick);
@@ -98,8 +98,8 @@ fn backlog_labels(sheet: &Sheet<'_>, plot: &ReplayPlot) {
 }
 
 /// Draws where each phase begins, and its name where that fits.
-fn phases(sheet: &Sheet<'_>, plot: &ReplayPlot) {
-    for phase in &plot.phases {
+pub(super) fn phases(sheet: &Sheet<'_>, phases: &[Band]) {
+    for phase in phases {
         let [from, to] = [phase.start_s, phase.end_s].map(|at_s| sheet.x_of(at_s));
         if from > sheet.left {
             sheet.segment((from, sheet.top), (from, sheet.bottom), Ink::Grid, 1.0);
@@ -131,7 +131,7 @@ fn events(sheet: &Sheet<'_>, plot: &ReplayPlot, width: f64) {
 }
 
 /// Without grid lines, which would be taken for the ends of phases.
-fn time_axis(sheet: &Sheet<'_>, ticks_max: usize) {
+pub(super) fn time_axis(sheet: &Sheet<'_>, ticks_max: usize) {
     for at_s in sheet.x.ticks(ticks_max) {
         let x = sheet.x_of(at_s);
         sheet.segment((x, sheet.bottom), (x, sheet.bottom + 4.0), Ink::Dim, 1.0);

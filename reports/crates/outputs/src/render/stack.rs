@@ -1,0 +1,65 @@
+//! Several figures over time, one panel below the other, with the phases across all.
+
+use plotters::style::text_anchor::HPos;
+
+use super::{
+    curves,
+    dots::shortened,
+    replay::{phases, time_axis},
+    sheet::{Caption, Margin, Size, chart, text_width},
+};
+use crate::{
+    axis::Axis,
+    chart::{Ink, Stack, StackPanel, Width},
+};
+
+/// The room for the names of the phases, and for the time axis.
+const TOP: f64 = 17.0;
+const BOTTOM: f64 = 24.0;
+/// The room above a panel for its title.
+const TITLE_HEIGHT: f64 = 34.0;
+const PANEL_HEIGHT: f64 = 84.0;
+/// Each label needs a line of its own at the right edge.
+const LABEL_HEIGHT: f64 = 15.0;
+const TICKS: usize = 3;
+
+pub(super) fn draw(caption: &Caption<'_>, stack: &Stack, width: Width) -> String {
+    let height_of = |panel: &StackPanel| PANEL_HEIGHT.max(LABEL_HEIGHT * panel.labels.len() as f64);
+    let panels_height: f64 = stack.panels.iter().map(|panel| TITLE_HEIGHT + height_of(panel)).sum();
+    #[expect(clippy::cast_possible_truncation, reason = "a few hundred pixels")]
+    let height = (TOP + panels_height + BOTTOM) as u32;
+    let is_wide = width == Width::Wide;
+    let size = Size { width: if is_wide { 1200 } else { 344 }, height };
+    let ticks = stack.panels.iter().flat_map(|panel| panel.axis.ticks(TICKS).into_iter().map(panel.tick));
+    let left = ticks.map(|tick| text_width(&tick)).fold(30.0, f64::max) + 8.0;
+    let right =
+        stack.panels.iter().map(|panel| curves::margin(&panel.labels, width).right).fold(0.0, f64::max);
+    let margin = Margin { left, right, top: TOP, bottom: BOTTOM };
+
+    chart(caption, size, margin, (Axis::linear(0.0, stack.end_s), Axis::linear(0.0, 1.0)), |sheet| {
+        phases(sheet, &stack.phases);
+        time_axis(sheet, if is_wide { 12 } else { 4 });
+        let mut bottom = TOP;
+        for panel in &stack.panels {
+            let top = bottom + TITLE_HEIGHT;
+            bottom = top + height_of(panel);
+            let part = sheet.panel(top, bottom, panel.axis.clone());
+            part.y_axis(&part.y.ticks(TICKS), panel.tick);
+            for area in &panel.areas {
+                part.area(area.corners.clone(), area.ink, area.opacity);
+            }
+            if let Some((value, label)) = &panel.limit {
+                part.limit(*value, label);
+            }
+            panel.lines.iter().for_each(|line| part.line(line));
+            curves::labels(&part, &panel.labels, width);
+            part.text(
+                (0.0, top - 13.0),
+                HPos::Left,
+                Ink::Text,
+                false,
+                &shortened(&panel.title, size.width.into()),
+            );
+        }
+    })
+}

@@ -1,0 +1,220 @@
+//! The first screen of a service: what it finishes, its lag and its latency, on one time axis.
+
+use queuebench_model::{Metric, Phase, Unit};
+use queuebench_outputs::{
+    axis::{Axis, count_tick, latency_tick, rate_tick},
+    chart::{Area, Band, Chart, Ink, Line, Plot, Stack, StackPanel, Width},
+};
+
+use super::Sections;
+use crate::{
+    conclusion::{Progress, Subject, TrialSeries},
+    run::Proof,
+    text::{Scale, bounds, millis, rate, whole},
+    views::{
+        chart::{Section, section},
+        smoothing::smoothed,
+    },
+    words::answer::where_messages_lie,
+};
+
+const TITLE: &str = "Lag and latency over time";
+/// The burst after a standstill would flatten the rest, so the axis ends at this multiple of the highest offered rate.
+const RATE_AXIS: f64 = 3.0;
+/// A moving average reaches over at most this share of a phase, to each side.
+const SMOOTHED_SHARE: f64 = 0.1;
+/// The axis has room for at least so many seconds of the load. The few messages in work would look like a lag otherwise.
+const LAG_AXIS_S: f64 = 1.0;
+const SHADE: f64 = 0.13;
+
+/// The trial that is drawn of one service.
+struct Shown<'a> {
+    subject: &'a Subject,
+    trial: &'a TrialSeries,
+    progress: &'a Progress,
+    ink: Ink,
+}
+
+/// What the run has seen of a message that counts as done.
+struct Titles {
+    rate: &'static str,
+    lag: &'static str,
+    latency: &'static str,
+}
+
+impl Sections<'_> {
+    pub(super) fn lag(&self) -> Option<Section> {
+        if !self.run.kind.leads_with_lag || self.run.capacity.is_some() {
+            return None;
+        }
+        let trials = self.eventful_trials();
+        let shown = Vec::from_iter(trials.iter().filter_map(|(subject, trial)| {
+            Some(Shown { subject, trial, progress: trial.progress.as_ref()?, ink: self.ink(subject) })
+        }));
+        let longest = shown.iter().max_by(|a, b| a.progress.load_end_s.total_cmp(&b.progress.load_end_s))?;
+        let end_s = bounds(shown.iter().map(|one| one.progress.end_s)).1;
+        let offered = self.offered(longest.trial);
+        let highest_per_s = bounds(offered.values()).1;
+        let titles = self.titles();
+        let panels = vec![
+            rate_panel(titles.rate, &shown, offered),
+            lag_panel(titles.lag, &shown, highest_per_s),
+            self.latency_panel(titles.latency, &shown),
+        ];
+
+        let mut text = vec!["Rates are moving averages. The lag counts only this run's messages."];
+        if self.run.kind.proof == Proof::GroupOnly {
+            text.push(
+                "The broker shows a latency only within a range: it lies in the shade, below the line.",
+            );
+        }
+        if shown.iter().any(|one| one.subject.trials.len() > 1) {
+            text.push("Each service's trial with the median p95, or one in which messages went wrong.");
+        }
+        if panels[0].lines.iter().flat_map(Line::values).any(|per_s| per_s > panels[0].axis.high) {
+            text.push("The highest rates are cut off.");
+        }
+        let band = |phase: &Phase| {
+            let ink = if phase.measured { Ink::Grid } else { Ink::Dim };
+            Band::new(phase.start_s, phase.start_s + self.load_s(longest.trial, phase), &phase.name, ink)
+        };
+        let mut phases: Vec<Band> = longest.trial.phases.iter().map(band).collect();
+        phases.push(Band::new(longest.progress.load_end_s, end_s, "after the load", Ink::Dim));
+        let description = format!(
+            "One line per service in three panels. {}; {}; {}.",
+            titles.rate, titles.lag, titles.latency
+        );
+        let chart =
+            Chart::new("chart-lag", TITLE, &description, Plot::Stack(Stack { panels, phases, end_s }));
+        let head = ["Service", "Figure", "At s", "Value"];
+        let chart =
+            chart.with_caption("").with_widths(Width::BOTH).with_data(&head, shown.iter().flat_map(rows));
+        let findings = self.run.subjects.iter().filter_map(where_messages_lie).collect();
+        Some(Section { findings, ..section("lag", TITLE, &text.join(" "), "one", vec![chart])? })
+    }
+
+    fn titles(&self) -> Titles {
+        let mut services = self.run.each().filter_map(|(_, concluded)| concluded.service.as_ref());
+        if services.any(|service| service.hides_work) {
+            Titles {
+                rate: "Messages offered and handed out",
+                lag: "Lag: messages not handed out yet",
+                latency: "p95 until handed out, at most",
+            }
+        } else if self.run.kind.proof == Proof::GroupOnly {
+            Titles {
+                rate: "Messages offered, and passed by the group",
+                lag: "Lag: messages that the group has not passed",
+                latency: "p95 at most, by when a message was due",
+            }
+        } else {
+            Titles {
+                rate: "Messages offered and finished",
+                lag: "Lag: messages without a result so far",
+                latency: "p95, by when a message was due",
+            }
+        }
+    }
+
+    fn latency_panel(&self, title: &str, shown: &[Shown<'_>]) -> StackPanel {
+        let conditions = self.run.objective().into_iter().flat_map(|objective| &objective.conditions);
+        let limit = conditions
+            .filter(|condition| {
+                condition.metric().is_end_to_end() && condition.metric().unit() == Unit::Microseconds
+            })
+            .min_by_key(|condition| condition.metric() != Metric::EndToEndP95)
+            .map(|condition| {
+                let written = Scale::alone(Unit::Microseconds, condition.limit());
+                (condition.limit(), format!("limit of {}: {written}", condition.metric().title()))
+            });
+        let lines: Vec<Line> =
+            shown.iter().map(|one| one.line(one.progress.p95_us.iter().copied())).collect();
+        let axis = Axis::of(lines.iter().flat_map(Line::values).chain(limit.as_ref().map(|(us, _)| *us)));
+        let mut panel = StackPanel { limit, ..StackPanel::new(title, axis, latency_tick) };
+        for (one, line) in shown.iter().zip(lines) {
+            if one.subject.kind.proof == Proof::GroupOnly {
+                for piece in &line.pieces {
+                    let floor: Vec<_> = piece.iter().map(|(at_s, _)| (*at_s, panel.axis.low)).collect();
+                    panel.areas.push(Area::between(piece, &floor, one.ink, SHADE));
+                }
+            }
+            panel.lines.push(line);
+        }
+        panel
+    }
+}
+
+impl Shown<'_> {
+    fn line(&self, points: impl Iterator<Item = Option<(f64, f64)>>) -> Line {
+        Line::through(points, self.ink, 1.8, 0.9)
+    }
+
+    /// No average reaches into another phase, or across the end of the load.
+    fn smooth_rate(&self) -> Vec<(f64, f64)> {
+        let part = |(at_s, _): &(f64, f64)| {
+            (
+                self.trial.phases.iter().rposition(|phase| phase.start_s <= *at_s),
+                *at_s > self.progress.load_end_s,
+            )
+        };
+        let mut points = Vec::new();
+        for stretch in self.progress.finished_per_s.chunk_by(|a, b| part(a) == part(b)) {
+            let (times_s, rates_per_s): (Vec<f64>, Vec<f64>) = stretch.iter().copied().unzip();
+            points.extend(times_s.into_iter().zip(smoothed(
+                &rates_per_s,
+                self.trial.series.window_s,
+                SMOOTHED_SHARE,
+            )));
+        }
+        points
+    }
+}
+
+fn rate_panel(title: &str, shown: &[Shown<'_>], offered: Line) -> StackPanel {
+    let offered_per_s = bounds(offered.values()).1;
+    let mut lines: Vec<Line> =
+        shown.iter().map(|one| one.line(one.smooth_rate().into_iter().map(Some))).collect();
+    let highest_per_s = lines.iter().flat_map(Line::values).fold(offered_per_s, f64::max);
+    let axis = Axis::linear(0.0, 1.12 * highest_per_s.min(RATE_AXIS * offered_per_s));
+    let mut panel = StackPanel::new(title, axis, rate_tick);
+    panel.label("offered", &offered);
+    for (one, line) in shown.iter().zip(&lines) {
+        panel.label(&one.subject.name, line);
+    }
+    // It lies on top, because a service that keeps up would cover it.
+    lines.push(offered);
+    StackPanel { lines, ..panel }
+}
+
+fn lag_panel(title: &str, shown: &[Shown<'_>], offered_per_s: f64) -> StackPanel {
+    let lags = shown.iter().flat_map(|one| &one.progress.lag).map(|(_, lag)| *lag);
+    // With fewer, a tick would stand for half a message.
+    let least = (LAG_AXIS_S * offered_per_s).max(4.0);
+    let mut panel = StackPanel::new(title, Axis::linear(0.0, 1.12 * lags.fold(least, f64::max)), count_tick);
+    for one in shown {
+        let Progress { lag, missing, .. } = one.progress;
+        let mut floor: Vec<_> = lag.iter().map(|(at_s, _)| (*at_s, 0.0)).collect();
+        // A message whose result never comes waits for nothing, so it stays out of the shade.
+        if let Some((_, last)) = missing.last() {
+            floor.clone_from(missing);
+            let line = Line::through(missing.iter().copied().map(Some), one.ink, 1.2, 0.5);
+            panel.label(&format!("{} missing", whole(*last)), &line);
+            panel.lines.push(line);
+        }
+        panel.areas.push(Area::between(lag, &floor, one.ink, SHADE));
+        panel.lines.push(one.line(lag.iter().copied().map(Some)));
+    }
+    panel
+}
+
+fn rows(one: &Shown<'_>) -> Vec<Vec<String>> {
+    let Progress { lag, finished_per_s, p95_us, .. } = one.progress;
+    let row = |figure: &str, at_s: f64, value: String| {
+        vec![one.subject.name.clone(), figure.to_owned(), format!("{at_s:.2}"), value]
+    };
+    let rates = finished_per_s.iter().map(|(at_s, per_s)| row("messages/s", *at_s, rate(*per_s)));
+    let lags = lag.iter().map(|(at_s, lag)| row("lag", *at_s, whole(*lag)));
+    let p95 = if one.subject.kind.proof == Proof::GroupOnly { "p95 at most, ms" } else { "p95, ms" };
+    let latencies = p95_us.iter().flatten().map(|(at_s, us)| row(p95, *at_s, millis(*us)));
+    rates.chain(lags).chain(latencies).collect()
+}

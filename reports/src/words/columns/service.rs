@@ -1,0 +1,59 @@
+//! What a service adds to the table of the answer: its lag, and its time to catch up.
+
+use crate::{
+    conclusion::{Concluded, Subject},
+    run::Proof,
+    text::{count, span},
+};
+
+#[derive(Clone, Copy)]
+pub(crate) enum LagColumn {
+    Largest,
+    CaughtUp,
+}
+
+impl LagColumn {
+    /// None in a search, which loads each service at a rate of its own.
+    pub(crate) fn all(run: &Concluded) -> &'static [Self] {
+        if run.kind.leads_with_lag && run.capacity.is_none() { &[Self::Largest, Self::CaughtUp] } else { &[] }
+    }
+
+    pub(crate) fn heading(self) -> &'static str {
+        match self {
+            Self::Largest => "largest lag",
+            Self::CaughtUp => "catches up in",
+        }
+    }
+
+    /// It stands below the heading.
+    pub(crate) fn detail(self) -> &'static str {
+        match self {
+            Self::Largest => "messages",
+            Self::CaughtUp => "after the load",
+        }
+    }
+
+    /// `None` if the run does not tell.
+    pub(crate) fn cell(self, run: &Concluded, subject: &Subject) -> Option<String> {
+        let service = run.about(subject).service.as_ref()?;
+        let figures = &service.figures;
+        match self {
+            Self::Largest if let Some(group) = &figures.group => Some(count(group.largest_lag)),
+            Self::Largest => {
+                let phases = run.measured_phases();
+                let judged = phases.iter().filter_map(|phase| subject.row(phase).keeping_up);
+                judged.map(|found| found.largest_backlog).max().map(count)
+            }
+            // The service may still hold what its broker has handed out.
+            Self::CaughtUp if service.hides_work => None,
+            Self::CaughtUp => match (figures.catch_up_s, figures.estimated_catch_up_s) {
+                (Some(seconds), _) if subject.kind.proof == Proof::GroupOnly => {
+                    Some(format!("≤{}", span(seconds)))
+                }
+                (Some(seconds), _) => Some(span(seconds)),
+                (None, Some(seconds)) => Some(format!("about {}", span(seconds))),
+                (None, None) => Some("not seen".to_owned()),
+            },
+        }
+    }
+}
