@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use queuebench_model::{Durability, DurabilityFacts, Settings, Subject, Trial};
-use queuebench_queue::QueueConfig;
 use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
+use queuebench_queue::service::{self, Observed};
+use queuebench_queue::{QueueConfig, QueueError};
 use queuebench_reports::run::{Warning, WarningCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -60,6 +61,17 @@ pub(crate) async fn admit(
         let asked = request.durability.map(|_| queuebench_queue::Durability::PowerLoss);
         admission
             .note_durability(&[Proof { flushing: Flushing::Unread, asked, ..Proof::default() }], request);
+    }
+    if let Ok(ClientSettings::Service { config, queue }) = ClientSettings::from_json(config) {
+        let observed = Observed {
+            group: config.group.as_deref(),
+            results: config.results.as_deref(),
+            results_key: config.results_key.as_deref(),
+        };
+        match in_time(service::examine(&queue, observed)).await {
+            Ok(findings) => admission.judge(&findings, request),
+            Err(reason) => admission.refusal = Some(reason),
+        }
     }
     let Some(queue) = queue_of(config) else { return admission };
     // Each topic of a queue that the user named may exist.
@@ -124,7 +136,11 @@ pub(crate) fn queue_of(config: &Value) -> Option<QueueConfig> {
 
 /// The findings of each server of a queue.
 pub(crate) async fn examine(queue: &QueueConfig) -> Result<Vec<Findings>, String> {
-    let examined = tokio::time::timeout(TIME_LIMIT, guest::examine(queue, is_of_a_run)).await;
+    in_time(guest::examine(queue, is_of_a_run)).await
+}
+
+async fn in_time<T>(examining: impl Future<Output = Result<T, QueueError>>) -> Result<T, String> {
+    let examined = tokio::time::timeout(TIME_LIMIT, examining).await;
     examined.map_err(|_| format!("no answer within {TIME_LIMIT:?}"))?.map_err(|error| error.to_string())
 }
 

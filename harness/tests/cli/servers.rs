@@ -20,6 +20,7 @@ mod jobs;
 mod messages;
 mod postgres;
 mod service;
+mod service_brokers;
 mod stages;
 
 /// What `backends --json` says about starting this server as a child process.

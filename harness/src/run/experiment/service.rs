@@ -1,6 +1,7 @@
 //! `queuebench load`, and what a run checks and says about the services of a profile.
 
 use queuebench_model::{Subject, Trial};
+use queuebench_queue::service::ALL_KEYS;
 use queuebench_reports::gate::Slo;
 use queuebench_testcontainers::{Server, Via};
 
@@ -210,6 +211,13 @@ pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: 
         }
         if let Some((results, place)) = config.results.as_ref().zip(config.id_place.as_ref()) {
             lines.push(format!("It would read `{results}` from its end, and look for each id in `{place}`."));
+            if config.terms().routes_results {
+                let key = config.results_key.as_deref().unwrap_or(ALL_KEYS);
+                lines.push(format!(
+                    "If `{results}` is an exchange, it would bind a temporary queue to it with the key `{key}`. A message that \
+                     only this binding fits would go neither to an alternate exchange nor back to its publisher."
+                ));
+            }
         }
     }
     if has_more {

@@ -5,8 +5,17 @@
 
 use futures_util::future::BoxFuture;
 
+use crate::guest::Findings;
 use crate::message::Message;
 use crate::{Client, Options, QueueConfig, QueueError, SingleQueue};
+
+mod published;
+
+pub use published::Published;
+pub(crate) use published::Totals;
+
+/// The routing key with which results are read, unless the user names one.
+pub const ALL_KEYS: &str = "#";
 
 /// What a broker's words are for the parts of a service, and what its messages can have.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +61,16 @@ pub struct Destination {
     pub may_take: bool,
     /// For results: where our own messages go.
     pub input: Option<Box<Destination>>,
+    /// What we have sent there.
+    pub published: Published,
+}
+
+/// What a run would watch and read.
+#[derive(Clone, Copy, Debug)]
+pub struct Observed<'a> {
+    pub group: Option<&'a str>,
+    pub results: Option<&'a str>,
+    pub results_key: Option<&'a str>,
 }
 
 /// A difference between what we saw and what the broker counts. It allows no pass.
@@ -177,6 +196,11 @@ pub(crate) type Opening<'a, T> = BoxFuture<'a, Result<T, QueueError>>;
 pub(crate) trait Broker: Client {
     const TERMS: Option<Terms> = None;
 
+    /// Finds what forbids a run, how it would harm others, and what the user should hear before it begins.
+    fn examine_service<'a>(_: &'a Self::Config, _: Observed<'a>) -> Opening<'a, Findings> {
+        Box::pin(async { Ok(Findings::of(Self::NAME)) })
+    }
+
     /// A queue that only publishes.
     fn attach<'a>(_: &'a Self::Config, _: &'a Options, _to: &'a Destination) -> Opening<'a, Self> {
         Box::pin(async { Err(unsupported(Self::NAME)) })
@@ -204,6 +228,14 @@ macro_rules! brokers {
                 return <$client as Broker>::TERMS;
             })+
             None
+        }
+
+        /// Asks the broker before a run. It leaves nothing behind.
+        pub fn examine<'a>(queue: &'a QueueConfig, observed: Observed<'a>) -> BoxFuture<'a, Result<Findings, QueueError>> {
+            match queue.split().0 {
+                $($(#[cfg($gate)])? QueueConfig::$variant(config) => <$client>::examine_service(config, observed),)+
+                _ => Box::pin(async { Err(unsupported(queue.backend())) }),
+            }
         }
 
         /// Opens a destination that exists, for publishing only. `queue` gives the server and the client's settings.

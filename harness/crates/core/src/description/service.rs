@@ -53,7 +53,7 @@ pub struct ServiceConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) results_key: Option<String>,
+    pub results_key: Option<String>,
     #[serde(default, rename = "match", skip_serializing_if = "Option::is_none")]
     pub id_place: Option<IdPlace>,
     #[serde(default = "default_timeout")]
@@ -172,6 +172,7 @@ impl ServiceConfig {
             key: self.results_key.clone(),
             may_take: self.allow_harm,
             input: Some(Box::new(input.clone())),
+            ..Destination::default()
         })
     }
 

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, timeout};
 
 use super::address::Route;
-use super::frame::{self, Frame, Method, Writer};
+use super::frame::{self, DURABLE, Frame, Method, PASSIVE, Writer};
 use super::variant::{Kind, Variant};
 use super::{BACKEND, RabbitmqConfig};
 use crate::QueueError;
@@ -28,8 +28,6 @@ pub(super) const PRECONDITION_FAILED: u16 = 406;
 pub(super) const ACCESS_REFUSED: u16 = 403;
 const NOT_FOUND: u16 = 404;
 const NOT_ALLOWED: u16 = 530;
-const PASSIVE: u8 = 1;
-const DURABLE: u8 = 2;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectionError {
@@ -277,8 +275,27 @@ impl Connection {
         reply: Result<Bytes, ConnectionError>,
     ) -> Result<Option<Bytes>, ConnectionError> {
         let Err(ConnectionError::Closed(NOT_FOUND, _)) = reply else { return reply.map(Some) };
+        self.reopen_channel().await.map(|()| None)
+    }
+
+    async fn reopen_channel(&mut self) -> Result<(), ConnectionError> {
         self.send(frame::CHANNEL_CLOSE_OK, |to| to);
-        self.call(frame::CHANNEL_OPEN, |to| to.short("")).await.map(|_| None)
+        self.call(frame::CHANNEL_OPEN, |to| to.short("")).await.map(drop)
+    }
+
+    /// Sends a request, and returns the code and the text with which the server refuses it, if it does.
+    pub(super) async fn refusal(
+        &mut self,
+        method: Method,
+        arguments: impl FnOnce(Writer<'_>) -> Writer<'_>,
+    ) -> Result<Option<(u16, String)>, ConnectionError> {
+        match self.call(method, arguments).await {
+            // These codes close only the channel.
+            Err(ConnectionError::Closed(code @ ACCESS_REFUSED..=PRECONDITION_FAILED, text)) => {
+                self.reopen_channel().await.map(|()| Some((code, text)))
+            }
+            reply => reply.map(|_| None),
+        }
     }
 
     /// Declares the exchange and returns whether it is new.

@@ -88,7 +88,7 @@ async fn examine(config: &RabbitmqConfig, options: &Options) -> Result<Findings,
 
     let route = &route;
     let list = |path: String| async move {
-        management::list(config, route, &path)
+        management::get::<Vec<Value>>(config, route, &path)
             .await
             .map_err(|error| setting("address", &format!("`management`: {error}")))
     };

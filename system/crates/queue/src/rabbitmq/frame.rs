@@ -22,6 +22,7 @@ pub(super) const EXCHANGE_DELETE: Method = (40, 20);
 pub(super) const QUEUE_DECLARE: Method = (50, 10);
 pub(super) const QUEUE_BIND: Method = (50, 20);
 pub(super) const QUEUE_DELETE: Method = (50, 40);
+pub(super) const QUEUE_UNBIND: Method = (50, 50);
 pub(super) const BASIC_QOS: Method = (60, 10);
 pub(super) const BASIC_QOS_OK: Method = (60, 11);
 pub(super) const BASIC_CONSUME: Method = (60, 20);
@@ -31,6 +32,10 @@ pub(super) const BASIC_DELIVER: Method = (60, 60);
 pub(super) const BASIC_ACK: Method = (60, 80);
 pub(super) const BASIC_NACK: Method = (60, 120);
 pub(super) const CONFIRM_SELECT: Method = (85, 10);
+
+/// Flags of a declaration.
+pub(super) const PASSIVE: u8 = 1;
+pub(super) const DURABLE: u8 = 2;
 
 const METHOD: u8 = 1;
 pub(super) const HEADER: u8 = 2;
@@ -98,20 +103,28 @@ fn long_string(from: &mut Bytes) -> io::Result<Bytes> {
 pub(super) fn table(from: &mut Bytes, mut field: impl FnMut(Bytes, u8, Bytes)) -> io::Result<()> {
     let fields = &mut long_string(from)?;
     while !fields.is_empty() {
-        let (name, kind) = (short_string(fields)?, fields.try_get_u8()?);
-        let value = match kind {
-            b'V' => take(fields, 0),
-            b't' | b'b' | b'B' => take(fields, 1),
-            b's' | b'u' => take(fields, 2),
-            b'I' | b'i' | b'f' => take(fields, 4),
-            b'D' => take(fields, 5),
-            b'l' | b'd' | b'T' => take(fields, 8),
-            b'S' | b'x' | b'A' | b'F' => long_string(fields),
-            _ => Err(malformed()),
-        };
-        field(name, kind, value?);
+        let name = short_string(fields)?;
+        let (kind, value) = value(fields)?;
+        field(name, kind, value);
     }
     Ok(())
+}
+
+/// The type and the raw value of a table's field after its name, or of an array's item.
+pub(super) fn value(from: &mut Bytes) -> io::Result<(u8, Bytes)> {
+    let kind = from.try_get_u8()?;
+    let value = match kind {
+        b'V' => take(from, 0),
+        b't' | b'b' | b'B' => take(from, 1),
+        b's' | b'u' => take(from, 2),
+        b'I' | b'i' | b'f' => take(from, 4),
+        b'D' => take(from, 5),
+        // Celery's client writes a long number as `L`.
+        b'l' | b'L' | b'd' | b'T' => take(from, 8),
+        b'S' | b'x' | b'A' | b'F' => long_string(from),
+        _ => Err(malformed()),
+    };
+    Ok((kind, value?))
 }
 
 /// Appends frames and their fields to a buffer.

@@ -4,19 +4,19 @@ use std::io;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use queuebench_http::Request;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::RabbitmqConfig;
 use super::address::Route;
 use crate::wire::{self, Stream};
 
-/// The list at `/api/PATH`; `None` if the address names no plugin, or the user may not see the list.
-pub(super) async fn list(
+/// The JSON at `/api/PATH`; `None` if the address names no plugin, or the user may not see it.
+pub(super) async fn get<T: DeserializeOwned>(
     config: &RabbitmqConfig,
     route: &Route,
     path: &str,
-) -> io::Result<Option<Vec<Value>>> {
+) -> io::Result<Option<T>> {
     let Some(url) = &route.management else { return Ok(None) };
     let host = &url.hosts[0];
     let prefix = url.path.as_ref().map_or(String::new(), |path| format!("/{}", path.trim_end_matches('/')));

@@ -72,7 +72,7 @@ pub(super) fn publish(
     true
 }
 
-/// The five properties of a header frame, and the texts and long numbers of its table.
+/// The five properties of a header frame, and the texts, whole numbers and flags of its table.
 pub(super) fn read(mut frame: Bytes) -> io::Result<Headers> {
     let frame = &mut frame;
     // The class, the weight and the length of the body.
@@ -83,13 +83,34 @@ pub(super) fn read(mut frame: Bytes) -> io::Result<Headers> {
     if flags & HEADERS != 0 {
         frame::table(frame, |name, kind, mut value| match kind {
             b'S' | b'x' => headers.push((name, value)),
-            b'l' => headers.push((name, value.get_i64().to_string().into())),
+            b'b' | b's' | b'I' | b'l' | b'L' => {
+                headers.push((name, value.get_int(value.len()).to_string().into()))
+            }
+            b'B' | b'u' | b'i' => headers.push((name, value.get_uint(value.len()).to_string().into())),
+            b't' => headers.push((name, (value.get_u8() != 0).to_string().into())),
             _ => {}
         })?;
     }
     frame::take(frame, (flags & (DELIVERY_MODE | PRIORITY)).count_ones() as usize)?;
     read_shorts(frame, flags, &AFTER_TABLE, &mut headers)?;
     Ok(headers)
+}
+
+/// The raw items of the array `wanted` in the table of a header frame.
+pub(super) fn array(mut frame: Bytes, wanted: &str) -> io::Result<Option<Bytes>> {
+    let frame = &mut frame;
+    frame::take(frame, 12)?;
+    let flags = frame.try_get_u16()?;
+    let mut items = None;
+    if flags & HEADERS != 0 {
+        read_shorts(frame, flags, &BEFORE_TABLE, &mut Headers::new())?;
+        frame::table(frame, |name, kind, value| {
+            if kind == b'A' && name == wanted {
+                items = Some(value);
+            }
+        })?;
+    }
+    Ok(items)
 }
 
 fn read_shorts(

@@ -14,6 +14,7 @@ use super::frame::{self, Frame};
 use super::{RabbitmqConfig, content, properties};
 use crate::message::{Message, MessageId};
 use crate::outbox::Outbox;
+use crate::service::Published;
 use crate::{Outcome, RejectReason, Token, UnknownReason};
 
 /// Messages that are written at a time.
@@ -27,9 +28,9 @@ pub(super) enum Target {
     /// The fanout exchange of the settings.
     Ours,
     /// A service's exchange. A message's key is its routing key.
-    Exchange(String),
+    Exchange(String, Published),
     /// A service's queue, through the default exchange.
-    Queue(String),
+    Queue(String, Published),
 }
 
 impl Target {
@@ -39,11 +40,15 @@ impl Target {
         let Connection { output, longest_frame, .. } = connection;
         match self {
             Self::Ours => content::publish(output, &config.exchange, message, *longest_frame),
-            Self::Exchange(name) => {
+            Self::Exchange(name, published) => {
                 let key = message.key.clone();
+                published.add((name.as_bytes(), &key[..]), &message.payload);
                 properties::publish(output, name, &key, message, *longest_frame)
             }
-            Self::Queue(name) => properties::publish(output, "", name.as_bytes(), message, *longest_frame),
+            Self::Queue(name, published) => {
+                published.add((&b""[..], name.as_bytes()), &message.payload);
+                properties::publish(output, "", name.as_bytes(), message, *longest_frame)
+            }
         }
     }
 }

@@ -70,11 +70,10 @@ pub(super) struct Control {
 
 /// The end of a stream.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct End {
+struct End {
     last: EntryId,
-    /// The entries that it has ever had, and those of them that are gone.
+    /// The entries that it has ever had.
     added: u64,
-    pub(super) removed: u64,
 }
 
 /// One group in the reply to `XINFO GROUPS`.
@@ -237,18 +236,15 @@ impl Control {
     }
 
     /// `None` if the server does not tell.
-    pub(super) async fn end(&self) -> Option<End> {
+    async fn end(&self) -> Option<End> {
         let mut info = self.request(&[b"XINFO", b"STREAM", self.config.stream.as_bytes()]).await.ok()?;
-        let mut length = None;
         let mut last = None;
-        // All three come before the fields whose values are lists.
+        // Both come before the fields whose values are lists.
         for _ in 0..info.list().ok()? / 2 {
             match (&*info.text().ok()?, info.next().ok()?) {
-                (b"length", Item::Number(count)) => length = u64::try_from(count).ok(),
                 (b"last-generated-id", Item::Text(id)) => last = EntryId::read(&id),
                 (b"entries-added", Item::Number(count)) => {
-                    let added = u64::try_from(count).ok()?;
-                    return Some(End { last: last?, added, removed: added.saturating_sub(length?) });
+                    return Some(End { last: last?, added: u64::try_from(count).ok()? });
                 }
                 _ => {}
             }

@@ -10,7 +10,7 @@ use crate::delivery::Entry;
 use crate::message::{Message, MessageId};
 
 /// The id of a stream entry: milliseconds and a sequence number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EntryId(pub(super) u64, pub(super) u64);
 
 impl EntryId {

@@ -248,6 +248,12 @@ impl Reply {
         self.frame.slice(self.at - 2 - length..self.at - 2)
     }
 
+    /// A number that is not negative.
+    pub(super) fn count(&mut self) -> Result<u64, Malformed> {
+        let Item::Number(number) = self.next()? else { return Err(Malformed) };
+        u64::try_from(number).map_err(|_| Malformed)
+    }
+
     /// Skips the next item, nested items included.
     pub(super) fn skip(&mut self) -> Result<(), Malformed> {
         self.at += whole(&self.frame[self.at..])?.ok_or(Malformed)?;

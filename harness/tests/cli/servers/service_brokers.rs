@@ -1,0 +1,321 @@
+//! What RabbitMQ and Redis do to a service's messages and results, and what `queuebench load` makes of it.
+
+use std::process::Output;
+use std::time::Duration;
+
+use queuebench_queue::Durability::ProcessCrash;
+use queuebench_queue::client::QueueSpec;
+use queuebench_queue::message::Message;
+use queuebench_queue::service::{self, Destination, Gap, Group, Results};
+use queuebench_queue::{Outcome, Producer, QueueConfig};
+use serde_json::{Value, json};
+
+use super::host::{Host, exchange, free_port};
+use crate::{assert_fails, queuebench, text, words};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn named(name: &str) -> Destination {
+    Destination { name: name.to_owned(), ..Destination::default() }
+}
+
+fn keyed(name: &str) -> Destination {
+    Destination { has_keys: true, ..named(name) }
+}
+
+fn cause(gap: Option<Gap>) -> String {
+    gap.map_or("none".to_owned(), |gap| gap.cause)
+}
+
+/// The broker as a run sees it through `address`.
+struct Broker<'a> {
+    host: &'a Host,
+    address: String,
+    config: QueueConfig,
+}
+
+impl<'a> Broker<'a> {
+    fn at(host: &'a Host, address: &str) -> Self {
+        let spec = QueueSpec { durability: ProcessCrash, ..QueueSpec::new("unused", address) };
+        let config = QueueConfig::fresh(host.server.backend().name(), &spec).expect("a backend");
+        Self { host, address: address.to_owned(), config }
+    }
+
+    /// The same broker for the user `app`, whose log-in `address` has.
+    fn as_app(&self, address: &str) -> Self {
+        let mut config = json!(self.config);
+        let settings = &mut config[self.host.server.backend().name()];
+        settings["user"] = "app".into();
+        settings["password"] = "hunter2".into();
+        let config = serde_json::from_value(config).expect("valid settings");
+        Self { host: self.host, address: address.to_owned(), config }
+    }
+
+    fn wait<T>(&self, work: impl Future<Output = T>) -> T {
+        self.host
+            .runtime
+            .block_on(async { tokio::time::timeout(PATIENCE, Box::pin(work)).await })
+            .expect("in time")
+    }
+
+    fn load(&self, flags: &str) -> Output {
+        let dir = self.host.dir.path();
+        std::fs::write(dir.join("cart.json"), "{\"cart\":{{id}}}").expect("the file is written");
+        let at = format!("{}={}", self.host.server.backend(), self.address);
+        queuebench(
+            dir,
+            &words(&format!("load --at {at} --message cart.json --rate 5/s --duration 1s {flags}")),
+        )
+    }
+
+    fn send(&self, to: &Destination, key: &'static str, count: usize) {
+        self.wait(async {
+            let queue = service::attach(&self.config, to).await.expect("it exists");
+            let producer = Producer::open(&queue, 1).await.expect("a producer");
+            for _ in 0..count {
+                let sent = producer.publish(Message::new("cart").with_key(key)).await.expect("sent");
+                assert_eq!(sent.await, Outcome::Acknowledged);
+            }
+        });
+    }
+
+    fn watch(&self, to: &Destination, name: &str) -> Box<dyn Group> {
+        let mut group = self.wait(service::watch(&self.config, to, name)).expect("it exists");
+        assert_eq!(self.wait(group.look()).expect("it answers").gap, None);
+        group
+    }
+
+    fn read(&self, from: Destination, input: &Destination) -> Box<dyn Results> {
+        let from = Destination { input: Some(Box::new(input.clone())), ..from };
+        self.wait(service::read(&self.config, &from)).expect("it exists")
+    }
+
+    /// The results, the copies, and the cause of the gap.
+    fn finish(&self, mut results: Box<dyn Results>) -> (usize, u64, String) {
+        let mut read = Vec::new();
+        let gap = self.wait(results.finish(&mut read));
+        (read.len(), results.copies(), cause(gap))
+    }
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn what_redis_removes_too_early_is_a_gap() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let redis = Broker::at(&host, &host.address);
+    let add =
+        |stream: &str| (1..=5).for_each(|id| drop(host.tell(&format!("XADD {stream} {id}-0 payload cart"))));
+
+    // The entries that the group reads, what happens next, and the gap and the lag at the next look.
+    let cases = [
+        (2, "XACK carts shop 1-0\r\nXDEL carts 1-0", "none", Some(4)),
+        (2, "XDEL carts 4-0", "before it got them", None),
+        (2, "XTRIM carts MINID 2-0", "had not acknowledged", Some(5)),
+        (
+            1,
+            "XACK carts shop 1-0\r\nXTRIM carts MAXLEN 1\r\nXREADGROUP GROUP shop c STREAMS carts >",
+            "trimmed",
+            Some(1),
+        ),
+    ];
+    for (read, commands, wanted, lag) in cases {
+        host.tell("DEL carts\r\nXGROUP CREATE carts shop 0 MKSTREAM");
+        let mut group = redis.watch(&named("carts"), "shop");
+        add("carts");
+        host.tell(&format!("XREADGROUP GROUP shop c COUNT {read} STREAMS carts >"));
+        assert_eq!(redis.wait(group.look()).expect("it answers").gap, None);
+        host.tell(commands);
+        let state = redis.wait(group.look()).expect("it answers");
+        let cause = cause(state.gap);
+        assert!(cause.contains(wanted) && state.lag == lag, "{commands}: {cause}, {:?}", state.lag);
+    }
+
+    let kept = redis.read(named("bills"), &named("carts"));
+    let deleted = redis.read(named("bills"), &named("carts"));
+    host.tell("ACL SETUSER app on >hunter2 ~* +xread +xrevrange +ping");
+    let app = redis.as_app(&host.address);
+    let kept_for_app = app.read(named("bills"), &named("carts"));
+    let mut deleted_for_app = app.read(named("bills"), &named("carts"));
+    add("bills");
+    assert_eq!(app.finish(kept_for_app), (5, 0, "none".to_owned()));
+    app.wait(deleted_for_app.receive(&mut Vec::new())).expect("results");
+    assert_eq!(redis.finish(kept), (5, 0, "none".to_owned()));
+    host.tell("XDEL bills 2-0 5-0");
+    let (count, _, cause) = redis.finish(deleted);
+    assert!(count == 3 && cause.starts_with("2 entries of `bills` were deleted"), "{count}: {cause}");
+    assert!(app.finish(deleted_for_app).2.contains("only `XINFO STREAM` shows"));
+}
+
+/// Changes the topology as its owner.
+struct Owner(u16);
+
+impl Owner {
+    fn request(&self, method: &str, path: &str, body: &Value) {
+        let body = body.to_string();
+        let request = format!(
+            "{method} /api/{path} HTTP/1.0\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let answer = exchange(&format!("127.0.0.1:{}", self.0), &request);
+        assert!(answer.get(9..11) == Some("20"), "{path}: {answer}");
+    }
+
+    fn exchange(&self, name: &str, kind: &str, arguments: &Value) {
+        self.request(
+            "PUT",
+            &format!("exchanges/%2F/{name}"),
+            &json!({ "type": kind, "arguments": arguments }),
+        );
+    }
+
+    fn queue(&self, name: &str, arguments: &Value) {
+        self.request(
+            "PUT",
+            &format!("queues/%2F/{name}"),
+            &json!({ "durable": true, "arguments": arguments }),
+        );
+    }
+
+    /// `to` is `q/NAME` or `e/NAME`.
+    fn bind(&self, from: &str, to: &str, key: &str) {
+        self.request("POST", &format!("bindings/%2F/e/{from}/{to}"), &json!({ "routing_key": key }));
+    }
+}
+
+#[test]
+#[ignore = "needs RabbitMQ"]
+fn long_check_a_load_through_rabbitmq_harms_nobody_and_knows_the_brokers_own_doing() {
+    let owner = Owner(free_port());
+    let script = format!(
+        "echo '[rabbitmq_management].' > \"$RABBITMQ_ENABLED_PLUGINS_FILE\"\n\
+         printf 'management.tcp.ip = 127.0.0.1\\nmanagement.tcp.port = {}\\n' >> \"$RABBITMQ_CONFIG_FILE\"",
+        owner.0
+    );
+    let host = Host::start("rabbitmq", ProcessCrash, &script);
+    let plain = Broker::at(&host, &host.address);
+    let managed = Broker::at(&host, &format!("{}?management=http://127.0.0.1:{}", host.address, owner.0));
+    owner.queue("carts", &json!({}));
+    refuses_before_sending(&owner, &plain, &managed);
+    notices_limits(&owner, &plain, &managed);
+    leaves_out_copies(&owner, &plain);
+    leaves_without_nacks(&owner, &plain);
+}
+
+fn refuses_before_sending(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
+    owner.exchange("events", "topic", &json!({ "alternate-exchange": "rest" }));
+    owner.exchange("by-policy", "topic", &json!({}));
+    let policy =
+        json!({ "pattern": "^by-policy$", "definition": { "alternate-exchange": "rest", "max-length": 3 } });
+    owner.request("PUT", "policies/%2F/rest", &policy);
+    owner.queue("log", &json!({ "x-queue-type": "stream" }));
+    let results = "--to carts --match body --timeout 1s --results";
+    for broker in [plain, managed] {
+        assert_fails(&broker.load(&format!("{results} events")), 1, "its alternate exchange `rest`");
+        assert_fails(&broker.load(&format!("{results} amq.direct")), 1, "give --results-key");
+        assert_fails(&broker.load("--to log --group log"), 1, "give --results alone");
+    }
+    assert_fails(&managed.load(&format!("{results} by-policy")), 1, "its alternate exchange `rest`");
+    let mut carts = plain.watch(&named("carts"), "carts");
+    assert_eq!(plain.wait(carts.look()).expect("it answers").lag, Some(0));
+
+    // These are the documented rights, and they show no exchange's type.
+    owner.request("PUT", "users/app", &json!({ "password": "hunter2", "tags": "" }));
+    let rights = json!({ "configure": "^qb-results-", "write": "^(qb-results-|amq.default)", "read": ".*" });
+    owner.request("PUT", "permissions/%2F/app", &rights);
+    let server = plain.address.rsplit(['@', '/']).find(|part| part.contains(':')).expect("a host and a port");
+    let app = plain.as_app(&format!("amqp://app:hunter2@{server}"));
+    assert_fails(&app.load("--to log --group log"), 1, "give --results alone");
+    let said = text(&app.load(&format!("{results} amq.direct")).stderr);
+    let binds = said.find("binds a temporary queue to the exchange `amq.direct` with the key `#`");
+    assert!(binds.is_some() && binds < said.find("trial 1:"), "{said}");
+    let blind = app.read(named("amq.direct"), &named("carts"));
+    assert!(app.finish(blind).2.contains("a direct one needs --results-key"));
+}
+
+fn notices_limits(owner: &Owner, plain: &Broker<'_>, managed: &Broker<'_>) {
+    let cases = [
+        (plain, "short", json!({ "x-max-length": 3, "x-dead-letter-exchange": "7" }), "length limit of 3"),
+        (plain, "small", json!({ "x-max-length-bytes": 10 }), "limit of 10 bytes"),
+        (plain, "brief", json!({ "x-queue-type": "quorum", "x-message-ttl": 1 }), "TTL of 1 ms"),
+        (plain, "long", json!({ "x-max-length": 100, "x-message-ttl": 600_000 }), "none"),
+        (managed, "by-policy", json!({}), "length limit of 3"),
+    ];
+    for (broker, name, arguments, wanted) in cases {
+        owner.queue(name, &arguments);
+        let to = named(name);
+        let mut group = broker.watch(&to, name);
+        broker.send(&to, "", 5);
+        let cause = cause(broker.wait(group.look()).expect("it answers").gap);
+        assert!(cause.contains(wanted), "{name}: {cause}");
+    }
+}
+
+fn leaves_out_copies(owner: &Owner, broker: &Broker<'_>) {
+    owner.exchange("bills", "headers", &json!({}));
+    owner.exchange("bound", "topic", &json!({}));
+    owner.bind("bound", "e/bills", "#");
+    owner.exchange("unbound", "topic", &json!({ "alternate-exchange": "bills" }));
+    for name in ["bound", "unbound"] {
+        let to = keyed(name);
+        let results = broker.read(named("bills"), &to);
+        broker.send(&to, "cart.new", 2);
+        // A service forwards the message unchanged: with another key, and to another exchange.
+        broker.send(&keyed(name), "bill.new", 1);
+        broker.send(&keyed("bills"), "cart.new", 2);
+        assert_eq!(broker.finish(results), (3, 2, "none".to_owned()), "{name}");
+    }
+
+    owner.queue("failing", &json!({ "x-dead-letter-exchange": "bills" }));
+    let to = named("failing");
+    let results = broker.read(named("bills"), &to);
+    broker.send(&to, "", 2);
+    let reject = json!({ "count": 2, "ackmode": "reject_requeue_false", "encoding": "auto" });
+    owner.request("POST", "queues/%2F/failing/get", &reject);
+    assert_eq!(broker.finish(results), (0, 2, "none".to_owned()));
+
+    owner.queue("expiring", &json!({ "x-message-ttl": 0, "x-dead-letter-exchange": "bills" }));
+    let to = named("expiring");
+    let results = broker.read(named("bills"), &to);
+    broker.send(&to, "", 2);
+    let (count, copies, cause) = broker.finish(results);
+    assert!((count, copies) == (0, 2) && cause.contains("dead-lettered 2"), "{count}, {copies}: {cause}");
+
+    let results =
+        broker.read(Destination { key: Some("bil.*".to_owned()), ..named("bound") }, &named("carts"));
+    owner.bind("bound", "q/carts", "#");
+    broker.send(&keyed("bound"), "bill.new", 1);
+    assert!(broker.finish(results).2.contains("check --results-key"));
+}
+
+fn leaves_without_nacks(owner: &Owner, broker: &Broker<'_>) {
+    owner.exchange("busy", "fanout", &json!({}));
+    owner.queue("busy", &json!({ "x-max-length": 10 }));
+    owner.bind("busy", "q/busy", "");
+    let publishing = async {
+        let queue = service::attach(&broker.config, &keyed("busy")).await.expect("it exists");
+        let producer = Producer::open(&queue, 100).await.expect("a producer");
+        loop {
+            let mut sent = Vec::new();
+            for _ in 0..100 {
+                sent.push(producer.publish(Message::new("bill")).await.expect("sent"));
+            }
+            for outcome in sent {
+                assert_eq!(outcome.await, Outcome::Acknowledged);
+            }
+        }
+    };
+    let reading = async {
+        for _ in 0..5 {
+            let mut results = service::read(&broker.config, &named("busy")).await.expect("it exists");
+            let mut read = Vec::new();
+            results.receive(&mut read).await.expect("a result");
+            assert_eq!(results.finish(&mut read).await, None);
+        }
+    };
+    broker.wait(async {
+        tokio::select! {
+            () = publishing => {}
+            () = reading => {}
+        }
+    });
+}

@@ -1,0 +1,127 @@
+//! Watches a service's consumer group: its position, its pending entries and its lag.
+
+use std::time::Instant;
+
+use futures_util::future::BoxFuture;
+
+use super::super::connection::ConnectionError;
+use super::super::control::{self, Control};
+use super::super::entry::EntryId;
+use super::super::failed;
+use super::super::resp::Malformed;
+use super::extent::Extent;
+use super::removal::{Look, Removals};
+use crate::QueueError;
+use crate::service::{Gap, Group, GroupState, PartitionState, Sight};
+
+/// One look lists at most so many pending entries. Later ones count as not passed.
+const PENDING_MAX: usize = 10_000;
+
+pub(super) struct ConsumerGroup {
+    control: Control,
+    stream: String,
+    name: String,
+    /// The entries that the stream had ever had at the first look.
+    first_added: Option<u64>,
+    removals: Option<Removals>,
+}
+
+impl ConsumerGroup {
+    pub(super) async fn open(control: Control, stream: &str, name: &str) -> Result<Self, QueueError> {
+        let group = Self {
+            control,
+            stream: stream.to_owned(),
+            name: name.to_owned(),
+            first_added: None,
+            removals: None,
+        };
+        // The right to list pending entries is needed later, when there are some.
+        group.pending().await.map_err(|error| group.cannot_ask(&error))?;
+        Ok(group)
+    }
+
+    fn cannot_ask(&self, error: &ConnectionError) -> QueueError {
+        match error {
+            ConnectionError::Refused(reason) if reason.starts_with("NOGROUP") => self.absent(),
+            _ => failed(&format!("asking for the group `{}`: {error}", self.name)),
+        }
+    }
+
+    fn absent(&self) -> QueueError {
+        failed(&format!("the stream `{}` has no group `{}`", self.stream, self.name))
+    }
+
+    /// The offsets of the oldest entries that were delivered and not acknowledged.
+    async fn pending(&self) -> Result<Vec<u128>, ConnectionError> {
+        let most = PENDING_MAX.to_string();
+        let command: &[&[u8]] =
+            &[b"XPENDING", self.stream.as_bytes(), self.name.as_bytes(), b"-", b"+", most.as_bytes()];
+        let mut reply = self.control.request(command).await?;
+        let mut offsets = Vec::new();
+        for _ in 0..reply.list()? {
+            let details = reply.list()?;
+            offsets.push(EntryId::read(reply.word()?).ok_or(Malformed)?.offset());
+            (1..details).try_for_each(|_| reply.skip())?;
+        }
+        Ok(offsets)
+    }
+}
+
+impl Group for ConsumerGroup {
+    fn sight(&self) -> Sight {
+        Sight::Acknowledgements
+    }
+
+    fn look(&mut self) -> BoxFuture<'_, Result<GroupState, QueueError>> {
+        Box::pin(async move {
+            let stream =
+                Extent::ask(&self.control, &self.stream).await.map_err(|error| self.cannot_ask(&error))?;
+            let groups = self.control.groups().await.map_err(|error| self.cannot_ask(&error))?;
+            let group =
+                groups.into_iter().find(|group| group.name == self.name).ok_or_else(|| self.absent())?;
+            // Asked last, so that an entry which was delivered and is not listed has been acknowledged.
+            let pending = match group.pending {
+                0 => Vec::new(),
+                _ => self.pending().await.map_err(|error| self.cannot_ask(&error))?,
+            };
+            let delivered = group.last_delivered.offset();
+            let gap = match stream {
+                Some(stream) => {
+                    let look = Look { stream, delivered, read: group.entries_read, at: Instant::now() };
+                    self.removals.get_or_insert_with(|| Removals::new(look)).check(look, &pending)
+                }
+                None => Some(Gap {
+                    cause: "its stream may have lost entries, which only `XINFO STREAM` shows: allow the user that".to_owned(),
+                    explains_missing: true,
+                }),
+            };
+            let added = stream.and_then(|stream| stream.counts).map(|counts| counts.added);
+            self.first_added = self.first_added.or(added);
+            let untouched = delivered.saturating_add(1);
+            let unlisted = pending.get(PENDING_MAX - 1).map(|last| last + 1);
+            Ok(GroupState {
+                members: Some(group.consumers),
+                gap,
+                lag: unread(&group, stream).map(|unread| group.pending + unread),
+                added: added.zip(self.first_added).map(|(added, first)| added.saturating_sub(first)),
+                partitions: vec![PartitionState {
+                    passed: unlisted.map_or(untouched, |unlisted| unlisted.min(untouched)),
+                    pending,
+                    untouched,
+                }],
+                ..GroupState::default()
+            })
+        })
+    }
+}
+
+/// Redis gives no lag before 7.0, or while a deleted entry lies ahead of the group. The stream's ends then tell it for a group
+/// that has read all or nothing. Any other count would have to fetch each entry.
+fn unread(group: &control::Group, stream: Option<Extent>) -> Option<u64> {
+    match stream {
+        _ if group.lag.is_some() => group.lag,
+        Some(stream) if stream.last <= group.last_delivered => Some(0),
+        Some(stream) if stream.floor > group.last_delivered.offset() => Some(stream.length),
+        _ => None,
+    }
+}

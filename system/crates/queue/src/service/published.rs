@@ -1,0 +1,70 @@
+//! What our publishers have sent to a destination, for the observers of the same trial.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+/// At least so many of the newest messages are remembered, and at most twice as many. That takes about 19 MB.
+const REMEMBERED: usize = 500_000;
+
+/// All clones share one record. A backend keeps it only if its broker does not tell the same.
+#[derive(Clone, Debug, Default)]
+pub struct Published(Arc<Mutex<Record>>);
+
+#[derive(Debug, Default)]
+struct Record {
+    totals: Totals,
+    keeps_fingerprints: bool,
+    newer: HashSet<u64>,
+    older: HashSet<u64>,
+    has_forgotten: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Totals {
+    pub(crate) messages: u64,
+    pub(crate) largest_body: u64,
+}
+
+fn fingerprint(route: impl Hash, body: &[u8]) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one((route, body))
+}
+
+impl Published {
+    /// Lets [`contains`](Self::contains) know the messages from now on. That costs a hash of each body.
+    pub(crate) fn keep_fingerprints(&self) {
+        self.0.lock().keeps_fingerprints = true;
+    }
+
+    /// Call it before the message leaves, since the broker's copy may come at once.
+    pub(crate) fn add(&self, route: impl Hash, body: &[u8]) {
+        let mut record = self.0.lock();
+        record.totals.messages += 1;
+        record.totals.largest_body = record.totals.largest_body.max(body.len() as u64);
+        if !record.keeps_fingerprints {
+            return;
+        }
+        if record.newer.len() >= REMEMBERED {
+            record.has_forgotten |= !record.older.is_empty();
+            record.older = std::mem::take(&mut record.newer);
+        }
+        record.newer.insert(fingerprint(route, body));
+    }
+
+    pub(crate) fn contains(&self, route: impl Hash, body: &[u8]) -> bool {
+        let fingerprint = fingerprint(route, body);
+        let record = self.0.lock();
+        record.newer.contains(&fingerprint) || record.older.contains(&fingerprint)
+    }
+
+    /// Whether [`contains`](Self::contains) may deny an old message.
+    pub(crate) fn has_forgotten(&self) -> bool {
+        self.0.lock().has_forgotten
+    }
+
+    pub(crate) fn totals(&self) -> Totals {
+        self.0.lock().totals
+    }
+}
