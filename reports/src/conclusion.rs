@@ -58,7 +58,7 @@ pub(crate) use ranking::{
     standing::{Rivals, Standing, ranking},
 };
 pub(crate) use replay::{Backlog, Carried, CatchUp, LoadOutcome, Replay};
-pub(crate) use service::Service;
+pub(crate) use service::{Movement, Service};
 pub(crate) use statistics::{FailoverFigure, LONG_S, Point as ScalingPoint, Rule, Scaling, Trends, changes};
 pub(crate) use subject::{DeliveryState, ReadCount};
 pub(crate) use table::PhaseMetric;
@@ -72,7 +72,7 @@ pub use statistics::{
     short_of_calm_trials,
 };
 pub use subject::{Counts, StageCounts, SubjectConclusion};
-pub use summarize::summarize;
+pub use summarize::{follow_gates, summarize};
 
 use table::Table;
 

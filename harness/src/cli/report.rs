@@ -218,6 +218,7 @@ fn forget(gates: &[String], folder: &RunFolder) -> anyhow::Result<()> {
     if had_baseline && !run.gates.iter().any(|result| needs_baseline(&result.gate)) {
         run.warnings.retain(|warning| warning.code != WarningCode::PacedOtherwise.as_str());
     }
+    run.judge_with(queuebench_reports::conclusion::follow_gates);
     let verdict = if run.gates.iter().all(|result| result.holds) { "passed" } else { "failed" };
     run.verdicts.gate = (!run.gates.is_empty()).then(|| verdict.to_owned());
     folder.write_concluded_record(&run)?;

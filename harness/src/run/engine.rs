@@ -8,6 +8,7 @@ use std::time::Instant;
 use queuebench_model::ProbeKind;
 use queuebench_queue::with_causes;
 use queuebench_reports::record::Calibration;
+use queuebench_reports::run::Run;
 use queuebench_reports::so_far::so_far;
 
 use super::environment::CpuTicks;
@@ -174,6 +175,9 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     point.objective.iter().for_each(|objective| objective.describe(&mut subject));
                     let ignored = point.ignored_keys.iter().filter(|(subject, _)| subject == name);
                     subject.ignored_keys = ignored.map(|(_, key)| key.clone()).collect();
+                    if benchmark.profile.message().is_some() {
+                        subject.allowances = service::allowances(self.spec);
+                    }
                     journal.record.subjects.push(subject);
                     ready.push(benchmark);
                 }
@@ -264,10 +268,9 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     };
                     if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = &mut result {
                         journal.explain_loss(name, finished);
-                        service::allow_missing(self.spec, journal.subject(name), &mut finished.result.trial);
                     }
                     let (keep, line) = schedule.tell(benchmark, &turn, &result, &mut journal.record);
-                    show(&bar, &result, line.as_deref());
+                    show(&bar, &result, line.as_deref(), &journal.record);
                     journal.take(name, &turn.purpose, result, keep);
                     self.save(journal)?;
                     self.show_results(journal);
@@ -347,19 +350,19 @@ fn bar(ui: &Ui, name: &str, turn: &Turn, number: usize, built: Instant) -> Trial
     }
 }
 
-fn show(bar: &TrialBar, result: &TrialResult, line: Option<&str>) {
+fn show(bar: &TrialBar, result: &TrialResult, line: Option<&str>, record: &Run) {
     let trial = match (result, line) {
         (TrialResult::Failed(reason), _) => return bar.fail(reason),
-        (TrialResult::Whole(finished), Some(line)) if finished.trial().delivery.violations.is_empty() => {
+        (TrialResult::Whole(finished), Some(line)) if !finished.judged(record).is_broken() => {
             return bar.end_routine(line);
         }
         (_, Some(line)) => return bar.end(line),
-        (TrialResult::Whole(finished) | TrialResult::Interrupted(finished), None) => finished.trial(),
+        (TrialResult::Whole(finished) | TrialResult::Interrupted(finished), None) => finished.judged(record),
     };
     let disturbed = trial.phases.iter().filter(|phase| phase.measured && phase.is_disturbed());
     let disturbed: Vec<&str> = disturbed.map(|phase| phase.name.as_str()).collect();
     if !disturbed.is_empty() {
         bar.remark(&format!("the machine disturbed {}", disturbed.join(", ")));
     }
-    bar.finish_trial(trial);
+    bar.finish_trial(&trial);
 }

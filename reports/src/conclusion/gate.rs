@@ -15,7 +15,7 @@
 use std::{fmt, str::FromStr};
 
 use queuebench_model::{
-    Holding, Metric, Subject, Trial,
+    Holding, Metric, Subject,
     condition::{self, Condition, KEPT_UP, LedgerCount, Limit, Operator, Target},
     recovery::may_hide_outage,
 };
@@ -28,6 +28,7 @@ use crate::{
 };
 use reading::Reading;
 
+pub(super) mod allowance;
 mod baseline;
 mod growth;
 mod reading;
@@ -35,6 +36,8 @@ mod slo;
 mod trials;
 
 pub use crate::record::{AgainstBaseline, GateResult};
+#[doc(hidden)]
+pub use allowance::judged;
 pub use baseline::differences;
 #[doc(hidden)]
 pub use baseline::differences_between;
@@ -93,10 +96,6 @@ fn total(subject: &Subject, count: LedgerCount) -> u64 {
             subject.trials.iter().map(|trial| Holding::lacking_copies(&trial.holdings)).sum()
         }
     }
-}
-
-fn missing_share(trial: &Trial) -> f64 {
-    trial.delivery.lost as f64 / trial.delivery.acknowledged.max(1) as f64
 }
 
 /// The outcome of a gate.
@@ -242,23 +241,6 @@ impl Gate {
         match self.target {
             Target::Phase(_, metric) => Some(metric),
             Target::Delivery(..) | Target::KeptUp(_) => None,
-        }
-    }
-
-    /// Whether it is about a service's missing results, and holds for those of this trial.
-    #[doc(hidden)]
-    pub fn allows_missing(&self, subject: &str, trial: &Trial) -> bool {
-        let Limit::Value(limit) = self.limit else { return false };
-        match &self.target {
-            Target::Delivery(pattern, LedgerCount::Lost) => {
-                matches_name(pattern, subject) && self.allows(trial.delivery.lost as f64, limit)
-            }
-            // A step of a curve has none of the profile's names.
-            Target::Phase(pattern, Metric::MissingShare) => {
-                let is_named = pattern.rsplit_once('.').is_some_and(|(name, _)| matches_name(name, subject));
-                is_named && self.allows(missing_share(trial), limit)
-            }
-            _ => false,
         }
     }
 

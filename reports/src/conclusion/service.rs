@@ -1,24 +1,42 @@
 //! What the trials show of somebody's service.
 
-use queuebench_model::{GroupFigures, ResultFigures, ServiceFigures, Subject};
+use queuebench_model::{GroupFigures, KeptUp, ResultFigures, ServiceFigures, Subject};
 use serde::Serialize;
 
-use super::statistics::median;
+use super::{Table, statistics::median};
+use crate::text::distinct;
 
 /// Times and lags are medians over the trials. Counts are sums, and trouble in any trial counts.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Service {
     #[serde(flatten)]
     pub(crate) figures: ServiceFigures,
+    /// How long a phase must last at least to decide whether it keeps up; `None` unless one was too short for that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) length_needed_s: Option<f64>,
     /// Whether its broker tells only what it has handed out.
     #[serde(skip)]
     pub(crate) hides_work: bool,
+    #[serde(skip)]
+    pub(crate) movement: Movement,
+}
+
+/// What is worth saying about how its group moved.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Movement {
+    Usual,
+    NoMember,
+    /// In seconds.
+    StoodStill(f64),
+    /// Its longest standstill ended in a step, so it may have worked all along.
+    InSteps(f64),
 }
 
 impl Service {
     /// `None` unless it is a service, and had a trial.
-    pub(super) fn of(subject: &Subject) -> Option<Self> {
-        let all: Vec<ServiceFigures> = subject.trials.iter().filter_map(|trial| trial.service).collect();
+    pub(super) fn of(table: &Table, subject: &Subject) -> Option<Self> {
+        let all: Vec<&ServiceFigures> =
+            subject.trials.iter().filter_map(|trial| trial.service.as_ref()).collect();
         all.first()?;
         // A trial that never caught up took longer than any that did.
         let time_s = |figure: fn(&ServiceFigures) -> Option<f64>| {
@@ -27,31 +45,74 @@ impl Service {
         };
         let catch_up_s = time_s(|one| one.catch_up_s);
         let figures = ServiceFigures {
-            group: group(&Vec::from_iter(all.iter().filter_map(|one| one.group))),
-            results: all.iter().filter_map(|one| one.results).reduce(|sum, one| ResultFigures {
-                late: sum.late + one.late,
-                missing_at_end: sum.missing_at_end.max(one.missing_at_end),
-                of_others: sum.of_others + one.of_others,
-                ..sum
-            }),
+            group: group(&Vec::from_iter(all.iter().filter_map(|one| one.group.as_ref()))),
+            results: all.iter().filter_map(|one| one.results.clone()).reduce(add_results),
             catch_up_s,
-            estimated_catch_up_s: time_s(|one| one.catch_up_s.or(one.estimated_catch_up_s))
-                .filter(|_| catch_up_s.is_none()),
+            estimated_catch_up_s: match catch_up_s {
+                Some(_) => None,
+                None => time_s(|one| one.catch_up_s.or(one.estimated_catch_up_s)),
+            },
+            has_gap: all.iter().any(|one| one.has_gap),
+            may_be_done: all.iter().any(|one| one.may_be_done),
         };
         let hides_work =
             subject.phases().any(|phase| phase.watched.is_some_and(|watched| watched.hides_work));
-        Some(Self { figures, hides_work })
+        let is_open = |name: &str| {
+            table.row(subject, name).keeping_up.is_some_and(|found| found.kept_up == KeptUp::NotDecided)
+        };
+        let too_short = subject.phases().filter(|phase| {
+            phase.measured && is_open(&phase.name) && phase.length_needed_s() > phase.length_s()
+        });
+        Some(Self {
+            length_needed_s: too_short.map(|phase| phase.length_needed_s()).reduce(f64::max),
+            movement: figures.group.as_ref().map_or(Movement::Usual, Movement::of),
+            figures,
+            hides_work,
+        })
     }
 }
 
-fn group(trials: &[GroupFigures]) -> Option<GroupFigures> {
+impl Movement {
+    fn of(group: &GroupFigures) -> Self {
+        let standstill_s = group.longest_standstill_s;
+        match group.longest_step_s {
+            _ if group.had_no_member => Self::NoMember,
+            Some(step_s) if step_s >= GroupFigures::STANDSTILL_S && group.not_passed == 0 => {
+                Self::InSteps(step_s)
+            }
+            _ if standstill_s >= GroupFigures::STANDSTILL_S => Self::StoodStill(standstill_s),
+            _ => Self::Usual,
+        }
+    }
+}
+
+fn add_results(sum: ResultFigures, one: ResultFigures) -> ResultFigures {
+    ResultFigures {
+        timeout_s: sum.timeout_s,
+        late: sum.late + one.late,
+        missing_at_end: sum.missing_at_end.max(one.missing_at_end),
+        of_others: sum.of_others + one.of_others,
+        copies: sum.copies + one.copies,
+        unexpected: sum.unexpected + one.unexpected,
+        unexpected_example: sum.unexpected_example.or(one.unexpected_example),
+        incomplete: sum.incomplete + one.incomplete,
+        is_ambiguous: sum.is_ambiguous || one.is_ambiguous,
+    }
+}
+
+fn group(trials: &[&GroupFigures]) -> Option<GroupFigures> {
     let mut lags: Vec<u64> = trials.iter().map(|one| one.largest_lag).collect();
     lags.sort_unstable();
+    let still_partitions = distinct(trials.iter().flat_map(|one| &one.still_partitions));
     Some(GroupFigures {
         largest_lag: *lags.get(lags.len() / 2)?,
         earlier_backlog: trials.iter().map(|one| one.earlier_backlog).max()?,
+        is_lag_unknown: trials.iter().any(|one| one.is_lag_unknown),
         of_others: trials.iter().map(|one| one.of_others).sum(),
         had_no_member: trials.iter().any(|one| one.had_no_member),
         longest_standstill_s: trials.iter().map(|one| one.longest_standstill_s).fold(0.0, f64::max),
+        longest_step_s: trials.iter().filter_map(|one| one.longest_step_s).reduce(f64::max),
+        not_passed: trials.iter().map(|one| one.not_passed).sum(),
+        still_partitions: still_partitions.into_iter().map(str::to_owned).collect(),
     })
 }

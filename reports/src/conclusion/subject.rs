@@ -218,7 +218,7 @@ impl SubjectConclusion {
         let carried = |phase: String| table.row(subject, &phase).keeping_up.map(|found| (phase, found));
         let mut found = Self {
             errors,
-            service: Service::of(subject),
+            service: Service::of(table, subject),
             phases: run.measured_phases().into_iter().filter_map(carried).collect(),
             name: subject.name.clone(),
             stages,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::{Conclusion, Table, comparisons, statistics::fill_in_summaries, warnings};
+use super::{Conclusion, Table, comparisons, gate::allowance, statistics::fill_in_summaries, warnings};
 use crate::{
     record::{
         self,
@@ -59,6 +59,7 @@ impl RunFolder {
 
 /// Fills in summaries, comparisons and the delivery verdict, and renews the warnings that follow from the trials.
 pub fn summarize(run: &mut Run) {
+    allowance::judge_all(run);
     fill_in_summaries(run);
     let table = Table::of(run);
     run.comparisons = comparisons::of_all(run, &table);
@@ -67,6 +68,13 @@ pub fn summarize(run: &mut Run) {
     run.warnings.retain(|known| !known.code.is_some_and(WarningCode::is_derived));
     run.warnings.splice(0..0, found);
     run.verdicts.delivery = super::delivery_verdict(run);
+}
+
+/// Summarizes anew if the run's gates have changed which missing results are allowed.
+pub fn follow_gates(run: &mut Run) {
+    if allowance::judge_all(run) {
+        summarize(run);
+    }
 }
 
 #[cfg(test)]

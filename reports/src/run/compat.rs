@@ -103,6 +103,11 @@ impl record::Run {
                     stored.edit(|stored| stored.is_left_out = phase.is_left_out);
                 }
             }
+            for (stored, trial) in stored.trials.iter_mut().zip(subject.trials) {
+                if stored.delivery.verdict != trial.delivery.verdict {
+                    *stored = trial.into();
+                }
+            }
             stored.summary = subject.summary;
         }
         encode_warnings(run.warnings, self);

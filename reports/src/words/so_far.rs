@@ -30,7 +30,11 @@ pub(crate) fn columns(run: &Concluded) -> Vec<Column> {
     } else if let Some(phase) = run.latency_phase() {
         let metric = run.latency_metric(&phase);
         all.push(column(format!("p95 {}", brief_load(run, &phase)), &|subject| {
-            let bound = if subject.row(&phase).range(metric).is_some() { "≤ " } else { "" };
+            let bound = match subject.row(&phase).range(metric) {
+                Some([_, f64::INFINITY]) => "≥ ",
+                Some(_) => "≤ ",
+                None => "",
+            };
             Some(format!("{bound}{}", Scale::alone(metric.unit(), subject.median(&phase, metric)?)))
         }));
     }

@@ -53,6 +53,8 @@ pub(crate) use error::{did_you_mean, with_suggestion};
 pub use extension::{EndOrder, LoadEnd};
 pub use fault::{FaultAction, FaultKind, FaultTarget, ScheduledFault};
 pub use keys::Keys;
+#[cfg(test)]
+pub(crate) use message::uuid_of;
 pub(crate) use message::{ID_DIGITS, Values, first_id, id_of_uuid, placeholder_in};
 #[doc(hidden)]
 pub use message::{MessageOutline, MessageSet, MessageSource, is_credential};

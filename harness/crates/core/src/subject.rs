@@ -36,7 +36,7 @@ pub mod program {
 #[doc(hidden)]
 pub mod service {
     pub use crate::client::service::show;
-    pub use crate::description::service::{IdPlace, ServiceConfig};
+    pub use crate::description::service::{Expectation, IdPlace, ServiceConfig};
 }
 
 #[doc(hidden)]

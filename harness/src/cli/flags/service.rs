@@ -1,11 +1,12 @@
 //! The flags of `queuebench load`.
 
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 
 use crate::run::experiment::service::ServiceOptions;
-use crate::subject::service::IdPlace;
+use crate::subject::service::{Expectation, IdPlace};
 use crate::units::Span;
 
 /// The messages of a service, where they go, and what shows that it is done with them.
@@ -34,16 +35,23 @@ pub(crate) struct ServiceFlags {
     /// Where the service publishes a result for each message
     #[arg(long, value_name = "NAME", requires = "id_place")]
     results: Option<String>,
-    /// Where a result has the {{id}}: `key`, `header.NAME` or `body.FIELD`; `body` is anywhere in it
+    /// Where a result has the {{id}} or {{uuid}}: `key`, `header.NAME` or `body.FIELD`; `body` is anywhere in it
     #[arg(long = "match", value_name = "PLACE", requires = "results")]
     id_place: Option<IdPlace>,
+    /// Only a result with this value counts, like body.status=SUCCESS. The places are those of --match; it may be given more
+    /// than once
+    #[arg(long, value_name = "PLACE=VALUE", requires = "results")]
+    expect: Vec<Expectation>,
+    /// A message is done at so many results [default: 1]
+    #[arg(long, value_name = "N", requires = "results", value_parser = at_least_one)]
+    results_per_message: Option<NonZeroU32>,
     /// The routing key of the results, if they go to an exchange [default: all of a fanout or topic exchange]
     #[arg(long, value_name = "KEY", requires = "results")]
     results_key: Option<String>,
     /// A result that takes longer is late. After so long without any, the remaining ones are missing [default: 10s]
     #[arg(long, value_name = "SPAN", requires = "results")]
     timeout: Option<Span>,
-    /// How long the service may take to catch up after the load [default: the profile's; without one, 45s]
+    /// How long the service may take to catch up after the load [default: the profile's; without one, 45s, or 75s for a group on Kafka]
     #[arg(long, value_name = "SPAN")]
     drain_deadline: Option<Span>,
 }
@@ -59,14 +67,32 @@ impl ServiceFlags {
             group,
             results,
             id_place,
+            expect,
+            results_per_message,
             results_key,
             timeout,
             drain_deadline,
         } = self;
         let message =
             crate::profile::MessageSource { path: message, key, headers: header.into_iter().collect() };
-        ServiceOptions { to, message, field, group, results, id_place, results_key, timeout, drain_deadline }
+        ServiceOptions {
+            to,
+            message,
+            field,
+            group,
+            results,
+            id_place,
+            expect,
+            results_per_message,
+            results_key,
+            timeout,
+            drain_deadline,
+        }
     }
+}
+
+fn at_least_one(text: &str) -> Result<NonZeroU32, &'static str> {
+    text.parse().map_err(|_| "want a whole number of at least 1")
 }
 
 /// kcat writes `NAME=TEXT`, and curl `NAME: TEXT`.

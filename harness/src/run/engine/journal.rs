@@ -168,7 +168,7 @@ impl Journal {
 
     /// Records a promise that a subject broke in a trial outside the rounds.
     pub(crate) fn take_violation(&mut self, name: &str, trial: &str, finished: &Finished) {
-        let delivery = &finished.trial().delivery;
+        let delivery = &finished.judged(&self.record).delivery;
         if delivery.verdict == DeliveryVerdict::Violated {
             let how = delivery.violations.join("; ");
             self.subject(name).add_broken_elsewhere(&format!("in {trial}: {how}"));
@@ -263,6 +263,10 @@ impl Journal {
         record.warnings.extend(conditions::of_machine(record, &self.shares_of_others));
         add_stall_warnings(record, &self.histograms);
         let error = gates.judge_run(record).err();
+        // The record has these gates now, and `report --forget-gate` takes them from there.
+        for subject in &mut record.subjects {
+            subject.allowances.retain(|text| !record.gates.iter().any(|result| result.gate == *text));
+        }
         if judges_growth {
             judge_growth(record);
         }
@@ -326,7 +330,8 @@ impl Journal {
         self.subject(name).warm_up = Some(((took_s * 10.0).round() / 10.0, is_settled));
         if let Some(mut finished) = broken {
             self.explain_loss(name, &mut finished);
-            self.subject(name).count_trial(Stage::WarmUp, false, finished.trial());
+            let trial = finished.judged(&self.record);
+            self.subject(name).count_trial(Stage::WarmUp, false, &trial);
             self.take_violation(name, "its warm-up", &finished);
         } else if !is_settled && is_conclusive {
             let text = format!(

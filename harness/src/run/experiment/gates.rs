@@ -1,5 +1,6 @@
 //! The gates that a finished run must pass.
 
+use queuebench_reports::conclusion::follow_gates;
 use queuebench_reports::gate::{self, Gate, GateError, GateResult};
 use queuebench_reports::record::{self, Environment};
 use queuebench_reports::run::Run;
@@ -91,6 +92,7 @@ impl Gates {
         if let Ok(results) = &judged {
             run.gates.retain(|known| !results.iter().any(|result| result.gate == known.gate));
             run.gates.extend(results.iter().cloned());
+            follow_gates(run);
         }
         let hold = judged.is_ok() && run.gates.iter().all(|result| result.holds);
         run.verdicts.gate = Some(if hold { "passed" } else { "failed" }.to_owned());

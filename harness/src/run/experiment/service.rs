@@ -1,6 +1,8 @@
 //! `queuebench load`, and what a run checks and says about the services of a profile.
 
-use queuebench_model::{Subject, Trial};
+use std::num::NonZeroU32;
+use std::time::Duration;
+
 use queuebench_queue::service::ALL_KEYS;
 use queuebench_reports::gate::Slo;
 use queuebench_testcontainers::{Server, Via};
@@ -10,7 +12,7 @@ use super::options::{RunOptions, adjust, load_profile};
 use super::resolve::Draft;
 use super::{Point, Remarks, RunSpec, Task, Usage, quoted, secrets};
 use crate::profile::{MessageSource, Profile};
-use crate::subject::service::{IdPlace, show};
+use crate::subject::service::{Expectation, IdPlace, show};
 use crate::subject::{Backend, Deployment, SubjectRequest};
 use crate::units::Span;
 
@@ -28,6 +30,9 @@ rate = "1/s"
 duration = "1m"
 "#;
 
+/// How long a run waits for a group that commits. Kafka Connect does so every 60 s.
+const NEXT_COMMIT: Duration = Duration::from_secs(75);
+
 /// The flags of a load that describe our own messages and consumers.
 const NOT_FOR_SERVICES: [&str; 7] =
     ["payload", "work", "topics", "consumers", "concurrency", "prefetch", "partitions"];
@@ -41,6 +46,8 @@ pub(crate) struct ServiceOptions {
     pub(crate) group: Option<String>,
     pub(crate) results: Option<String>,
     pub(crate) id_place: Option<IdPlace>,
+    pub(crate) expect: Vec<Expectation>,
+    pub(crate) results_per_message: Option<NonZeroU32>,
     pub(crate) results_key: Option<String>,
     pub(crate) timeout: Option<Span>,
     pub(crate) drain_deadline: Option<Span>,
@@ -63,6 +70,8 @@ impl ServiceOptions {
     fn command(&self, profile: Option<&str>) -> String {
         let MessageSource { path, key, headers } = &self.message.masked(secrets::HIDDEN);
         let mut flags: Vec<_> = self.keys().collect();
+        flags.extend(self.expect.iter().map(|one| ("expect", one.to_string())));
+        flags.extend(self.results_per_message.map(|count| ("results_per_message", count.to_string())));
         flags.push(("message", path.display().to_string()));
         flags.extend(key.iter().map(|key| ("key", key.clone())));
         flags.extend(headers.iter().map(|(name, value)| ("header", format!("{name}={value}"))));
@@ -115,12 +124,25 @@ pub(super) fn load(
     let mut overrides = SubjectRequest::new(server.name(), &profile, None).map_err(Usage::new)?.overrides;
     overrides.insert("server".to_owned(), server.name().into());
     overrides.extend(service.keys().map(|(key, value)| (key.to_owned(), value.into())));
+    if !service.expect.is_empty() {
+        overrides.insert(
+            "expect".to_owned(),
+            Vec::from_iter(service.expect.iter().map(ToString::to_string)).into(),
+        );
+    }
+    if let Some(count) = service.results_per_message {
+        overrides.insert("results_per_message".to_owned(), count.get().into());
+    }
     let subject = SubjectRequest {
         name: service.subject_name(),
         backend,
         durability: options.place.durability,
         overrides,
     };
+    let commits = subject.service().is_some_and(|config| config.group.is_some() && config.terms().commits);
+    if commits && profile_name.is_none() && service.drain_deadline.is_none() {
+        profile.drain_deadline.0 = profile.drain_deadline.0.max(NEXT_COMMIT);
+    }
     if let Some((key, reason)) = subject.service().and_then(|config| config.problem(&profile)) {
         return Err(Usage::new(format!("{} {reason}", flag(key))).into());
     }
@@ -219,6 +241,13 @@ pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: 
                 ));
             }
         }
+        if !config.expect.is_empty() {
+            let all = Vec::from_iter(config.expect.iter().map(|one| format!("`{one}`")));
+            lines.push(format!("A result would count only by {}.", all.join(", ")));
+        }
+        if let Some(count) = config.results_per_message {
+            lines.push(format!("A message would be done at its result number {count}."));
+        }
     }
     if has_more {
         lines.push("That count leaves out the curve, search or hold, which may send far more.".to_owned());
@@ -228,19 +257,11 @@ pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: 
     lines
 }
 
-/// A filter gives no result for some messages. They break no promise if a gate or the objective expects so many.
-pub(crate) fn allow_missing(spec: &RunSpec, subject: &Subject, trial: &mut Trial) {
-    let of_search = match &spec.task {
-        Task::Capacity(search) => search.slo.clone(),
-        Task::Rounds => Vec::new(),
-    };
-    let of_objective = subject.objective.iter().flat_map(|objective| &objective.conditions);
-    let mut conditions = of_objective.filter_map(|text| text.parse::<Slo>().ok()).chain(of_search);
-    let is_allowed = spec.gates.gates.iter().any(|gate| gate.allows_missing(&subject.name, trial))
-        || conditions.any(|condition| condition.allows_missing(trial));
-    let is_filter =
-        trial.service.and_then(|service| service.results).is_some_and(|results| results.missing_at_end == 0);
-    if is_filter && is_allowed {
-        crate::ledger::allow_loss(trial);
+/// The gates and conditions by which a service may lack results. A part of a run has no gates of its own.
+pub(crate) fn allowances(spec: &RunSpec) -> Vec<String> {
+    let gates = spec.gates.gates.iter().filter(|gate| gate.is_allowance()).map(ToString::to_string);
+    match &spec.task {
+        Task::Capacity(search) => gates.chain(search.slo.iter().filter_map(Slo::as_allowance)).collect(),
+        Task::Rounds => gates.collect(),
     }
 }

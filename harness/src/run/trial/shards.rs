@@ -1,5 +1,6 @@
 //! Runs all shards of one trial: starts, coordinates and samples them, and merges their results.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +13,8 @@ use queuebench_harness::plan_clock::PlanClock;
 use queuebench_harness::trial::LEAD_NS;
 use queuebench_harness::user_code::UserCode;
 use queuebench_model::histograms::Histograms;
+use queuebench_reports::gate::judged;
+use queuebench_reports::run::Run;
 use queuebench_testcontainers::Cores;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -45,6 +48,11 @@ pub(crate) struct Finished {
 impl Finished {
     pub(crate) fn trial(&self) -> &queuebench_model::Trial {
         &self.result.trial
+    }
+
+    /// The trial as the conclusion of `record` judges it. That may allow a service its missing results.
+    pub(crate) fn judged(&self, record: &Run) -> Cow<'_, queuebench_model::Trial> {
+        judged(record, &self.result.subject, self.trial())
     }
 }
 

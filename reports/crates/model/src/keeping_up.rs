@@ -263,7 +263,8 @@ impl<'p> Evidence<'p> {
 
     /// Lost messages wait for nobody. Those that the subject may still hold at the end of the trial are a backlog.
     fn until_taken(&self, trial: &Trial) -> Option<Flow> {
-        let may_hold = trial.lacks_messages() || trial.delivery.drain_deadline_passed;
+        let may_be_done = trial.service.as_ref().is_some_and(|service| service.may_be_done);
+        let may_hold = !may_be_done && (trial.lacks_messages() || trial.delivery.drain_deadline_passed);
         let held_before = (may_hold && !self.is_estimate).then(|| {
             let earlier = trial.phases.iter().filter(|earlier| earlier.start_s < self.phase.start_s);
             earlier.filter_map(Phase::whole_timeline).flat_map(flow::undelivered).sum()

@@ -61,6 +61,8 @@ pub struct Subject {
     pub broken_elsewhere: Option<String>,
     /// Why such a trial is not verified.
     pub not_verified_elsewhere: Option<String>,
+    /// The gates and conditions that allow a service missing results, as far as the record does not have them otherwise.
+    pub allowances: Vec<String>,
     pub recorded: Recorded,
 }
 
@@ -145,6 +147,7 @@ impl Subject {
             stages: Stages::default(),
             broken_elsewhere: None,
             not_verified_elsewhere: None,
+            allowances: Vec::new(),
             recorded: Recorded::default(),
         }
     }

@@ -225,11 +225,6 @@ impl Trial {
         self.not_received > 0
     }
 
-    /// Whether the subject is a service whose results were read.
-    pub fn has_results(&self) -> bool {
-        self.service.is_some_and(|service| service.results.is_some())
-    }
-
     /// The sum over its phases.
     pub fn dead_letters(&self) -> u64 {
         self.phases.iter().filter_map(|phase| Some(phase.consumers.as_ref()?.dead_lettered)).sum()

@@ -78,12 +78,6 @@ impl Slo {
         matches!(self.metric, Metric::Unavailable | Metric::Recovery | Metric::DrainTime)
     }
 
-    /// As [`Gate::allows_missing`](super::Gate::allows_missing).
-    #[doc(hidden)]
-    pub fn allows_missing(&self, trial: &queuebench_model::Trial) -> bool {
-        self.metric == Metric::MissingShare && self.holds(super::missing_share(trial))
-    }
-
     /// Whether it holds in one part of the range, and fails in another.
     pub(in crate::conclusion) fn is_open(&self, range: [f64; 2]) -> bool {
         self.operator.may_hold(range, self.limit) && !self.operator.must_hold(range, self.limit)

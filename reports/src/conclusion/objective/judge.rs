@@ -139,14 +139,16 @@ impl Objective {
         Assessment { verdict, reasons, miss: miss.unwrap_or_default() }
     }
 
-    /// The conditions whose limit lies within the range of a watched group's latency.
+    /// The conditions whose limit lies within the range of a service's latency.
     fn left_open(&self, table: &Table, subject: &Subject, phases: &[String]) -> Vec<String> {
         let words = |condition: &Slo| {
             let mut ranges =
                 phases.iter().filter_map(|phase| table.row(subject, phase).range(condition.metric()));
             let range = ranges.find(|range| condition.is_open(*range))?;
+            let source =
+                if subject.trials.iter().any(Trial::has_results) { "first results" } else { "broker" };
             Some(format!(
-                "from its broker alone, {} is {}",
+                "from its {source} alone, {} is {}",
                 condition.metric().title(),
                 range_of_times(range)
             ))

@@ -4,13 +4,10 @@ use queuebench_model::{GroupFigures, ResultFigures};
 
 use super::replay::{load_words, with_p95};
 use crate::{
-    conclusion::{Backlog, Carried, CatchUp, Caveat, Concluded, LoadOutcome, Service, Subject},
+    conclusion::{Backlog, Carried, CatchUp, Caveat, Concluded, LoadOutcome, Movement, Service, Subject},
     run::Proof,
-    text::{Clause, capitalized, count, rate, span},
+    text::{Clause, and, capitalized, count, rate, span},
 };
-
-/// A shorter standstill may be the time between two commits.
-const STANDSTILL_S: f64 = 7.0;
 
 /// The verdict on each service, and then its lag.
 pub(super) fn sentences(run: &Concluded) -> Vec<String> {
@@ -28,11 +25,12 @@ pub(super) fn sentences(run: &Concluded) -> Vec<String> {
 
 fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, String)> {
     let Carried { subject, outcome, backlog, behind_by, .. } = carried;
-    let Service { figures, hides_work } = run.about(subject).service?;
+    let Service { figures, hides_work, length_needed_s, .. } = run.about(subject).service.as_ref()?;
+    let hides_work = *hides_work;
     let name = &subject.name;
     let place =
         |phase: &str| if run.measured_phases().len() > 1 { format!(" in {phase}") } else { String::new() };
-    if let Some(missing @ 1..) = figures.results.map(|results| results.missing_at_end) {
+    if let Some(missing @ 1..) = figures.results.as_ref().map(|results| results.missing_at_end) {
         let verdict = format!("{name} gives no results by the end of the load.");
         return Some((verdict, format!("the last {} have none", messages(missing))));
     }
@@ -56,12 +54,20 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
         LoadOutcome::Failed { phase } => {
             format!("The broker of {name} does not accept all messages{}.", place(phase))
         }
-        LoadOutcome::NotDecided => format!("The run does not decide whether {name} keeps up."),
+        LoadOutcome::NotDecided => match length_needed_s {
+            Some(seconds) if !hides_work && run.about(subject).is_sound() => format!(
+                "The run does not decide whether {name} keeps up: that takes a load of at least {}.",
+                span(seconds.ceil())
+            ),
+            _ => format!("The run does not decide whether {name} keeps up."),
+        },
     };
-    let has_caught_up = figures.catch_up_s.is_some();
     let end = match (figures.catch_up_s, figures.estimated_catch_up_s) {
-        // The backlog of a rush may be gone before the load ends.
-        (Some(_), _) if let Some(Backlog { catch_up: CatchUp::AfterSeconds(seconds), .. }) = behind_by => {
+        // The backlog of a rush may be gone before the load ends. The longer time counts.
+        (Some(after_load_s), _)
+            if let Some(Backlog { catch_up: CatchUp::AfterSeconds(seconds), .. }) = behind_by
+                && *seconds > after_load_s =>
+        {
             format!("it needs {} to catch up", span(*seconds))
         }
         (Some(seconds), _) if hides_work => {
@@ -76,13 +82,14 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
         }
         (None, None) => "it has not caught up".to_owned(),
     };
-    match figures.group.map(|group| group.largest_lag).or(backlog.map(|backlog| backlog.messages)) {
+    let group = figures.group.as_ref();
+    let at_least = if group.is_some_and(|group| group.is_lag_unknown) { "at least " } else { "" };
+    match group.map(|group| group.largest_lag).or(backlog.map(|backlog| backlog.messages)) {
         Some(0) if hides_work => {
             clauses.push("its queue was always empty: it takes messages at once, or gets none".to_owned())
         }
-        // Its broker has removed messages.
-        _ if !has_caught_up && run.about(subject).not_received() == 0 => {}
-        Some(lag) => clauses.extend([format!("its largest lag is {}", messages(lag)), end]),
+        _ if figures.has_gap || figures.may_be_done => {}
+        Some(lag) => clauses.extend([format!("its largest lag is {at_least}{}", messages(lag)), end]),
         None if *outcome == LoadOutcome::KeptUp => {
             clauses.extend(["it has no lag to speak of".to_owned(), end])
         }
@@ -95,13 +102,16 @@ fn messages(number: u64) -> String {
     format!("{} message{}", count(number), if number == 1 { "" } else { "s" })
 }
 
-fn services(run: &Concluded) -> impl Iterator<Item = (&Subject, Service)> {
-    run.subjects.iter().filter_map(|subject| Some((subject, run.about(subject).service?)))
+fn services(run: &Concluded) -> impl Iterator<Item = (&Subject, &Service)> {
+    run.subjects.iter().filter_map(|subject| Some((subject, run.about(subject).service.as_ref()?)))
 }
 
 /// What a reader must know before trusting the answer.
 pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
     let mut all = Vec::new();
+    for (subject, service) in services(run) {
+        all.extend(service.figures.results.iter().flat_map(|results| of_results(&subject.name, results)));
+    }
     let unseen = if services(run).any(|(_, service)| service.hides_work) {
         Some(
             "This broker shows only that it has handed a message out. The service may still hold it, or drop it; `--results` shows that.",
@@ -116,7 +126,8 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
     };
     all.extend(unseen.map(|text| Caveat::new("Results not read", text.to_owned())));
     for (subject, service) in services(run) {
-        let facts = service.figures.group.map(|group| of_group(&subject.name, group)).unwrap_or_default();
+        let Some(group) = &service.figures.group else { continue };
+        let facts = of_group(&subject.name, group, service.movement);
         if !facts.is_empty() {
             all.push(Caveat::new("Consumer group", facts.join(" ")));
         }
@@ -124,12 +135,53 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
     all
 }
 
-fn of_group(name: &str, group: GroupFigures) -> Vec<String> {
+fn of_results(name: &str, results: &ResultFigures) -> Vec<Caveat> {
     let mut all = Vec::new();
-    if group.had_no_member {
-        all.push(format!("The group of {name} had no member while messages waited."));
-    } else if group.longest_standstill_s >= STANDSTILL_S {
-        all.push(format!("The group of {name} did not move for {}.", span(group.longest_standstill_s)));
+    if results.is_ambiguous {
+        let text = format!(
+            "{name} gave several differing results for most messages, so a latency is only that of the first. Say which \
+             one counts, with `--expect` or `--results-per-message`."
+        );
+        all.push(Caveat::new("Several results", text));
+    }
+    if results.unexpected > 0 {
+        let example =
+            results.unexpected_example.as_ref().map_or(".".to_owned(), |text| format!(", such as: {text}"));
+        let text = format!(
+            "For {}, {name} gave results that fail `--expect`{example}",
+            messages(results.unexpected)
+        );
+        all.push(Caveat::new("Unexpected results", text));
+    }
+    if results.incomplete > 0 {
+        let text = format!(
+            "For {}, {name} gave some results, but fewer than `--results-per-message`.",
+            messages(results.incomplete)
+        );
+        all.push(Caveat::new("Too few results", text));
+    }
+    all
+}
+
+fn of_group(name: &str, group: &GroupFigures, movement: Movement) -> Vec<String> {
+    let mut all = Vec::new();
+    match movement {
+        Movement::Usual => {}
+        Movement::NoMember => all.push(format!("The group of {name} had no member while messages waited.")),
+        Movement::StoodStill(seconds) => {
+            all.push(format!("The group of {name} did not move for {}.", span(seconds)))
+        }
+        Movement::InSteps(seconds) => {
+            all.push(format!("The group of {name} moved in steps, after up to {}.", span(seconds)));
+        }
+    }
+    if !group.still_partitions.is_empty() {
+        all.push(format!("{name} stands still on {}.", and(&group.still_partitions)));
+    }
+    if group.is_lag_unknown {
+        all.push(format!(
+            "The broker did not always tell the lag of {name}, so more messages may have waited."
+        ));
     }
     if group.earlier_backlog > 0 {
         all.push(format!(
@@ -145,13 +197,17 @@ fn of_group(name: &str, group: GroupFigures) -> Vec<String> {
 
 /// The late and repeated results of each service. The table has the missing ones.
 pub(super) fn results(run: &Concluded) -> Vec<String> {
-    let sentence = |(subject, service): (&Subject, Service)| {
-        let ResultFigures { timeout_s, late, of_others, .. } = service.figures.results?;
-        let others = if of_others > 0 {
-            format!(" The run ignored {} of others.", count(of_others))
-        } else {
-            String::new()
-        };
+    let sentence = |(subject, service): (&Subject, &Service)| {
+        let ResultFigures { timeout_s, late, of_others, copies, .. } = *service.figures.results.as_ref()?;
+        let mut ignored = Vec::new();
+        if of_others > 0 {
+            ignored.push(format!("{} of others", count(of_others)));
+        }
+        if copies > 0 {
+            ignored.push(format!("{} that the broker itself had copied", messages(copies)));
+        }
+        let others =
+            if ignored.is_empty() { String::new() } else { format!(" The run ignored {}.", and(&ignored)) };
         Some(format!(
             "Results of {}: {} later than {}, {} repeated.{others}",
             subject.name,

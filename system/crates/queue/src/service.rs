@@ -83,6 +83,14 @@ pub struct Gap {
 }
 
 impl Gap {
+    /// We could not look, for this reason.
+    pub fn unseen(reason: &dyn std::fmt::Display) -> Self {
+        Self {
+            cause: format!("we could not see what became of some messages: {reason}"),
+            explains_missing: true,
+        }
+    }
+
     pub fn removed() -> Self {
         let cause = "its broker removed messages before it got them, as a limit on length or age does";
         Self { cause: cause.to_owned(), explains_missing: true }
@@ -146,6 +154,8 @@ pub struct PartitionState {
     pub pending: Vec<u128>,
     /// It has passed none from this one on. The broker may not tell which of those in between it has.
     pub untouched: u128,
+    /// The broker has handed it none from this one on; `None` if it does not tell.
+    pub undelivered: Option<u128>,
 }
 
 /// A service's consumer group, seen from outside.

@@ -20,15 +20,19 @@ use crate::description::service::{NAME, ServiceConfig};
 use crate::profile::{MessageSet, Profile};
 
 mod ids;
+mod matching;
 mod passing;
 mod publisher;
+mod show;
 mod under_way;
 
 pub(crate) use ids::Ids;
-pub use ids::show;
-pub(crate) use passing::Passed;
+pub(crate) use matching::{Match, Matcher};
+pub(crate) use passing::{Passed, Poll};
 use publisher::ServicePublisher;
-pub(crate) use under_way::UnderWay;
+pub(crate) use show::places;
+pub use show::show;
+pub(crate) use under_way::{Effect, UnderWay};
 
 /// What the trial must know of a message when the service is done with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,12 +107,12 @@ impl Service {
         if let Some(from) = config.destination_of_results(&to) {
             observers.results = Some(service::read(broker, &from).await?);
         }
-        let sight = observers.group.as_ref().map(|(group, _)| group.sight());
+        let group = observers.group.as_ref().map(|(group, first)| (group.sight(), first));
         let ids = Ids::new(trial_id, profile.workload.all_producers());
         Ok(Self {
             notices: Notices { warnings: Mutex::default(), failure },
             config: config.clone(),
-            under_way: Arc::new(UnderWay::new(ids, sight, observers.results.is_some())),
+            under_way: Arc::new(UnderWay::new(ids, group, observers.results.is_some(), clock::now())),
             observers: Mutex::new(observers),
             queue,
             messages: Arc::new(messages),
@@ -143,7 +147,7 @@ impl Queue for Service {
         Err(QueueError::Failed { backend: NAME, reason: "only the service reads its messages".to_owned() })
     }
 
-    /// The messages that the service may still finish.
+    /// The messages that the service may still finish, or its group may still pass.
     async fn depth(&self) -> Result<Depth, QueueError> {
         let open = self.under_way.may_still_come(clock::now(), clock::nanos(self.config.timeout.0));
         Ok(Depth { ready: Some(open), unacknowledged: Some(0) })

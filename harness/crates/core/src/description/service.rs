@@ -1,7 +1,6 @@
 //! The backend `service`: somebody's application behind a broker that runs already.
 
-use std::fmt;
-use std::str::FromStr;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use queuebench_queue::service::{self, Destination, Terms};
@@ -17,6 +16,10 @@ use super::{
 };
 use crate::profile::{Consumers, MessageOutline, Model, Profile, placeholder_in};
 use crate::units::Span;
+
+mod place;
+
+pub use place::{Expectation, IdPlace};
 
 pub(crate) const NAME: &str = "service";
 /// The key beside its table in JSON, with the settings of the broker's client.
@@ -39,6 +42,8 @@ const NOT_FOR_GUESTS: [&str; 11] = [
     "transactions",
 ];
 
+const ONLY_FOR_RESULTS: &str = "says which results count, so it needs results to read";
+
 /// The keys of a service's table. All others are those of its broker's client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -56,6 +61,10 @@ pub struct ServiceConfig {
     pub results_key: Option<String>,
     #[serde(default, rename = "match", skip_serializing_if = "Option::is_none")]
     pub id_place: Option<IdPlace>,
+    #[serde(default, deserialize_with = "place::one_or_many", skip_serializing_if = "Vec::is_empty")]
+    pub expect: Vec<Expectation>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub results_per_message: Option<NonZeroU32>,
     #[serde(default = "default_timeout")]
     pub timeout: Span,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -64,65 +73,6 @@ pub struct ServiceConfig {
 
 fn default_timeout() -> Span {
     Span(Duration::from_secs(10))
-}
-
-/// Where a result has the `{{id}}` of its message.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-#[doc(hidden)]
-pub enum IdPlace {
-    Key,
-    Header(String),
-    /// A path into JSON. Without one, the id may be anywhere in the body.
-    Body(Vec<String>),
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("want `key`, `header.NAME`, `body.FIELD`, or `body` for anywhere in it")]
-#[doc(hidden)]
-pub struct UnknownIdPlace;
-
-impl FromStr for IdPlace {
-    type Err = UnknownIdPlace;
-
-    fn from_str(text: &str) -> Result<Self, UnknownIdPlace> {
-        match text.split_once('.') {
-            None if text == "key" => Ok(Self::Key),
-            None if text == "body" => Ok(Self::Body(Vec::new())),
-            Some(("header", name)) if !name.is_empty() => Ok(Self::Header(name.to_owned())),
-            Some(("body", path)) if !path.split('.').any(str::is_empty) => {
-                Ok(Self::Body(path.split('.').map(str::to_owned).collect()))
-            }
-            _ => Err(UnknownIdPlace),
-        }
-    }
-}
-
-impl fmt::Display for IdPlace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Key => f.write_str("key"),
-            Self::Header(name) => write!(f, "header.{name}"),
-            Self::Body(path) => {
-                f.write_str("body")?;
-                path.iter().try_for_each(|step| write!(f, ".{step}"))
-            }
-        }
-    }
-}
-
-impl TryFrom<String> for IdPlace {
-    type Error = UnknownIdPlace;
-
-    fn try_from(text: String) -> Result<Self, UnknownIdPlace> {
-        text.parse()
-    }
-}
-
-impl From<IdPlace> for String {
-    fn from(place: IdPlace) -> Self {
-        place.to_string()
-    }
 }
 
 impl Backend {
@@ -243,7 +193,19 @@ impl ServiceConfig {
             (
                 results.is_some() && messages.is_some_and(|messages| !messages.has_ids()),
                 "match",
-                "needs {{id}} in every message: put it into the body, the key or a header".to_owned(),
+                "needs {{id}} or {{uuid}} in every message: put it into the body, the key or a header"
+                    .to_owned(),
+            ),
+            (results.is_none() && !self.expect.is_empty(), "expect", ONLY_FOR_RESULTS.to_owned()),
+            (
+                results.is_none() && self.results_per_message.is_some(),
+                "results_per_message",
+                ONLY_FOR_RESULTS.to_owned(),
+            ),
+            (
+                !terms.has_keys && self.expect.iter().any(|one| one.place == IdPlace::Key),
+                "expect",
+                format!("cannot name `key`, since a message of {server} has none"),
             ),
             (
                 *id_place == Some(IdPlace::Key) && !terms.has_keys,

@@ -29,6 +29,8 @@ pub(super) struct Drain<'a> {
     /// Whether the latest look found that nothing more will arrive.
     is_exhausted: bool,
     has_faults: bool,
+    /// Whether a message counts as received before its server hears of that, as with jobs and a service's results.
+    acknowledges_late: bool,
     /// Without a fault of a server, somebody else may have deleted a queue that is gone.
     had_server_fault: bool,
     gone: Option<Gone>,
@@ -51,6 +53,7 @@ impl<'a> Drain<'a> {
             empty_since: None,
             is_exhausted: false,
             has_faults: profile.has_faults(),
+            acknowledges_late: pool.jobs.is_some() || profile.message().is_some(),
             had_server_fault,
             gone: None,
         }
@@ -127,9 +130,9 @@ impl<'a> Drain<'a> {
         None
     }
 
-    /// Whether the server has taken the acknowledgement of every job, as far as it tells. Work can outlast its patience.
+    /// Whether the server has taken the acknowledgement of every message, as far as it tells. Work can outlast its patience.
     async fn is_settled(&self) -> bool {
-        self.pool.jobs.is_none() || matches!(depth(self.topics).await.map(Depth::total), Ok(None | Some(0)))
+        !self.acknowledges_late || matches!(depth(self.topics).await.map(Depth::total), Ok(None | Some(0)))
     }
 
     /// Whether deliveries may have gone astray, so that the server holds them until its ack wait ends.

@@ -19,6 +19,7 @@ mod check;
 mod exceptions;
 mod queue;
 mod record;
+mod service;
 mod truth;
 
 use case::Case;
@@ -97,13 +98,16 @@ impl fmt::Display for Tally {
     }
 }
 
-#[test]
-fn verdicts_gates_and_figures_agree_with_the_truth() {
-    let seeds = std::env::var("QUEUEBENCH_SIMULATION_SEEDS").map_or(SEEDS, |text| {
+fn chosen_seeds(usual: Range<u64>) -> Range<u64> {
+    std::env::var("QUEUEBENCH_SIMULATION_SEEDS").map_or(usual, |text| {
         let (from, to) = text.split_once("..").expect("a range like 0..100");
         from.parse().unwrap()..to.parse().unwrap()
-    });
-    Tally::of(seeds).assert_few_mistakes();
+    })
+}
+
+#[test]
+fn verdicts_gates_and_figures_agree_with_the_truth() {
+    Tally::of(chosen_seeds(SEEDS)).assert_few_mistakes();
 }
 
 #[test]

@@ -194,13 +194,13 @@ impl Climbs {
         &mut self,
         benchmark: &Benchmark,
         turn: &Turn,
-        result: &TrialResult,
+        trial: Result<&Trial, &str>,
         subject: &mut Subject,
     ) -> Option<String> {
         let climber = &mut self.climbers[turn.benchmark];
-        let trial = match result {
-            TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => finished.trial(),
-            TrialResult::Failed(reason) => {
+        let trial = match trial {
+            Ok(trial) => trial,
+            Err(reason) => {
                 climber.fail(subject, format!("its trials failed ({reason})"));
                 return None;
             }
@@ -305,13 +305,20 @@ impl Schedule for Climbs {
         result: &TrialResult,
         record: &mut Run,
     ) -> (Keep, Option<String>) {
+        let trial = match result {
+            TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => Ok(finished.judged(record)),
+            TrialResult::Failed(reason) => Err(reason.as_str()),
+        };
+        let trial = trial.as_deref().map_err(|reason| *reason);
         let subject = record.subjects.iter_mut().find(|subject| subject.name == benchmark.request.name);
         let subject = subject.expect("only admitted subjects are tried");
         if matches!(turn.purpose, Purpose::Climb { .. }) {
-            return (Keep::Nothing, self.take_climb(benchmark, turn, result, subject));
+            return (Keep::Nothing, self.take_climb(benchmark, turn, trial, subject));
         }
         // A round gives no points, since its phases begin otherwise than the steps of a climb.
-        if !matches!(result, TrialResult::Whole(finished) if finished.trial().outcome().cause().is_none()) {
+        if !matches!(result, TrialResult::Whole(_))
+            || trial.is_ok_and(|trial| trial.outcome().cause().is_some())
+        {
             // The run reports that already, and climbs would fare no better.
             self.climbers[turn.benchmark].fail(subject, "its trials gave no sound result".to_owned());
         }

@@ -80,8 +80,8 @@ impl Schedule for Holds {
         let mut rates = std::mem::take(&mut ladder.rates_per_s);
         let mut hold = HoldResult { rate_per_s: rates.remove(0), ..HoldResult::default() };
         let (trial, is_interrupted) = match result {
-            TrialResult::Whole(finished) => (finished.trial(), false),
-            TrialResult::Interrupted(finished) => (finished.trial(), true),
+            TrialResult::Whole(finished) => (finished.judged(record), false),
+            TrialResult::Interrupted(finished) => (finished.judged(record), true),
             TrialResult::Failed(_) => {
                 (hold.verdict, hold.reasons) =
                     (Some(Verdict::NotJudged), vec!["the trial failed".to_owned()]);
@@ -89,6 +89,7 @@ impl Schedule for Holds {
                 return (Keep::InPlaceOfCandidates, None);
             }
         };
+        let trial = &*trial;
         // A trial that ended before its first phase has no place for the cause.
         let cut = trial.cut_short.clone().or_else(|| is_interrupted.then(|| INTERRUPTED.to_owned()));
         if let (Some(phase), Some(plan)) =

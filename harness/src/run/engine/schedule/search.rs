@@ -95,9 +95,10 @@ impl Schedule for Searches {
         let subject = &mut self.subjects[turn.benchmark];
         let told = match (result, subject.search.next()) {
             (TrialResult::Whole(finished), Some(step)) => {
+                let trial = &*finished.judged(record);
                 let Judged { probe, line, finding } =
-                    probe::judge(&self.task.slo, benchmark, &turn.profile, step, finished.trial(), record);
-                let (trial, recorded) = (finished.trial(), &mut record.subjects[turn.benchmark]);
+                    probe::judge(&self.task.slo, benchmark, &turn.profile, step, trial, record);
+                let recorded = &mut record.subjects[turn.benchmark];
                 recorded.count_trial(Stage::Probes, !probe.holds, trial);
                 let why = trial.cut_short.clone().or_else(|| probe.reason.clone());
                 let keep = subject.take(probe, finding.verdict);
@@ -111,7 +112,8 @@ impl Schedule for Searches {
             }
             // Half a trial says nothing about its rate.
             (TrialResult::Whole(finished) | TrialResult::Interrupted(finished), _) => {
-                record.subjects[turn.benchmark].count_trial(Stage::Probes, true, finished.trial());
+                let trial = finished.judged(record);
+                record.subjects[turn.benchmark].count_trial(Stage::Probes, true, &trial);
                 (if subject.kept_per_s.is_none() { Keep::AsCandidate } else { Keep::Nothing }, None)
             }
         };

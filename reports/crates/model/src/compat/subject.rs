@@ -41,6 +41,7 @@ fn subject_keys(subject: &mut Subject, keys: &mut Keys<'_>) {
     keys.proof(STAGES, &mut subject.stages);
     keys.proof("verdict.broken", &mut subject.broken_elsewhere);
     keys.proof("verdict.not_verified", &mut subject.not_verified_elsewhere);
+    keys.proof("verdict.allowances", &mut subject.allowances);
     keys.detail(CURVE, &mut subject.curve);
     keys.detail(HOLD, &mut subject.hold);
 }

@@ -19,13 +19,25 @@ pub struct Watched {
 }
 
 impl Phase {
-    /// Whether the backlog of a service could have grown without showing. We do not know how long its work takes.
+    /// Whether the backlog of a service could have grown without showing.
     pub fn may_hide_backlog(&self, trial: &Trial) -> bool {
-        let is_too_short = trial.service.is_some() && self.end_to_end_us.p99 / 1e6 > self.length_s();
-        is_too_short
-            || self.watched.is_some_and(|watched| {
-                let range_s = (self.end_to_end_us.p99 - watched.earliest_us.p99) / 1e6;
-                watched.hides_work || range_s * LENGTH_FACTOR > self.length_s()
-            })
+        let Some(service) = &trial.service else { return false };
+        let lacks_own = self.end_to_end_us.count < self.acknowledged();
+        // Its results are all there, but its lag stays.
+        let has_lag =
+            !trial.lacks_messages() && service.group.as_ref().is_some_and(|group| group.not_passed > 0);
+        service.has_gap
+            || service.may_be_done && lacks_own
+            || has_lag
+            || trial.has_ambiguous_results()
+            || self.watched.is_some_and(|watched| watched.hides_work)
+            || self.length_needed_s() > self.length_s()
+    }
+
+    /// How long the phase of a service must last to show that it keeps up. We do not know how long its work takes.
+    pub fn length_needed_s(&self) -> f64 {
+        let p99_s = self.end_to_end_us.p99 / 1e6;
+        let range_s = self.watched.map_or(0.0, |watched| p99_s - watched.earliest_us.p99 / 1e6);
+        p99_s.max(range_s * LENGTH_FACTOR)
     }
 }

@@ -1,8 +1,12 @@
 //! What somebody's service did in a trial, as its broker showed it.
 
+use std::ops::Not;
+
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+use super::{Trial, ViolationKind};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceFigures {
     /// `None` unless its group was watched.
@@ -11,30 +15,47 @@ pub struct ServiceFigures {
     /// `None` unless its results were read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub results: Option<ResultFigures>,
-    /// From the end of the load until it was done with the last message; `None` if the trial ended first.
+    /// From the end of the load until it was done with the last message; `None` unless the trial saw that.
     pub catch_up_s: Option<f64>,
-    /// In that case, the same time at the pace that it had. `None` also if it stood still.
+    /// If the trial ended first, the same time at the pace that it had. `None` also if it stood still.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub estimated_catch_up_s: Option<f64>,
+    /// Whether the broker's own counts differ from what the trial saw. The trial's `not_verified` has the cause.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub has_gap: bool,
+    /// Whether the messages that the trial did not see done may be done all the same. They are no backlog then.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub may_be_done: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupFigures {
-    /// As the broker counts it, with the messages of others.
+    /// As the broker counts it: on all that the group reads, and with the messages of others.
     pub largest_lag: u64,
     /// The lag before the first message.
     pub earlier_backlog: u64,
+    /// Whether the broker did not always tell the lag. Both figures above are lower bounds then.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_lag_unknown: bool,
     /// The messages that others added meanwhile; `None` if the broker does not tell.
     pub of_others: Option<u64>,
     /// Whether it had no member for some seconds while messages waited.
     pub had_no_member: bool,
     /// The longest time in which messages waited and it passed none.
     pub longest_standstill_s: f64,
+    /// The longest time that one of its steps covered; `None` unless it moved in steps.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub longest_step_s: Option<f64>,
+    /// The acknowledged messages that it had not passed when the trial ended.
+    pub not_passed: u64,
+    /// Like `orders-2`. They had a lag and stood still at the end, although others moved.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub still_partitions: Vec<String>,
 }
 
 /// The ledger has the missing results as `lost`, and the repeated ones as `duplicated`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ResultFigures {
     pub timeout_s: f64,
@@ -44,4 +65,43 @@ pub struct ResultFigures {
     pub missing_at_end: u64,
     /// Those that belong to none of the trial's messages.
     pub of_others: u64,
+    /// The broker's own copies of the trial's messages, which are no results.
+    pub copies: u64,
+    /// The messages without a result that had one which failed `expect`.
+    pub unexpected: u64,
+    /// The last such result of one of them, without its credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unexpected_example: Option<String>,
+    /// The messages without a result that had some, but fewer than `results_per_message`.
+    pub incomplete: u64,
+    /// Whether most messages had several differing results, and the user did not say which one counts.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_ambiguous: bool,
+}
+
+impl GroupFigures {
+    /// A shorter standstill may be the time between two commits, which Kafka's consumers make every 5 s by default.
+    pub const STANDSTILL_S: f64 = 7.0;
+}
+
+impl Trial {
+    /// Whether the subject is a service whose results were read.
+    pub fn has_results(&self) -> bool {
+        self.service.as_ref().is_some_and(|service| service.results.is_some())
+    }
+
+    /// Whether a latency ends at a message's first result, although a later one may be the true end.
+    pub fn has_ambiguous_results(&self) -> bool {
+        let results = self.service.as_ref().and_then(|service| service.results.as_ref());
+        results.is_some_and(|results| results.is_ambiguous)
+    }
+
+    /// Gives a service the verdict on its missing results. The counts stay, so the verdict can be given again.
+    pub fn judge_missing_results(&mut self, are_allowed: bool) {
+        self.withdraw_violations(|kind| kind == ViolationKind::Lost);
+        let missing = self.delivery.lost;
+        if missing > 0 && !are_allowed {
+            self.add_violation(ViolationKind::Lost, format!("{missing} messages had no result"));
+        }
+    }
 }

@@ -229,7 +229,12 @@ impl Group for Consumer {
                 members: is_deserted.then_some(0),
                 lag: Some(info.num_pending + unacknowledged),
                 added: added.min(),
-                partitions: vec![PartitionState { passed, pending: Vec::new(), untouched }],
+                partitions: vec![PartitionState {
+                    passed,
+                    pending: Vec::new(),
+                    untouched,
+                    undelivered: Some(delivered),
+                }],
             })
         })
     }

@@ -1,14 +1,15 @@
 //! The messages that a service is not known to be done with. Nothing else of a message is kept here.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use queuebench_queue::Outcome;
 use queuebench_queue::service::{GroupState, Place, Sight};
 
-use super::passing::{Look, Passed, Passing};
-use super::{Ids, Sent};
+use super::passing::{Passed, Passing, Poll};
+use super::{Ids, Match, Sent};
 use crate::clock::Nanos;
 
 pub(crate) struct UnderWay {
@@ -16,7 +17,7 @@ pub(crate) struct UnderWay {
     /// Present if the group is watched.
     passing: Option<Mutex<Passing>>,
     /// Present if results are read. By the message's number.
-    awaited: Option<Mutex<HashMap<u64, Sent>>>,
+    awaited: Option<Mutex<HashMap<u64, Awaited>>>,
     /// One more than the highest number that was sent.
     numbers_end: AtomicU64,
     sent: AtomicU64,
@@ -27,13 +28,33 @@ pub(crate) struct UnderWay {
     last_due: AtomicU64,
     /// When a message was last due, passed by the group, or given its result.
     last_change: AtomicU64,
+    /// Until then, further results are likely for messages that have had one.
+    further_results_until: AtomicU64,
+}
+
+/// A message whose results are not all there.
+#[derive(Clone, Copy)]
+pub(crate) struct Awaited {
+    message: Sent,
+    /// Those that count.
+    pub(crate) results: u32,
+    pub(crate) had_unexpected: bool,
+}
+
+/// What a result means for its message.
+pub(crate) enum Effect {
+    Finishes(Sent),
+    StillAwaited,
+    /// The message was done before, or its broker rejected it.
+    NotAwaited,
 }
 
 impl UnderWay {
-    pub(super) fn new(ids: Ids, sight: Option<Sight>, has_results: bool) -> Self {
+    /// `group` has the state before the load.
+    pub(crate) fn new(ids: Ids, group: Option<(Sight, &GroupState)>, has_results: bool, now: Nanos) -> Self {
         Self {
             ids,
-            passing: sight.map(|sight| Mutex::new(Passing::new(sight))),
+            passing: group.map(|(sight, first)| Mutex::new(Passing::new(sight, first, now))),
             awaited: has_results.then(Mutex::default),
             numbers_end: AtomicU64::new(0),
             sent: AtomicU64::new(0),
@@ -41,6 +62,7 @@ impl UnderWay {
             first_due: AtomicU64::new(0),
             last_due: AtomicU64::new(0),
             last_change: AtomicU64::new(0),
+            further_results_until: AtomicU64::new(0),
         }
     }
 
@@ -48,10 +70,10 @@ impl UnderWay {
         self.passing.is_some()
     }
 
-    pub(super) fn send(&self, sent: Sent) {
+    pub(crate) fn send(&self, sent: Sent) {
         let number = self.ids.number(sent);
         if let Some(awaited) = &self.awaited {
-            awaited.lock().insert(number, sent);
+            awaited.lock().insert(number, Awaited { message: sent, results: 0, had_unexpected: false });
         }
         self.numbers_end.fetch_max(number + 1, Relaxed);
         if self.sent.fetch_add(1, Relaxed) == 0 {
@@ -62,7 +84,7 @@ impl UnderWay {
     }
 
     /// A message with an unknown outcome may still have a result. Its place in the group's queue is not known.
-    pub(super) fn settle(&self, sent: Sent, outcome: Outcome, place: Option<Place>) {
+    pub(crate) fn settle(&self, sent: Sent, outcome: Outcome, place: Option<Place>) {
         if let Some(passing) = self.passing.as_ref().filter(|_| outcome == Outcome::Acknowledged) {
             passing.lock().add(sent, place);
         }
@@ -91,14 +113,14 @@ impl UnderWay {
     }
 
     /// Call it just before the broker is asked.
-    pub(crate) fn begin_look(&self, now: Nanos) -> Look {
-        self.passing.as_ref().map(|passing| passing.lock().begin_look(now)).unwrap_or_default()
+    pub(crate) fn begin_poll(&self, now: Nanos) -> Poll {
+        self.passing.as_ref().map(|passing| passing.lock().begin_poll(now)).unwrap_or_default()
     }
 
-    /// The messages that the group has passed since the last look. The broker's answer came at `now`.
-    pub(crate) fn end_look(&self, look: Look, state: &GroupState, now: Nanos) -> Vec<Passed> {
+    /// The messages that the group has passed since the last poll. The broker's answer came at `now`.
+    pub(crate) fn end_poll(&self, poll: Poll, state: &GroupState, now: Nanos) -> Vec<Passed> {
         let Some(passing) = &self.passing else { return Vec::new() };
-        let passed = passing.lock().end_look(look, state, now);
+        let passed = passing.lock().end_poll(poll, state, now);
         if !passed.is_empty() {
             self.first_passed.store(self.first_passed().unwrap_or(now), Relaxed);
             self.last_change.fetch_max(now, Relaxed);
@@ -111,11 +133,34 @@ impl UnderWay {
         self.passing.as_ref().map_or(0, |passing| passing.lock().len())
     }
 
-    /// The message of a result, unless it has had one before.
-    pub(crate) fn take_awaited(&self, number: u64, now: Nanos) -> Option<Sent> {
-        let sent = self.awaited.as_ref()?.lock().remove(&number)?;
+    /// What the polls have shown of the group; `None` unless it is watched.
+    pub(crate) fn passing(&self) -> Option<MutexGuard<'_, Passing>> {
+        self.passing.as_ref().map(Mutex::lock)
+    }
+
+    /// Counts a result. Its message is done at the `needed`-th one that is as expected.
+    pub(crate) fn count_result(&self, found: Match, needed: u32, now: Nanos) -> Effect {
+        let Some(mut all) = self.awaited.as_ref().map(Mutex::lock) else { return Effect::NotAwaited };
+        let Entry::Occupied(mut entry) = all.entry(found.number) else { return Effect::NotAwaited };
         self.last_change.fetch_max(now, Relaxed);
-        Some(sent)
+        let awaited = entry.get_mut();
+        awaited.had_unexpected |= found.is_unexpected;
+        awaited.results += u32::from(!found.is_unexpected);
+        if awaited.results >= needed {
+            Effect::Finishes(entry.remove().message)
+        } else {
+            Effect::StillAwaited
+        }
+    }
+
+    /// How many of the messages that are still awaited are like this.
+    pub(crate) fn count_awaited(&self, is_so: impl Fn(&Awaited) -> bool) -> u64 {
+        self.awaited.as_ref().map_or(0, |all| all.lock().values().filter(|one| is_so(one)).count() as u64)
+    }
+
+    /// Keeps the trial from ending before that time, in place of any earlier such wish.
+    pub(crate) fn await_further_results(&self, until: Nanos) {
+        self.further_results_until.store(until, Relaxed);
     }
 
     /// How many of the last messages in a row have no result, if a filter does not explain that. Otherwise 0.
@@ -124,12 +169,16 @@ impl UnderWay {
         unexplained_tail(awaited.collect(), self.numbers_end())
     }
 
-    /// A result is missing once the group has passed all messages, and nothing has happened for `timeout_ns`.
-    pub(super) fn may_still_come(&self, now: Nanos, timeout_ns: Nanos) -> u64 {
-        let Some(awaited) = &self.awaited else { return self.not_passed() };
-        let awaited = awaited.lock().len() as u64;
+    /// What the trial still waits for. A result is missing once the group has passed all messages, and nothing has
+    /// happened for `timeout_ns`.
+    pub(crate) fn may_still_come(&self, now: Nanos, timeout_ns: Nanos) -> u64 {
         let is_quiet = now.saturating_sub(self.last_change.load(Relaxed)) >= timeout_ns;
-        if is_quiet { awaited.min(self.not_passed()) } else { awaited }
+        let results = match &self.awaited {
+            Some(awaited) if !is_quiet => awaited.lock().len() as u64,
+            _ => 0,
+        };
+        let further_results = u64::from(now < self.further_results_until.load(Relaxed));
+        results.max(further_results).max(self.not_passed())
     }
 }
 

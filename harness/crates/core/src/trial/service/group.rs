@@ -4,70 +4,133 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use queuebench_model::GroupFigures;
-use queuebench_queue::service::{Group, GroupState, Sight};
+use queuebench_queue::service::{Gap, Group, GroupState, Sight};
+use tokio_util::sync::CancellationToken;
 
-use super::Records;
-use crate::client::service::Service;
+use super::{Records, Seen};
+use crate::client::service::{Poll, Service, UnderWay};
 use crate::clock::{self, Nanos};
+use crate::description::service::ServiceConfig;
 
-/// The pause between two looks. A broker that answers slowly gets twice the time of its answer, up to the longest pause.
+/// The pause between two polls. A broker that answers slowly gets twice the time of its answer, up to the longest pause.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// A member that rejoins is away for a moment.
 const NO_MEMBER_NS: Nanos = 2_000_000_000;
-/// When a group is said not to move. One that commits does so every 5 s by default.
+/// When the user first hears that a group does not move, unless it is one that commits.
 const STANDSTILL_NS: Nanos = 3_000_000_000;
-const STANDSTILL_OF_COMMITS_NS: Nanos = 7_000_000_000;
+const PARTITIONS_NAMED_MAX: usize = 5;
 
-/// Never ends.
+/// Ends with `stop`.
 pub(super) async fn watch(
     service: &Service,
     mut group: Box<dyn Group>,
     first: &GroupState,
     records: &RefCell<Records>,
+    stop: &CancellationToken,
 ) {
-    let under_way = &service.under_way;
     let name = service.config.group.as_deref().unwrap_or_default();
-    let gives_latencies = service.config.results.is_none();
-    let mut movement = Movement::new(group.sight(), first, clock::now());
+    let mut watcher = Watcher::new(&service.config, &service.under_way, group.sight(), first, clock::now());
     let mut has_failed = false;
-    let mut passed_count = 0;
-    loop {
-        let asked = clock::now();
-        let look = under_way.begin_look(asked);
-        let answer = group.look().await;
-        let now = clock::now();
-        match answer {
-            Ok(state) => {
-                let passed = under_way.end_look(look, &state, now);
-                passed_count += passed.len() as u64;
-                let is_waited_for = under_way.not_passed() > 0;
-                if let Some(words) = movement.note(&state, !passed.is_empty(), is_waited_for, now) {
-                    service.notices.warn(format!("the group `{name}` {words}"));
-                }
-                let of_others = state.added.map(|added| added.saturating_sub(under_way.sent()));
-                let mut records = records.borrow_mut();
-                records.seen.figures.group = Some(GroupFigures { of_others, ..movement.figures });
-                // A broker moves a group beyond the messages that it removes.
-                records.seen.has_removed |=
-                    state.gap.is_some() || state.deliveries.is_some_and(|count| count < passed_count);
-                if gives_latencies {
-                    records.seen.blind = None;
-                    records.pass(passed, now);
-                }
+    // The error of the last poll. A later answer makes up for one.
+    let mut unseen = None;
+    let polling = async {
+        loop {
+            let asked = clock::now();
+            let poll = service.under_way.begin_poll(asked);
+            let answer = group.look().await;
+            let now = clock::now();
+            unseen = answer.as_ref().err().map(|error| Gap::unseen(error));
+            let trouble = match answer {
+                Ok(state) => watcher.take(poll, &state, &mut records.borrow_mut(), now),
+                Err(_) if std::mem::replace(&mut has_failed, true) => None,
+                Err(error) => Some(format!("could not be seen for a while: {error}")),
+            };
+            if let Some(words) = trouble {
+                service.notices.warn(format!("the group `{name}` {words}"));
             }
-            Err(error) => {
-                if !std::mem::replace(&mut has_failed, true) {
-                    service
-                        .notices
-                        .warn(format!("the group `{name}` could not be seen for a while: {error}"));
-                }
-                if gives_latencies {
-                    records.borrow_mut().seen.blind = Some(error.to_string());
-                }
+            tokio::time::sleep(Duration::from_nanos(2 * (now - asked)).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        }
+    };
+    stop.run_until_cancelled::<_>(polling).await.unwrap_or(());
+    let seen = &mut records.borrow_mut().seen;
+    if service.under_way.not_passed() > 0 {
+        seen.gaps.extend(unseen);
+    }
+    watcher.finish(seen, clock::now());
+}
+
+/// Records what the polls of a group show.
+pub(in crate::trial) struct Watcher<'a> {
+    config: &'a ServiceConfig,
+    under_way: &'a UnderWay,
+    movement: Movement,
+    passed_count: u64,
+    /// The first one of each kind.
+    gaps: Vec<Gap>,
+}
+
+impl<'a> Watcher<'a> {
+    pub(in crate::trial) fn new(
+        config: &'a ServiceConfig,
+        under_way: &'a UnderWay,
+        sight: Sight,
+        first: &GroupState,
+        now: Nanos,
+    ) -> Self {
+        Self {
+            config,
+            under_way,
+            movement: Movement::new(sight, first, now),
+            passed_count: 0,
+            gaps: Vec::new(),
+        }
+    }
+
+    /// Returns what to say of the group, once for each kind of trouble.
+    pub(in crate::trial) fn take(
+        &mut self,
+        poll: Poll,
+        state: &GroupState,
+        records: &mut Records,
+        now: Nanos,
+    ) -> Option<String> {
+        let passed = self.under_way.end_poll(poll, state, now);
+        self.passed_count += passed.len() as u64;
+        let words = self.movement.note(state, !passed.is_empty(), self.under_way.not_passed(), now);
+        self.movement.figures.of_others =
+            state.added.map(|added| added.saturating_sub(self.under_way.sent()));
+        // A broker moves a group beyond the messages that it removes.
+        let removed = state.deliveries.is_some_and(|count| count < self.passed_count).then(Gap::removed);
+        for gap in state.gap.iter().chain(&removed) {
+            if !self.gaps.iter().any(|known| known.explains_missing == gap.explains_missing) {
+                self.gaps.push(gap.clone());
             }
         }
-        tokio::time::sleep(Duration::from_nanos(2 * (now - asked)).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        if self.config.results.is_none() {
+            records.pass(passed, now);
+        }
+        words
+    }
+
+    pub(in crate::trial) fn finish(self, seen: &mut Seen, now: Nanos) {
+        let Movement { mut figures, standstill_ns, before: last, .. } = self.movement;
+        figures.not_passed = self.under_way.not_passed();
+        if let Some(passing) = self.under_way.passing() {
+            let step_ns = passing.longest_step_ns();
+            figures.longest_step_s = step_ns.map(clock::seconds);
+            if self.movement.has_ever_moved {
+                let since = now.saturating_sub(standstill_ns.max(2 * step_ns.unwrap_or(0)));
+                figures.still_partitions = passing.still_partitions(&self.config.to, since);
+                figures.still_partitions.truncate(PARTITIONS_NAMED_MAX);
+            }
+            // With results, the group has no say in what is done. Without a member, it takes no further step.
+            let may_step = self.config.results.is_none() && last.members != Some(0);
+            let load_end = self.under_way.load().map_or(0, |load| *load.end());
+            seen.figures.may_be_done = may_step && passing.may_have_finished(load_end);
+        }
+        seen.figures.group = Some(figures);
+        seen.gaps.extend(self.gaps);
     }
 }
 
@@ -79,6 +142,7 @@ struct Movement {
     /// When it last moved or had nothing of ours to do, and when it was last not known to lack members.
     moved_at: Nanos,
     had_members_at: Nanos,
+    has_ever_moved: bool,
 }
 
 impl Movement {
@@ -87,26 +151,27 @@ impl Movement {
             figures: GroupFigures {
                 largest_lag: first.lag.unwrap_or(0),
                 earlier_backlog: first.lag.unwrap_or(0),
+                is_lag_unknown: first.lag.is_none(),
                 ..GroupFigures::default()
             },
-            standstill_ns: if sight == Sight::Commits { STANDSTILL_OF_COMMITS_NS } else { STANDSTILL_NS },
+            standstill_ns: match sight {
+                Sight::Commits => clock::nanos(Duration::from_secs_f64(GroupFigures::STANDSTILL_S)),
+                Sight::Acknowledgements | Sight::Deliveries => STANDSTILL_NS,
+            },
             before: first.clone(),
             moved_at: now,
             had_members_at: now,
+            has_ever_moved: false,
         }
     }
 
-    /// Returns what to say of the group, once for each kind of trouble.
-    fn note(
-        &mut self,
-        state: &GroupState,
-        has_passed: bool,
-        is_waited_for: bool,
-        now: Nanos,
-    ) -> Option<String> {
+    /// `not_passed` counts our own messages.
+    fn note(&mut self, state: &GroupState, has_passed: bool, not_passed: u64, now: Nanos) -> Option<String> {
         // It may still work on the messages of others.
-        let has_moved =
-            has_passed || state.partitions != self.before.partitions || state.lag < self.before.lag;
+        let has_less_lag = state.lag.zip(self.before.lag).is_some_and(|(lag, before)| lag < before);
+        let has_moved = has_passed || state.partitions != self.before.partitions || has_less_lag;
+        let is_waited_for = not_passed > 0;
+        self.has_ever_moved |= has_moved;
         if has_moved || !is_waited_for {
             self.moved_at = now;
         }
@@ -116,7 +181,9 @@ impl Movement {
         }
         self.before.clone_from(state);
         let figures = &mut self.figures;
-        figures.largest_lag = figures.largest_lag.max(state.lag.unwrap_or(0));
+        let lag = state.lag.unwrap_or(not_passed);
+        figures.largest_lag = figures.largest_lag.max(lag);
+        figures.is_lag_unknown |= state.lag.is_none();
         let was_said =
             figures.had_no_member || figures.longest_standstill_s >= clock::seconds(self.standstill_ns);
         figures.longest_standstill_s = figures.longest_standstill_s.max(clock::seconds(now - self.moved_at));
@@ -125,11 +192,7 @@ impl Movement {
             return Some("has no member".to_owned());
         }
         (now - self.moved_at >= self.standstill_ns && !was_said).then(|| {
-            format!(
-                "has not moved for {:.0} s, with a lag of {}",
-                clock::seconds(self.standstill_ns),
-                state.lag.unwrap_or(0)
-            )
+            format!("has not moved for {:.0} s, with a lag of {lag}", clock::seconds(self.standstill_ns))
         })
     }
 }
@@ -146,7 +209,7 @@ mod tests {
             let words = movement.note(
                 &state(second),
                 second.is_multiple_of(moves_every_s),
-                true,
+                1,
                 second * 1_000_000_000,
             );
             Some((second, words?))

@@ -1,21 +1,31 @@
-//! Reads a service's results, and finds the message of each.
+//! Reads a service's results, and finds the messages of each.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use queuebench_model::ResultFigures;
 use queuebench_queue::message::Message;
-use queuebench_queue::service::Results;
+use queuebench_queue::service::{Gap, Results};
 use tokio_util::sync::CancellationToken;
 
-use super::Records;
-use crate::client::service::{Service, show};
+use super::{Records, Seen};
+use crate::client::service::{Effect, Match, Matcher, Service, UnderWay, places, show};
 use crate::clock::{self, Nanos};
-use crate::description::service::IdPlace;
+use crate::description::service::{IdPlace, ServiceConfig};
+
+mod repeats;
+
+use repeats::Repeats;
 
 /// A service may send another event with the id just before the result that we look for.
 const MISPLACED_NS: Nanos = 2_000_000_000;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How long the broker may take to end the reading and to tell its counts.
+const FINISH_LIMIT: Duration = Duration::from_secs(15);
+/// So many messages keep their last unexpected result, one of which the answer shows.
+const EXAMPLES_MAX: usize = 1_024;
 
 /// A result that matched nothing, while none has matched yet.
 struct Unmatched {
@@ -24,12 +34,19 @@ struct Unmatched {
     misplaced: Option<(IdPlace, Nanos)>,
 }
 
-struct Reader<'a> {
-    service: &'a Service,
-    place: &'a IdPlace,
+pub(in crate::trial) struct Reader<'a> {
+    config: &'a ServiceConfig,
+    under_way: &'a UnderWay,
+    matcher: Matcher<'a>,
     figures: ResultFigures,
     has_matched: bool,
     unmatched: Option<Unmatched>,
+    /// `None` if the user has said which result counts.
+    repeats: Option<Repeats>,
+    /// By the number of a message that is still awaited.
+    unexpected: BTreeMap<u64, Message>,
+    /// Kept for its memory.
+    found: Vec<Match>,
 }
 
 /// Ends with `stop`, or ends the trial if results come and none matches.
@@ -39,63 +56,119 @@ pub(super) async fn read(
     records: &RefCell<Records>,
     stop: &CancellationToken,
 ) {
-    let Some(place) = &service.config.id_place else { return };
-    let figures =
-        ResultFigures { timeout_s: service.config.timeout.0.as_secs_f64(), ..ResultFigures::default() };
-    let mut reader = Reader { service, place, figures, has_matched: false, unmatched: None };
+    let Some(mut reader) = Reader::new(&service.config, &service.under_way) else { return };
     let mut batch = Vec::new();
+    let mut unseen = None;
     while let Some(received) = stop.run_until_cancelled(results.receive(&mut batch)).await {
         let now = clock::now();
-        for result in batch.drain(..) {
-            reader.take(result, &mut records.borrow_mut(), now);
-        }
+        batch.drain(..).for_each(|result| reader.take(result, &mut records.borrow_mut(), now));
         if reader.is_hopeless(now) {
             break;
         }
         if let Err(error) = received {
-            if records.borrow_mut().seen.blind.replace(error.to_string()).is_none() {
+            if unseen.replace(Gap::unseen(&error)).is_none() {
                 service.notices.warn(format!("some results may have passed unseen: {error}"));
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
-    records.borrow_mut().seen.figures.results = Some(reader.figures);
-    // The results of others prove nothing while our messages wait behind theirs.
-    let is_reached = |unmatched: &&Unmatched| unmatched.misplaced.is_some() || reader.has_reached_ours();
-    if let Some(unmatched) = reader.unmatched.as_ref().filter(is_reached) {
-        service.notices.fail(reader.complaint(unmatched));
+    let ended = clock::now();
+    let finished = tokio::time::timeout(FINISH_LIMIT, results.finish(&mut batch)).await;
+    let gap = finished.unwrap_or_else(|_| Some(Gap::unseen(&"the broker did not answer at the end")));
+    let mut records = records.borrow_mut();
+    batch.drain(..).for_each(|result| reader.take(result, &mut records, ended));
+    if let Some(complaint) = reader.complaint() {
+        service.notices.fail(complaint);
     }
+    records.seen.gaps.extend(unseen.into_iter().chain(gap));
+    reader.finish(results.copies(), &mut records.seen);
 }
 
-impl Reader<'_> {
-    fn take(&mut self, result: Message, records: &mut Records, now: Nanos) {
-        let under_way = &self.service.under_way;
-        let end = under_way.numbers_end();
-        let Some(number) = under_way.ids.find(&result, self.place, end) else {
+impl<'a> Reader<'a> {
+    /// `None` unless results are read.
+    pub(in crate::trial) fn new(config: &'a ServiceConfig, under_way: &'a UnderWay) -> Option<Self> {
+        let is_done_stated = !config.expect.is_empty() || config.results_per_message.is_some();
+        Some(Self {
+            config,
+            under_way,
+            matcher: Matcher { ids: under_way.ids, place: config.id_place.as_ref()?, expect: &config.expect },
+            figures: ResultFigures { timeout_s: config.timeout.0.as_secs_f64(), ..ResultFigures::default() },
+            has_matched: false,
+            unmatched: None,
+            repeats: (!is_done_stated).then(Repeats::default),
+            unexpected: BTreeMap::new(),
+            found: Vec::new(),
+        })
+    }
+
+    pub(in crate::trial) fn take(&mut self, result: Message, records: &mut Records, now: Nanos) {
+        let end = self.under_way.numbers_end();
+        self.matcher.find(&result, end, &mut self.found);
+        if self.found.is_empty() {
             self.figures.of_others += 1;
             let is_shown_already = self.unmatched.as_ref().is_some_and(|known| known.misplaced.is_some());
             if !self.has_matched && !is_shown_already && end > 0 {
-                let misplaced = under_way.ids.locate(&result, end).map(|place| (place, now));
+                let misplaced = self.matcher.locate(&result, end).map(|place| (place, now));
                 self.unmatched = Some(Unmatched { result, misplaced });
             }
             return;
-        };
+        }
         self.has_matched = true;
         self.unmatched = None;
-        if let Some(message) = under_way.take_awaited(number, now) {
-            self.figures.late +=
-                u64::from(clock::seconds(now.saturating_sub(message.due)) > self.figures.timeout_s);
-            records.finish(message, now);
-        } else {
-            // The ledger counts it as repeated, or as the result of a rejected message.
-            let (producer, sequence) = under_way.ids.sender(number);
-            records.ledger.lock().receive(producer, 0, sequence, || false);
+        if let Some(repeats) = &mut self.repeats {
+            repeats.note(self.found.iter().map(|one| one.number), &result, now);
+            let until = repeats.decided_at(clock::nanos(self.config.timeout.0));
+            self.under_way.await_further_results(until.unwrap_or(0));
+        }
+        let needed = self.config.results_per_message.map_or(1, NonZeroU32::get);
+        for &one in &self.found {
+            match self.under_way.count_result(one, needed, now) {
+                Effect::Finishes(message) => {
+                    let latency_s = clock::seconds(now.saturating_sub(message.due));
+                    self.figures.late += u64::from(latency_s > self.figures.timeout_s);
+                    self.unexpected.remove(&one.number);
+                    records.finish(message, now);
+                }
+                Effect::StillAwaited if one.is_unexpected => {
+                    self.unexpected.insert(one.number, result.clone());
+                    if self.unexpected.len() > EXAMPLES_MAX {
+                        self.unexpected.pop_last();
+                    }
+                }
+                // The ledger counts it as repeated, or as the result of a rejected message.
+                Effect::NotAwaited if !one.is_unexpected => {
+                    let (producer, sequence) = self.under_way.ids.sender(one.number);
+                    records.ledger.lock().receive(producer, 0, sequence, || false);
+                }
+                Effect::StillAwaited | Effect::NotAwaited => {}
+            }
         }
     }
 
-    /// Whether the service may have seen a message of ours. Only its group can deny that.
-    fn has_reached_ours(&self) -> bool {
-        self.service.config.group.is_none() || self.service.under_way.first_passed().is_some()
+    /// `copies` are those that the broker itself made of our messages.
+    pub(in crate::trial) fn finish(self, copies: u64, seen: &mut Seen) {
+        if copies > 0 && !self.has_matched {
+            let results = self.config.results.as_deref().unwrap_or_default();
+            let cause =
+                format!("`{results}` had only the broker's own copies of our messages, and no result");
+            seen.gaps.push(Gap { cause, explains_missing: true });
+        }
+        seen.figures.results = Some(ResultFigures {
+            copies,
+            unexpected: self.under_way.count_awaited(|one| one.had_unexpected),
+            unexpected_example: self.unexpected.values().next().map(|result| show(result).join("; ")),
+            incomplete: self.under_way.count_awaited(|one| one.results > 0),
+            is_ambiguous: self.repeats.is_some_and(|repeats| repeats.are_usual()),
+            ..self.figures
+        });
+    }
+
+    /// Since when the service may have seen a message of ours. Only its group can deny that.
+    fn reached_ours_at(&self) -> Option<Nanos> {
+        match self.config.group {
+            Some(_) => self.under_way.first_passed(),
+            None => self.under_way.load().map(|load| *load.start()),
+        }
     }
 
     fn is_hopeless(&self, now: Nanos) -> bool {
@@ -103,30 +176,27 @@ impl Reader<'_> {
         if let Some((_, since)) = unmatched.misplaced {
             return now - since >= MISPLACED_NS;
         }
-        let under_way = &self.service.under_way;
-        let since = match self.service.config.group {
-            Some(_) => under_way.first_passed(),
-            None => under_way.load().map(|load| *load.start()),
-        };
-        since.is_some_and(|since| now.saturating_sub(since) >= clock::nanos(self.service.config.timeout.0))
+        self.reached_ours_at()
+            .is_some_and(|since| now.saturating_sub(since) >= clock::nanos(self.config.timeout.0))
     }
 
-    fn complaint(&self, unmatched: &Unmatched) -> String {
-        let Self { service, place, figures, .. } = self;
-        let first = service.under_way.ids.first;
-        let last = first + service.under_way.numbers_end().saturating_sub(1);
-        let advice = match &unmatched.misplaced {
-            Some((found, _)) => format!("The one below has it in `{found}`, so give `--match {found}`"),
+    /// Why the trial has no result, if results came and none matched.
+    fn complaint(&self) -> Option<String> {
+        let Unmatched { result, misplaced } = self.unmatched.as_ref()?;
+        let advice = match misplaced {
+            Some((found, _)) => format!("One has it in `{found}`, so give `--match {found}`"),
+            // The results of others prove nothing while our messages wait behind theirs.
+            None if self.reached_ours_at().is_none() => return None,
             None => format!(
-                "The service must copy the {{{{id}}}} into its result. If it needs more than {} for the first, raise \
-                 `--timeout`. The one below has none",
-                service.config.timeout
+                "The service must copy the {{{{id}}}} or {{{{uuid}}}} into its result. If it needs more than {} for the \
+                 first, raise `--timeout`. The last one has none, and has these places: {}",
+                self.config.timeout,
+                places(result).join(", ")
             ),
         };
-        format!(
-            "none of {} results has an id from {first} to {last} in `{place}`. {advice}\n    {}",
-            figures.of_others,
-            show(&unmatched.result).join("\n    ")
-        )
+        Some(format!(
+            "none of {} results has the id of one of our messages in `{}`. {advice}",
+            self.figures.of_others, self.matcher.place
+        ))
     }
 }

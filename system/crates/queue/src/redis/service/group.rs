@@ -108,6 +108,7 @@ impl Group for ConsumerGroup {
                     passed: unlisted.map_or(untouched, |unlisted| unlisted.min(untouched)),
                     pending,
                     untouched,
+                    undelivered: Some(untouched),
                 }],
                 ..GroupState::default()
             })

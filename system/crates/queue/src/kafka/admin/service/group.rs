@@ -144,7 +144,12 @@ impl Watch {
                 state.gap = Some(Gap::removed());
             }
             let passed = passed.into();
-            state.partitions.push(PartitionState { passed, pending: Vec::new(), untouched: passed });
+            state.partitions.push(PartitionState {
+                passed,
+                pending: Vec::new(),
+                untouched: passed,
+                undelivered: None,
+            });
         }
         self.committed = committed;
 

@@ -1,0 +1,259 @@
+//! Finds the messages that a result belongs to, and whether it is the result that the user expects.
+
+use std::cell::OnceCell;
+
+use queuebench_queue::message::Message;
+use serde_json::Value;
+
+use super::Ids;
+use crate::description::service::{Expectation, IdPlace};
+
+/// A message of ours that a result names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Match {
+    pub(crate) number: u64,
+    pub(crate) is_unexpected: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Matcher<'a> {
+    pub(crate) ids: Ids,
+    pub(crate) place: &'a IdPlace,
+    pub(crate) expect: &'a [Expectation],
+}
+
+/// A result whose body is parsed at most once.
+struct Parsed<'m> {
+    message: &'m Message,
+    body: OnceCell<Option<Value>>,
+}
+
+impl Parsed<'_> {
+    fn body(&self) -> Option<&Value> {
+        self.body.get_or_init(|| serde_json::from_slice(&self.message.payload).ok()).as_ref()
+    }
+
+    /// Some libraries change the case of a name.
+    fn headers<'a>(&'a self, wanted: &'a str) -> impl Iterator<Item = &'a [u8]> {
+        let all = self.message.headers.iter();
+        all.filter(|(name, _)| name.eq_ignore_ascii_case(wanted.as_bytes())).map(|(_, value)| &value[..])
+    }
+}
+
+/// The item of a batch that has an id, and the path to its array.
+#[derive(Clone, Copy)]
+struct Item<'a> {
+    array: &'a [String],
+    value: &'a Value,
+}
+
+impl Matcher<'_> {
+    /// Replaces `found` with the messages that the result names, each once. All numbers so far are below `end`.
+    pub(crate) fn find(self, result: &Message, end: u64, found: &mut Vec<Match>) {
+        found.clear();
+        let result = Parsed { message: result, body: OnceCell::new() };
+        let mut add = |number, item: Option<Item<'_>>| {
+            found.push(Match { number, is_unexpected: !self.is_expected(&result, item) });
+        };
+        let mut search = |text: &[u8]| self.ids.find_all(text, end, &mut |number| add(number, None));
+        match self.place {
+            IdPlace::Key => search(&result.message.key),
+            IdPlace::Header(name) => result.headers(name).for_each(search),
+            IdPlace::Body(path) if path.is_empty() => search(&result.message.payload),
+            IdPlace::Body(path) => {
+                let Some(body) = result.body() else { return };
+                walk(body, path, 0, None, &mut |field, item| {
+                    self.ids.find_in_json(field, end, &mut |number| add(number, item));
+                });
+            }
+        }
+        found.sort_unstable();
+        found.dedup_by_key(|one| one.number);
+    }
+
+    /// Each place must have its value. Where several values are given for one place, any of them will do.
+    fn is_expected(self, result: &Parsed<'_>, item: Option<Item<'_>>) -> bool {
+        self.expect.iter().all(|one| {
+            let values = self.expect.iter().filter(|other| other.place == one.place);
+            let mut values = values.map(|other| other.value.as_str());
+            match &one.place {
+                IdPlace::Key => values.any(|value| result.message.key == value),
+                IdPlace::Header(name) => {
+                    values.any(|value| result.headers(name).any(|text| text == value.as_bytes()))
+                }
+                IdPlace::Body(path) if path.is_empty() => {
+                    let body = String::from_utf8_lossy(&result.message.payload);
+                    values.any(|value| body.contains(value))
+                }
+                IdPlace::Body(path) => {
+                    // In a batch, an item speaks only for its own id.
+                    let (start, depth) = match (item, result.body()) {
+                        (Some(item), _) if path.starts_with(item.array) => (item.value, item.array.len()),
+                        (_, Some(body)) => (body, 0),
+                        (_, None) => return false,
+                    };
+                    let mut all_fit = None;
+                    walk(start, path, depth, None, &mut |field, _| {
+                        let fits = values.clone().any(|value| is_equal(field, value));
+                        all_fit = Some(all_fit.unwrap_or(true) && fits);
+                    });
+                    all_fit == Some(true)
+                }
+            }
+        })
+    }
+
+    /// Where a result has one of our ids, for a user who named another place.
+    pub(crate) fn locate(self, result: &Message, end: u64) -> Option<IdPlace> {
+        let has_id = |text: &[u8]| {
+            let mut has_id = false;
+            self.ids.find_all(text, end, &mut |_| has_id = true);
+            has_id
+        };
+        if has_id(&result.payload)
+            && let Ok(body) = serde_json::from_slice::<Value>(&result.payload)
+            && let Some(path) = self.path_within(&body, end).filter(|path| !path.is_empty())
+        {
+            return Some(IdPlace::Body(path));
+        }
+        if let Some((name, _)) = result.headers.iter().find(|(_, value)| has_id(value)) {
+            return Some(IdPlace::Header(String::from_utf8_lossy(name).into_owned()));
+        }
+        let of_key = has_id(&result.key).then_some(IdPlace::Key);
+        of_key.or_else(|| has_id(&result.payload).then_some(IdPlace::Body(Vec::new())))
+    }
+
+    /// It names no index, so that it fits every item of a batch.
+    fn path_within(self, value: &Value, end: u64) -> Option<Vec<String>> {
+        match value {
+            Value::Object(fields) => fields
+                .iter()
+                .find_map(|(name, inner)| Some([vec![name.clone()], self.path_within(inner, end)?].concat())),
+            Value::Array(items) => items.iter().find_map(|inner| self.path_within(inner, end)),
+            scalar => {
+                let mut path = None;
+                self.ids.find_in_json(scalar, end, &mut |_| path = Some(Vec::new()));
+                path
+            }
+        }
+    }
+}
+
+/// Visits the fields at `path`, of which `depth` steps are taken. A name that meets an array goes into each of its items.
+fn walk<'a>(
+    value: &'a Value,
+    path: &'a [String],
+    depth: usize,
+    item: Option<Item<'a>>,
+    visit: &mut dyn FnMut(&'a Value, Option<Item<'a>>),
+) {
+    let Some(step) = path.get(depth) else { return visit(value, item) };
+    let inner = match (value, step.parse::<usize>()) {
+        (Value::Array(items), Ok(index)) => items.get(index),
+        (Value::Array(items), Err(_)) => {
+            for value in items {
+                walk(value, path, depth, Some(Item { array: &path[..depth], value }), visit);
+            }
+            return;
+        }
+        _ => value.get(step),
+    };
+    if let Some(inner) = inner {
+        walk(inner, path, depth + 1, item, visit);
+    }
+}
+
+/// A text is given without its quotes, and any other value as JSON.
+fn is_equal(field: &Value, wanted: &str) -> bool {
+    match field {
+        Value::String(text) => text == wanted,
+        Value::Number(number) => number.as_f64() == wanted.parse().ok(),
+        other => serde_json::from_str::<Value>(wanted).is_ok_and(|wanted| wanted == *other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const IDS: Ids = Ids::starting_at(1_234_567_890_123_450, 2);
+
+    /// `#7` in the body stands for the id of message 7. An unexpected result gives the number plus 100.
+    fn find(body: &str, place: &str, expect: &[&str]) -> Vec<u64> {
+        find_in(&Message::new(body.replace('#', "123456789012345")), place, expect)
+    }
+
+    fn find_in(result: &Message, place: &str, expect: &[&str]) -> Vec<u64> {
+        let expect = Vec::from_iter(expect.iter().map(|text| text.parse().unwrap()));
+        let mut found = Vec::new();
+        Matcher { ids: IDS, place: &place.parse().unwrap(), expect: &expect }.find(result, 10, &mut found);
+        found.iter().map(|one| one.number + 100 * u64::from(one.is_unexpected)).collect()
+    }
+
+    #[test]
+    fn an_id_is_found_as_text_as_a_number_as_a_uuid_and_within_other_text() {
+        let uuid = crate::profile::uuid_of(1_234_567_890_123_457);
+        let uuids = [format!("\"task-{uuid}\""), format!("\"{:X}\"", uuid.simple())];
+        let fields = ["\"#7\"", "#7", "1.234567890123457e15", "\"INV-2026-00#7\"", &uuids[0], &uuids[1]];
+        for field in fields {
+            assert_eq!(find(&format!("{{\"a\":[{{\"b\":{field}}}]}}"), "body.a.0.b", &[]), [7], "{field}");
+        }
+    }
+
+    #[test]
+    fn an_id_of_another_run_or_in_another_place_is_no_match() {
+        for body in [r#"{"a":1234567890123460}"#, r#"{"a":1234567890123449}"#, r#"{"a":1,"b":#7}"#, "\u{8}#7"]
+        {
+            assert!(find(body, "body.a", &[]).is_empty(), "{body}");
+        }
+        assert_eq!(find("\u{8}#7", "body", &[]), [7]);
+    }
+
+    #[test]
+    fn every_id_of_a_batch_counts_once() {
+        for place in ["body", "body.orders"] {
+            assert_eq!(find(r##"{"orders":[#2,"#1",#2]}"##, place, &[]), [1, 2]);
+        }
+        assert_eq!(find(r##"{"orders":{"#3":1,"#4":2}}"##, "body.orders", &[]), [3, 4]);
+        assert_eq!(find(r#"[{"id":#1,"parent":#5},{"id":#2}]"#, "body.id", &[]), [1, 2]);
+    }
+
+    #[test]
+    fn only_a_result_with_the_expected_values_counts() {
+        let body = r#"{"id":#1,"status":"SUCCESS","code":200.0,"ok":true}"#;
+        for expect in [
+            &["body.status=SUCCESS", "body.code=200", "body.ok=true"][..],
+            &["body.status=SKIPPED", "body.status=SUCCESS"],
+            &["body=SUCC"],
+        ] {
+            assert_eq!(find(body, "body.id", expect), [1], "{expect:?}");
+        }
+        for expect in
+            [&["body.status=SUCC"][..], &["body.state=SUCCESS"], &["body.ok=true", "header.ok=true"]]
+        {
+            assert_eq!(find(body, "body.id", expect), [101], "{expect:?}");
+        }
+    }
+
+    #[test]
+    fn an_item_of_a_batch_speaks_only_for_its_own_id() {
+        let body = r#"{"kind":"bill","items":[{"id":#1,"ok":true},{"id":#2,"ok":false},{"id":#3}]}"#;
+        assert_eq!(find(body, "body.items.id", &["body.items.ok=true", "body.kind=bill"]), [1, 102, 103]);
+    }
+
+    #[test]
+    fn the_place_of_an_id_is_named_as_the_flag_wants_it() {
+        let matcher = Matcher { ids: IDS, place: &IdPlace::Key, expect: &[] };
+        let locate = |result: Message| matcher.locate(&result, 10).map(|place| place.to_string());
+        let id = "1234567890123457";
+        assert_eq!(
+            locate(Message::new(format!("{{\"orders\":[{{\"id\":{id}}}]}}"))).unwrap(),
+            "body.orders.id"
+        );
+        assert_eq!(locate(Message::new("{}").with_key(id)).unwrap(), "key");
+        let with_header = Message { headers: vec![("Order".into(), id.into())], ..Message::new("{}") };
+        assert_eq!(find_in(&with_header, "header.order", &[]), [7]);
+        assert_eq!(locate(with_header).unwrap(), "header.Order");
+        assert_eq!(locate(Message::new("{}")), None);
+    }
+}

@@ -1,0 +1,126 @@
+//! A message as text. A run's files get forwarded, so they have no credential, and no value of a stranger's result.
+
+use queuebench_queue::message::Message;
+use serde_json::Value;
+
+use crate::profile::is_credential;
+
+/// So many characters of a key, a header or a body are shown.
+const CHARS_MAX: usize = 300;
+const FIELDS_MAX: usize = 20;
+const MASK: &str = "***";
+
+/// One of our own messages, or a result for one. Bytes that are no printable text are escaped.
+#[doc(hidden)]
+pub fn show(message: &Message) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !message.key.is_empty() {
+        lines.push(format!("key: {}", text(&message.key)));
+    }
+    // Where a message is a list of fields, its body is one of them.
+    let is_body = |value: &[u8]| !value.is_empty() && std::ptr::eq(value, &message.payload[..]);
+    let mut body = masked(&message.payload);
+    for (name, value) in message.headers.iter().take(FIELDS_MAX) {
+        let name = text(name);
+        match (is_body(value), is_credential(&name)) {
+            (true, true) => body = MASK.to_owned(),
+            (true, false) => {}
+            (false, true) => lines.push(format!("header.{name}: {MASK}")),
+            (false, false) => lines.push(format!("header.{name}: {}", masked(value))),
+        }
+    }
+    lines.push(format!("body: {body}"));
+    lines
+}
+
+/// The places that a result has, as `--match` names them.
+pub(crate) fn places(message: &Message) -> Vec<String> {
+    let mut all = Vec::new();
+    if !message.key.is_empty() {
+        all.push("key".to_owned());
+    }
+    let headers = message.headers.iter().take(FIELDS_MAX);
+    all.extend(headers.map(|(name, _)| format!("header.{}", text(name))));
+    let mut fields = Vec::new();
+    add_fields(&serde_json::from_slice(&message.payload).unwrap_or_default(), "body", &mut fields);
+    all.extend(fields);
+    all
+}
+
+fn add_fields(value: &Value, path: &str, all: &mut Vec<String>) {
+    match value {
+        Value::Object(fields) => {
+            for (name, inner) in fields {
+                if all.len() < FIELDS_MAX {
+                    add_fields(inner, &format!("{path}.{}", text(name.as_bytes())), all);
+                }
+            }
+        }
+        Value::Array(items) if !items.is_empty() => add_fields(&items[0], path, all),
+        _ => all.push(path.to_owned()),
+    }
+}
+
+/// JSON without a credential stays as it was written.
+fn masked(bytes: &[u8]) -> String {
+    let mut json = serde_json::from_slice(bytes).unwrap_or_default();
+    if mask_fields(&mut json) { text(json.to_string().as_bytes()) } else { text(bytes) }
+}
+
+/// Returns whether it had any.
+fn mask_fields(value: &mut Value) -> bool {
+    let mut has_masked = false;
+    match value {
+        Value::Object(fields) => {
+            for (name, inner) in fields {
+                if is_credential(name) {
+                    *inner = MASK.into();
+                    has_masked = true;
+                }
+                has_masked |= mask_fields(inner);
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| has_masked |= mask_fields(item)),
+        _ => {}
+    }
+    has_masked
+}
+
+fn text(bytes: &[u8]) -> String {
+    let whole = match std::str::from_utf8(bytes) {
+        Ok(text) if !text.contains(|c: char| c.is_control() && !c.is_whitespace()) => {
+            text.split_whitespace().collect::<Vec<_>>().join(" ")
+        }
+        _ => bytes.escape_ascii().to_string(),
+    };
+    match whole.char_indices().nth(CHARS_MAX) {
+        Some((end, _)) => format!("{}… ({} bytes)", &whole[..end], bytes.len()),
+        None => whole,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn result() -> Message {
+        let headers = vec![("Authorization".into(), "Bearer hunter2".into()), ("kind".into(), "bill".into())];
+        Message {
+            headers,
+            ..Message::new(r#"{"items":[{"api_key":"hunter2","name":"Ada"}]}"#).with_key("k7")
+        }
+    }
+
+    #[test]
+    fn a_result_of_ours_is_shown_without_its_credentials() {
+        let body = r#"body: {"items":[{"api_key":"***","name":"Ada"}]}"#;
+        assert_eq!(show(&result()), ["key: k7", "header.Authorization: ***", "header.kind: bill", body]);
+    }
+
+    #[test]
+    fn a_result_of_a_stranger_is_shown_without_any_value() {
+        let wanted = ["key", "header.Authorization", "header.kind", "body.items.api_key", "body.items.name"];
+        assert_eq!(places(&result()), wanted);
+        assert_eq!(places(&Message::new("hunter2")), ["body"]);
+    }
+}

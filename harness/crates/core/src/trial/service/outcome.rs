@@ -1,0 +1,102 @@
+//! What a trial with a service proves: the ledger's counts, held against the broker's own and against the group.
+
+use std::time::Duration;
+
+use queuebench_model::{Doubt, Latency, Trial, Watched};
+
+use super::Seen;
+use crate::client::service::UnderWay;
+use crate::clock::{self, Nanos};
+use crate::description::service::ServiceConfig;
+use crate::profile::Profile;
+
+impl Seen {
+    pub(in crate::trial) fn add_to(
+        mut self,
+        trial: &mut Trial,
+        config: &ServiceConfig,
+        under_way: &UnderWay,
+        profile: &Profile,
+    ) {
+        for (phase, earliest) in trial.phases.iter_mut().zip(&self.earliest) {
+            phase.watched = Some(Watched {
+                earliest_us: Latency::from_nanoseconds(earliest),
+                hides_work: self.hides_work,
+            });
+        }
+        // A result proves its message done, whatever else the broker did.
+        let has_all_results = config.results.is_some() && trial.delivery.lost + trial.not_received == 0;
+        self.gaps.retain(|gap| !(gap.explains_missing && has_all_results));
+        self.gaps.sort_by_key(|gap| !gap.explains_missing);
+        self.figures.has_gap = !self.gaps.is_empty();
+        if self.gaps.iter().any(|gap| gap.explains_missing) {
+            trial.not_received += std::mem::take(&mut trial.delivery.lost);
+            self.figures.may_be_done = true;
+        }
+        if trial.delivery.acknowledged > 0 {
+            trial.not_verified = self.why_not_verified(trial, profile);
+        }
+        // The conclusion may allow them.
+        trial.judge_missing_results(false);
+
+        let mut has_stopped = false;
+        if let Some(results) = self.figures.results.as_mut().filter(|_| trial.delivery.lost > 0) {
+            results.missing_at_end = under_way.missing_at_end();
+            has_stopped = results.missing_at_end > 0;
+        }
+        if let Some(load) = under_way.load()
+            && !has_stopped
+            && !self.figures.has_gap
+        {
+            self.add_catch_up(trial, [*load.start(), *load.end()], config.timeout.0);
+        }
+        trial.service = Some(self.figures);
+    }
+
+    fn not_passed(&self) -> u64 {
+        self.figures.group.as_ref().map_or(0, |group| group.not_passed)
+    }
+
+    fn why_not_verified(&self, trial: &Trial, profile: &Profile) -> Option<String> {
+        if let Some(gap) = self.gaps.first() {
+            return Some(gap.cause.clone());
+        }
+        let acknowledged = trial.delivery.acknowledged;
+        let has_waited = matches!(trial.doubt, Some(Doubt::Unsettled(_)));
+        let when = if has_waited {
+            format!("{} after the load (`drain_deadline`)", profile.drain_deadline)
+        } else {
+            "when the trial ended".to_owned()
+        };
+        let advice = if has_waited { "; if it commits more seldom, raise `--drain-deadline`" } else { "" };
+        let not_passed = self.not_passed();
+        if trial.lacks_messages() && !self.figures.may_be_done {
+            Some(format!("it was not done with {} of {acknowledged} messages {when}", trial.not_received))
+        } else if not_passed > 0 {
+            Some(format!("its group had not passed {not_passed} of {acknowledged} messages {when}{advice}"))
+        } else {
+            None
+        }
+    }
+
+    /// `load` has the first and the last due time.
+    fn add_catch_up(&mut self, trial: &Trial, [start, end]: [Nanos; 2], timeout: Duration) {
+        if self.done == 0 || self.figures.may_be_done {
+            return;
+        }
+        let after_load_s = |at: Nanos| clock::seconds(at.saturating_sub(end));
+        let is_at_work = self.ended.saturating_sub(self.last_done) < 2 * clock::nanos(timeout);
+        if !trial.lacks_messages() && self.not_passed() == 0 {
+            self.figures.catch_up_s = Some(after_load_s(self.last_done));
+        } else if is_at_work {
+            #[expect(clippy::cast_precision_loss, reason = "counts of messages")]
+            let left_per_done = trial.not_received as f64 / self.done as f64;
+            let worked_s = clock::seconds(self.last_done.saturating_sub(start));
+            let estimate_s = after_load_s(self.last_done) + left_per_done * worked_s;
+            // It has lost its pace if it should have been done by now.
+            if estimate_s > after_load_s(self.ended) {
+                self.figures.estimated_catch_up_s = Some(estimate_s);
+            }
+        }
+    }
+}

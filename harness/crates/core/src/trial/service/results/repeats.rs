@@ -1,0 +1,62 @@
+//! Notices a service that gives several differing results for a message, such as STARTED and then SUCCESS.
+
+use std::collections::HashMap;
+
+use queuebench_queue::message::Message;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::clock::Nanos;
+
+/// Only the first so many messages are examined.
+const MESSAGES_MAX: u64 = 100_000;
+
+#[derive(Default)]
+pub(super) struct Repeats {
+    /// By the message's number.
+    first_results: HashMap<u64, FirstResult>,
+    /// The messages that had another one.
+    differing: usize,
+    /// The longest time from the first result of a message to another.
+    longest_ns: Nanos,
+    last_first_at: Nanos,
+}
+
+struct FirstResult {
+    hash: u64,
+    at: Nanos,
+    has_other: bool,
+}
+
+impl Repeats {
+    pub(super) fn note(&mut self, numbers: impl Iterator<Item = u64>, result: &Message, now: Nanos) {
+        let mut of_result = None;
+        for number in numbers.filter(|number| *number < MESSAGES_MAX) {
+            let hash = *of_result.get_or_insert_with(|| hash_of(result));
+            let first = self.first_results.entry(number).or_insert_with(|| {
+                self.last_first_at = now;
+                FirstResult { hash, at: now, has_other: false }
+            });
+            if first.hash != hash {
+                self.differing += usize::from(!first.has_other);
+                first.has_other = true;
+                self.longest_ns = self.longest_ns.max(now - first.at);
+            }
+        }
+    }
+
+    /// Whether most messages had differing results.
+    pub(super) fn are_usual(&self) -> bool {
+        self.differing * 2 > self.first_results.len()
+    }
+
+    /// While that is open, the time by which the other results should have come. It is at most `timeout_ns` away.
+    pub(super) fn decided_at(&self, timeout_ns: Nanos) -> Option<Nanos> {
+        (self.differing > 0 && !self.are_usual())
+            .then(|| self.last_first_at + self.longest_ns.min(timeout_ns))
+    }
+}
+
+fn hash_of(result: &Message) -> u64 {
+    let values = result.headers.iter().map(|(_, value)| value);
+    values.chain([&result.key, &result.payload]).fold(0, |hash, part| xxh3_64_with_seed(part, hash))
+}
