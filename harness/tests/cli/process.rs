@@ -59,11 +59,11 @@ pub(super) fn is_running(pid: u32) -> bool {
     !status.is_empty() && !status.contains("State:\tZ")
 }
 
-pub(super) fn wait_until(what: &str, condition: impl Fn() -> bool) {
+pub(super) fn wait_until(what: &str, condition: impl FnMut() -> bool) {
     wait_for(what, Duration::from_secs(60), condition);
 }
 
-pub(super) fn wait_for(what: &str, limit: Duration, condition: impl Fn() -> bool) {
+pub(super) fn wait_for(what: &str, limit: Duration, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + limit;
     while !condition() {
         assert!(Instant::now() < deadline, "waited {limit:?} until {what}");

@@ -21,6 +21,8 @@ mod messages;
 mod postgres;
 mod service;
 mod service_brokers;
+mod service_on_kafka;
+mod service_on_nats;
 mod stages;
 
 /// What `backends --json` says about starting this server as a child process.

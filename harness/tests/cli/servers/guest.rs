@@ -70,6 +70,7 @@ fn a_guest_of_kafka_does_no_harm_and_uses_a_topic_made_beforehand() {
 
     let _reader = host.subscribe(&given);
     assert_fails(&host.run("topic = 'given'", ""), 1, "the readers of the topic `given`: shop");
+    host.sees_a_kafka_group_on_all_its_topics();
 }
 
 #[test]

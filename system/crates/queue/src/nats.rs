@@ -103,6 +103,8 @@ pub(crate) struct Inner {
     next_connection: AtomicUsize,
     consuming: tokio::sync::Mutex<Vec<ConsumeConnection>>,
     groups: Mutex<BTreeMap<String, Group>>,
+    /// Present if the messages go to somebody's service.
+    published: Option<crate::service::Published>,
 }
 
 /// A group that was subscribed to.
@@ -179,6 +181,7 @@ impl Inner {
             next_connection: AtomicUsize::new(0),
             consuming: tokio::sync::Mutex::default(),
             groups: Mutex::default(),
+            published: None,
         }
     }
 

@@ -15,7 +15,7 @@ use crate::guest::{Choices, Existing, Findings, Guest};
 use crate::{ClientKind, Options, QueueError};
 
 /// The first release that creates consumers as the client library asks for them.
-const OLDEST: (u32, u32) = (2, 9);
+pub(super) const OLDEST: (u32, u32) = (2, 9);
 /// The settings of our own publisher and acknowledgements.
 const ONLY_TUNED: [&str; 7] = [
     "ack_timeout_ms",

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use super::Inner;
 use super::publish_connection::PublishConnection;
 use crate::message::Message;
-use crate::service::Place;
+use crate::service::{Place, Published};
 use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
 
 /// Publishes to a JetStream stream. Clones share the connection, the in-flight limit and the sink.
@@ -33,7 +33,8 @@ impl NatsPublisher {
         connection: Arc<PublishConnection>,
         completions: Arc<dyn Completions>,
     ) -> Self {
-        Self { connection, owner: Arc::new(Owner::new(completions)), _queue: queue }
+        let owner = Owner { published: queue.published.clone(), ..Owner::new(completions) };
+        Self { connection, owner: Arc::new(owner), _queue: queue }
     }
 }
 
@@ -80,6 +81,8 @@ impl Publisher for NatsPublisher {
 pub(super) struct Owner {
     completions: Arc<dyn Completions>,
     wants_places: bool,
+    /// Present if the messages go to somebody's service.
+    pub(super) published: Option<Published>,
     outstanding: AtomicU64,
     idle: Notify,
 }
@@ -89,6 +92,7 @@ impl Owner {
         Self {
             wants_places: completions.wants_places(),
             completions,
+            published: None,
             outstanding: AtomicU64::new(0),
             idle: Notify::new(),
         }
@@ -113,6 +117,9 @@ impl Owner {
     /// `response` says that the message is stored.
     #[inline]
     pub(super) fn note_place(&self, token: Token, response: &[u8]) {
+        if let Some(published) = &self.published {
+            published.note_stored(|| super::response::stream_and_sequence(response));
+        }
         if self.wants_places
             && let Some(sequence) = super::response::sequence(response)
         {

@@ -66,6 +66,13 @@ pub(super) fn sequence(payload: &[u8]) -> Option<u64> {
     serde_json::from_slice::<Stored>(payload).ok().map(|stored| stored.seq)
 }
 
+/// Where a message is stored.
+#[cold]
+pub(super) fn stream_and_sequence(payload: &[u8]) -> (String, u64) {
+    let stream = serde_json::from_slice::<Ack>(payload).ok().and_then(|ack| ack.stream);
+    (stream.unwrap_or_default(), sequence(payload).unwrap_or(0))
+}
+
 impl PublishResponse {
     /// Classifies one response.
     pub(super) fn read(payload: &[u8], status: Option<StatusCode>) -> Self {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::Gap;
+
 /// At least so many of the newest messages are remembered, and at most twice as many. That takes about 19 MB.
 const REMEMBERED: usize = 500_000;
 
@@ -20,6 +22,8 @@ struct Record {
     newer: HashSet<u64>,
     older: HashSet<u64>,
     has_forgotten: bool,
+    first_place: Option<(String, u64)>,
+    has_duplicates: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -66,5 +70,25 @@ impl Published {
 
     pub(crate) fn totals(&self) -> Totals {
         self.0.lock().totals
+    }
+
+    /// The broker has stored a message. `place` gives its stream and its sequence number.
+    pub(crate) fn note_stored(&self, place: impl FnOnce() -> (String, u64)) {
+        self.0.lock().first_place.get_or_insert_with(place);
+    }
+
+    /// The stream and the sequence number of our first message.
+    pub(crate) fn first_place(&self) -> Option<(String, u64)> {
+        self.0.lock().first_place.clone()
+    }
+
+    /// The broker has acknowledged a message and dropped it, since it has another with the same id.
+    pub(crate) fn note_duplicate(&self) {
+        self.0.lock().has_duplicates = true;
+    }
+
+    pub(crate) fn gap_of_duplicates(&self) -> Option<Gap> {
+        let cause = "its broker dropped messages as duplicates, since it has had their ids before; put {{id}} into each id";
+        self.0.lock().has_duplicates.then(|| Gap { cause: cause.to_owned(), explains_missing: true })
     }
 }

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::connections::every;
 use crate::nats::chunks::Chunks;
 use crate::nats::connect::{connect_once, failed};
+use crate::nats::service::SENDER_MARK;
 use crate::nats::{NatsConfig, schedule};
 use crate::{QueueError, with_causes};
 
@@ -61,13 +62,17 @@ impl Session {
         // Twice the in-flight limit. Each message gets at most one response per session, so this never fills.
         let capacity = config.max_in_flight * 2 + 64;
         let client = connect_once(config, name, turn, capacity, Arc::new(on_event)).await?;
-        let inbox = client.new_inbox();
+        // A service's stream has no name here, since we may lack the right to ask about it.
+        let is_for_service = config.stream.is_empty();
+        let mut inbox = client.new_inbox();
+        if is_for_service {
+            inbox = format!("{inbox}.{SENDER_MARK}");
+        }
         let acks = client
             .subscribe(format!("{inbox}.*"))
             .await
             .map_err(|error| failed(format!("listening for acknowledgements: {}", with_causes(&error))))?;
-        // A service's stream has no name here, since we may lack the right to ask about it.
-        if !config.stream.is_empty() {
+        if !is_for_service {
             probe(&client, &config.stream).await?;
         }
         let session = Self {

@@ -143,6 +143,14 @@ impl PublishConnection {
             PublishResponse::Stored => stored.add(self, slot, &message.payload),
             PublishResponse::Duplicate => {
                 self.counters.deduplicated.fetch_add(1, Relaxed);
+                self.slots.with(slot, |entry| {
+                    // Unless we have sent it before, the stream has another message under this id.
+                    if entry.tries == 1
+                        && let Some(published) = &entry.owner.published
+                    {
+                        published.note_duplicate();
+                    }
+                });
                 stored.add(self, slot, &message.payload);
             }
             PublishResponse::Rejected(reason) => {
