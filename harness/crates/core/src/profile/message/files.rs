@@ -95,8 +95,9 @@ impl Drafts {
         match self {
             Self::Template(draft) => surprises::of_text(&draft.body, path),
             Self::JsonLines(lines) if lines.len() == 1 => surprises::of_text(&lines.get(0), path),
+            Self::JsonLines(lines) => surprises::of_first_line(&lines.get(0)),
             Self::Binary(draft) => surprises::of_binary(draft.body.text()),
-            Self::JsonLines(_) | Self::Folder(_) | Self::Dump(_) => None,
+            Self::Folder(_) | Self::Dump(_) => None,
         }
     }
 }

@@ -53,5 +53,5 @@ fn problem(line: Bytes) -> Option<String> {
         Err(unknown) => return Some(unknown.to_string()),
     };
     let error = serde_json::from_slice::<IgnoredAny>(&filled).err()?;
-    Some(format!("not JSON: {}", json_error(&error)))
+    Some(format!("not JSON: {}; want one value in each line, as `jq -c` writes them", json_error(&error)))
 }

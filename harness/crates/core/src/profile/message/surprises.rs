@@ -1,6 +1,7 @@
 //! Tells when a single file goes out in a way that its user may not expect. An array or a table may be one message on
 //! purpose, so these are warnings. Each is a sentence whose subject is the file.
 
+use std::collections::HashMap;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -46,9 +47,22 @@ pub(super) fn of_text(template: &Template, path: &Path) -> Option<String> {
              or a folder with a file for each row"
                 .to_owned()
         }
+        Err(error) if path.extension().is_some_and(|end| end == "json") => {
+            format!("is not JSON in line {}, and goes out as it is", error.line())
+        }
         Err(_) => return None,
     };
     Some(sentence)
+}
+
+/// A tool may have rewritten the numbers of a dump, as `0.0` or `"0"`.
+pub(super) fn of_first_line(line: &Template) -> Option<String> {
+    let fields: HashMap<String, IgnoredAny> = serde_json::from_slice(line.text()).ok()?;
+    let is_like_dump =
+        ["topic", "partition", "offset", "payload"].iter().all(|name| fields.contains_key(*name));
+    let sentence = "is no kcat dump, since its first `partition` or `offset` is not a whole number. So each line goes \
+                    out whole, and not only its `payload`";
+    is_like_dump.then(|| sentence.to_owned())
 }
 
 /// Whether it is UTF-16 or UTF-32 with placeholders. Zeros lie between the letters of those.

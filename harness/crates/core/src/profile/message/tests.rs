@@ -40,7 +40,7 @@ fn a_placeholder_has_one_value_in_a_message_and_another_in_the_next() {
     assert_ne!(first.key, messages.example().key);
     let sent_at: jiff::Timestamp = std::str::from_utf8(&first.headers[0].1).unwrap().parse().unwrap();
     assert!(jiff::Timestamp::now().duration_since(sent_at).as_secs() < 60);
-    assert!(!messages.has_ids());
+    assert!(messages.has_ids(), "a UUID holds the id");
 }
 
 #[test]
@@ -186,6 +186,17 @@ fn a_file_that_looks_like_many_messages_goes_out_as_one_with_a_warning() {
         ("a.txt", "Dear customer,\nyour order {{id}} is late.\n"),
     ] {
         assert_eq!(read(name, content.as_bytes()).unwrap().outline.warning, None, "{content}");
+    }
+}
+
+#[test]
+fn broken_json_and_a_rewritten_dump_go_out_with_a_warning() {
+    let rewritten = dump_line(r#""payload":"a""#).replace(":7", ":7.0").repeat(2);
+    for (content, words) in
+        [("{\n\"a\": {{id}},\n}", "is not JSON in line 3"), (&rewritten, "is no kcat dump")]
+    {
+        let warning = read("a.json", content.as_bytes()).unwrap().outline.warning.clone().unwrap();
+        assert!(warning.contains(words), "{warning}");
     }
 }
 
