@@ -154,7 +154,10 @@ impl Key {
                 all.iter().try_for_each(|at| put(&mut subjects[*at].overrides, &self.path, value))?
             }
         }
-        *profile = table.try_into().map_err(|error: toml::de::Error| error.message().to_owned())?;
+        let mut changed: Profile =
+            table.try_into().map_err(|error: toml::de::Error| error.message().to_owned())?;
+        changed.share_outline_of(profile);
+        *profile = changed;
         Ok(())
     }
 }

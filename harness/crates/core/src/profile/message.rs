@@ -233,6 +233,14 @@ impl Profile {
         }
     }
 
+    /// Shares the outline of a profile that it was made from, if both have the same messages.
+    #[doc(hidden)]
+    pub fn share_outline_of(&mut self, earlier: &Self) {
+        if self.message == earlier.message {
+            self.source.messages = Arc::clone(&earlier.source.messages);
+        }
+    }
+
     /// Why the destination would drop messages of this load, if it takes the header `id_header` for their id. Each trial
     /// begins with the first message again, and `has_more_trials` says that a curve, a search or a hold follows.
     #[doc(hidden)]
