@@ -34,6 +34,7 @@ pub(crate) fn range_cell(run: &Concluded, subject: &Subject, phase: &str, metric
         [..1.0, f64::INFINITY] => "?".to_owned(),
         [..1.0, highest] => format!("≤{}", number(highest)),
         [lowest, f64::INFINITY] => format!("≥{}", number(lowest)),
+        [lowest, highest] if number(lowest) == number(highest) => number(highest),
         [lowest, highest] => format!("{}–{}", number(lowest), number(highest)),
     })
 }

@@ -145,6 +145,28 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
     }
 }
 
+#[test]
+fn the_page_of_a_service_opens_with_its_lag_and_names_its_broker() {
+    let root = tempfile::TempDir::new().unwrap();
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/1c4d65c8.tar.gz");
+    let unpacked = Command::new("tar").arg("-xzf").arg(archive).current_dir(root.path()).status();
+    assert!(unpacked.unwrap().success(), "tar and gzip are needed");
+    let with_objective =
+        ["Lag: messages without a result", "p95, by when", "limit of end to end p99: ", ">largest lag<"];
+    let with_group_alone = ["Lag: messages that the group", "p95 at most", ">Largest lag<", ">≤"];
+    for (id, wanted) in [
+        ("20270102T215149Z-load-b92325-dcaf6f", with_objective),
+        ("20270102T215156Z-load-0568fa-4bcbeb", with_group_alone),
+    ] {
+        let page = write_all(&RunFolder::open(&root.path().join(id)).unwrap()).unwrap();
+        let page = fs::read_to_string(page).unwrap();
+        let (first_screen, _) = page.split_once(">Load: ").unwrap();
+        for text in wanted.into_iter().chain(["<small>through Redis 8.8.0</small>"]) {
+            assert!(first_screen.contains(text), "{id} lacks {text}");
+        }
+    }
+}
+
 /// This thread's CPU time in seconds, which other load on the machine does not increase.
 fn cpu_time_s() -> f64 {
     let figures = fs::read_to_string("/proc/thread-self/schedstat").expect("a Linux system");

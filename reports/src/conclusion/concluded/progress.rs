@@ -1,6 +1,6 @@
 //! How far a service has come over one trial, also after the load. A point is a time in seconds and a value.
 
-use queuebench_model::{Phase, Trial, Window};
+use queuebench_model::{Moment, Phase, Trial, Window};
 
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
@@ -8,8 +8,8 @@ pub(crate) struct Progress {
     pub(crate) lag: Vec<(f64, f64)>,
     /// The part of those whose result never came, at the same times. Empty if none is missing.
     pub(crate) missing: Vec<(f64, f64)>,
-    /// One for each window, as long as the trial tells.
-    pub(crate) finished_per_s: Vec<(f64, f64)>,
+    /// What it finished in each window, as long as the trial tells. They have no latency.
+    pub(crate) rates: Vec<Moment>,
     /// By due time. There is none for a slice whose slowest messages were still on their way.
     pub(crate) p95_us: Vec<Option<(f64, f64)>>,
     pub(crate) load_end_s: f64,
@@ -45,17 +45,25 @@ impl Progress {
             let is_open = slice.not_done > 0 && trial.lacks_messages();
             (slice.p95_us > 0.0 && !is_open).then_some((slice.middle_s, slice.p95_us))
         };
-        let mut counts = if trial.has_results() { as_seen(windows) } else { spread_over_steps(windows) };
-        // The service runs out of work within the last window, so that would understate its pace.
-        if windows.last().is_some_and(|last| last.start_s + window_s > load_end_s) {
-            counts.truncate(windows.len() - 1);
-        }
-        let rate = |(window, count): (&Window, f64)| (window.start_s + window_s / 2.0, count / window_s);
+        // The service runs out of work within its last window or step, so that would understate its pace.
+        let busy = match windows {
+            [earlier @ .., last] if last.start_s + window_s > load_end_s => earlier,
+            all => all,
+        };
+        let counts = if trial.has_results() { as_seen(busy) } else { spread_over_steps(busy) };
+        let rate = |(window, count): (&Window, f64)| Moment {
+            start_s: window.start_s,
+            end_s: window.start_s + window_s,
+            offered_per_s: window.sent as f64 / window_s,
+            delivered_per_s: count / window_s,
+            p95_us: None,
+            backlog: window.backlog.unwrap_or(0),
+        };
         Self {
             end_s: lag.iter().map(|(at_s, _)| *at_s).fold(load_end_s, f64::max),
             lag,
             missing,
-            finished_per_s: windows.iter().zip(counts).map(rate).collect(),
+            rates: windows.iter().zip(counts).map(rate).collect(),
             p95_us: slices.iter().map(p95_us).collect(),
             load_end_s,
         }
@@ -94,9 +102,10 @@ fn as_seen(windows: &[Window]) -> Vec<f64> {
 /// A group may commit only every few seconds, and did that work at some time since its last step. After its last step,
 /// the trial does not tell what it did.
 fn spread_over_steps(windows: &[Window]) -> Vec<f64> {
+    let ends_step = |window: &Window| window.received > 0 || window.backlog == Some(0);
     let mut counts = Vec::new();
-    for step in windows.split_inclusive(|window| window.received > 0 || window.backlog == Some(0)) {
-        if let Some(last) = step.last().filter(|last| last.received > 0 || last.backlog == Some(0)) {
+    for step in windows.split_inclusive(ends_step) {
+        if let Some(last) = step.last().filter(|last| ends_step(last)) {
             counts.extend(std::iter::repeat_n(last.received as f64 / step.len() as f64, step.len()));
         }
     }

@@ -6,23 +6,18 @@ use queuebench_outputs::{
     chart::{Area, Band, Chart, Ink, Line, Plot, Stack, StackPanel, Width},
 };
 
-use super::Sections;
+use super::{Sections, replay::middle_s};
 use crate::{
-    conclusion::{Progress, Subject, TrialSeries},
+    conclusion::{Progress, Service, Subject, TrialSeries},
     run::Proof,
-    text::{Scale, bounds, millis, rate, whole},
-    views::{
-        chart::{Section, section},
-        smoothing::smoothed,
-    },
+    text::{bounds, millis, rate, whole},
+    views::chart::{Section, section},
     words::answer::where_messages_lie,
 };
 
 const TITLE: &str = "Lag and latency over time";
 /// The burst after a standstill would flatten the rest, so the axis ends at this multiple of the highest offered rate.
 const RATE_AXIS: f64 = 3.0;
-/// A moving average reaches over at most this share of a phase, to each side.
-const SMOOTHED_SHARE: f64 = 0.1;
 /// The axis has room for at least so many seconds of the load. The few messages in work would look like a lag otherwise.
 const LAG_AXIS_S: f64 = 1.0;
 const SHADE: f64 = 0.13;
@@ -57,16 +52,17 @@ impl Sections<'_> {
         let highest_per_s = bounds(offered.values()).1;
         let titles = self.titles();
         let panels = vec![
-            rate_panel(titles.rate, &shown, offered),
+            rate_panel(titles.rate, &shown, shown.iter().map(|one| self.rate_line(one)).collect(), offered),
             lag_panel(titles.lag, &shown, highest_per_s),
             self.latency_panel(titles.latency, &shown),
         ];
 
         let mut text = vec!["Rates are moving averages. The lag counts only this run's messages."];
         if self.run.kind.proof == Proof::GroupOnly {
-            text.push(
-                "The broker shows a latency only within a range: it lies in the shade, below the line.",
-            );
+            text.push("The true p95 lies below its line.");
+        }
+        if self.services().any(|service| service.figures.has_gap || service.figures.may_be_done) {
+            text.push("The run did not see all that was done, so the true lag may be lower.");
         }
         if shown.iter().any(|one| one.subject.trials.len() > 1) {
             text.push("Each service's trial with the median p95, or one in which messages went wrong.");
@@ -79,7 +75,10 @@ impl Sections<'_> {
             Band::new(phase.start_s, phase.start_s + self.load_s(longest.trial, phase), &phase.name, ink)
         };
         let mut phases: Vec<Band> = longest.trial.phases.iter().map(band).collect();
-        phases.push(Band::new(longest.progress.load_end_s, end_s, "after the load", Ink::Dim));
+        let load_end_s = longest.progress.load_end_s;
+        if end_s > load_end_s + longest.trial.series.window_s {
+            phases.push(Band::new(load_end_s, end_s, "no load", Ink::Dim));
+        }
         let description = format!(
             "One line per service in three panels. {}; {}; {}.",
             titles.rate, titles.lag, titles.latency
@@ -93,9 +92,20 @@ impl Sections<'_> {
         Some(Section { findings, ..section("lag", TITLE, &text.join(" "), "one", vec![chart])? })
     }
 
+    /// No average reaches across the end of the load.
+    fn rate_line(&self, one: &Shown<'_>) -> Line {
+        let Progress { rates, load_end_s, .. } = one.progress;
+        let (during, after) = rates.split_at(rates.partition_point(|moment| middle_s(moment) < *load_end_s));
+        let smooth = [during, after].into_iter().flat_map(|moments| self.smooth_moments(one.trial, moments));
+        one.line(smooth.map(|moment| Some((middle_s(&moment), moment.delivered_per_s))))
+    }
+
+    pub(super) fn services(&self) -> impl Iterator<Item = &Service> {
+        self.run.each().filter_map(|(_, concluded)| concluded.service.as_ref())
+    }
+
     fn titles(&self) -> Titles {
-        let mut services = self.run.each().filter_map(|(_, concluded)| concluded.service.as_ref());
-        if services.any(|service| service.hides_work) {
+        if self.services().any(|service| service.hides_work) {
             Titles {
                 rate: "Messages offered and handed out",
                 lag: "Lag: messages not handed out yet",
@@ -108,10 +118,16 @@ impl Sections<'_> {
                 latency: "p95 at most, by when a message was due",
             }
         } else {
+            let mut results = self.services().filter_map(|service| service.figures.results.as_ref());
+            let is_ambiguous = results.any(|results| results.is_ambiguous);
             Titles {
                 rate: "Messages offered and finished",
                 lag: "Lag: messages without a result so far",
-                latency: "p95, by when a message was due",
+                latency: if is_ambiguous {
+                    "p95 until a message's first result"
+                } else {
+                    "p95, by when a message was due"
+                },
             }
         }
     }
@@ -124,8 +140,8 @@ impl Sections<'_> {
             })
             .min_by_key(|condition| condition.metric() != Metric::EndToEndP95)
             .map(|condition| {
-                let written = Scale::alone(Unit::Microseconds, condition.limit());
-                (condition.limit(), format!("limit of {}: {written}", condition.metric().title()))
+                let us = condition.limit();
+                (us, format!("limit of {}: {}", condition.metric().title(), latency_tick(us)))
             });
         let lines: Vec<Line> =
             shown.iter().map(|one| one.line(one.progress.p95_us.iter().copied())).collect();
@@ -138,6 +154,9 @@ impl Sections<'_> {
                     panel.areas.push(Area::between(piece, &floor, one.ink, SHADE));
                 }
             }
+            if shown.len() > 1 {
+                panel.label(&one.subject.name, &line);
+            }
             panel.lines.push(line);
         }
         panel
@@ -148,32 +167,10 @@ impl Shown<'_> {
     fn line(&self, points: impl Iterator<Item = Option<(f64, f64)>>) -> Line {
         Line::through(points, self.ink, 1.8, 0.9)
     }
-
-    /// No average reaches into another phase, or across the end of the load.
-    fn smooth_rate(&self) -> Vec<(f64, f64)> {
-        let part = |(at_s, _): &(f64, f64)| {
-            (
-                self.trial.phases.iter().rposition(|phase| phase.start_s <= *at_s),
-                *at_s > self.progress.load_end_s,
-            )
-        };
-        let mut points = Vec::new();
-        for stretch in self.progress.finished_per_s.chunk_by(|a, b| part(a) == part(b)) {
-            let (times_s, rates_per_s): (Vec<f64>, Vec<f64>) = stretch.iter().copied().unzip();
-            points.extend(times_s.into_iter().zip(smoothed(
-                &rates_per_s,
-                self.trial.series.window_s,
-                SMOOTHED_SHARE,
-            )));
-        }
-        points
-    }
 }
 
-fn rate_panel(title: &str, shown: &[Shown<'_>], offered: Line) -> StackPanel {
+fn rate_panel(title: &str, shown: &[Shown<'_>], mut lines: Vec<Line>, offered: Line) -> StackPanel {
     let offered_per_s = bounds(offered.values()).1;
-    let mut lines: Vec<Line> =
-        shown.iter().map(|one| one.line(one.smooth_rate().into_iter().map(Some))).collect();
     let highest_per_s = lines.iter().flat_map(Line::values).fold(offered_per_s, f64::max);
     let axis = Axis::linear(0.0, 1.12 * highest_per_s.min(RATE_AXIS * offered_per_s));
     let mut panel = StackPanel::new(title, axis, rate_tick);
@@ -208,11 +205,11 @@ fn lag_panel(title: &str, shown: &[Shown<'_>], offered_per_s: f64) -> StackPanel
 }
 
 fn rows(one: &Shown<'_>) -> Vec<Vec<String>> {
-    let Progress { lag, finished_per_s, p95_us, .. } = one.progress;
+    let Progress { lag, rates, p95_us, .. } = one.progress;
     let row = |figure: &str, at_s: f64, value: String| {
         vec![one.subject.name.clone(), figure.to_owned(), format!("{at_s:.2}"), value]
     };
-    let rates = finished_per_s.iter().map(|(at_s, per_s)| row("messages/s", *at_s, rate(*per_s)));
+    let rates = rates.iter().map(|moment| row("messages/s", middle_s(moment), rate(moment.delivered_per_s)));
     let lags = lag.iter().map(|(at_s, lag)| row("lag", *at_s, whole(*lag)));
     let p95 = if one.subject.kind.proof == Proof::GroupOnly { "p95 at most, ms" } else { "p95, ms" };
     let latencies = p95_us.iter().flatten().map(|(at_s, us)| row(p95, *at_s, millis(*us)));

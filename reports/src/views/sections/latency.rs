@@ -11,7 +11,7 @@ use super::Sections;
 use crate::{
     conclusion::Subject,
     histograms::Kind,
-    run::Counted,
+    run::{Counted, Proof},
     text::{Scale, and, count, millis, or_dash, significant},
     views::chart::{Section, section},
 };
@@ -41,14 +41,26 @@ impl Sections<'_> {
             "Latency by percentile",
             &format!(
                 "All counted trials together: the share of {} on the horizontal axis took at most the time on the \
-                 vertical axis. Each step to the right is ten times rarer. Lower is better.",
-                self.run.counted.many()
+                 vertical axis. Each step to the right is ten times rarer. Lower is better.{}",
+                self.run.counted.many(),
+                self.note_on_range()
             ),
             "one",
             large,
         );
         let small = section("percentiles-others", "Latency by percentile, other phases", "", "three", small);
         large.into_iter().chain(small).collect()
+    }
+
+    /// What a curve is, if it is not the latency itself.
+    fn note_on_range(&self) -> &'static str {
+        if self.services().any(|service| service.hides_work) {
+            " The broker shows only when it has handed a message out, and the curve ends there."
+        } else if self.run.kind.proof == Proof::GroupOnly {
+            " The broker shows a latency only within a range, and the curve has its upper end."
+        } else {
+            ""
+        }
     }
 
     fn percentiles_of(&self, index: usize, phase: &str, widths: &'static [Width]) -> Option<Chart> {

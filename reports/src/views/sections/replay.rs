@@ -100,19 +100,19 @@ impl Sections<'_> {
     }
 
     /// No average reaches into another phase.
-    fn smooth_moments(&self, trial: &TrialSeries) -> Vec<Moment> {
+    pub(super) fn smooth_moments(&self, trial: &TrialSeries, moments: &[Moment]) -> Vec<Moment> {
         let phase_of =
             |moment: &Moment| trial.phases.iter().rposition(|phase| phase.start_s <= middle_s(moment));
         let smooth = |moments: &[Moment]| {
             let varies = phase_of(&moments[0]).is_some_and(|at| self.run.rate_varies(&trial.phases[at].name));
             smoothed_moments(moments, SMOOTHED_SHARES[usize::from(varies)])
         };
-        trial.moments.chunk_by(|a, b| phase_of(a) == phase_of(b)).flat_map(smooth).collect()
+        moments.chunk_by(|a, b| phase_of(a) == phase_of(b)).flat_map(smooth).collect()
     }
 
     /// A constant rate is drawn as it was asked for, and a changing one as it was due.
     pub(super) fn offered(&self, trial: &TrialSeries) -> Line {
-        let moments = self.smooth_moments(trial);
+        let moments = self.smooth_moments(trial, &trial.moments);
         let mut points = Vec::new();
         let mut last_end_s = 0.0;
         for phase in &trial.phases {
@@ -134,7 +134,7 @@ impl Sections<'_> {
     }
 
     fn replay_line(&self, subject: &Subject, trial: &TrialSeries, highest_per_s: f64) -> ReplayLine {
-        let moments = self.smooth_moments(trial);
+        let moments = self.smooth_moments(trial, &trial.moments);
         let line = |figure: fn(&Moment) -> Option<f64>| {
             let mut points = Vec::new();
             for unbroken in moments.chunk_by(|before, after| after.start_s <= before.end_s + PAUSE_MIN_S) {
@@ -183,7 +183,7 @@ fn backlog(moments: &[Moment], highest_per_s: f64, messages: u64) -> Option<Back
     })
 }
 
-fn middle_s(moment: &Moment) -> f64 {
+pub(super) fn middle_s(moment: &Moment) -> f64 {
     (moment.start_s + moment.end_s) / 2.0
 }
 

@@ -1,7 +1,7 @@
 //! What a service adds to the table of the answer: its lag, and its time to catch up.
 
 use crate::{
-    conclusion::{Concluded, Subject},
+    conclusion::{CatchUp, Concluded, Subject},
     run::Proof,
     text::{count, span},
 };
@@ -29,7 +29,7 @@ impl LagColumn {
     pub(crate) fn detail(self) -> &'static str {
         match self {
             Self::Largest => "messages",
-            Self::CaughtUp => "after the load",
+            Self::CaughtUp => "once the load eases",
         }
     }
 
@@ -38,7 +38,9 @@ impl LagColumn {
         let service = run.about(subject).service.as_ref()?;
         let figures = &service.figures;
         match self {
-            Self::Largest if let Some(group) = &figures.group => Some(count(group.largest_lag)),
+            Self::Largest if let Some(group) = &figures.group => {
+                Some(format!("{}{}", if group.is_lag_unknown { "≥" } else { "" }, count(group.largest_lag)))
+            }
             Self::Largest => {
                 let phases = run.measured_phases();
                 let judged = phases.iter().filter_map(|phase| subject.row(phase).keeping_up);
@@ -46,14 +48,25 @@ impl LagColumn {
             }
             // The service may still hold what its broker has handed out.
             Self::CaughtUp if service.hides_work => None,
-            Self::CaughtUp => match (figures.catch_up_s, figures.estimated_catch_up_s) {
-                (Some(seconds), _) if subject.kind.proof == Proof::GroupOnly => {
-                    Some(format!("≤{}", span(seconds)))
+            Self::CaughtUp => {
+                match (longest_catch_up_s(run, subject, figures.catch_up_s), figures.estimated_catch_up_s) {
+                    (Some(seconds), _) if subject.kind.proof == Proof::GroupOnly => {
+                        Some(format!("≤{}", span(seconds)))
+                    }
+                    (Some(seconds), _) => Some(span(seconds)),
+                    (None, Some(seconds)) => Some(format!("about {}", span(seconds))),
+                    (None, None) => Some("not seen".to_owned()),
                 }
-                (Some(seconds), _) => Some(span(seconds)),
-                (None, Some(seconds)) => Some(format!("about {}", span(seconds))),
-                (None, None) => Some("not seen".to_owned()),
-            },
+            }
         }
+    }
+}
+
+/// The lag of a rush may be gone before the load ends. The longer time counts.
+fn longest_catch_up_s(run: &Concluded, subject: &Subject, after_load_s: Option<f64>) -> Option<f64> {
+    let carried = run.carried().into_iter().find(|carried| carried.subject.name == subject.name);
+    match carried.and_then(|carried| carried.behind_by).map(|backlog| backlog.catch_up) {
+        Some(CatchUp::AfterSeconds(seconds)) => Some(after_load_s?.max(seconds)),
+        _ => after_load_s,
     }
 }

@@ -101,7 +101,8 @@ fn backlog_labels(sheet: &Sheet<'_>, plot: &ReplayPlot) {
 pub(super) fn phases(sheet: &Sheet<'_>, phases: &[Band]) {
     for phase in phases {
         let [from, to] = [phase.start_s, phase.end_s].map(|at_s| sheet.x_of(at_s));
-        if from > sheet.left {
+        // A line at the left edge would run through the titles. Pixels are rounded.
+        if from > sheet.left + 1.0 {
             sheet.segment((from, sheet.top), (from, sheet.bottom), Ink::Grid, 1.0);
         }
         let room = to - from - 4.0;

@@ -6,22 +6,22 @@ use super::{
     curves,
     dots::shortened,
     replay::{phases, time_axis},
-    sheet::{Caption, Margin, Size, chart, text_width},
+    sheet::{Caption, Margin, Sheet, Size, bold_width, chart, text_width},
 };
 use crate::{
     axis::Axis,
-    chart::{Ink, Stack, StackPanel, Width},
+    chart::{Curve, Ink, Stack, StackPanel, Width},
 };
 
 /// The room for the names of the phases, and for the time axis.
 const TOP: f64 = 17.0;
 const BOTTOM: f64 = 24.0;
 /// The room above a panel for its title.
-const TITLE_HEIGHT: f64 = 34.0;
+const TITLE_HEIGHT: f64 = 38.0;
 const PANEL_HEIGHT: f64 = 84.0;
 /// Each label needs a line of its own at the right edge.
 const LABEL_HEIGHT: f64 = 15.0;
-const TICKS: usize = 3;
+const TICKS: usize = 4;
 
 pub(super) fn draw(caption: &Caption<'_>, stack: &Stack, width: Width) -> String {
     let height_of = |panel: &StackPanel| PANEL_HEIGHT.max(LABEL_HEIGHT * panel.labels.len() as f64);
@@ -49,12 +49,15 @@ pub(super) fn draw(caption: &Caption<'_>, stack: &Stack, width: Width) -> String
                 part.area(area.corners.clone(), area.ink, area.opacity);
             }
             if let Some((value, label)) = &panel.limit {
-                part.limit(*value, label);
+                // On the left, its label would meet the panel's title, or a latency that rises.
+                let y = part.y_of(*value);
+                part.segment((part.left, y), (part.right, y), Ink::Neutral, 1.5);
+                part.text((part.right, y - 6.0), HPos::Right, Ink::Text, false, label);
             }
             panel.lines.iter().for_each(|line| part.line(line));
-            curves::labels(&part, &panel.labels, width);
+            labels(&part, &panel.labels, width);
             part.text(
-                (0.0, top - 13.0),
+                (0.0, top - 9.0),
                 HPos::Left,
                 Ink::Text,
                 false,
@@ -62,4 +65,19 @@ pub(super) fn draw(caption: &Caption<'_>, stack: &Stack, width: Width) -> String
             );
         }
     })
+}
+
+/// A subject's name stands at the right edge. Any other label stands at the end of its line, if it has room there.
+fn labels(sheet: &Sheet<'_>, all: &[Curve], width: Width) {
+    let mut at_edge = Vec::new();
+    for label in all {
+        let Some(&(at_s, value)) = label.points.last() else { continue };
+        let x = sheet.x_of(at_s) + 6.0;
+        if label.ink == Ink::Neutral && x + bold_width(&label.name) < sheet.right {
+            sheet.text((x, sheet.y_of(value) + 4.0), HPos::Left, label.ink, true, &label.name);
+        } else {
+            at_edge.push(Curve::new(label.name.clone(), label.ink, label.points.clone()));
+        }
+    }
+    curves::labels(sheet, &at_edge, width);
 }
