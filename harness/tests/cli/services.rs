@@ -20,7 +20,12 @@ fn an_error_names_the_flag() {
     let dir = with_profile("{}");
     for (flags, wanted) in [
         ("--at postgres=127.0.0.1:1", "load needs one --at"),
-        ("--at nats=127.0.0.1:1 --results bills --match body.id", "--match needs {{id}} in every message"),
+        (
+            "--at nats=127.0.0.1:1 --results bills --match body.id",
+            "--match needs {{id}} or {{uuid}} in every message",
+        ),
+        ("--at nats=127.0.0.1:1 --results bills --match body --expect status=OK", "want PLACE=VALUE"),
+        ("--at nats=127.0.0.1:1 --results bills --match body --results-per-message 0", "at least 1"),
         ("--at nats=127.0.0.1:1 --results * --match body.id", "--results covers where the messages go"),
         (
             "--at rabbitmq=127.0.0.1:1 --key a.{{id}} --results orders --results-key a.# --match key",

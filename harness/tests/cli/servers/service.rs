@@ -22,6 +22,15 @@ struct Service {
 
 impl Host {
     fn serve(&self, work: Duration, drops_every: usize) -> Service {
+        self.serve_with(work, move |number, body| Vec::from_iter((number % drops_every != 0).then_some(body)))
+    }
+
+    /// `results` gives the bodies for a message, from its number and its own body.
+    fn serve_with(
+        &self,
+        work: Duration,
+        results: impl Fn(usize, String) -> Vec<String> + Send + 'static,
+    ) -> Service {
         let settings =
             if self.server.backend().name() == "redis" { json!({ "trim": false }) } else { json!({}) };
         let [carts, bills] = ["carts", "bills"].map(|name| self.create(name, &settings));
@@ -36,8 +45,8 @@ impl Host {
                 let body = delivery.message().payload.clone();
                 log.lock().expect("no panic").push(text(&body));
                 tokio::time::sleep(work).await;
-                if number % drops_every != 0 {
-                    producer.publish(Message::new(body)).await.expect("sent").await;
+                for result in results(number, text(&body)) {
+                    producer.publish(Message::new(result)).await.expect("sent").await;
                 }
                 delivery.ack().await.expect("acknowledged");
             }
@@ -117,11 +126,44 @@ fn a_gate_allows_a_filter_and_a_wrong_place_of_the_id_ends_the_run_early() {
     let filtered =
         format!("{CARTS} --rate 20/s --duration 1s --results bills --match body.cart --timeout 1s");
     assert_exit(&host.load_service(&format!("{filtered} --gate *.*.missing_share<=60%")), 0);
-    assert_exit(&host.load_service(&format!("{filtered} --gate *.*.missing_share<=40%")), 4);
+    // The verdict follows the gates that the record has.
+    let verdict_after = |flags: &str| {
+        assert_exit(&queuebench(host.dir.path(), &words(&format!("report reports/runs/latest {flags}"))), 0);
+        record(host.dir.path())["verdicts"]["delivery"].take()
+    };
+    assert_eq!(verdict_after("--forget-gate *.*.missing_share<=60%"), "violated");
+    assert_eq!(verdict_after("--gate *.steady.missing_share<=55%"), "kept");
 
     let misplaced =
         host.load_service("--to carts --rate 20/s --duration 10m --results bills --match body.id");
     assert_fails(&misplaced, 1, "give `--match body.cart`");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn the_user_says_which_of_several_results_counts() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let _service = host.serve_with(Duration::ZERO, |number, body| {
+        let last = if number % 10 == 0 { "FAILURE" } else { "SUCCESS" };
+        ["STARTED", last]
+            .map(|status| format!("{{\"of\":{body},\"status\":\"{status}\",\"token\":\"hunter2\"}}"))
+            .into()
+    });
+    let load = format!(
+        "{CARTS} --rate 20/s --duration 1s --results bills --match body.of --timeout 2s --slo p99<9s"
+    );
+    let unsaid = host.load_service(&load);
+    assert_exit(&unsaid, 3);
+    assert_eq!(host.concluded()["verdict"], "not-judged");
+    assert!(text(&unsaid.stdout).contains("`--results-per-message`"), "{}", text(&unsaid.stdout));
+
+    assert_exit(&host.load_service(&format!("{load} --expect body.status=SUCCESS")), 4);
+    assert_eq!(host.concluded()["counts"]["lost"], 2);
+    let page = page(host.dir.path());
+    assert!(page.contains("FAILURE") && !page.contains("hunter2"), "{page}");
+
+    assert_exit(&host.load_service(&format!("{load} --results-per-message 2")), 0);
+    assert_eq!(host.concluded()["counts"]["duplicated"], 0);
 }
 
 #[test]

@@ -101,3 +101,40 @@ fn are_allowed(run: &Run, subject: &Subject, trial: &Trial) -> bool {
         || allows_share(None, lost as f64 / trial.delivery.acknowledged.max(1) as f64);
     gates.iter().any(allows_count) || is_allowed_in_named && is_allowed_elsewhere
 }
+
+#[cfg(test)]
+mod tests {
+    use queuebench_model::{ResultFigures, ServiceFigures};
+
+    use super::*;
+
+    /// Whether a service may lack half of the results of its last phase, and none of the others.
+    fn is_allowed(gate: &str) -> bool {
+        let mut run = Run::decode(&crate::sample::raw(1).0);
+        let subject = &mut run.subjects[0];
+        let trial = &mut subject.trials[0];
+        trial.service =
+            Some(ServiceFigures { results: Some(ResultFigures::default()), ..ServiceFigures::default() });
+        for phase in &mut trial.phases {
+            phase.end_to_end_us.count = phase.acknowledged();
+        }
+        let mut measured = trial.phases.iter_mut().filter(|phase| phase.measured);
+        let first = measured.next().unwrap().name.clone();
+        let last = measured.last().unwrap();
+        let missing = last.acknowledged() / 2;
+        last.end_to_end_us.count -= missing;
+        subject.allowances = vec![gate.replace("FIRST", &first).replace("LAST", &last.name)];
+        trial.delivery.lost = missing;
+        judge_all(&mut run);
+        !run.subjects[0].trials[0].is_broken()
+    }
+
+    #[test]
+    fn a_gate_allows_missing_results_only_in_the_phases_that_it_names() {
+        assert!(is_allowed("*.LAST.missing_share <= 51%"));
+        assert!(is_allowed("*.*.missing_share <= 51%"));
+        assert!(!is_allowed("*.FIRST.missing_share <= 51%"));
+        assert!(!is_allowed("*.*.missing_share <= 49%"));
+        assert!(!is_allowed("other.*.missing_share <= 51%"));
+    }
+}

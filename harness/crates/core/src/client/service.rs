@@ -17,7 +17,7 @@ use queuebench_queue::{
 use super::program::{Failure, Role};
 use crate::clock::{self, Nanos};
 use crate::description::service::{NAME, ServiceConfig};
-use crate::profile::{MessageSet, Profile};
+use crate::profile::{MessageSet, Profile, Values, uuid_of};
 
 mod ids;
 mod matching;
@@ -118,6 +118,21 @@ impl Service {
             messages: Arc::new(messages),
             trial_id,
         })
+    }
+
+    /// What the user can search the service's logs for: the message's `{{id}}`, or else its `{{uuid}}`.
+    pub(crate) fn id_as_sent(&self, producer: u16, sequence: u64) -> String {
+        let ids = self.under_way.ids;
+        let id = ids.id_of(producer, sequence);
+        let message = self.messages.message(id - ids.first, &mut Values::new(id));
+        let mut parts =
+            message.headers.iter().map(|(_, value)| value).chain([&message.key, &message.payload]);
+        let has = |text: &str, part: &[u8]| part.windows(text.len()).any(|window| window == text.as_bytes());
+        let digits = id.to_string();
+        let uuid = uuid_of(id).to_string();
+        let has_only_uuid =
+            !parts.clone().any(|part| has(&digits, part)) && parts.any(|part| has(&uuid, part));
+        if has_only_uuid { uuid } else { digits }
     }
 }
 

@@ -135,8 +135,7 @@ impl Receivers for Service {
     fn add_evidence(&self, messages: &mut [MessageEvidence], _: Nanos) {
         for message in messages {
             let sender = message.producer.zip(message.sequence);
-            message.id =
-                sender.map(|(producer, sequence)| self.under_way.ids.id_of(producer, sequence).to_string());
+            message.id = sender.map(|(producer, sequence)| self.id_as_sent(producer, sequence));
         }
     }
 }
