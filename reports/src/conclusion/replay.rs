@@ -53,6 +53,16 @@ pub(crate) struct Carried<'r> {
     pub(crate) largest_in: Option<String>,
 }
 
+impl Carried<'_> {
+    /// How long a service needed for the lag of a rush, if that is longer than what it needed after the load.
+    pub(crate) fn longer_catch_up_s(&self, after_load_s: f64) -> Option<f64> {
+        match self.behind_by?.catch_up {
+            CatchUp::AfterSeconds(seconds) if seconds > after_load_s => Some(seconds),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LoadOutcome {
     KeptUp,

@@ -64,7 +64,7 @@ impl Service {
             phase.measured && is_open(&phase.name) && phase.length_needed_s() > phase.length_s()
         });
         Some(Self {
-            length_needed_s: too_short.map(|phase| phase.length_needed_s()).reduce(f64::max),
+            length_needed_s: too_short.map(|phase| with_room(phase.length_needed_s())).reduce(f64::max),
             movement: figures.group.as_ref().map_or(Movement::Usual, Movement::of),
             figures,
             hides_work,
@@ -77,13 +77,18 @@ impl Movement {
         let standstill_s = group.longest_standstill_s;
         match group.longest_step_s {
             _ if group.had_no_member => Self::NoMember,
-            Some(step_s) if step_s >= GroupFigures::STANDSTILL_S && group.not_passed == 0 => {
+            Some(step_s) if step_s >= GroupFigures::STANDSTILL_S && standstill_s < 2.0 * step_s => {
                 Self::InSteps(step_s)
             }
             _ if standstill_s >= GroupFigures::STANDSTILL_S => Self::StoodStill(standstill_s),
             _ => Self::Usual,
         }
     }
+}
+
+/// A longer load may meet a longer step, since a short one begins somewhere within its first.
+fn with_room(length_s: f64) -> f64 {
+    (length_s * 1.1 / 10.0).ceil() * 10.0
 }
 
 fn add_results(sum: ResultFigures, one: ResultFigures) -> ResultFigures {

@@ -116,7 +116,7 @@ impl Row {
         }
     }
 
-    /// Where the true value lies, if only a service's broker was asked or its results are ambiguous. The end is infinite if nothing bounds it.
+    /// Where the true value lies, if only a service's broker was asked or its results are ambiguous or not all there. The end is infinite if nothing bounds it.
     pub(crate) fn range(&self, metric: Metric) -> Option<[f64; 2]> {
         let &(_, [lowest, highest]) = self.ranges.iter().find(|(known, _)| *known == metric)?;
         Some([lowest, if self.lacks_messages { f64::INFINITY } else { highest }])
@@ -135,7 +135,11 @@ impl Row {
 
 fn range(subject: &Subject, phase: &str, metric: Metric) -> Option<[f64; 2]> {
     let phases = || subject.counted(phase).map(|(_, phase)| phase);
-    if metric.is_end_to_end() && subject.trials.iter().any(Trial::has_ambiguous_results) {
+    let lacks_results = Vote::in_phase(subject, phase, |trial, phase| {
+        trial.has_results() && trial.lacks_messages() && phase.lacks_own()
+    })
+    .is_half();
+    if metric.is_end_to_end() && (lacks_results || subject.trials.iter().any(Trial::has_ambiguous_results)) {
         return Some([subject.median(phase, metric)?, f64::INFINITY]);
     }
     let lowest = median(&Vec::from_iter(phases().filter_map(|phase| metric.earliest(phase))))?;

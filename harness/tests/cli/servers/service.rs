@@ -155,6 +155,7 @@ fn the_user_says_which_of_several_results_counts() {
     let unsaid = host.load_service(&load);
     assert_exit(&unsaid, 3);
     assert_eq!(host.concluded()["verdict"], "not-judged");
+    assert_eq!(host.concluded()["counts"]["duplicated"], 0);
     assert!(text(&unsaid.stdout).contains("`--results-per-message`"), "{}", text(&unsaid.stdout));
 
     assert_exit(&host.load_service(&format!("{load} --expect body.status=SUCCESS")), 4);

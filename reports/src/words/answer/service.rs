@@ -4,7 +4,7 @@ use queuebench_model::{GroupFigures, ResultFigures};
 
 use super::replay::{load_words, with_p95};
 use crate::{
-    conclusion::{Backlog, Carried, CatchUp, Caveat, Concluded, LoadOutcome, Movement, Service, Subject},
+    conclusion::{Carried, Caveat, Concluded, LoadOutcome, Movement, Service, Subject},
     run::Proof,
     text::{Clause, and, capitalized, count, rate, span},
 };
@@ -24,7 +24,7 @@ pub(super) fn sentences(run: &Concluded) -> Vec<String> {
 }
 
 fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, String)> {
-    let Carried { subject, outcome, backlog, behind_by, .. } = carried;
+    let Carried { subject, outcome, backlog, .. } = carried;
     let Service { figures, hides_work, length_needed_s, .. } = run.about(subject).service.as_ref()?;
     let hides_work = *hides_work;
     let name = &subject.name;
@@ -57,18 +57,14 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
         LoadOutcome::NotDecided => match length_needed_s {
             Some(seconds) if !hides_work && run.about(subject).is_sound() => format!(
                 "The run does not decide whether {name} keeps up: that takes a load of at least {}.",
-                span(seconds.ceil())
+                span(*seconds)
             ),
             _ => format!("The run does not decide whether {name} keeps up."),
         },
     };
     let end = match (figures.catch_up_s, figures.estimated_catch_up_s) {
-        // The backlog of a rush may be gone before the load ends. The longer time counts.
-        (Some(after_load_s), _)
-            if let Some(Backlog { catch_up: CatchUp::AfterSeconds(seconds), .. }) = behind_by
-                && *seconds > after_load_s =>
-        {
-            format!("it needs {} to catch up", span(*seconds))
+        (Some(after_load_s), _) if let Some(seconds) = carried.longer_catch_up_s(after_load_s) => {
+            format!("it needs {} to catch up", span(seconds))
         }
         (Some(seconds), _) if hides_work => {
             format!("it has taken all messages {} after the load", span(seconds))
@@ -88,7 +84,7 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
         Some(0) if hides_work => {
             clauses.push("its queue was always empty: it takes messages at once, or gets none".to_owned())
         }
-        _ if figures.has_gap || figures.may_be_done => {}
+        _ if !figures.shows_progress() => {}
         Some(lag) => clauses.extend([format!("its largest lag is {at_least}{}", messages(lag)), end]),
         None if *outcome == LoadOutcome::KeptUp => {
             clauses.extend(["it has no lag to speak of".to_owned(), end])

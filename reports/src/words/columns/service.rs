@@ -1,7 +1,7 @@
 //! What a service adds to the table of the answer: its lag, and its time to catch up.
 
 use crate::{
-    conclusion::{CatchUp, Concluded, Subject},
+    conclusion::{Concluded, Subject},
     run::Proof,
     text::{count, span},
 };
@@ -37,19 +37,17 @@ impl LagColumn {
     pub(crate) fn cell(self, run: &Concluded, subject: &Subject) -> Option<String> {
         let service = run.about(subject).service.as_ref()?;
         let figures = &service.figures;
+        let carried = run.carried().into_iter().find(|carried| carried.subject.name == subject.name);
         match self {
             Self::Largest if let Some(group) = &figures.group => {
                 Some(format!("{}{}", if group.is_lag_unknown { "≥" } else { "" }, count(group.largest_lag)))
             }
-            Self::Largest => {
-                let phases = run.measured_phases();
-                let judged = phases.iter().filter_map(|phase| subject.row(phase).keeping_up);
-                judged.map(|found| found.largest_backlog).max().map(count)
-            }
+            Self::Largest => Some(count(carried?.backlog?.messages)),
             // The service may still hold what its broker has handed out.
             Self::CaughtUp if service.hides_work => None,
             Self::CaughtUp => {
-                match (longest_catch_up_s(run, subject, figures.catch_up_s), figures.estimated_catch_up_s) {
+                let of_rush = figures.catch_up_s.and_then(|seconds| carried?.longer_catch_up_s(seconds));
+                match (of_rush.or(figures.catch_up_s), figures.estimated_catch_up_s) {
                     (Some(seconds), _) if subject.kind.proof == Proof::GroupOnly => {
                         Some(format!("≤{}", span(seconds)))
                     }
@@ -59,14 +57,5 @@ impl LagColumn {
                 }
             }
         }
-    }
-}
-
-/// The lag of a rush may be gone before the load ends. The longer time counts.
-fn longest_catch_up_s(run: &Concluded, subject: &Subject, after_load_s: Option<f64>) -> Option<f64> {
-    let carried = run.carried().into_iter().find(|carried| carried.subject.name == subject.name);
-    match carried.and_then(|carried| carried.behind_by).map(|backlog| backlog.catch_up) {
-        Some(CatchUp::AfterSeconds(seconds)) => Some(after_load_s?.max(seconds)),
-        _ => after_load_s,
     }
 }

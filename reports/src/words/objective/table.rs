@@ -83,7 +83,8 @@ impl Objective {
             } else {
                 Some(format!("in {phase}"))
             };
-            let range = range_cell(run, subject, phase, metric).map(|range| with_unit(&range, scale.word));
+            let range = range_cell(run, subject, phase, metric)
+                .map(|range| if range == "?" { range } else { with_unit(&range, scale.word) });
             row.push((
                 or_dash(range.or(figure.map(|figure| scale.labelled(&figure)))),
                 below.unwrap_or_default(),

@@ -19,15 +19,19 @@ pub struct Watched {
 }
 
 impl Phase {
+    /// Whether some of its acknowledged messages have no latency.
+    pub fn lacks_own(&self) -> bool {
+        self.end_to_end_us.count < self.acknowledged()
+    }
+
     /// Whether the backlog of a service could have grown without showing.
     pub fn may_hide_backlog(&self, trial: &Trial) -> bool {
         let Some(service) = &trial.service else { return false };
-        let lacks_own = self.end_to_end_us.count < self.acknowledged();
         // Its results are all there, but its lag stays.
         let has_lag =
             !trial.lacks_messages() && service.group.as_ref().is_some_and(|group| group.not_passed > 0);
         service.has_gap
-            || service.may_be_done && lacks_own
+            || service.may_be_done && self.lacks_own()
             || has_lag
             || trial.has_ambiguous_results()
             || self.watched.is_some_and(|watched| watched.hides_work)

@@ -79,6 +79,15 @@ pub struct ResultFigures {
     pub is_ambiguous: bool,
 }
 
+impl ServiceFigures {
+    /// Whether the trial could tell which messages were done, and so when the service had caught up.
+    pub fn shows_progress(&self) -> bool {
+        !self.has_gap
+            && !self.may_be_done
+            && !self.results.as_ref().is_some_and(|results| results.is_ambiguous)
+    }
+}
+
 impl GroupFigures {
     /// A shorter standstill may be the time between two commits, which Kafka's consumers make every 5 s by default.
     pub const STANDSTILL_S: f64 = 7.0;

@@ -135,7 +135,7 @@ mod tests {
     }
 
     fn at(passed: u128, pending: &[u128], untouched: u128) -> GroupState {
-        let undelivered = (untouched > passed).then_some(untouched);
+        let undelivered = (untouched > passed || !pending.is_empty()).then_some(untouched);
         let partitions = vec![PartitionState { passed, pending: pending.to_vec(), untouched, undelivered }];
         GroupState { partitions, ..GroupState::default() }
     }

@@ -192,7 +192,8 @@ impl Movement {
             return Some("has no member".to_owned());
         }
         (now - self.moved_at >= self.standstill_ns && !was_said).then(|| {
-            format!("has not moved for {:.0} s, with a lag of {lag}", clock::seconds(self.standstill_ns))
+            let seconds = clock::seconds(self.standstill_ns);
+            format!("has not moved for {seconds:.0} s, with a lag of {lag}; it may only commit seldom")
         })
     }
 }
@@ -222,7 +223,7 @@ mod tests {
         assert_eq!(said(Sight::Commits, 0, 99), [(2, "has no member".to_owned())]);
         assert_eq!(
             said(Sight::Acknowledgements, 1, 99),
-            [(3, "has not moved for 3 s, with a lag of 3".to_owned())]
+            [(3, "has not moved for 3 s, with a lag of 3; it may only commit seldom".to_owned())]
         );
     }
 

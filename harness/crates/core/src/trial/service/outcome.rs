@@ -46,7 +46,7 @@ impl Seen {
         }
         if let Some(load) = under_way.load()
             && !has_stopped
-            && !self.figures.has_gap
+            && self.figures.shows_progress()
         {
             self.add_catch_up(trial, [*load.start(), *load.end()], config.timeout.0);
         }
@@ -81,7 +81,7 @@ impl Seen {
 
     /// `load` has the first and the last due time.
     fn add_catch_up(&mut self, trial: &Trial, [start, end]: [Nanos; 2], timeout: Duration) {
-        if self.done == 0 || self.figures.may_be_done {
+        if self.done == 0 {
             return;
         }
         let after_load_s = |at: Nanos| clock::seconds(at.saturating_sub(end));

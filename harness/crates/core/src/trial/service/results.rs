@@ -10,7 +10,7 @@ use queuebench_queue::message::Message;
 use queuebench_queue::service::{Gap, Results};
 use tokio_util::sync::CancellationToken;
 
-use super::{Records, Seen};
+use super::Records;
 use crate::client::service::{Effect, Match, Matcher, Service, UnderWay, places, show};
 use crate::clock::{self, Nanos};
 use crate::description::service::{IdPlace, ServiceConfig};
@@ -81,7 +81,7 @@ pub(super) async fn read(
         service.notices.fail(complaint);
     }
     records.seen.gaps.extend(unseen.into_iter().chain(gap));
-    reader.finish(results.copies(), &mut records.seen);
+    reader.finish(results.copies(), &mut records);
 }
 
 impl<'a> Reader<'a> {
@@ -135,18 +135,28 @@ impl<'a> Reader<'a> {
                         self.unexpected.pop_last();
                     }
                 }
-                // The ledger counts it as repeated, or as the result of a rejected message.
                 Effect::NotAwaited if !one.is_unexpected => {
-                    let (producer, sequence) = self.under_way.ids.sender(one.number);
-                    records.ledger.lock().receive(producer, 0, sequence, || false);
+                    if self.repeats.as_mut().is_none_or(|repeats| repeats.is_repeat(one.number)) {
+                        self.count_repeat(one.number, records);
+                    }
                 }
                 Effect::StillAwaited | Effect::NotAwaited => {}
             }
         }
     }
 
+    /// The ledger counts it as repeated, or as the result of a rejected message.
+    fn count_repeat(&self, number: u64, records: &Records) {
+        let (producer, sequence) = self.under_way.ids.sender(number);
+        records.ledger.lock().receive(producer, 0, sequence, || false);
+    }
+
     /// `copies` are those that the broker itself made of our messages.
-    pub(in crate::trial) fn finish(self, copies: u64, seen: &mut Seen) {
+    pub(in crate::trial) fn finish(self, copies: u64, records: &mut Records) {
+        for number in self.repeats.iter().flat_map(Repeats::late_repeats) {
+            self.count_repeat(number, records);
+        }
+        let seen = &mut records.seen;
         if copies > 0 && !self.has_matched {
             let results = self.config.results.as_deref().unwrap_or_default();
             let cause =

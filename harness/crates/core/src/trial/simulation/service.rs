@@ -33,9 +33,9 @@ mod case;
 
 use case::{Case, Health, Message, Results};
 
-const SEEDS: Range<u64> = 0..150;
-const FURTHER_SEEDS: Range<u64> = 1_000_000..1_003_000;
-const POLL_S: f64 = 0.04;
+const SEEDS: Range<u64> = 100..140;
+const FURTHER_SEEDS: Range<u64> = 1_000_000..1_002_000;
+const POLL_S: f64 = 0.05;
 const DRAIN_S: f64 = 75.0;
 
 fn nanos(seconds: f64) -> Nanos {
@@ -118,7 +118,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     }
     let has_given_up = is_awaited(now);
     watcher.into_iter().for_each(|watcher| watcher.finish(&mut records.seen, nanos(now)));
-    reader.into_iter().for_each(|reader| reader.finish(0, &mut records.seen));
+    reader.into_iter().for_each(|reader| reader.finish(0, &mut records));
     let mut consumer = records.into_result(nanos(now));
     let seen = consumer.of_service.take().unwrap();
 

@@ -23,6 +23,7 @@ pub(super) struct Partition {
     stands_still: bool,
     /// Whether its last move was a step.
     moves_in_steps: bool,
+    has_passed_any: bool,
     pub(super) longest_step_ns: Option<Nanos>,
 }
 
@@ -94,7 +95,15 @@ impl Partition {
         };
         let done: Vec<(u128, Waiting)> = self.waiting.extract_if(..state.passed, is_done).collect();
         let step = self.step(sight, &done, now);
-        into.extend(done.iter().map(|(offset, waiting)| self.passed(*offset, waiting, step, now)));
+        // Before the first step no wait is known. To take it for 0 would make any work look like a growing backlog.
+        let is_first_step = !self.has_passed_any && (step.is_some() || sight == Sight::Commits);
+        let least_wait_ns = if is_first_step { self.mark(0, asked).wait_ns } else { 0 };
+        self.has_passed_any |= !done.is_empty();
+        for (offset, waiting) in &done {
+            let passed = self.passed(*offset, waiting, step, now);
+            let likely = passed.likely.max(passed.message.due + least_wait_ns).min(now);
+            into.push(Passed { likely, ..passed });
+        }
 
         let before = self.before.replace((state.untouched, asked));
         let known_at = match sight {

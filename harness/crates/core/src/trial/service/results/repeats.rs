@@ -25,6 +25,8 @@ struct FirstResult {
     hash: u64,
     at: Nanos,
     has_other: bool,
+    /// Its further results. They are repeats, unless differing results are usual.
+    further: u64,
 }
 
 impl Repeats {
@@ -34,7 +36,7 @@ impl Repeats {
             let hash = *of_result.get_or_insert_with(|| hash_of(result));
             let first = self.first_results.entry(number).or_insert_with(|| {
                 self.last_first_at = now;
-                FirstResult { hash, at: now, has_other: false }
+                FirstResult { hash, at: now, has_other: false, further: 0 }
             });
             if first.hash != hash {
                 self.differing += usize::from(!first.has_other);
@@ -42,6 +44,24 @@ impl Repeats {
                 self.longest_ns = self.longest_ns.max(now - first.at);
             }
         }
+    }
+
+    /// Notes a result for a message that is done. Returns whether it is known to be a repeat.
+    pub(super) fn is_repeat(&mut self, number: u64) -> bool {
+        match self.first_results.get_mut(&number) {
+            Some(first) if first.has_other => {
+                first.further += 1;
+                false
+            }
+            Some(_) => true,
+            None => !self.are_usual(),
+        }
+    }
+
+    /// The message of each result that has turned out to be a repeat after all.
+    pub(super) fn late_repeats(&self) -> impl Iterator<Item = u64> {
+        let unusual = (!self.are_usual()).then_some(&self.first_results);
+        unusual.into_iter().flatten().flat_map(|(number, first)| (0..first.further).map(|_| *number))
     }
 
     /// Whether most messages had differing results.

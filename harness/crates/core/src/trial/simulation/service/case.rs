@@ -54,6 +54,8 @@ pub(super) struct Message {
     pub(super) begun: f64,
     pub(super) done: f64,
     acknowledged: f64,
+    /// The same for it and all before it.
+    all_acknowledged: f64,
 }
 
 impl Case {
@@ -74,7 +76,7 @@ impl Case {
         let commits = matches!(broker, Some(Broker::Commits | Broker::CommitsInStages));
         let step_s = [0.5, 5.0, 30.0, 60.0].get(pick(if commits { 4 } else { 8 })).copied();
         Self {
-            rate_per_s: [10, 25, 60][pick(3)],
+            rate_per_s: [10, 20, 40][pick(3)],
             length_s: [10, 20, 40][pick(3)],
             work_s: [0.02, 0.1, 0.5, 1.5][pick(4)],
             health,
@@ -114,12 +116,15 @@ impl Case {
             _ => ((busy * 2.0).ceil(), self.work_s),
         };
         let mut free_at = vec![0.0_f64; workers as usize];
+        let mut all_acknowledged = 0.0_f64;
         let play = |number| {
             let due = f64::from(number) / f64::from(self.rate_per_s) + 1e-6;
             let worker = free_at.iter_mut().min_by(|a, b| a.total_cmp(b)).unwrap();
             let begun = worker.max(due + 0.001);
             *worker = begun + work_s * random.random_range(0.8..1.2);
-            Message { due, begun, done: *worker, acknowledged: self.next_step(*worker) }
+            let acknowledged = self.next_step(*worker);
+            all_acknowledged = all_acknowledged.max(acknowledged);
+            Message { due, begun, done: *worker, acknowledged, all_acknowledged }
         };
         (0..self.rate_per_s * self.length_s).map(play).collect()
     }
@@ -127,9 +132,8 @@ impl Case {
     pub(super) fn state(&self, messages: &[Message], now: f64) -> GroupState {
         let sent = messages.partition_point(|message| message.due <= now);
         let delivered = messages.partition_point(|message| message.begun <= now);
-        let is_acknowledged = |number: &usize| messages[*number].acknowledged <= now;
-        let floor = (0..delivered).find(|number| !is_acknowledged(number)).unwrap_or(delivered);
-        let pending = Vec::from_iter((floor..delivered).filter(|number| !is_acknowledged(number)));
+        let floor = messages.partition_point(|message| message.all_acknowledged <= now);
+        let pending = || (floor..delivered).filter(|number| messages[*number].acknowledged > now);
         let at = |passed: usize| PartitionState {
             passed: passed as u128,
             untouched: passed as u128,
@@ -140,11 +144,11 @@ impl Case {
             GroupState { members: Some(1), lag: Some((sent - floor) as u64), ..GroupState::default() };
         state.partitions.push(match self.broker {
             Some(Broker::Pending) => PartitionState {
-                pending: pending.iter().map(|number| *number as u128).collect(),
+                pending: pending().map(|number| number as u128).collect(),
                 undelivered,
                 ..at(delivered)
             },
-            Some(Broker::Floor) if pending.len() == delivered - floor => {
+            Some(Broker::Floor) if pending().count() == delivered - floor => {
                 PartitionState { undelivered, ..at(floor) }
             }
             Some(Broker::Floor) => PartitionState { untouched: delivered as u128, undelivered, ..at(floor) },

@@ -159,7 +159,8 @@ impl Watch {
         };
         if let Some(hidden) = &hidden {
             let cause = format!("its group also reads {hidden}, and we lack the right to describe that");
-            state.gap.get_or_insert(Gap { cause, explains_missing: false });
+            // A message may still wait there. Its result would prove that it does not.
+            state.gap.get_or_insert(Gap { cause, explains_missing: true });
         }
         Ok(GroupState {
             added: Some(added),
