@@ -161,7 +161,8 @@ mod tests {
     fn a_pending_message_holds_up_no_later_one() {
         let mut passing = with_messages(Sight::Acknowledgements, 3, true);
         assert_eq!(poll(&mut passing, 4, &at(1, &[0], 1)), []);
-        assert_eq!(poll(&mut passing, 5, &at(3, &[0], 3)), [(1, 4), (2, 4)]);
+        assert_eq!(poll(&mut passing, 5, &at(2, &[0], 2)), [(1, 4)]);
+        assert_eq!(poll(&mut passing, 6, &at(3, &[0], 3)), [(2, 5)]);
         assert_eq!(poll(&mut passing, 30, &at(3, &[0], 3)), []);
         assert_eq!(poll(&mut passing, 31, &at(3, &[], 3)), [(0, 30)]);
     }
