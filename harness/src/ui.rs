@@ -383,6 +383,7 @@ impl TrialBar {
                 }
                 let bound = match p.watched.filter(|_| metric == "end-to-end") {
                     Some(watched) if watched.hides_work => "until handed out ",
+                    _ if trial.service.is_some() && trial.lacks_messages() => "so far ",
                     Some(_) => "at most ",
                     None => "",
                 };

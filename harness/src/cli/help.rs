@@ -9,7 +9,7 @@ const OTHER_MACHINES: &str =
 
 /// The headings of the less common flags, in order. Lists of flags are separated by spaces.
 const TOPICS: [(&str, &str); 9] = [
-    ("Service", "key header field results-key timeout drain-deadline"),
+    ("Service", "key header field expect results-per-message results-key timeout drain-deadline"),
     (
         "Load",
         "rate profile payload work topics producers consumers concurrency prefetch partitions duration faults upgrade-to sweep shards seed",

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use indexmap::IndexSet;
+use queuebench_reports::answer::answer;
 use queuebench_reports::export::{self, Format};
 use queuebench_reports::folder::{FolderError, RunFolder};
 use queuebench_reports::render::{self, RenderError};
@@ -190,6 +191,12 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<bool> {
         let path = quoted(&folder.path().display().to_string());
         say(&format!(
             "The run now counts as failed, also in `runs`. To undo that: queuebench report {path}{flags}"
+        ));
+    }
+    if failed.is_empty() && run.verdicts.delivery != Some(queuebench_model::DeliveryVerdict::Kept) {
+        say(&format!(
+            "The exit code is that of these gates alone. The run's own answer: {}",
+            answer(&run).headline
         ));
     }
     Ok(failed.is_empty())

@@ -25,6 +25,7 @@ fn an_error_names_the_flag() {
             "--match needs {{id}} or {{uuid}} in every message",
         ),
         ("--at nats=127.0.0.1:1 --results bills --match body --expect status=OK", "want PLACE=VALUE"),
+        ("--at nats=127.0.0.1:1 --results bills --match body --expect body=", "want PLACE=VALUE"),
         ("--at nats=127.0.0.1:1 --results bills --match body --results-per-message 0", "at least 1"),
         ("--at nats=127.0.0.1:1 --results * --match body.id", "--results covers where the messages go"),
         (

@@ -3,7 +3,7 @@
 //! Only this module reads a kind from a record. All other code asks for the property that it means. A new kind is a
 //! variant of `Family`, and compiles only with a row in `Family::kind`.
 
-use queuebench_model::{Subject, Trial};
+use queuebench_model::{ResultFigures, Subject, Trial};
 
 use super::Run;
 
@@ -67,7 +67,8 @@ enum Family {
     Composite,
     Pipeline { has_children: bool },
     Program,
-    Service { has_results: bool },
+    WatchedService,
+    Service { has_uncounted_results: bool },
     Store,
     TestStore,
     Cluster,
@@ -79,7 +80,12 @@ impl Family {
         match subject.backend.as_str() {
             "memory" | "null" => Self::InProcessQueue,
             "composite" => Self::Composite,
-            "service" => Self::Service { has_results: subject.trials.iter().any(Trial::has_results) },
+            "service" if !subject.trials.iter().any(Trial::has_results) => Self::WatchedService,
+            "service" => {
+                let mut all =
+                    subject.trials.iter().filter_map(|trial| trial.service.as_ref()?.results.as_ref());
+                Self::Service { has_uncounted_results: all.any(ResultFigures::has_uncounted) }
+            }
             "kv" | "etcd" => Self::Store,
             "store" => Self::TestStore,
             "cluster" => Self::Cluster,
@@ -100,8 +106,11 @@ impl Family {
             Self::Composite => SubjectKind { has_children: true, ..QUEUE },
             Self::Pipeline { has_children } => SubjectKind { has_children, knows_client: false, ..QUEUE },
             Self::Program => SubjectKind { has_workers: true, terms: &terms::JOBS, ..QUEUE },
-            Self::Service { has_results: true } => SERVICE,
-            Self::Service { has_results: false } => {
+            Self::Service { has_uncounted_results: false } => SERVICE,
+            Self::Service { has_uncounted_results: true } => {
+                SubjectKind { terms: &terms::RESULTS_THAT_COUNT, ..SERVICE }
+            }
+            Self::WatchedService => {
                 SubjectKind { proof: Proof::GroupOnly, terms: &terms::GROUP_ONLY, ..SERVICE }
             }
             Self::Store => STORE,

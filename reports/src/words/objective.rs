@@ -109,7 +109,11 @@ impl Objective {
                 Verdict::CutShort => "was cut short",
             };
             let reasons = further_reasons(judgement);
-            (!reasons.is_empty()).then(|| format!("{} {verb}: {}.", subject.name, reasons.join("; ")))
+            // That it is not verified is no reason for a miss, and has a sentence of its own.
+            let has_doubt =
+                judgement.verdict == Verdict::Missed && run.about(subject).not_verified().is_some();
+            (reasons.len() > usize::from(has_doubt))
+                .then(|| format!("{} {verb}: {}.", subject.name, reasons.join("; ")))
         };
         let workers = self.worker_limit_per_s.map(|limit| {
             format!(

@@ -92,7 +92,7 @@ impl ServiceFlags {
 }
 
 fn at_least_one(text: &str) -> Result<NonZeroU32, &'static str> {
-    text.parse().map_err(|_| "want a whole number of at least 1")
+    text.parse().map_err(|_| "want a whole number of at least 1, and below four billion")
 }
 
 /// kcat writes `NAME=TEXT`, and curl `NAME: TEXT`.

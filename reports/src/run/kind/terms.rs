@@ -71,6 +71,9 @@ pub(super) const RESULTS: Terms = Terms {
     ..MESSAGES
 };
 
+/// Some messages had results, but not the expected ones or too few.
+pub(super) const RESULTS_THAT_COUNT: Terms = Terms { lost_verb: "gave no result that counts for", ..RESULTS };
+
 pub(super) const GROUP_ONLY: Terms = Terms {
     nothing_lost: "results were not read",
     delivered: "passed",

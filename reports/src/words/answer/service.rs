@@ -1,10 +1,11 @@
 //! Says whether a service keeps up, what became of its results, and what its broker alone cannot show.
 
-use queuebench_model::{GroupFigures, ResultFigures};
+use queuebench_model::{GroupFigures, Metric, ResultFigures};
 
 use super::replay::{load_words, with_p95};
 use crate::{
     conclusion::{Carried, Caveat, Concluded, LoadOutcome, Movement, Service, Subject},
+    record::GateResult,
     run::Proof,
     text::{Clause, and, capitalized, count, rate, span},
 };
@@ -30,9 +31,10 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
     let name = &subject.name;
     let place =
         |phase: &str| if run.measured_phases().len() > 1 { format!(" in {phase}") } else { String::new() };
-    if let Some(missing @ 1..) = figures.results.as_ref().map(|results| results.missing_at_end) {
-        let verdict = format!("{name} gives no results by the end of the load.");
-        return Some((verdict, format!("the last {} have none", messages(missing))));
+    if let Some(results) = figures.results.as_ref().filter(|results| results.missing_at_end > 0) {
+        let that_count = if results.has_uncounted() { " that count" } else { "" };
+        let verdict = format!("{name} gives no results{that_count} by the end of the load.");
+        return Some((verdict, format!("the last {} have none", messages(results.missing_at_end))));
     }
     let mut clauses = Vec::new();
     let verdict = match outcome {
@@ -108,6 +110,7 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
     for (subject, service) in services(run) {
         all.extend(service.figures.results.iter().flat_map(|results| of_results(&subject.name, results)));
     }
+    all.extend(services(run).find_map(|(subject, _)| not_allowed(run, subject)));
     let unseen = if services(run).any(|(_, service)| service.hides_work) {
         Some(
             "This broker shows only that it has handed a message out. The service may still hold it, or drop it; `--results` shows that.",
@@ -129,6 +132,17 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
         }
     }
     all
+}
+
+/// A gate on missing results can hold while those fail the run.
+fn not_allowed(run: &Concluded, subject: &Subject) -> Option<Caveat> {
+    let holds = |result: &GateResult| {
+        result.holds && result.subject == subject.name && result.metric == Metric::MissingShare.key()
+    };
+    let text = "A gate allows missing results only in the phases that it names, and only up to its limit in each trial and \
+                hold. It never allows a service to stop.";
+    (run.about(subject).is_broken() && run.gates.iter().any(holds))
+        .then(|| Caveat::new("Not allowed", text.to_owned()))
 }
 
 fn of_results(name: &str, results: &ResultFigures) -> Vec<Caveat> {

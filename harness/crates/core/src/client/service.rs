@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use queuebench_queue::message::Message;
 use queuebench_queue::service::{self, Group, GroupState, Results};
 use queuebench_queue::{
     Bound, ClientErrors, Completions, DeliveryPromise, Depth, Durability, Holder, Promise, Queue,
@@ -30,8 +31,8 @@ pub(crate) use ids::Ids;
 pub(crate) use matching::{Match, Matcher};
 pub(crate) use passing::{Passed, Poll};
 use publisher::ServicePublisher;
-pub(crate) use show::places;
 pub use show::show;
+pub(crate) use show::{places, without_credentials_of};
 pub(crate) use under_way::{Effect, UnderWay};
 
 /// What the trial must know of a message when the service is done with it.
@@ -118,6 +119,10 @@ impl Service {
             messages: Arc::new(messages),
             trial_id,
         })
+    }
+
+    pub(crate) fn example(&self) -> Message {
+        self.messages.example()
     }
 
     /// What the user can search the service's logs for: the message's `{{id}}`, or else its `{{uuid}}`.

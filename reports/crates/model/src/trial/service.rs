@@ -72,7 +72,7 @@ pub struct ResultFigures {
     /// The last such result of one of them, without its credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unexpected_example: Option<String>,
-    /// The messages without a result that had some, but fewer than `results_per_message`.
+    /// The other ones that had some results, but fewer than `results_per_message`.
     pub incomplete: u64,
     /// Whether most messages had several differing results, and the user did not say which one counts.
     #[serde(skip_serializing_if = "Not::not")]
@@ -85,6 +85,13 @@ impl ServiceFigures {
         !self.has_gap
             && !self.may_be_done
             && !self.results.as_ref().is_some_and(|results| results.is_ambiguous)
+    }
+}
+
+impl ResultFigures {
+    /// Whether a message that is not done had results.
+    pub fn has_uncounted(&self) -> bool {
+        self.unexpected + self.incomplete > 0
     }
 }
 

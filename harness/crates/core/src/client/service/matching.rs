@@ -62,13 +62,45 @@ impl Matcher<'_> {
             IdPlace::Body(path) if path.is_empty() => search(&result.message.payload),
             IdPlace::Body(path) => {
                 let Some(body) = result.body() else { return };
-                walk(body, path, 0, None, &mut |field, item| {
-                    self.ids.find_in_json(field, end, &mut |number| add(number, item));
-                });
+                self.find_in_body(body, path, end, &mut add);
             }
         }
         found.sort_unstable();
         found.dedup_by_key(|one| one.number);
+    }
+
+    fn find_in_body(
+        self,
+        body: &Value,
+        path: &[String],
+        end: u64,
+        add: &mut dyn FnMut(u64, Option<Item<'_>>),
+    ) {
+        walk(body, path, 0, None, &mut |field, item| match field {
+            Value::Array(items) if item.is_none() => {
+                for value in items {
+                    self.ids.find_in_json(value, end, &mut |number| {
+                        add(number, Some(Item { array: path, value }))
+                    });
+                }
+            }
+            _ => self.ids.find_in_json(field, end, &mut |number| add(number, item)),
+        });
+    }
+
+    /// The result without the other items of its batch, which may be those of others.
+    pub(crate) fn part_for(self, number: u64, result: &Message) -> Message {
+        let mut own = None;
+        if let IdPlace::Body(path) = self.place
+            && let Ok(body) = serde_json::from_slice::<Value>(&result.payload)
+        {
+            self.find_in_body(&body, path, number + 1, &mut |found, item| {
+                if let Some(item) = item.filter(|item| found == number && item.value.is_object()) {
+                    own = Some(item.value.to_string());
+                }
+            });
+        }
+        own.map_or_else(|| result.clone(), Message::new)
     }
 
     /// Each place must have its value. Where several values are given for one place, any of them will do.
@@ -140,6 +172,7 @@ impl Matcher<'_> {
 }
 
 /// Visits the fields at `path`, of which `depth` steps are taken. A name that meets an array goes into each of its items.
+/// A field that is not there is `null`.
 fn walk<'a>(
     value: &'a Value,
     path: &'a [String],
@@ -158,9 +191,7 @@ fn walk<'a>(
         }
         _ => value.get(step),
     };
-    if let Some(inner) = inner {
-        walk(inner, path, depth + 1, item, visit);
-    }
+    walk(inner.unwrap_or(&Value::Null), path, depth + 1, item, visit);
 }
 
 /// A text is given without its quotes, and any other value as JSON.
@@ -238,7 +269,14 @@ mod tests {
     #[test]
     fn an_item_of_a_batch_speaks_only_for_its_own_id() {
         let body = r#"{"kind":"bill","items":[{"id":#1,"ok":true},{"id":#2,"ok":false},{"id":#3}]}"#;
-        assert_eq!(find(body, "body.items.id", &["body.items.ok=true", "body.kind=bill"]), [1, 102, 103]);
+        let parts = r#"{"id":#1,"parts":[{"ok":true},{"error":1}]}"#;
+        assert_eq!(find(parts, "body.id", &["body.parts.ok=true"]), [101]);
+        for place in ["body.items.id", "body.items"] {
+            assert_eq!(find(body, place, &["body.items.ok=true", "body.kind=bill"]), [1, 102, 103]);
+            let matcher = Matcher { ids: IDS, place: &place.parse().unwrap(), expect: &[] };
+            let part = matcher.part_for(2, &Message::new(body.replace('#', "123456789012345")));
+            assert_eq!(part.payload, r#"{"id":1234567890123452,"ok":false}"#);
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub fn show(message: &Message) -> Vec<String> {
         lines.push(format!("key: {}", text(&message.key)));
     }
     // Where a message is a list of fields, its body is one of them.
-    let is_body = |value: &[u8]| !value.is_empty() && std::ptr::eq(value, &message.payload[..]);
+    let is_body = |value: &[u8]| !value.is_empty() && message.payload[..] == *value;
     let mut body = masked(&message.payload);
     for (name, value) in message.headers.iter().take(FIELDS_MAX) {
         let name = text(name);
@@ -31,6 +31,24 @@ pub fn show(message: &Message) -> Vec<String> {
     }
     lines.push(format!("body: {body}"));
     lines
+}
+
+/// A result in which the service may quote a credential of `sent`, as in an error.
+pub(crate) fn without_credentials_of(sent: &Message, mut result: Message) -> Message {
+    let credentials = sent.headers.iter().filter(|(name, _)| is_credential(&String::from_utf8_lossy(name)));
+    // The last word leaves out a scheme like `Bearer`.
+    let secrets =
+        credentials.filter_map(|(_, value)| std::str::from_utf8(value).ok()?.split_whitespace().next_back());
+    for secret in secrets {
+        let values = result.headers.iter_mut().map(|(_, value)| value);
+        for part in values.chain([&mut result.key, &mut result.payload]) {
+            let text = String::from_utf8_lossy(part);
+            if text.contains(secret) {
+                *part = text.replace(secret, MASK).into();
+            }
+        }
+    }
+    result
 }
 
 /// The places that a result has, as `--match` names them.
@@ -115,6 +133,12 @@ mod tests {
     fn a_result_of_ours_is_shown_without_its_credentials() {
         let body = r#"body: {"items":[{"api_key":"***","name":"Ada"}]}"#;
         assert_eq!(show(&result()), ["key: k7", "header.Authorization: ***", "header.kind: bill", body]);
+    }
+
+    #[test]
+    fn a_credential_that_a_result_quotes_is_masked_too() {
+        let quoting = without_credentials_of(&result(), Message::new("401 for Bearer hunter2"));
+        assert_eq!(show(&quoting), ["body: 401 for Bearer ***"]);
     }
 
     #[test]

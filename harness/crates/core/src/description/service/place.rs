@@ -75,7 +75,7 @@ pub struct Expectation {
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "want PLACE=VALUE, like body.status=SUCCESS; a place is `key`, `header.NAME`, `body.FIELD` or `body`"
+    "want PLACE=VALUE, with a fixed value, like body.status=SUCCESS; a place is `key`, `header.NAME`, `body.FIELD` or `body`"
 )]
 #[doc(hidden)]
 pub struct BadExpectation;
@@ -90,6 +90,10 @@ impl FromStr for Expectation {
             return Err(BadExpectation);
         }
         let place = place.trim().parse().map_err(|_| BadExpectation)?;
+        // Every body has an empty text in it, and a placeholder is not filled here.
+        if place == IdPlace::Body(Vec::new()) && value.trim().is_empty() || value.contains("{{") {
+            return Err(BadExpectation);
+        }
         Ok(Self { place, value: value.trim().to_owned() })
     }
 }

@@ -33,8 +33,11 @@ impl Seen {
             trial.not_received += std::mem::take(&mut trial.delivery.lost);
             self.figures.may_be_done = true;
         }
+        // A trial that was cut short cannot tell a result that is late from one that a filter will never give.
+        let has_waited = matches!(trial.doubt, Some(Doubt::Unsettled(_)));
+        self.figures.may_be_done |= trial.lacks_messages() && !has_waited && self.not_passed() == 0;
         if trial.delivery.acknowledged > 0 {
-            trial.not_verified = self.why_not_verified(trial, profile);
+            trial.not_verified = self.why_not_verified(trial, has_waited, profile);
         }
         // The conclusion may allow them.
         trial.judge_missing_results(false);
@@ -57,12 +60,11 @@ impl Seen {
         self.figures.group.as_ref().map_or(0, |group| group.not_passed)
     }
 
-    fn why_not_verified(&self, trial: &Trial, profile: &Profile) -> Option<String> {
+    fn why_not_verified(&self, trial: &Trial, has_waited: bool, profile: &Profile) -> Option<String> {
         if let Some(gap) = self.gaps.first() {
             return Some(gap.cause.clone());
         }
         let acknowledged = trial.delivery.acknowledged;
-        let has_waited = matches!(trial.doubt, Some(Doubt::Unsettled(_)));
         let when = if has_waited {
             format!("{} after the load (`drain_deadline`)", profile.drain_deadline)
         } else {
@@ -70,7 +72,7 @@ impl Seen {
         };
         let advice = if has_waited { "; if it commits more seldom, raise `--drain-deadline`" } else { "" };
         let not_passed = self.not_passed();
-        if trial.lacks_messages() && !self.figures.may_be_done {
+        if trial.lacks_messages() && (!self.figures.may_be_done || not_passed == 0) {
             Some(format!("it was not done with {} of {acknowledged} messages {when}", trial.not_received))
         } else if not_passed > 0 {
             Some(format!("its group had not passed {not_passed} of {acknowledged} messages {when}{advice}"))

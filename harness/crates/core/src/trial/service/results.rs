@@ -11,7 +11,9 @@ use queuebench_queue::service::{Gap, Results};
 use tokio_util::sync::CancellationToken;
 
 use super::Records;
-use crate::client::service::{Effect, Match, Matcher, Service, UnderWay, places, show};
+use crate::client::service::{
+    Effect, Match, Matcher, Service, UnderWay, places, show, without_credentials_of,
+};
 use crate::clock::{self, Nanos};
 use crate::description::service::{IdPlace, ServiceConfig};
 
@@ -81,7 +83,7 @@ pub(super) async fn read(
         service.notices.fail(complaint);
     }
     records.seen.gaps.extend(unseen.into_iter().chain(gap));
-    reader.finish(results.copies(), &mut records);
+    reader.finish(results.copies(), &service.example(), &mut records);
 }
 
 impl<'a> Reader<'a> {
@@ -151,11 +153,13 @@ impl<'a> Reader<'a> {
         records.ledger.lock().receive(producer, 0, sequence, || false);
     }
 
-    /// `copies` are those that the broker itself made of our messages.
-    pub(in crate::trial) fn finish(self, copies: u64, records: &mut Records) {
+    /// `copies` are those that the broker itself made of our messages, and `sent` is one of those messages.
+    pub(in crate::trial) fn finish(self, copies: u64, sent: &Message, records: &mut Records) {
         for number in self.repeats.iter().flat_map(Repeats::late_repeats) {
             self.count_repeat(number, records);
         }
+        let example =
+            self.unexpected.first_key_value().map(|(number, result)| self.matcher.part_for(*number, result));
         let seen = &mut records.seen;
         if copies > 0 && !self.has_matched {
             let results = self.config.results.as_deref().unwrap_or_default();
@@ -166,8 +170,8 @@ impl<'a> Reader<'a> {
         seen.figures.results = Some(ResultFigures {
             copies,
             unexpected: self.under_way.count_awaited(|one| one.had_unexpected),
-            unexpected_example: self.unexpected.values().next().map(|result| show(result).join("; ")),
-            incomplete: self.under_way.count_awaited(|one| one.results > 0),
+            unexpected_example: example.map(|result| show(&without_credentials_of(sent, result)).join("; ")),
+            incomplete: self.under_way.count_awaited(|one| one.results > 0 && !one.had_unexpected),
             is_ambiguous: self.repeats.is_some_and(|repeats| repeats.are_usual()),
             ..self.figures
         });

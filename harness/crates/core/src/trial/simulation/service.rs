@@ -118,7 +118,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     }
     let has_given_up = is_awaited(now);
     watcher.into_iter().for_each(|watcher| watcher.finish(&mut records.seen, nanos(now)));
-    reader.into_iter().for_each(|reader| reader.finish(0, &mut records));
+    reader.into_iter().for_each(|reader| reader.finish(0, &Published::new(""), &mut records));
     let mut consumer = records.into_result(nanos(now));
     let seen = consumer.of_service.take().unwrap();
 
