@@ -101,6 +101,7 @@ fn add_results(sum: ResultFigures, one: ResultFigures) -> ResultFigures {
         unexpected: sum.unexpected + one.unexpected,
         unexpected_example: sum.unexpected_example.or(one.unexpected_example),
         incomplete: sum.incomplete + one.incomplete,
+        differing: sum.differing + one.differing,
         is_ambiguous: sum.is_ambiguous || one.is_ambiguous,
     }
 }

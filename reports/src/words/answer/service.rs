@@ -147,9 +147,11 @@ fn not_allowed(run: &Concluded, subject: &Subject) -> Option<Caveat> {
 
 fn of_results(name: &str, results: &ResultFigures) -> Vec<Caveat> {
     let mut all = Vec::new();
-    if results.is_ambiguous {
+    if results.differing > 0 {
+        let which =
+            if results.is_ambiguous { "most messages".to_owned() } else { messages(results.differing) };
         let text = format!(
-            "{name} gave several differing results for most messages, so a latency is only that of the first. Say which \
+            "{name} gave several differing results for {which}, so a latency is only that of the first. Say which \
              one counts, with `--expect` or `--results-per-message`."
         );
         all.push(Caveat::new("Several results", text));

@@ -74,7 +74,9 @@ pub struct ResultFigures {
     pub unexpected_example: Option<String>,
     /// The other ones that had some results, but fewer than `results_per_message`.
     pub incomplete: u64,
-    /// Whether most messages had several differing results, and the user did not say which one counts.
+    /// The messages that had several differing results, where the user did not say which one counts.
+    pub differing: u64,
+    /// Whether that was most of them.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_ambiguous: bool,
 }

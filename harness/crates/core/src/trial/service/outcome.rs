@@ -66,16 +66,23 @@ impl Seen {
         }
         let acknowledged = trial.delivery.acknowledged;
         let when = if has_waited {
-            format!("{} after the load (`drain_deadline`)", profile.drain_deadline)
+            format!("{} after the load", profile.drain_deadline)
         } else {
             "when the trial ended".to_owned()
         };
-        let advice = if has_waited { "; if it commits more seldom, raise `--drain-deadline`" } else { "" };
+        let advice = if has_waited { " (--drain-deadline waits longer)" } else { "" };
         let not_passed = self.not_passed();
         if trial.lacks_messages() && (!self.figures.may_be_done || not_passed == 0) {
-            Some(format!("it was not done with {} of {acknowledged} messages {when}", trial.not_received))
+            Some(format!(
+                "it was not done with {} of {acknowledged} messages {when}{advice}",
+                trial.not_received
+            ))
         } else if not_passed > 0 {
-            Some(format!("its group had not passed {not_passed} of {acknowledged} messages {when}{advice}"))
+            let is_answered = self.figures.results.is_some() && trial.delivery.lost == 0;
+            let results = if is_answered { "all results came, but " } else { "" };
+            Some(format!(
+                "{results}its group had not passed {not_passed} of {acknowledged} messages {when}{advice}"
+            ))
         } else {
             None
         }

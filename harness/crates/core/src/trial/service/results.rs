@@ -172,6 +172,7 @@ impl<'a> Reader<'a> {
             unexpected: self.under_way.count_awaited(|one| one.had_unexpected),
             unexpected_example: example.map(|result| show(&without_credentials_of(sent, result)).join("; ")),
             incomplete: self.under_way.count_awaited(|one| one.results > 0 && !one.had_unexpected),
+            differing: self.repeats.as_ref().map_or(0, |repeats| repeats.differing as u64),
             is_ambiguous: self.repeats.is_some_and(|repeats| repeats.are_usual()),
             ..self.figures
         });

@@ -15,7 +15,7 @@ pub(super) struct Repeats {
     /// By the message's number.
     first_results: HashMap<u64, FirstResult>,
     /// The messages that had another one.
-    differing: usize,
+    pub(super) differing: usize,
     /// The longest time from the first result of a message to another.
     longest_ns: Nanos,
     last_first_at: Nanos,
