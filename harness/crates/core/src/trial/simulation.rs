@@ -4,7 +4,7 @@
 //! acknowledged, taken and done. [`record`] feeds these times to the real recorder, and [`check`] holds the real
 //! conclusion against the [`truth`]. Neither `queue` nor `truth` uses any code of the judge.
 //!
-//! `QUEUEBENCH_SIMULATION_SEEDS=17..18 cargo test --workspace --lib simulation -- --nocapture` repeats one run.
+//! `QUEUEBENCH_SIMULATION_SEEDS=17..18 cargo test --workspace --lib simulation::verdicts -- --nocapture` repeats one run.
 
 #![expect(clippy::cast_possible_truncation, reason = "small invented figures")]
 

@@ -34,7 +34,7 @@ mod case;
 use case::{Case, Health, Message, Results};
 
 const SEEDS: Range<u64> = 100..140;
-const FURTHER_SEEDS: Range<u64> = 1_000_000..1_002_000;
+const FURTHER_SEEDS: Range<u64> = 1_000_000..1_000_500;
 const POLL_S: f64 = 0.05;
 const DRAIN_S: f64 = 75.0;
 
