@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(passing.longest_step_ns(), Some(5 * SECOND));
         poll(&mut passing, 9, &at(4, &[], 4));
         assert!(passing.may_have_finished(6 * SECOND));
-        assert_eq!(poll(&mut passing, 10, &at(5, &[], 5)), [(4, 5)]);
+        assert_eq!(poll(&mut passing, 10, &at(5, &[], 5)), [(4, 4)]);
     }
 
     #[test]

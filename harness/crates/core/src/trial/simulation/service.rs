@@ -34,7 +34,8 @@ mod case;
 use case::{Case, Health, Message, Results};
 
 const SEEDS: Range<u64> = 100..140;
-const FURTHER_SEEDS: Range<u64> = 1_000_000..1_000_500;
+/// No rule was fitted to these.
+const FURTHER_SEEDS: Range<u64> = 2_000_000..2_000_500;
 const POLL_S: f64 = 0.05;
 const DRAIN_S: f64 = 75.0;
 

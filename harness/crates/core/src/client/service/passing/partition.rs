@@ -19,6 +19,8 @@ pub(super) struct Partition {
     before: Option<(u128, Nanos)>,
     /// When the group last moved here, or had nothing of ours to do.
     pub(super) moved_at: Nanos,
+    /// When the poll before that was asked. The move came in between.
+    before_move_at: Nanos,
     /// Whether it did not move at the last poll.
     stands_still: bool,
     /// Whether its last move was a step.
@@ -101,7 +103,10 @@ impl Partition {
         self.has_passed_any |= !done.is_empty();
         for (offset, waiting) in &done {
             let passed = self.passed(*offset, waiting, step, now);
-            let likely = passed.likely.max(passed.message.due + least_wait_ns).min(now);
+            // A group that acknowledges as it goes has just finished the message.
+            let is_prompt = sight == Sight::Acknowledgements && step.is_none();
+            let likely =
+                if is_prompt { now } else { passed.likely.max(passed.message.due + least_wait_ns).min(now) };
             into.push(Passed { likely, ..passed });
         }
 
@@ -129,6 +134,7 @@ impl Partition {
         self.stands_still = done.is_empty() && !has_committed && !self.waiting.is_empty();
         if !self.stands_still {
             self.moved_at = now;
+            self.before_move_at = before.map_or(0, |(_, asked)| asked);
         }
     }
 
@@ -143,7 +149,7 @@ impl Partition {
         }
         let dues = || done.iter().map(|(_, waiting)| waiting.message.due);
         let first_due = dues().min()?;
-        let at = self.moved_at.min(now.saturating_sub(dues().max()? - first_due));
+        let at = self.before_move_at.min(now.saturating_sub(dues().max()? - first_due));
         Some(Mark { offset: 0, at, wait_ns: at.saturating_sub(first_due) })
     }
 
