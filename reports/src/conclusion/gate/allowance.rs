@@ -105,12 +105,15 @@ fn are_allowed(run: &Run, subject: &Subject, trial: &Trial) -> bool {
 #[cfg(test)]
 mod tests {
     use queuebench_model::{ResultFigures, ServiceFigures};
+    use serde_json::json;
 
     use super::*;
 
     /// Whether a service may lack half of the results of its last phase, and none of the others.
     fn is_allowed(gate: &str) -> bool {
         let mut run = Run::decode(&crate::sample::raw(1).0);
+        let planned = Vec::from_iter(run.measured_phases().iter().map(|name| json!({ "name": name })));
+        run.profile = json!({ "phase": planned }).into();
         let subject = &mut run.subjects[0];
         let trial = &mut subject.trials[0];
         trial.service =
