@@ -1,7 +1,8 @@
 //! A server that belongs to somebody else, and the checks that a guest must pass on every one.
 
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::mem::ManuallyDrop;
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Output, Stdio};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use queuebench_queue::{
     Acknowledge, AnyQueue, Delivery as _, Durability, Outcome, Producer, Queue as _, QueueConfig,
     SubscribeOptions, Subscriber as _, guest,
 };
-use queuebench_testcontainers::{Running, Server, StartOptions, Via, prepare};
+use queuebench_testcontainers::{Port, Running, Server, StartOptions, Via, prepare};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -201,6 +202,7 @@ pub(super) fn exchange(address: &str, request: &str) -> String {
     text(&reply)
 }
 
+/// It stays reserved. The kernel may give a port that it chose to the next caller, or to a connection.
 pub(super) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port").port()
+    ManuallyDrop::new(Port::free().expect("a port")).number()
 }
