@@ -93,7 +93,7 @@ pub struct Identity {
     meta: Mutex<Meta>,
     detours: BTreeMap<String, String>,
     namesakes: bool,
-    lock: Mutex<Option<File>>,
+    lock: Mutex<Option<DirectoryLock>>,
     starts: StartHistory,
     /// Peers that refuse this node or are refused by it, and why.
     refusals: Mutex<BTreeMap<NodeId, String>>,
@@ -105,6 +105,17 @@ pub struct Identity {
     /// Whether this node, since it started, has asked all members if it lost data.
     pub(crate) checked_with_peers: AtomicBool,
     callbacks: RaftCallbacks,
+}
+
+/// Unlocks when it is dropped. Closing the file would not be enough: a child process that another thread is starting has a
+/// copy of it for a moment, and that copy would keep the lock.
+#[derive(Debug)]
+struct DirectoryLock(File);
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        _ = self.0.unlock();
+    }
 }
 
 /// See [`Identity::set_callbacks`].
@@ -134,6 +145,7 @@ impl Identity {
         let lock_path = dir.join("lock");
         let lock = create(&lock_path).map_err(at(&lock_path))?;
         lock.try_lock().map_err(|_| IdentityError::InUse(dir.into()))?;
+        let lock = DirectoryLock(lock);
         let path = dir.join("meta");
         let found = match fs::read(&path) {
             Ok(bytes) => Some(parse(&bytes).map_err(at(&path))?),
@@ -309,5 +321,23 @@ impl Identity {
         save(&self.path, &changed).map_err(|source| IdentityError::Io { path: self.path.clone(), source })?;
         *meta = changed;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_free_although_a_child_process_has_a_copy_of_its_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let url = "http://127.0.0.1:1";
+        let membership = Membership::Founder(vec![url.to_owned()]);
+        let open = || Identity::open(dir.path(), "own", url, &membership);
+        let identity = open().unwrap();
+        assert!(matches!(open(), Err(IdentityError::InUse(_))));
+        let _inherited = identity.lock.lock().as_ref().unwrap().0.try_clone().unwrap();
+        drop(identity);
+        open().unwrap();
     }
 }
