@@ -2,6 +2,7 @@
 //!
 //! `subject.phase.metric OP value`, where subject and phase may be `*`:
 //!
+//! - `p95 < 500ms` (short for `*.*.p95 < 500ms`)
 //! - `kafka.steady.response_p95_us < 5ms`
 //! - `*.steady.throughput_per_s >= 2000`
 //! - `*.steady.error_share < 1%`

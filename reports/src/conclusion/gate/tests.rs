@@ -51,6 +51,19 @@ fn a_star_means_every_subject_or_phase() {
 }
 
 #[test]
+fn a_key_alone_means_every_subject_and_phase() {
+    for (short, long) in [
+        ("p95 < 500ms", "*.*.end_to_end_p95_us < 500ms"),
+        ("p99.9 <= 1.1x baseline", "*.*.p99.9 <= 1.1x baseline"),
+        ("kept_up == 1", "*.*.kept_up == 1"),
+        ("lost == 0", "*.delivery.lost == 0"),
+    ] {
+        assert_eq!(condition::gate(short), condition::gate(long));
+        condition::gate(short).unwrap();
+    }
+}
+
+#[test]
 fn errors_in_one_trial_are_not_hidden_by_other_trials() {
     let (mut run, _) = sample::raw(3);
     run.subjects[1].trials[1].phases[2].errors = 5_000;
@@ -202,7 +215,8 @@ fn an_error_names_the_column_and_the_valid_values() {
     );
     assert_eq!(parse_error("kafka.steady.errors = 0"), (21, "expected <, <=, >, >=, == or !=".into()));
     let (column, expected) = parse_error("  kafka < 5ms");
-    assert_eq!((column, expected.starts_with("expected subject.phase.metric")), (3, true));
+    assert_eq!((column, expected.ends_with("write kafka.steady.p95")), (3, true));
+    assert!(parse_error("kafka.p95 < 5ms").1.ends_with("for instance kafka.steady.p95 or p95"));
     let (column, expected) = parse_error("kafka.steady.p97 < 5ms");
     assert_eq!(
         (column, expected.starts_with("there is no metric \"p97\"; there are throughput_per_s")),

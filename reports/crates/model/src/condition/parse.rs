@@ -30,7 +30,7 @@ const OPERATORS: [(&str, Operator); 6] = [
     (">", Operator::Greater),
 ];
 
-/// Parses the condition of a gate: `kafka.steady.response_p95_us < 5ms`.
+/// Parses the condition of a gate: `kafka.steady.p95 < 5ms`, or `p95 < 5ms` for every subject and phase.
 ///
 /// # Errors
 /// With the column, and what was expected there.
@@ -105,15 +105,12 @@ type SyntaxError = (usize, String);
 fn target(path: &str) -> Result<(Target, Unit), SyntaxError> {
     // The dot of `p99.9` separates nothing.
     let Some((pair, _)) = path.strip_suffix(".9").unwrap_or(path).rsplit_once('.') else {
-        return Err((
-            0,
-            "expected subject.phase.metric, for instance kafka.steady.response_p95_us".to_owned(),
-        ));
+        return target_of_all(path);
     };
     let Some((subject, phase)) = pair.rsplit_once('.') else {
         return Err((
-            pair.len() + 1,
-            "expected phase.metric after the subject, for instance steady.response_p95_us".to_owned(),
+            0,
+            "expected subject.phase.metric or only a metric, for instance kafka.steady.p95 or p95".to_owned(),
         ));
     };
     for (name, at, what) in [(subject, 0, "subject"), (phase, subject.len() + 1, "phase")] {
@@ -124,17 +121,33 @@ fn target(path: &str) -> Result<(Target, Unit), SyntaxError> {
     let key_at = pair.len() + 1;
     let key = &path[key_at..];
     if phase == "delivery" {
-        let count = LedgerCount::ALL.into_iter().find(|count| count.key() == key).ok_or_else(|| {
+        let count = ledger_count(key).ok_or_else(|| {
             let known = LedgerCount::ALL.map(LedgerCount::key).join(", ");
             (key_at, format!("the ledger has no \"{key}\"; it has {known}"))
         })?;
         return Ok((Target::Delivery(subject.to_owned(), count), Unit::Messages));
     }
+    target_in_phase(pair, key).map_err(|expected| (key_at, expected))
+}
+
+/// A key alone means every subject and every measured phase.
+fn target_of_all(key: &str) -> Result<(Target, Unit), SyntaxError> {
+    target_in_phase("*.*", key).or_else(|expected| match ledger_count(key) {
+        Some(count) => Ok((Target::Delivery("*".to_owned(), count), Unit::Messages)),
+        None => Err((0, format!("{expected}. For one subject and phase, write kafka.steady.p95"))),
+    })
+}
+
+fn target_in_phase(pair: &str, key: &str) -> Result<(Target, Unit), String> {
     if key.replace('-', "_").eq_ignore_ascii_case(KEPT_UP) {
         return Ok((Target::KeptUp(pair.to_owned()), Unit::Messages));
     }
-    let metric = metric(key).map_err(|expected| (key_at, format!("{expected}, {KEPT_UP}")))?;
+    let metric = metric(key).map_err(|expected| format!("{expected}, {KEPT_UP}"))?;
     Ok((Target::Phase(pair.to_owned(), metric), metric.unit()))
+}
+
+fn ledger_count(key: &str) -> Option<LedgerCount> {
+    LedgerCount::ALL.into_iter().find(|count| count.key() == key)
 }
 
 fn limit(text: &str, unit: Unit) -> Result<Limit, SyntaxError> {
