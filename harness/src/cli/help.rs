@@ -76,7 +76,7 @@ fn examples(command: &str) -> &'static [&'static str] {
             &["reports/runs/latest --format csv", "NEW --baseline OLD --gate '*.*.p95 <= 1.1x baseline'"]
         }
         "runs" => &["--subject kafka --limit 5", "--page"],
-        "history" => &["--subject nats --metric p95", "--since 2026-01-01 --out history.html"],
+        "history" => &["--subject nats --metric p99", "--since 2026-01-01 --out history.html"],
         "backends" => &["--json", "--at redis=localhost:6379"],
         "up" => &["postgres --port 5432", "kv --nodes 5"],
         "verify" => &["reports/runs/latest/histories/kv-0.jsonl", "history.jsonl --json"],

@@ -106,9 +106,9 @@ impl Runs {
 pub(super) struct History {
     #[command(flatten)]
     which: RunSelection,
-    /// Key of the metric, as in gates
-    #[arg(long, value_name = "METRIC", default_value = "response_p95_us", value_parser = spelling::metric)]
-    metric: Metric,
+    /// Key of the metric, as in gates [default: the p95 of each run's answer]
+    #[arg(long, value_name = "METRIC", value_parser = spelling::metric)]
+    metric: Option<Metric>,
     /// Only this phase
     #[arg(long, value_name = "NAME")]
     phase: Option<String>,
@@ -120,7 +120,7 @@ pub(super) struct History {
 impl History {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let runs = self.which.read()?;
-        let mut wanted = HistoryQuery::of(self.metric);
+        let mut wanted = self.metric.map_or_else(HistoryQuery::of_answer, HistoryQuery::of);
         wanted.subject.clone_from(&self.which.subject);
         wanted.phase.clone_from(&self.phase);
         let rows = history::history(&runs, &wanted);

@@ -152,7 +152,11 @@ fn a_run_of_the_memory_queue_leaves_a_folder_that_renders() {
     assert!(text(&listed.stdout).contains("✓ done"), "{}", text(&listed.stderr));
     assert!(dir.path().join("reports/runs/index.html").is_file());
     let history = queuebench(dir.path(), &["history", "--phase", "steady"]);
-    assert!(text(&history.stdout).starts_with("memory in steady, response p95"), "{}", text(&history.stderr));
+    assert!(
+        text(&history.stdout).starts_with("memory in steady, end to end p95"),
+        "{}",
+        text(&history.stderr)
+    );
 
     // The run is rendered again from its record alone, exported, and checked against gates.
     std::fs::remove_file(folder.join("index.html")).expect("it was there");

@@ -18,18 +18,25 @@ use crate::{
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct HistoryQuery {
-    /// The metric.
+    /// The metric, unless the query is [`of_answer`](Self::of_answer).
     pub metric: Metric,
     /// Only this subject.
     pub subject: Option<String>,
     /// Only this phase.
     pub phase: Option<String>,
+    follows_answer: bool,
 }
 
 impl HistoryQuery {
     /// Selects a metric for every subject and phase.
     pub fn of(metric: Metric) -> Self {
-        Self { metric, subject: None, phase: None }
+        Self { metric, subject: None, phase: None, follows_answer: false }
+    }
+
+    /// Selects the p95 that each run's answer gives: end to end for a queue or a service, and the response time for a store
+    /// or a phase without consumers.
+    pub fn of_answer() -> Self {
+        Self { follows_answer: true, ..Self::of(Metric::EndToEndP95) }
     }
 }
 
@@ -85,16 +92,19 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
         let profile = [run.profile(), &point.label].join(if point.label.is_empty() { "" } else { ", " });
         for subject in subjects.iter().filter(|subject| is(&wanted.subject, &subject.name)) {
             for (phase, summary) in subject.summary.iter().filter(|(phase, _)| is(&wanted.phase, phase)) {
-                let interval = summary.get(wanted.metric.key()).filter(|interval| interval.median > 0.0);
+                let metric =
+                    if wanted.follows_answer { point.latency_metric(phase, summary) } else { wanted.metric };
+                let interval = summary.get(metric.key()).filter(|interval| interval.median > 0.0);
                 let Some(interval) = interval.copied() else { continue };
                 let class = point.durability.get(&subject.name).copied().map(durability);
-                let key = ((profile.clone(), run.machine(), &subject.name, phase), &point.load, class);
+                let key =
+                    ((profile.clone(), run.machine(), &subject.name, phase, metric), &point.load, class);
                 let row = rows.entry(key).or_insert_with(|| Row {
                     profile: profile.clone(),
                     machine: run.machine(),
                     subject: subject.name.clone(),
                     phase: phase.clone(),
-                    metric: wanted.metric,
+                    metric,
                     points: Vec::new(),
                     changes: Vec::new(),
                 });
@@ -173,6 +183,27 @@ mod tests {
         let rows = history(&runs, &wanted);
         assert_eq!(Vec::from_iter(rows.iter().map(|row| row.points.len())), [2, 1, 1]);
         assert_eq!(crate::text::distinct(rows.iter().map(|row| &row.profile)).len(), 3);
+    }
+
+    #[test]
+    fn the_default_is_the_p95_of_each_answer() {
+        let queues = sample::run().0;
+        let mut without_consumers = queues.clone();
+        without_consumers.profile["phase"] =
+            serde_json::json!([{ "name": "steady-2k", "consumers": "paused" }]);
+        let mut wanted = HistoryQuery::of_answer();
+        wanted.subject = Some("nats".into());
+        wanted.phase = Some("steady-2k".into());
+        for (run, metric) in [(queues, Metric::EndToEndP95), (without_consumers, Metric::ResponseP95)] {
+            let rows = history(&[StoredRun::of(&Concluded::of(&run), None)], &wanted);
+            assert_eq!(rows[0].metric, metric);
+            assert_eq!(rows[0].points[0].interval, run.subjects[1].summary["steady-2k"][metric.key()]);
+        }
+        assert_eq!(
+            history(&runs(&[1.0]), &wanted)[0].metric,
+            Metric::EndToEndP95,
+            "also from a plain record"
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::page::when;
 use crate::{
-    text::{and, capitalized, plural, ratio},
+    text::{and, capitalized, distinct, plural, ratio},
     views::{
         chart::{estimate, tick_of},
         history::Row,
@@ -78,7 +78,8 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) fn of(rows: &[Row]) -> Self {
-        let metric = rows.first().map_or("Nothing", |row| row.metric.title());
+        let titles = distinct(rows.iter().map(|row| row.metric.title()));
+        let metric = if titles.is_empty() { "Nothing".to_owned() } else { and(&titles) };
         let changed: Vec<String> = rows
             .iter()
             .flat_map(|row| row.changes.iter().map(move |change| (row, change)))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
-use queuebench_model::{Durability, PhaseSummary};
+use queuebench_model::{Durability, Metric, PhaseSummary};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -66,6 +66,9 @@ pub(crate) struct StoredPoint {
     pub(crate) label: String,
     /// By subject.
     pub(crate) durability: BTreeMap<String, Durability>,
+    /// By phase, the key of the p95 that the answer gives.
+    #[serde(default)]
+    latency_metrics: BTreeMap<String, String>,
     /// In a sweep, its folder below the sweep's and its figures.
     pub(crate) own: Option<(String, Vec<StoredSubject>)>,
 }
@@ -74,11 +77,25 @@ impl StoredPoint {
     fn of(run: &Concluded, values: Option<String>) -> Self {
         let faults = distinct(run.trials().flat_map(|trial| &trial.faults).map(|fault| fault.name()));
         let faults = (!faults.is_empty()).then(|| format!("with {}", and(&faults)));
+        let with_metric = |phase: String| {
+            let key = run.latency_metric(&phase).key().to_owned();
+            (phase, key)
+        };
         Self {
+            latency_metrics: run.measured_phases().into_iter().map(with_metric).collect(),
             load: run.load_id(),
             label: values.into_iter().chain(faults).collect::<Vec<_>>().join(", "),
             durability: run.subjects.iter().map(|it| (it.name.clone(), it.durability)).collect(),
             own: None,
+        }
+    }
+
+    /// The p95 that the answer gives for a phase. A run that a caller has deserialized from a record has only its `summary`.
+    pub(crate) fn latency_metric(&self, phase: &str, summary: &PhaseSummary) -> Metric {
+        match self.latency_metrics.get(phase).and_then(|key| key.parse().ok()) {
+            Some(metric) => metric,
+            None if summary.contains_key(Metric::EndToEndP95.key()) => Metric::EndToEndP95,
+            None => Metric::ResponseP95,
         }
     }
 }
