@@ -9,6 +9,7 @@ pub(crate) mod curve;
 pub(crate) mod fault_cost;
 mod findings;
 pub(crate) mod hold;
+pub(crate) mod junit;
 pub(crate) mod key_settings;
 pub(crate) mod load;
 pub(crate) mod objective;

@@ -41,7 +41,7 @@ pub(super) struct Report {
 }
 
 fn formats() -> PossibleValuesParser {
-    PossibleValuesParser::new(Format::ALL.map(|format| {
+    PossibleValuesParser::new(Format::all().map(|format| {
         let value = PossibleValue::new(format.as_str());
         if format == Format::Markdown { value.alias("markdown") } else { value }
     }))

@@ -3,7 +3,7 @@
 //! Each exporter is a pure function of the record and the histograms.
 
 use hdrhistogram::Histogram;
-use queuebench_outputs::export::{bencher, csv, dashboard, hgrm, markdown, omb, openmetrics};
+use queuebench_outputs::export::{bencher, csv, dashboard, hgrm, junit, markdown, omb, openmetrics};
 use serde_json::{Map, Value};
 
 pub use super::format::{ExportError, Format, ParseFormatError};
@@ -17,7 +17,7 @@ use crate::{
         self,
         export::{bencher_measurements, csv_rows, dashboard_entries, distributions, openmetrics_run},
     },
-    words::summary,
+    words::{self, summary},
 };
 
 /// Exports a run in one format. Its statistics must be filled in ([`crate::statistics::summarize`]).
@@ -39,6 +39,7 @@ pub fn to_string(run: &record::Run, histograms: &Histograms, format: Format) -> 
         Format::DashboardBigger => dashboard::entries(dashboard_entries(&concluded(), Direction::Higher))?,
         Format::Bencher => bencher::metrics(bencher_measurements(&concluded()))?,
         Format::Omb => omb::results(views::omb::loads(&concluded(), histograms))?,
+        Format::Junit => junit::document(&[words::junit::of_run(&concluded())]),
     })
 }
 

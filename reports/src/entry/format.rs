@@ -26,10 +26,12 @@ pub enum Format {
     Bencher,
     /// OpenMessaging Benchmark results, one per line.
     Omb,
+    /// JUnit XML, with a test case for each gate, objective and promise.
+    Junit,
 }
 
 impl Format {
-    /// Every format.
+    /// The first ten formats. [`all`](Self::all) lists every one.
     pub const ALL: [Self; 10] = [
         Self::Html,
         Self::Markdown,
@@ -42,6 +44,11 @@ impl Format {
         Self::Bencher,
         Self::Omb,
     ];
+
+    /// Every format.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([Self::Junit])
+    }
 
     /// Its name on the command line.
     pub fn as_str(self) -> &'static str {
@@ -56,6 +63,7 @@ impl Format {
             Self::DashboardBigger => "github-action-benchmark-bigger",
             Self::Bencher => "bencher",
             Self::Omb => "omb",
+            Self::Junit => "junit",
         }
     }
 
@@ -63,6 +71,7 @@ impl Format {
     pub fn extension(self) -> &'static str {
         match self {
             Self::OpenMetrics => "txt",
+            Self::Junit => "xml",
             Self::DashboardSmaller | Self::DashboardBigger | Self::Bencher | Self::Omb => "json",
             other => other.as_str(),
         }
@@ -79,7 +88,7 @@ impl FromStr for Format {
     type Err = ParseFormatError;
 
     fn from_str(name: &str) -> Result<Self, ParseFormatError> {
-        let known = Self::ALL.into_iter().find(|format| format.as_str() == name);
+        let known = Self::all().find(|format| format.as_str() == name);
         let alias = || (name == "markdown").then_some(Self::Markdown);
         known.or_else(alias).ok_or_else(|| ParseFormatError { name: name.to_owned() })
     }
@@ -87,7 +96,7 @@ impl FromStr for Format {
 
 /// An unknown format name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("unknown format \"{name}\"; there are {}", Format::ALL.map(Format::as_str).join(", "))]
+#[error("unknown format \"{name}\"; there are {}", Vec::from_iter(Format::all().map(Format::as_str)).join(", "))]
 pub struct ParseFormatError {
     /// The name as given.
     pub name: String,

@@ -1,9 +1,9 @@
-//! A sweep as CSV, JSON, Markdown and terminal text.
+//! A sweep as CSV, JSON, JUnit, Markdown and terminal text.
 
 use std::path::Path;
 
 use queuebench_outputs::{
-    export::{csv, markdown},
+    export::{csv, junit, markdown},
     terminal,
 };
 use serde_json::{Map, json};
@@ -15,6 +15,7 @@ use super::{
 use crate::{
     conclusion::sweep::{Point, Sweep},
     views::export::csv_rows,
+    words,
 };
 
 impl Sweep {
@@ -30,6 +31,7 @@ impl Sweep {
             Format::Markdown => self.markdown(),
             Format::Csv => self.csv()?,
             Format::Json => self.json()?,
+            Format::Junit => junit::document(&words::junit::of_sweep(self)),
             _ => return Ok(None),
         }))
     }

@@ -247,7 +247,7 @@ fn a_subject_that_was_never_tried_has_no_verdict() {
 
 #[test]
 fn formats_parse_by_name_and_an_unknown_name_lists_them() {
-    for format in Format::ALL {
+    for format in Format::all() {
         assert_eq!(format.as_str().parse(), Ok(format));
     }
     let error = "pdf".parse::<Format>().unwrap_err().to_string();

@@ -4,6 +4,7 @@ pub mod bencher;
 pub mod csv;
 pub mod dashboard;
 pub mod hgrm;
+pub mod junit;
 pub mod markdown;
 pub mod omb;
 pub mod openmetrics;

@@ -1,0 +1,169 @@
+//! A run as test cases: one for each result of a gate, each subject's objective and promise, and the run's own end.
+//!
+//! A case passes only on proof. What the run left open is skipped, and what it could not measure is an error.
+
+use queuebench_model::{Outcome, Verdict};
+use queuebench_outputs::export::junit::{Status, TestCase, TestSuite};
+
+use super::{
+    answer::{Answer, slo_words},
+    summary_table::delivery,
+};
+use crate::{
+    conclusion::{
+        Concluded, DeliveryState, FindingKind, Subject,
+        gate::{GateOutcome, GateResult},
+        sweep::{Sweep, label},
+    },
+    run::{Skipped, Warning, WarningCode},
+    text::{rate, without_log},
+};
+
+const GATES: &str = "queuebench.gates";
+const OBJECTIVES: &str = "queuebench.objectives";
+const PROMISES: &str = "queuebench.promises";
+const RUN: &str = "queuebench.run";
+
+/// The findings that say what became of a subject's messages.
+const ABOUT_PROMISE: [FindingKind; 7] = [
+    FindingKind::PromiseBroken,
+    FindingKind::UpgradeRefused,
+    FindingKind::CallsFailed,
+    FindingKind::NotVerified,
+    FindingKind::AllowedLoss,
+    FindingKind::AllowedWitnessLoss,
+    FindingKind::Undelivered,
+];
+
+pub(crate) fn of_run(run: &Concluded) -> TestSuite {
+    let mut cases = Vec::from_iter(run.gates.iter().map(gate));
+    cases.extend(unfit_gate(run));
+    cases.extend(run.subjects.iter().filter_map(|subject| objective(run, subject)));
+    cases.extend(run.subjects.iter().map(|subject| promise(run, subject)));
+    cases.extend(run.skipped.iter().map(|skipped| not_started(run, skipped)));
+    cases.extend(missing_fault(run));
+    cases.push(completion(run));
+    TestSuite { name: run.profile.name.clone(), cases, output: Answer::of(run).headline }
+}
+
+/// A suite for the sweep's own end, and one for each point.
+pub(crate) fn of_sweep(sweep: &Sweep) -> Vec<TestSuite> {
+    let name = sweep.whole.profile.name.clone();
+    let mut suites =
+        vec![TestSuite { name, cases: vec![completion(&sweep.whole)], output: sweep.answer().headline }];
+    for point in &sweep.points {
+        let place = format!(" ({})", label(&sweep.axes, &point.values));
+        let mut suite = of_run(&point.run);
+        suite.name += &place;
+        // Jenkins joins the cases of all suites by their class and name.
+        for case in &mut suite.cases {
+            case.name += &place;
+        }
+        suites.push(suite);
+    }
+    suites
+}
+
+fn gate(result: &GateResult) -> TestCase {
+    let status = match result.outcome() {
+        GateOutcome::Broken => Status::Failure,
+        GateOutcome::Holds if !result.is_undecided() => Status::Passed,
+        GateOutcome::Holds | GateOutcome::NotEnoughData => Status::Skipped,
+    };
+    let name = format!("{} in {}: {}", result.subject, result.phase, result.gate);
+    TestCase { class: GATES, name, status, message: result.to_string() }
+}
+
+/// A gate that fits neither the run nor its baseline fails without a result.
+fn unfit_gate(run: &Concluded) -> Option<TestCase> {
+    let mut findings = run.conclusion().findings.iter();
+    let failed =
+        findings.find(|finding| finding.kind == FindingKind::GateFailed && finding.cause.is_none())?;
+    let name = "every gate fits the run".to_owned();
+    Some(TestCase { class: GATES, name, status: Status::Failure, message: failed.to_string() })
+}
+
+fn objective(run: &Concluded, subject: &Subject) -> Option<TestCase> {
+    let concluded = run.about(subject);
+    let name = &subject.name;
+    let conditions = match run.objective() {
+        Some(objective) => objective.words(),
+        None => run.capacity.as_ref().map(slo_words).unwrap_or_default(),
+    };
+    // A search without conditions asks only that the subject keeps up.
+    let wanted = if conditions.is_empty() { "the objective" } else { &conditions };
+    let (status, clause) = match concluded.verdict? {
+        Verdict::Met => (Status::Passed, format!("{name} meets {wanted}")),
+        Verdict::Missed => (Status::Failure, format!("{name} misses the objective")),
+        Verdict::NotJudged => (Status::Skipped, format!("{name} could not be judged")),
+        Verdict::CutShort => (Status::Skipped, format!("{name} was cut short")),
+    };
+    let message = match concluded.highest_per_s {
+        Some(highest) => format!("{clause} up to {}/s.", rate(highest)),
+        None if concluded.reasons.is_empty() => format!("{clause}."),
+        None => format!("{clause}: {}.", concluded.reasons.join("; ").trim_end_matches('.')),
+    };
+    Some(TestCase { class: OBJECTIVES, name: format!("{name}: {wanted}"), status, message })
+}
+
+fn promise(run: &Concluded, subject: &Subject) -> TestCase {
+    let concluded = run.about(subject);
+    let findings = Vec::from_iter(ABOUT_PROMISE.into_iter().filter_map(|kind| run.finding(subject, kind)));
+    let status = match concluded.state {
+        DeliveryState::Broken => Status::Failure,
+        _ if findings.iter().any(|finding| finding.is_of_forbidden_errors()) => Status::Failure,
+        // A search that finds no rate has no trials beside its probes.
+        DeliveryState::NotMeasured if concluded.outcome == Some(Outcome::Kept) => Status::Skipped,
+        DeliveryState::NotMeasured => Status::Error,
+        DeliveryState::NotVerified | DeliveryState::Undecided | DeliveryState::Passed => Status::Skipped,
+        DeliveryState::NoneLost | DeliveryState::Missing => Status::Passed,
+    };
+    let mut sentences = Vec::from_iter(findings.iter().map(ToString::to_string));
+    if sentences.is_empty() {
+        sentences.push(format!("{}: {}", subject.name, delivery(run, subject)));
+    }
+    promise_of(run, &subject.name, status, sentences.join(" "))
+}
+
+/// It has the name of the subject's promise, so that a CI server sees a known case turn red.
+fn not_started(run: &Concluded, skipped: &Skipped) -> TestCase {
+    let (reason, _) = without_log(&skipped.reason);
+    let message = format!("{} was not measured: {reason}", skipped.subject);
+    promise_of(run, &skipped.subject, Status::Error, message)
+}
+
+fn promise_of(run: &Concluded, subject: &str, status: Status, message: String) -> TestCase {
+    TestCase { class: PROMISES, name: format!("{subject}: {}", run.counted.promise()), status, message }
+}
+
+fn missing_fault(run: &Concluded) -> Option<TestCase> {
+    let finding =
+        run.conclusion().findings.iter().find(|finding| finding.kind == FindingKind::NoFaultInjected)?;
+    let name = "the fault hits a subject".to_owned();
+    Some(TestCase { class: RUN, name, status: Status::Error, message: finding.to_string() })
+}
+
+/// The other cases judge only what was measured, so they may all pass in a run that ended early.
+fn completion(run: &Concluded) -> TestCase {
+    let name = "the run is complete".to_owned();
+    if !run.partial {
+        return TestCase {
+            class: RUN,
+            name,
+            status: Status::Passed,
+            message: "The run is complete.".to_owned(),
+        };
+    }
+    let mut sentences = vec!["The run ended early, or a part of it failed.".to_owned()];
+    sentences.extend(
+        run.subjects
+            .iter()
+            .filter_map(|subject| Some(run.finding(subject, FindingKind::CutShort)?.to_string())),
+    );
+    let failed_trials = run.warnings.iter().filter(|warning| warning.is(WarningCode::TrialFailed));
+    sentences.extend(failed_trials.map(Warning::words));
+    TestCase { class: RUN, name, status: Status::Error, message: sentences.join("\n") }
+}
+
+#[cfg(test)]
+mod tests;
