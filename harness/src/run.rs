@@ -138,7 +138,8 @@ async fn run_on(
     stop: &CancellationToken,
 ) -> anyhow::Result<RunReport> {
     let forecast = experiment::preview::forecast(&experiment);
-    let Experiment { spec, axes, points, repeat, data_dir, isolation, notes, user_code, .. } = experiment;
+    let Experiment { spec, name, axes, points, repeat, data_dir, isolation, notes, user_code, .. } =
+        experiment;
     let short_id = short_id(spec.seed);
     let id = RunFolder::id_of(jiff::Timestamp::now(), &spec.profile.name, &short_id);
     let profile = secrets::shown(&spec.profile)?;
@@ -161,6 +162,7 @@ async fn run_on(
         profile: profile.into(),
         environment,
         id,
+        name,
         ..Run::default()
     };
     let whole = Journal::begin(record, folder, short_id)?;
@@ -287,5 +289,5 @@ fn finish(
     sweep::sum_verdicts(&mut whole.record, &Vec::from_iter(&points));
     let is_interrupted = engine.testbed.is_stopped();
     whole.close(is_interrupted || points.iter().any(|point| point.partial));
-    whole.finish(is_interrupted)
+    whole.finish(is_interrupted, None)
 }

@@ -50,7 +50,7 @@ pub(crate) use curve::{Curves, Range, SubjectCurve};
 pub(crate) use finding::{Detail, Gathered, LogQuote, StageCount};
 pub(crate) use groups::{Conditions, Group, is_fair};
 pub(crate) use jobs::{ConsumerJobs, LimitedJobs, ProgramJobs};
-pub(crate) use main_change::MainChange;
+pub(crate) use main_change::{MainChange, Outcome, RunChanges, SubjectChanges, Value};
 pub(crate) use objective::{HEADROOM_FOLDER, Judgement, Miss, Objective, hold::how_cut};
 pub(crate) use ranking::{
     Entry,

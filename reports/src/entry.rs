@@ -14,6 +14,7 @@ use crate::{
     },
 };
 
+pub(crate) mod comparison;
 pub mod export;
 mod format;
 pub mod render;

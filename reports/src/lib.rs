@@ -107,6 +107,11 @@ pub mod change {
 }
 
 #[doc(hidden)]
+pub mod comparison {
+    pub use crate::entry::comparison::*;
+}
+
+#[doc(hidden)]
 pub mod hold {
     pub use crate::{conclusion::attach, record::folder::HOLD_FOLDER};
 }

@@ -14,6 +14,7 @@ mod capacity;
 mod compat;
 mod counted;
 mod kind;
+mod name;
 mod pacing;
 mod profile;
 mod promise;
@@ -28,6 +29,7 @@ pub(crate) use profile::{PlannedPhase, WorkTime};
 pub(crate) use promise::{AckPromise, durability, provisioner};
 pub(crate) use tuning::Tuning;
 
+pub use name::{NameError, parse_name};
 pub use profile::Profile;
 pub use warning::Warning;
 pub use warning_code::WarningCode;
@@ -36,6 +38,8 @@ pub use warning_code::WarningCode;
 #[derive(Clone, Debug, Default)]
 pub struct Run {
     pub id: String,
+    /// What the user called it.
+    pub name: Option<String>,
     pub started_at: String,
     pub finished_at: Option<String>,
     pub partial: bool,

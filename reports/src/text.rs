@@ -84,3 +84,10 @@ pub(crate) fn range_of_times(range_us: [f64; 2]) -> String {
         [lowest, highest] => format!("between {} and {}", time(lowest), time(highest)),
     }
 }
+
+/// `20 Nov 2026 10:42 UTC`, or the text as recorded if it is not a timestamp.
+pub(crate) fn when(stamp: &str) -> String {
+    stamp
+        .parse::<jiff::Timestamp>()
+        .map_or_else(|_| stamp.to_owned(), |time| time.strftime("%-d %b %Y %H:%M UTC").to_string())
+}

@@ -2,6 +2,7 @@
 //!
 //! A view is made of a concluded run, and keeps nothing of it but ready values. The outputs are given only views.
 
+mod change_table;
 mod chart;
 pub(crate) mod curve;
 pub(crate) mod export;

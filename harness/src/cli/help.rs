@@ -18,7 +18,7 @@ const TOPICS: [(&str, &str); 9] = [
     ("Trials", "trials budget curve no-curve hold"),
     ("Servers", "at via durability replicas require data-dir allow-harm allow-programs"),
     ("Gates", "gate baseline any-baseline"),
-    ("Output", "out json dry-run"),
+    ("Output", "name out json dry-run"),
     ("Load from other machines", OTHER_MACHINES),
     ("Other", ""),
 ];
@@ -72,9 +72,11 @@ fn examples(command: &str) -> &'static [&'static str] {
         "capacity" => {
             &["--slo 'p99<10ms' --backends nats,kafka", "--slo 'p99<1s' --work 20ms --consumers 16"]
         }
-        "report" => {
-            &["reports/runs/latest --format csv", "NEW --baseline OLD --gate '*.*.p95 <= 1.1x baseline'"]
-        }
+        "report" => &[
+            "reports/runs/latest --format csv",
+            "OLD NEW --format md",
+            "NEW --baseline OLD --gate '*.*.p95 <= 1.1x baseline'",
+        ],
         "runs" => &["--subject kafka --limit 5", "--page"],
         "history" => &["--subject nats --metric p99", "--since 2026-01-01 --out history.html"],
         "backends" => &["--json", "--at redis=localhost:6379"],

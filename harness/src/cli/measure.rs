@@ -2,6 +2,7 @@
 
 use queuebench_reports::export;
 use queuebench_reports::folder::RunFolder;
+use queuebench_reports::record::Run;
 use queuebench_reports::sweep::Sweep;
 
 use super::backends::missing;
@@ -35,15 +36,16 @@ pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
         programs::of_experiment(experiment).iter().for_each(|line| print(line));
         return Ok(Exit::Done);
     }
+    let baseline = experiment.spec.gates.baseline.clone();
     let ui = Ui::detect();
     let report = runtime.block_on(async { run::run_resolved(resolved, &ui, &stop_on_signal()).await })?;
     let Some(report) = report else { return Ok(Exit::Interrupted) };
     let sweep = Sweep::open(&RunFolder::open(&report.folder)?)?;
-    show(&report, sweep.as_ref(), output.json)?;
+    show(&report, sweep.as_ref(), baseline.as_ref(), output.json)?;
     Ok(report.exit(sweep.as_ref()))
 }
 
-fn show(report: &RunReport, sweep: Option<&Sweep>, json: bool) -> anyhow::Result<()> {
+fn show(report: &RunReport, sweep: Option<&Sweep>, baseline: Option<&Run>, json: bool) -> anyhow::Result<()> {
     let page = report.folder.join("index.html");
     if json {
         // The summary needs no histograms.
@@ -53,6 +55,8 @@ fn show(report: &RunReport, sweep: Option<&Sweep>, json: bool) -> anyhow::Result
             Sweep::json,
         )?);
         say(&format!("report: {}", page.display()));
+    } else if let Some(baseline) = baseline {
+        print(&report.summary_against(baseline));
     } else {
         print(&report.summary(sweep));
     }

@@ -12,13 +12,15 @@ use queuebench_reports::folder::{FolderError, RunFolder};
 use queuebench_reports::render::{self, RenderError};
 use queuebench_reports::run::{Run, WarningCode};
 use queuebench_reports::sweep::Sweep;
+use queuebench_reports::{comparison, record};
+use rustix::fs::FileType;
 
 use super::flags::GateFlags;
 use super::print;
 use crate::exit::Exit;
 use crate::run::experiment::gate_options::{GateOptions, needs_a_point, needs_baseline};
 use crate::run::experiment::{Gates, Usage, quoted};
-use crate::ui::say;
+use crate::ui::{say, width};
 
 /// Arguments of `queuebench report`.
 #[derive(Debug, Args)]
@@ -26,7 +28,7 @@ pub(super) struct Report {
     /// A run's folder, or up to four to compare, each against the first
     #[arg(required = true, num_args = 1..=render::RUNS_MAX, value_name = "RUN")]
     runs: Vec<PathBuf>,
-    /// Print one run in this format instead of writing the report's files; several runs always make an HTML page
+    /// Print this format instead of writing the report's files; md and html also compare several runs, or one with its baseline
     #[arg(long, value_name = "FORMAT", value_parser = formats())]
     format: Option<String>,
     #[command(flatten)]
@@ -77,56 +79,118 @@ impl Report {
                 )
                 .into());
             }
+            if gates.baseline.is_some() {
+                say(&format!("note: {}", needs_a_point("--baseline", path)));
+            }
             return write_sweep(&sweep, folder, format, self.out.as_deref());
         }
-        let gates_passed = match &folders[..] {
-            // Check the gates first, so that the report shows their results.
-            [folder] => {
-                forget(&self.forget_gate, folder)?;
-                judge(&gates, folder)?
+        let [folder] = &folders[..] else {
+            if gates.baseline.is_some() {
+                say("note: --baseline has no effect here, as the first of several runs is their baseline");
             }
-            _ => true,
+            compare(&folders, format, self.out)?;
+            return Ok(Exit::Done);
         };
-        match (&folders[..], format, self.out) {
-            ([folder], Some(Format::Hgrm), Some(out)) => write_distributions(folder, &out)?,
-            ([folder], format, Some(out)) => {
-                let text = exported(folder, format.unwrap_or(Format::Html))?;
-                std::fs::write(&out, text).with_context(|| format!("cannot write {}", out.display()))?;
-                print(&out.display().to_string());
+        // Check the gates first, so that the report shows their results.
+        forget(&self.forget_gate, folder)?;
+        let gates_passed = judge(&gates, folder)?;
+        let baseline = gates.baseline.as_ref();
+        if let Some(format) = format
+            && baseline.is_some()
+            // JUnit has the results of the gates against the baseline.
+            && !matches!(format, Format::Html | Format::Markdown | Format::Junit)
+        {
+            say(&format!(
+                "note: --format {format} has no comparison with the baseline; md and html have one"
+            ));
+        }
+        match (format, self.out) {
+            (Some(Format::Hgrm), Some(out)) => write_distributions(folder, &out)?,
+            (None | Some(Format::Html), Some(out)) => {
+                write(&out, &exported(folder, Format::Html, baseline)?)?;
+                show_page(&out, against(folder, baseline)?);
             }
-            ([folder], Some(format), None) => {
-                print(&exported(folder, format)?);
-            }
-            ([folder], None, None) => {
-                let page = render::write_all(folder).map_err(|error| match error {
-                    // Unwrap the folder error, so that an unreadable run exits as a usage error.
-                    RenderError::Folder(error) => anyhow::Error::from(error),
-                    other => other.into(),
-                })?;
-                print(&page.display().to_string());
-            }
-            (_, Some(_), _) => {
-                return Err(Usage::new("--format takes one run; several are drawn as one page").into());
-            }
-            (several, None, out) => {
-                let read =
-                    |folder: &RunFolder| Ok::<_, FolderError>((folder.record()?, folder.histograms()?));
-                let runs = several.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-                let runs: Vec<_> = runs.iter().map(|(run, histograms)| (run, histograms)).collect();
-                let out = out.unwrap_or_else(|| PathBuf::from("comparison.html"));
-                std::fs::write(&out, render::html_runs(&runs)?)
-                    .with_context(|| format!("cannot write {}", out.display()))?;
-                print(&out.display().to_string());
+            (Some(format), out) => deliver(&exported(folder, format, baseline)?, out.as_deref())?,
+            (None, None) => {
+                let page =
+                    render::write_all_with_baseline(folder, baseline).map_err(|error| match error {
+                        // Unwrap the folder error, so that an unreadable run exits as a usage error.
+                        RenderError::Folder(error) => anyhow::Error::from(error),
+                        other => other.into(),
+                    })?;
+                show_page(&page, against(folder, baseline)?);
             }
         }
         Ok(if gates_passed { Exit::Done } else { Exit::Gate })
     }
 }
 
-fn exported(folder: &RunFolder, format: Format) -> anyhow::Result<String> {
-    let (run, histograms) = (folder.record()?, folder.histograms()?);
-    Ok(match format {
-        Format::Html => render::html_with_stages(folder, &run, &histograms)?,
+/// Compares each later run with the first.
+fn compare(folders: &[RunFolder], format: Option<Format>, out: Option<PathBuf>) -> anyhow::Result<()> {
+    if let Some(other) = format.filter(|format| !matches!(format, Format::Html | Format::Markdown)) {
+        let message = format!("--format {other} takes one run; md and html compare several");
+        return Err(Usage::new(message).into());
+    }
+    let records = folders.iter().map(RunFolder::record).collect::<Result<Vec<_>, _>>()?;
+    let runs: Vec<&record::Run> = records.iter().collect();
+    if format == Some(Format::Markdown) {
+        return deliver(&comparison::markdown(&runs), out.as_deref());
+    }
+    let histograms = folders.iter().map(RunFolder::histograms).collect::<Result<Vec<_>, _>>()?;
+    let page = render::html_runs(&Vec::from_iter(records.iter().zip(&histograms)))?;
+    if format.is_some() && out.is_none() {
+        return deliver(&page, None);
+    }
+    let out = out.unwrap_or_else(|| PathBuf::from("comparison.html"));
+    write(&out, &page)?;
+    show_page(&out, Some(comparison::terminal(&runs, width())));
+    Ok(())
+}
+
+/// The comparison with the baseline for a terminal, if there is one.
+fn against(folder: &RunFolder, baseline: Option<&record::Run>) -> Result<Option<String>, FolderError> {
+    let Some(baseline) = baseline else { return Ok(None) };
+    Ok(Some(comparison::terminal_with_baseline(&folder.record()?, baseline, None, width())))
+}
+
+/// Prints the answer of a comparison, and then the path of its page as the last line.
+///
+/// Scripts take that path from a pipe, as in `page=$(queuebench report A B)`. So a pipe gets only the path, and the answer
+/// goes to standard error.
+fn show_page(page: &Path, answer: Option<String>) {
+    // Some shells and runtimes connect their children by a socket.
+    let is_piped = rustix::fs::fstat(std::io::stdout())
+        .is_ok_and(|stat| matches!(FileType::from_raw_mode(stat.st_mode), FileType::Fifo | FileType::Socket));
+    match answer {
+        Some(answer) if is_piped => say(answer.trim_end()),
+        Some(answer) => print(&answer),
+        None => {}
+    }
+    print(&page.display().to_string());
+}
+
+/// Prints a text, or writes it to `out` and prints that path.
+fn deliver(text: &str, out: Option<&Path>) -> anyhow::Result<()> {
+    match out {
+        Some(out) => {
+            write(out, text)?;
+            print(&out.display().to_string());
+        }
+        None => print(text),
+    }
+    Ok(())
+}
+
+fn write(path: &Path, text: &str) -> anyhow::Result<()> {
+    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+}
+
+fn exported(folder: &RunFolder, format: Format, baseline: Option<&record::Run>) -> anyhow::Result<String> {
+    let run = folder.record()?;
+    let histograms = folder.histograms()?;
+    Ok(match (format, baseline) {
+        (Format::Html, _) => render::html_with_baseline(folder, &run, &histograms, baseline)?,
+        (Format::Markdown, Some(baseline)) => comparison::markdown_with_baseline(&run, baseline),
         _ => export::to_string(&run, &histograms, format)?,
     })
 }
@@ -146,10 +210,7 @@ fn write_sweep(
     };
     let text =
         sweep.export(format)?.ok_or_else(|| needs_a_point(&format!("--format {format}"), folder.path()))?;
-    if let Some(out) = out {
-        std::fs::write(out, &text).with_context(|| format!("cannot write {}", out.display()))?;
-    }
-    print(&out.map_or(text, |out| out.display().to_string()));
+    deliver(&text, out)?;
     Ok(Exit::Done)
 }
 

@@ -324,7 +324,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         journal.close(is_interrupted);
         let judges_growth = gates.is_some() && point.profile.judge_growth;
         journal.judge(gates.unwrap_or(&Gates::default()), judges_growth, is_interrupted);
-        journal.finish(is_interrupted)
+        journal.finish(is_interrupted, gates.and_then(|gates| gates.baseline.as_ref()))
     }
 }
 

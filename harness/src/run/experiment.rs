@@ -62,6 +62,8 @@ pub(crate) use usage::{Names, Usage};
 pub(crate) struct Experiment {
     /// What all points share: the task, the gates and where the servers come from.
     pub(crate) spec: RunSpec,
+    /// What the user calls the run.
+    pub(crate) name: Option<String>,
     /// The swept keys; none in a plain run.
     pub(crate) axes: Vec<Axis>,
     /// In the order of [`combinations`](queuebench_reports::sweep::combinations). A plain run has one.
@@ -104,6 +106,7 @@ impl From<RunSpec> for Experiment {
         Self {
             repeat: folder_profile::Repeat::of(&spec),
             spec,
+            name: None,
             axes: Vec::new(),
             points: vec![point],
             data_dir: None,

@@ -2,6 +2,7 @@
 
 mod backends;
 mod cluster;
+mod comparison;
 mod consumers;
 mod curve;
 mod distance;

@@ -12,7 +12,6 @@ use super::{
     finding::Breach,
     gate::canonical_load,
     groups,
-    main_change::{self, MainChange},
     objective::{Judgement, Objective},
     ranking::leaders::{Lead, leads},
     run_comparison,
@@ -35,6 +34,8 @@ pub(crate) use subject::Subject;
 #[derive(Debug)]
 pub(crate) struct Concluded {
     pub(crate) id: String,
+    /// What the user called it.
+    pub(crate) name: Option<String>,
     pub(crate) started_at: String,
     pub(crate) finished_at: Option<String>,
     pub(crate) partial: bool,
@@ -74,6 +75,7 @@ impl Concluded {
         let table = Arc::new(Table::of(&run));
         Self {
             id: run.id.clone(),
+            name: run.name.clone(),
             started_at: run.started_at.clone(),
             finished_at: run.finished_at.clone(),
             partial: run.partial,
@@ -219,14 +221,6 @@ impl Concluded {
     /// Who leads by a metric, for each promise that has rivals.
     pub(crate) fn leads(&self, phase: &str, metric: Metric) -> Vec<(&'static str, Lead)> {
         leads(&self.run, &self.table, phase, metric)
-    }
-
-    /// The p95 and the throughput of a later run against those of this one.
-    pub(crate) fn main_changes(&self, later: &Self) -> Vec<MainChange> {
-        match self.curves().zip(later.curves()) {
-            Some((before, after)) => main_change::on_curves(before, after),
-            None => main_change::in_rounds(self, later),
-        }
     }
 
     /// The figures of a later run against those of this one.

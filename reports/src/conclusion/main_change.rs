@@ -1,118 +1,321 @@
-//! Compares two runs by what a user gets: each subject's p95 and its throughput.
+//! Compares a run with a baseline by what a user gets: each subject's p95 in an open phase, its throughput in a closed one,
+//! and its time to recover or to drain.
 
-use queuebench_model::{Interval, Metric, TRIALS_MIN};
+use queuebench_model::{Interval, KeptUp, Metric, Model, Unit};
 
 use super::{
-    Concluded, CurvePoint, Curves, RunComparison, SubjectCurve,
-    run_comparison::compare_across,
-    table::{Compared, Figure, Pairing},
+    Concluded, DeliveryState, RunComparison, Subject, gate::differences_between,
+    run_comparison::compare_across, statistics::is_decided,
 };
-use crate::{record::ComparisonVerdict, run::Counted, text::rate};
+use crate::{record::ComparisonVerdict, run::WarningCode};
+
+mod on_curves;
+
+/// All that a run shows against a baseline. In each pair, the baseline's value is the first.
+pub(crate) struct RunChanges<'r> {
+    /// Those of the run, and then those that only the baseline has.
+    pub(crate) subjects: Vec<SubjectChanges<'r>>,
+    /// The measured phases that the other run lacks.
+    pub(crate) unmatched_phases: [Vec<String>; 2],
+    /// How the baseline differs in load, machine or durability. Each is a clause about the baseline.
+    pub(crate) differences: Vec<String>,
+    /// How the two were paced, if they differ and the run has no warning of that.
+    pub(crate) other_pacing: Option<String>,
+}
+
+pub(crate) struct SubjectChanges<'r> {
+    /// Its name in the run, if the run has it.
+    pub(crate) name: &'r str,
+    pub(crate) sides: [Option<&'r Subject>; 2],
+    pub(crate) figures: Vec<MainChange>,
+    /// The other key metrics that got worse, each with its phase.
+    pub(crate) also_worse: Vec<(Metric, String)>,
+}
 
 /// One of the figures that an answer leads with, in two runs.
 pub(crate) struct MainChange {
+    pub(crate) metric: Metric,
     /// Like `at 500 messages/s`.
-    pub(crate) load: String,
-    /// Its phase is empty for a figure of a curve.
-    pub(crate) comparison: RunComparison,
+    pub(crate) loads: [String; 2],
+    pub(crate) values: [Option<Value>; 2],
+    /// The run's figure divided by the baseline's.
+    pub(crate) ratio: Option<f64>,
+    pub(crate) ci95: Option<[f64; 2]>,
+    pub(crate) outcome: Outcome,
+    /// Whether the run's own answer ranks by this figure.
+    is_ranked: bool,
 }
 
-/// By the figures that the first run's answer ranks.
-pub(super) fn in_rounds(first: &Concluded, second: &Concluded) -> Vec<MainChange> {
-    let (events, usual) = first.ranking_metrics();
-    let mut measures = [usual, events].concat();
+#[derive(Clone, Copy)]
+pub(crate) struct Value {
+    pub(crate) interval: Interval,
+    /// The lowest and the highest possible value, if no more is known.
+    pub(crate) range: Option<[f64; 2]>,
+}
+
+/// What became of a figure, the gravest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Outcome {
+    /// The subject falls behind, and did not in the baseline.
+    FallsBehind,
+    /// Only the baseline has the figure.
+    Missing,
+    Worse,
+    /// It falls behind in both runs. Such a latency grows with the length of the load, so it has no ratio.
+    StillBehind,
+    /// It seems no worse, but the subject lost messages or is not verified.
+    DeliveryInDoubt,
+    NoLongerBehind,
+    Better,
+    /// More trials may show a change.
+    NotDecided,
+    TooFewTrials,
+    /// The figure is zero in just one of the runs.
+    NoRatio,
+    /// A figure leaves out a part of the load, or is known only as a range, or the harness was the limit.
+    OnlyABound,
+    Alike,
+    /// The baseline lacks the figure.
+    New,
+}
+
+impl Outcome {
+    pub(crate) fn is_bad(self) -> bool {
+        self <= Self::StillBehind
+    }
+
+    pub(crate) fn is_behind(self) -> bool {
+        matches!(self, Self::FallsBehind | Self::StillBehind)
+    }
+
+    fn of(verdict: ComparisonVerdict, ci95: Option<[f64; 2]>) -> Self {
+        match (verdict, ci95) {
+            (ComparisonVerdict::Worse, _) => Self::Worse,
+            (ComparisonVerdict::Better, _) => Self::Better,
+            (ComparisonVerdict::NotEnoughData, None) => Self::TooFewTrials,
+            (ComparisonVerdict::NotEnoughData, Some(_)) => Self::OnlyABound,
+            (ComparisonVerdict::Same, _) if is_decided(ci95, verdict) => Self::Alike,
+            (ComparisonVerdict::Same, _) => Self::NotDecided,
+        }
+    }
+}
+
+impl<'r> RunChanges<'r> {
+    pub(crate) fn of(baseline: &'r Concluded, run: &'r Concluded) -> Self {
+        let runs = [baseline, run];
+        let measures = measures(runs);
+        let mut subjects = Vec::new();
+        for after in &run.subjects {
+            let sides = [run.counterpart(after, baseline), Some(after)];
+            subjects.push(SubjectChanges::of(&after.name, runs, sides, &measures));
+        }
+        for before in &baseline.subjects {
+            let is_matched =
+                subjects.iter().any(|found| found.sides[0].is_some_and(|other| other.name == before.name));
+            if !is_matched {
+                subjects.push(SubjectChanges::of(&before.name, runs, [Some(before), None], &measures));
+            }
+        }
+        let only_in = |one: &Concluded, other: &Concluded| {
+            let mut phases = one.measured_phases();
+            let of_other = other.measured_phases();
+            phases.retain(|phase| !of_other.contains(phase));
+            phases
+        };
+        let is_warned = run.warnings.iter().any(|warning| warning.is(WarningCode::PacedOtherwise));
+        Self {
+            subjects,
+            unmatched_phases: [only_in(baseline, run), only_in(run, baseline)],
+            differences: differences_between(&run.run, &baseline.run),
+            other_pacing: if is_warned { None } else { run.run.pacing_difference(&baseline.run) },
+        }
+    }
+}
+
+/// The metric that is compared in each measured phase of the run, and then those of its events.
+fn measures(runs: [&Concluded; 2]) -> Vec<(Metric, String)> {
+    let [baseline, run] = runs;
+    let phases = run.measured_phases();
     // After a capacity search each run was measured at its own rate, so only throughput is comparable.
-    if first.capacity.is_some() || second.capacity.is_some() {
-        measures = first.measured_phases().into_iter().map(|phase| (Metric::Throughput, phase)).collect();
+    if runs.iter().any(|run| run.capacity.is_some()) {
+        return phases.into_iter().map(|phase| (Metric::Throughput, phase)).collect();
     }
-    let mut changes = Vec::new();
-    for before in &first.subjects {
-        let Some(after) = second.subject(&before.name) else { continue };
-        for (metric, phase) in &measures {
-            let Some(comparison) = compare_across(first.seed, before, after, phase, *metric) else {
-                continue;
-            };
-            let load = first.load_of(phase);
-            let load = if load == second.load_of(phase) { load } else { format!("in {phase}") };
-            changes.push(MainChange { load, comparison });
+    let mut measures = Vec::new();
+    for phase in phases {
+        let is_closed = run.phases_named(&phase).any(|phase| phase.model == Model::Closed);
+        // A run that delivered nothing falls back on the figures of publishing. They must not stand in for the others.
+        if !is_closed {
+            measures
+                .push((in_either(runs.map(|run| run.latency_metric(&phase)), Metric::EndToEndP95), phase));
+        } else if baseline.curves().is_none() || run.curves().is_none() {
+            measures.push((rate_metric(runs, &phase), phase));
         }
     }
-    changes
-}
-
-/// By the p95 at the rates of the first run's table, and by the highest rate that was kept.
-pub(super) fn on_curves(first: &Curves, second: &Curves) -> Vec<MainChange> {
-    let [latency, carried] = match first.counted {
-        Counted::Messages => [Metric::EndToEndP95, Metric::Received],
-        Counted::Operations => [Metric::ResponseP95, Metric::Throughput],
-    };
-    let mut changes = Vec::new();
-    for before in first.main_subjects() {
-        let Some(after) = second.subject(&before.name) else { continue };
-        for rate_per_s in first.table_rates_per_s() {
-            let load = format!("at {} {}/s", rate(rate_per_s), first.counted.many());
-            let comparison = p95_at(before, after, rate_per_s, latency);
-            changes.extend(comparison.map(|comparison| MainChange { load, comparison }));
+    for event in runs.iter().rev().flat_map(|run| run.ranking_metrics().0) {
+        if !measures.contains(&event) && run.measured_phases().contains(&event.1) {
+            measures.push(event);
         }
-        let load = "on the curve".to_owned();
-        changes.extend(throughput(before, after, carried).map(|comparison| MainChange { load, comparison }));
     }
-    changes
+    measures
 }
 
-/// `None` unless the subject kept up with the rate in both runs.
-fn p95_at(
-    before: &SubjectCurve,
-    after: &SubjectCurve,
-    rate_per_s: f64,
-    metric: Metric,
-) -> Option<RunComparison> {
-    let first = before.curve.at(rate_per_s).filter(|point| point.kept_up())?;
-    let second = after.curve.at(rate_per_s).filter(|point| point.kept_up())?;
-    let figure = |point: &CurvePoint| Figure::of_values(metric, point.steps.iter().map(|step| step.p95_us));
-    let Compared { ratio, ci95, verdict } = figure(second).compare(&figure(first), Pairing::AcrossRuns)?;
-    Some(RunComparison {
-        subject: before.name.clone(),
-        phase: String::new(),
-        metric,
-        first: first.p95_us()?,
-        second: second.p95_us()?,
-        ratio,
-        ci95,
-        verdict,
-    })
+fn rate_metric(runs: [&Concluded; 2], phase: &str) -> Metric {
+    in_either(runs.map(|run| run.rate_metric(phase)), Metric::Received)
 }
 
-/// Two runs of one subject often end a step apart. So one is better only if it kept up with a rate above the one at which
-/// the other fell behind.
-fn throughput(before: &SubjectCurve, after: &SubjectCurve, metric: Metric) -> Option<RunComparison> {
-    let first = before.curve.last_kept()?;
-    let second = after.curve.last_kept()?;
-    let outlasts = |kept: &CurvePoint, other: &SubjectCurve| {
-        other.curve.first_behind().is_some_and(|end| end.offered_per_s < kept.offered_per_s)
-    };
-    let verdict = if first.trials.min(second.trials) < TRIALS_MIN {
-        ComparisonVerdict::NotEnoughData
-    } else if outlasts(second, before) {
-        ComparisonVerdict::Better
-    } else if outlasts(first, after) {
-        ComparisonVerdict::Worse
-    } else {
-        ComparisonVerdict::Same
-    };
-    let figure = |point: &CurvePoint| Interval {
-        median: point.offered_per_s,
-        ci95: None,
-        trials: point.trials.try_into().unwrap_or(u32::MAX),
-    };
-    Some(RunComparison {
-        subject: before.name.clone(),
-        phase: String::new(),
-        metric,
-        first: figure(first),
-        second: figure(second),
-        ratio: second.offered_per_s / first.offered_per_s,
-        ci95: None,
-        verdict,
-    })
+/// `preferred` if either run has it, or else that of the later run.
+fn in_either(metrics: [Metric; 2], preferred: Metric) -> Metric {
+    if metrics.contains(&preferred) { preferred } else { metrics[1] }
+}
+
+impl<'r> SubjectChanges<'r> {
+    fn of(
+        name: &'r str,
+        runs: [&Concluded; 2],
+        sides: [Option<&'r Subject>; 2],
+        measures: &[(Metric, String)],
+    ) -> Self {
+        let mut figures = Vec::new();
+        let mut compared = measures.to_vec();
+        for (metric, phase) in measures {
+            let Some(change) = MainChange::in_phase(runs, sides, phase, *metric) else { continue };
+            if change.outcome != Outcome::StillBehind {
+                figures.push(change);
+            } else if !runs.iter().all(|run| run.has_curve_for(phase)) {
+                // Between two that fall behind, the rate tells which is worse.
+                let rate = rate_metric(runs, phase);
+                figures.push(change);
+                figures.extend(MainChange::in_phase(runs, sides, phase, rate));
+                compared.push((rate, phase.clone()));
+            }
+        }
+        let mut also_worse = Vec::new();
+        if let [Some(before), Some(after)] = sides {
+            figures.extend(on_curves::changes(runs, [before, after]));
+            let is_in_doubt =
+                !matches!(runs[1].about(after).state, DeliveryState::NoneLost | DeliveryState::Passed);
+            for figure in &mut figures {
+                let is_praise =
+                    matches!(figure.outcome, Outcome::NoLongerBehind | Outcome::Better | Outcome::Alike);
+                if is_in_doubt && is_praise {
+                    figure.outcome = Outcome::DeliveryInDoubt;
+                }
+            }
+            for other in super::run_comparison::of_subject(runs, [before, after]) {
+                let has_backlog =
+                    [before, after].iter().any(|side| side.row(&other.phase).grows_with_load(other.metric));
+                let measure = (other.metric, other.phase);
+                if other.verdict == ComparisonVerdict::Worse && !has_backlog && !compared.contains(&measure) {
+                    also_worse.push(measure);
+                }
+            }
+        }
+        Self { name, sides, figures, also_worse }
+    }
+
+    /// The figures that speak for the subject: one for each way in which it did badly, or else its gravest.
+    pub(crate) fn leads(&self) -> Vec<&MainChange> {
+        let behind = self.gravest(Outcome::is_behind);
+        let missing = self.gravest(|outcome| outcome == Outcome::Missing);
+        let worse = self.gravest(|outcome| outcome == Outcome::Worse);
+        let mut leads: Vec<_> = [behind, missing, worse].into_iter().flatten().collect();
+        if leads.is_empty() {
+            leads.extend(self.gravest(|outcome| outcome != Outcome::New));
+        }
+        leads
+    }
+
+    /// The figure with the gravest of the outcomes that `is_wanted` accepts. Among equals, that is the one that moved
+    /// furthest, or the ranked one where a move means nothing.
+    fn gravest(&self, is_wanted: impl Fn(Outcome) -> bool) -> Option<&MainChange> {
+        let outcomes = self.figures.iter().map(|figure| figure.outcome);
+        let outcome = outcomes.filter(|outcome| is_wanted(*outcome)).min()?;
+        let prefers_ranked = !matches!(outcome, Outcome::Worse | Outcome::Better | Outcome::NotDecided);
+        let is_preferred = |figure: &MainChange| prefers_ranked && figure.is_ranked;
+        self.figures
+            .iter()
+            .filter(|figure| figure.outcome == outcome)
+            .max_by(|a, b| is_preferred(a).cmp(&is_preferred(b)).then(a.distance().total_cmp(&b.distance())))
+    }
+}
+
+impl MainChange {
+    /// `None` if neither run has the figure.
+    fn in_phase(
+        runs: [&Concluded; 2],
+        sides: [Option<&Subject>; 2],
+        phase: &str,
+        metric: Metric,
+    ) -> Option<Self> {
+        let values = sides.map(|side| Value::of(side?, phase, metric));
+        let is_behind = sides.map(|side| side.is_some_and(|side| side.row(phase).grows_with_load(metric)));
+        let is_limited = sides.iter().flatten().any(|side| side.row(phase).doubt.is_limited);
+        let comparison = match sides {
+            [Some(before), Some(after)] => compare_across(runs[0].seed, before, after, phase, metric),
+            _ => None,
+        };
+        let outcome = match (values, is_behind, &comparison) {
+            (_, [false, true], _) => Outcome::FallsBehind,
+            (_, [true, true], _) => Outcome::StillBehind,
+            ([None, None], ..) => return None,
+            ([Some(_), None], ..) => Outcome::Missing,
+            ([None, Some(_)], ..) => Outcome::New,
+            (_, [true, false], _) if sides[1].is_some_and(|after| kept_up(after, phase, metric)) => {
+                Outcome::NoLongerBehind
+            }
+            (_, [true, false], _) => Outcome::OnlyABound,
+            (.., Some(RunComparison { verdict: ComparisonVerdict::Same, .. })) if is_limited => {
+                Outcome::OnlyABound
+            }
+            (.., Some(found)) => Outcome::of(found.verdict, found.ci95),
+            ([Some(before), Some(after)], _, None) if before.interval.median == after.interval.median => {
+                Outcome::Alike
+            }
+            (.., None) => Outcome::NoRatio,
+        };
+        let comparison = if is_behind.contains(&true) { None } else { comparison };
+        // A run that lacks the phase has no load of its own there.
+        let loads = match runs.map(|run| load_in(run, phase)) {
+            [_, load] if runs[0].phases_named(phase).next().is_none() => [load.clone(), load],
+            loads => loads,
+        };
+        let (_, ranked) = runs[1].ranking_metrics();
+        Some(Self {
+            metric,
+            loads,
+            values,
+            ratio: comparison.as_ref().map(|found| found.ratio),
+            ci95: comparison.and_then(|found| found.ci95),
+            outcome,
+            is_ranked: ranked.first().is_some_and(|first| first.0 == metric && first.1 == phase),
+        })
+    }
+
+    /// How far it moved, in either direction.
+    pub(crate) fn distance(&self) -> f64 {
+        self.ratio.map_or(0.0, |ratio| ratio.ln().abs())
+    }
+}
+
+/// Whether that is proven for the whole load.
+fn kept_up(subject: &Subject, phase: &str, metric: Metric) -> bool {
+    let row = subject.row(phase);
+    row.proves(metric).can_win() && row.keeping_up.is_some_and(|found| found.kept_up == KeptUp::Yes)
+}
+
+/// Names the phase where its load alone does not tell it from another.
+fn load_in(run: &Concluded, phase: &str) -> String {
+    let load = run.load_of(phase);
+    let is_shared = run.measured_phases().iter().any(|other| other != phase && run.load_of(other) == load);
+    if is_shared { format!("in {phase}") } else { load }
+}
+
+impl Value {
+    fn of(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
+        let interval = subject.figure(phase, metric)?;
+        let row = subject.row(phase);
+        let is_capped = metric.unit() == Unit::PerSecond && row.doubt.is_limited;
+        let range = if is_capped { Some([interval.median, f64::INFINITY]) } else { row.range(metric) };
+        Some(Self { interval, range })
+    }
 }

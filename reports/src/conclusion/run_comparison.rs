@@ -1,9 +1,8 @@
 //! Compares two runs: matches subjects and phases by name and divides each figure of the second run by the first's.
 //!
-//! Rounds of different runs share no disturbances, so they are not paired. The interval is that of the difference
-//! between the means of the logarithms.
+//! Rounds of different runs share no disturbances, so they are not paired.
 
-use queuebench_model::{Interval, Metric};
+use queuebench_model::{Interval, Metric, Unit};
 
 use super::{
     Concluded, KEY_METRICS, Subject,
@@ -27,7 +26,7 @@ pub struct RunComparison {
     pub second: Interval,
     /// The second run's figure divided by the first's.
     pub ratio: f64,
-    /// 95 % interval of the ratio (Welch); absent when either run has fewer than three trials.
+    /// 95 % interval of the ratio; absent when either run has fewer than three trials.
     pub ci95: Option<[f64; 2]>,
     /// How the second run compares with the first. A figure that leaves out a part of the load cannot win, and one that
     /// the harness held back cannot lose: the verdict is then `NotEnoughData`.
@@ -36,18 +35,31 @@ pub struct RunComparison {
 
 pub(super) fn comparisons_across(first: &Concluded, second: &Concluded) -> Vec<RunComparison> {
     let mut found = Vec::new();
-    let phases = second.measured_phases();
-    // After a capacity search each run was measured at its own rate, so only throughput is comparable.
-    let searched = first.capacity.is_some() || second.capacity.is_some();
-    let metrics = if searched { &[Metric::Throughput][..] } else { &KEY_METRICS };
-    for phase in first.measured_phases().iter().filter(|phase| phases.contains(phase)) {
+    for phase in shared_phases([first, second]) {
         for a in &first.subjects {
             let Some(b) = second.subject(&a.name) else { continue };
-            found
-                .extend(metrics.iter().filter_map(|metric| compare_across(first.seed, a, b, phase, *metric)));
+            found.extend(in_phase([first, second], [a, b], &phase));
         }
     }
     found
+}
+
+/// The same for one subject, which may have another name in each run.
+pub(super) fn of_subject(runs: [&Concluded; 2], sides: [&Subject; 2]) -> Vec<RunComparison> {
+    shared_phases(runs).iter().flat_map(|phase| in_phase(runs, sides, phase)).collect()
+}
+
+fn shared_phases(runs: [&Concluded; 2]) -> Vec<String> {
+    let [mut phases, of_second] = runs.map(Concluded::measured_phases);
+    phases.retain(|phase| of_second.contains(phase));
+    phases
+}
+
+fn in_phase(runs: [&Concluded; 2], [a, b]: [&Subject; 2], phase: &str) -> Vec<RunComparison> {
+    // After a capacity search each run was measured at its own rate, so only throughput is comparable.
+    let searched = runs.iter().any(|run| run.capacity.is_some());
+    let metrics = if searched { &[Metric::Throughput][..] } else { &KEY_METRICS };
+    metrics.iter().filter_map(|metric| compare_across(runs[0].seed, a, b, phase, *metric)).collect()
 }
 
 pub(super) fn compare_across(
@@ -71,7 +83,7 @@ pub(super) fn compare_across(
         ci95,
         verdict,
     };
-    if metric == Metric::Throughput && first.median > 0.0 && second.median <= 0.0 {
+    if metric.unit() == Unit::PerSecond && first.median > 0.0 && second.median <= 0.0 {
         // Throughput that fell to zero has no ratio, but must still be reported.
         return Some(comparison(0.0, None, ComparisonVerdict::Worse));
     }

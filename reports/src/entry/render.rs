@@ -26,7 +26,7 @@ use crate::{
         page::Page,
         stored::StoredRun,
     },
-    words::summary,
+    words::{run_comparison::Comparison, summary},
 };
 
 /// Why a report could not be rendered.
@@ -61,7 +61,7 @@ impl<E: std::error::Error + Send + Sync> From<plotters::drawing::DrawingAreaErro
 /// # Errors
 /// When the page fails to render, which does not happen for a record that was read successfully.
 pub fn html(run: &record::Run, histograms: &Histograms) -> Result<String, RenderError> {
-    Ok(html_page("page.html", &Page::of(&Concluded::of(run), histograms, embedded(run)?, &[]))?)
+    Ok(html_page("page.html", &Page::of(&Concluded::of(run), histograms, embedded(run)?, &[], None))?)
 }
 
 /// The same with the search for headroom and the hold, which have their own records in the run's `folder`.
@@ -74,7 +74,23 @@ pub fn html_with_stages(
     run: &record::Run,
     histograms: &Histograms,
 ) -> Result<String, RenderError> {
-    Ok(html_page("page.html", &Page::of(&Concluded::of(run), histograms, embedded(run)?, &stages(folder)?))?)
+    html_with_baseline(folder, run, histograms, None)
+}
+
+/// The same, led by the comparison with a baseline if there is one.
+///
+/// # Errors
+/// As [`html_with_stages`].
+#[doc(hidden)]
+pub fn html_with_baseline(
+    folder: &RunFolder,
+    run: &record::Run,
+    histograms: &Histograms,
+    baseline: Option<&record::Run>,
+) -> Result<String, RenderError> {
+    let baseline = baseline.map(Concluded::of);
+    let page = Page::of(&Concluded::of(run), histograms, embedded(run)?, &stages(folder)?, baseline.as_ref());
+    Ok(html_page("page.html", &page)?)
 }
 
 /// The stages that followed the rounds, as far as the folder has them.
@@ -128,7 +144,7 @@ pub fn html_history(rows: &[Row]) -> Result<String, RenderError> {
 /// # Errors
 /// As [`html`].
 pub fn charts(run: &record::Run, histograms: &Histograms) -> Result<Vec<(String, String)>, RenderError> {
-    Ok(Page::of(&Concluded::of(run), histograms, String::new(), &[]).chart_files())
+    Ok(Page::of(&Concluded::of(run), histograms, String::new(), &[], None).chart_files())
 }
 
 pub(super) fn html_sweep(sweep: &Sweep) -> Result<String, RenderError> {
@@ -142,6 +158,18 @@ pub(super) fn html_sweep(sweep: &Sweep) -> Result<String, RenderError> {
 /// # Errors
 /// When the record cannot be read or a file cannot be written.
 pub fn write_all(folder: &RunFolder) -> Result<PathBuf, RenderError> {
+    write_all_with_baseline(folder, None)
+}
+
+/// The same. If there is a baseline, the comparison with it leads the page and `summary.md`. A sweep has no such comparison.
+///
+/// # Errors
+/// As [`write_all`].
+#[doc(hidden)]
+pub fn write_all_with_baseline(
+    folder: &RunFolder,
+    baseline: Option<&record::Run>,
+) -> Result<PathBuf, RenderError> {
     if let Some(sweep) = Sweep::open(folder)? {
         if let [slice] = &sweep.slices().collect::<Vec<_>>()[..] {
             write_curves(folder, sweep.curves(slice).as_ref())?;
@@ -155,12 +183,17 @@ pub fn write_all(folder: &RunFolder) -> Result<PathBuf, RenderError> {
     // The record of a killed run has no statistics yet.
     record.judge_with(summarize);
     let run = Concluded::of(&record);
-    let page = Page::of(&run, &histograms, embedded(&record)?, &stages(folder)?);
+    let baseline = baseline.map(Concluded::of);
+    let page = Page::of(&run, &histograms, embedded(&record)?, &stages(folder)?, baseline.as_ref());
+    let summary = match &baseline {
+        Some(baseline) => Comparison::with_baseline(&run, baseline).summary,
+        None => summary::of_run(&run),
+    };
     write_curves(folder, run.curves())?;
     write_summaries(
         folder,
         page.chart_files(),
-        &markdown::of(&summary::of_run(&run)),
+        &markdown::of(&summary),
         &csv::table(&[], csv_rows(&run, &[])).map_err(ExportError::from)?,
     )?;
     Ok(folder.write(REPORT_FILE, html_page("page.html", &page)?.as_bytes())?)

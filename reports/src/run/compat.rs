@@ -6,7 +6,7 @@
 use queuebench_model::{Outcome, Subject};
 use serde_json::json;
 
-use super::{Profile, Run, Skipped, Warning, WarningCode};
+use super::{Profile, Run, Skipped, Warning, WarningCode, name};
 use crate::record::{self, FORMAT};
 
 /// How the reason of a skipped subject begins if it lacks something that the profile asks for.
@@ -27,13 +27,15 @@ fn key(code: WarningCode) -> String {
 }
 
 impl From<record::Run> for Run {
-    fn from(record: record::Run) -> Self {
+    fn from(mut record: record::Run) -> Self {
+        let name = name::take(&mut record.profile);
         let warnings = (0..record.warnings.len()).map(|index| decode_warning(&record, index)).collect();
         let subjects = record.subjects.into_iter();
         Self {
             subjects: subjects.map(|subject| decode_subject(subject, &record.warnings)).collect(),
             warnings,
             id: record.id,
+            name,
             started_at: record.started_at,
             finished_at: record.finished_at,
             partial: record.partial,
@@ -63,7 +65,7 @@ impl From<Run> for record::Run {
             compared: run.compared,
             command: run.command,
             seed: run.seed,
-            profile: run.profile.as_written,
+            profile: name::put(run.profile.as_written, run.name),
             environment: run.environment,
             subjects: run.subjects.into_iter().map(Into::into).collect(),
             comparisons: run.comparisons,

@@ -6,9 +6,8 @@ use queuebench_outputs::{
 };
 use serde::Serialize;
 
-use super::page::when;
 use crate::{
-    text::{and, capitalized, distinct, plural, ratio},
+    text::{and, capitalized, distinct, plural, ratio, when},
     views::{
         chart::{estimate, tick_of},
         history::Row,
@@ -28,6 +27,7 @@ pub(crate) struct Index {
 #[derive(Debug, Serialize)]
 struct Listed {
     when: String,
+    name: Option<String>,
     profile: String,
     /// Relative to the folder of the runs; absent where there is no report.
     link: Option<String>,
@@ -41,6 +41,7 @@ impl Index {
     pub(crate) fn of(runs: &[StoredRun]) -> Self {
         let listed = |run: &StoredRun| Listed {
             when: when(&run.started_at),
+            name: run.name.clone(),
             profile: run.profile().to_owned(),
             link: run.has_report.then(|| format!("{}/index.html", link(&run.id))),
             subjects: and(&run.subject_names()),
@@ -57,7 +58,13 @@ impl Index {
 }
 
 pub(crate) fn listed_run(run: &StoredRun) -> ListedRun<'_> {
-    ListedRun { started_at: &run.started_at, state: run.state(), id: &run.id, headline: &run.headline }
+    ListedRun {
+        started_at: &run.started_at,
+        state: run.state(),
+        id: &run.id,
+        name: run.name.as_deref(),
+        headline: &run.headline,
+    }
 }
 
 /// Percent-encodes a folder's name for a URL.

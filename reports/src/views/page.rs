@@ -9,17 +9,19 @@ use queuebench_outputs::{
 use serde::Serialize;
 use serde_json::Value;
 
+use super::change_table::{ColouredTable, coloured};
 use super::{sections, stages, tables};
 use crate::{
     conclusion::{Concluded, FindingKind},
     histograms::Histograms,
     run::{Counted, PlannedPhase, Proof, WarningCode},
-    text::{distinct, plural, span, unquoted},
+    text::{distinct, plural, span, unquoted, when},
     views::{chart::Section, palette::Palette},
     words::{
         answer::{describe_fault, none_lost},
         columns::work_words,
         load::{message_size, only_operation},
+        run_comparison::Comparison,
         summary,
     },
 };
@@ -34,6 +36,8 @@ pub(crate) struct Page {
     /// The load, in one line.
     load: String,
     meta: Vec<String>,
+    /// Against the baseline, if the run is shown with one.
+    change_tables: Vec<ColouredTable>,
     /// What the run was asked.
     first: Option<Section>,
     /// The search for headroom and the hold.
@@ -70,7 +74,7 @@ pub(crate) struct Page {
 
 /// The notes of one title.
 #[derive(Debug, Serialize)]
-struct Notes {
+pub(super) struct Notes {
     title: String,
     /// One for each subject or phase that it is about.
     texts: Vec<String>,
@@ -84,9 +88,13 @@ impl Page {
         histograms: &Histograms,
         record: String,
         stages: &[(&str, Concluded)],
+        baseline: Option<&Concluded>,
     ) -> Self {
         let palette = Palette::of([run]);
-        let mut summary = summary::of_run(run);
+        let Comparison { mut summary, tables: change_tables } = match baseline {
+            Some(baseline) => Comparison::with_baseline(run, baseline),
+            None => Comparison { summary: summary::of_run(run), tables: Vec::new() },
+        };
         let sections::Charts { first, sections, files_only } = sections::all(run, histograms, &palette);
         // The page has these sentences beside their tables and charts.
         let mut placed: Vec<String> = summary.changes.iter().map(ToString::to_string).collect();
@@ -100,6 +108,7 @@ impl Page {
             workload: workload(run),
             load: load(run),
             meta: meta(run),
+            change_tables: coloured(change_tables, &palette),
             first,
             stages: stages.iter().map(|(id, stage)| stages::follow_up(id, stage, &palette)).collect(),
             objective: run.objective().map(|objective| tables::objective(run, objective, &palette)),
@@ -142,7 +151,7 @@ impl Page {
     }
 }
 
-fn notes(notes: &[Note]) -> Vec<Notes> {
+pub(super) fn notes(notes: &[Note]) -> Vec<Notes> {
     let mut by_title = IndexMap::<_, Vec<String>>::new();
     for note in notes {
         by_title.entry(note.title.clone()).or_default().push(note.text.clone());
@@ -300,13 +309,6 @@ fn delivery_in_words(run: &Concluded) -> String {
     } else {
         terms.nothing_lost.to_owned()
     }
-}
-
-/// `20 Nov 2026 10:42 UTC`, or the text as recorded if it is not a timestamp.
-pub(super) fn when(stamp: &str) -> String {
-    stamp
-        .parse::<jiff::Timestamp>()
-        .map_or_else(|_| stamp.to_owned(), |time| time.strftime("%-d %b %Y %H:%M UTC").to_string())
 }
 
 fn duration(run: &Concluded) -> Option<String> {

@@ -2,40 +2,36 @@
 
 use queuebench_model::{Interval, Metric};
 use queuebench_outputs::chart::{Chart, Curve, Dot, Dots, Ink, LoadCurve, Plot, Width};
+use queuebench_outputs::summary::Summary;
 use serde::Serialize;
 
 use super::{
-    page::when,
+    change_table::{ColouredTable, coloured},
+    page::{Notes, notes},
     sections::{percentile_points, rarest},
     tables,
 };
 use crate::{
-    conclusion::{Concluded, MainChange, RunComparison},
+    conclusion::{Concluded, RunComparison},
     histograms::{Histograms, Kind},
-    record::ComparisonVerdict,
-    run::Counted,
-    text::{Figure, Scale, and, count, distinct, ratio},
+    text::{Figure, Scale, count, distinct, ratio},
     views::{
         chart::{Section, estimate, section, tick_of},
         curve,
         palette::Palette,
     },
     words::{
-        answer::{joined, sentences, short_noun},
+        answer::short_noun,
+        run_comparison::{Comparison, LETTERS},
         summary_table::State,
     },
 };
-use differences::{differences, unmatched};
+use differences::differences;
 
 mod differences;
 
-/// Labels of the runs, in page order; more than four are hard to tell apart in a chart.
-const LETTERS: [&str; 4] = ["A", "B", "C", "D"];
 /// Opacity of the first run's curves; that of the last is 1.
 const PALEST: f64 = 0.45;
-
-const DIRECTIONS: [(ComparisonVerdict, &str); 2] =
-    [(ComparisonVerdict::Worse, "worse"), (ComparisonVerdict::Better, "better")];
 
 /// The most runs that a page holds.
 pub const RUNS_MAX: usize = LETTERS.len();
@@ -44,26 +40,16 @@ pub const RUNS_MAX: usize = LETTERS.len();
 #[derive(Debug, Serialize)]
 pub(crate) struct Page {
     title: String,
-    headline: String,
+    summary: Summary,
+    notes: Vec<Notes>,
     /// The curves of all runs in one chart.
     curves: Option<Section>,
-    /// p95 and throughput: one for each later run.
-    main_tables: Vec<PhaseTable>,
-    runs: Vec<RunHead>,
+    /// The table of the answer: one for each later run.
+    change_tables: Vec<ColouredTable>,
     differences: Vec<Vec<String>>,
-    unmatched: Vec<String>,
     tables: Vec<PhaseTable>,
     sections: Vec<Section>,
     records: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct RunHead {
-    letter: &'static str,
-    id: String,
-    when: String,
-    command: String,
-    partial: bool,
 }
 
 /// A later run against the first in one phase.
@@ -122,139 +108,19 @@ impl Page {
                 }
             }
         }
-        let ids: Vec<&str> = runs.iter().map(|one| one.run.id.as_str()).collect();
-        let mut headlines = Vec::from_iter(runs.iter().filter_map(what_went_wrong));
-        let mut main_tables = Vec::new();
-        for (later, (letter, found)) in runs.iter().skip(1).zip(&compared) {
-            let changes = runs[0].run.main_changes(later.run);
-            let counted = later.run.counted;
-            let pair = [runs[0].run, later.run];
-            headlines.push(headline(letter, pair, &changes, found));
-            let named = |change: &MainChange| Row {
-                metric: figure_name(change, counted),
-                ..row(pair, &change.comparison, &palette)
-            };
-            if !changes.is_empty() {
-                let phase = format!("p95 and throughput, {letter} against A");
-                main_tables.push(PhaseTable { phase, letter, rows: changes.iter().map(named).collect() });
-            }
-        }
+        let Comparison { summary, tables: change_tables } =
+            Comparison::of_runs(&Vec::from_iter(runs.iter().map(|one| one.run)));
         Self {
-            title: format!("{} · queuebench", and(&ids)),
-            headline: headlines.join(" "),
+            title: format!("{} · queuebench", summary.title),
+            notes: notes(&summary.notes),
+            summary,
+            change_tables: coloured(change_tables, &palette),
             curves: curves(&runs, &palette),
-            main_tables,
-            runs: runs
-                .iter()
-                .map(|LabelledRun { letter, run, .. }| RunHead {
-                    letter,
-                    id: run.id.clone(),
-                    when: when(&run.started_at),
-                    command: run.command.clone(),
-                    partial: run.partial,
-                })
-                .collect(),
             differences: differences(&runs),
-            unmatched: unmatched(&runs),
             tables,
             sections: sections(&runs, &compared, &phases, &palette),
             records,
         }
-    }
-}
-
-/// A run that lost messages has not won by being faster.
-fn what_went_wrong(one: &LabelledRun<'_>) -> Option<String> {
-    let lines = sentences(one.run).first;
-    (!lines.is_empty()).then(|| format!("{}: {}", one.letter, joined(&lines)))
-}
-
-/// Like `p95 at 500/s`.
-fn figure_name(change: &MainChange, counted: Counted) -> String {
-    format!("{} {}", short_noun(change.comparison.metric, counted), change.load.replace(" messages/s", "/s"))
-}
-
-/// What became of p95 and throughput in a later run. The other figures get words only if those two did not change.
-fn headline(letter: &str, pair: [&Concluded; 2], changes: &[MainChange], all: &[RunComparison]) -> String {
-    let counted = pair[1].counted;
-    let mut sentences = Vec::new();
-    for (verdict, word) in DIRECTIONS {
-        let name = |change: &MainChange| {
-            let RunComparison { subject, ratio, .. } = &change.comparison;
-            let amount =
-                backlog(pair, &change.comparison).map_or_else(|| ratio::against(*ratio), str::to_owned);
-            format!("the {} of {subject} ({amount})", figure_name(change, counted))
-        };
-        let names: Vec<String> =
-            changes.iter().filter(|change| change.comparison.verdict == verdict).map(name).collect();
-        sentences.extend(changed_in(letter, word, &names));
-    }
-    if !sentences.is_empty() {
-        return sentences.join(" ");
-    }
-    if let Some(change) = changes.iter().find(|change| is_bound(&change.comparison)) {
-        return format!(
-            "The {} of {} is not compared: in one run, a part of the load failed or the harness was the limit.",
-            figure_name(change, counted),
-            change.comparison.subject
-        );
-    }
-    let is_judged = changes.iter().any(|change| change.comparison.verdict == ComparisonVerdict::Same);
-    let has_other_changes =
-        all.iter().any(|other| DIRECTIONS.iter().any(|(verdict, _)| other.verdict == *verdict));
-    match (is_judged, has_other_changes) {
-        (true, true) => format!(
-            "From A to {letter}, neither p95 nor throughput clearly changed. {}",
-            other_changes(letter, all)
-        ),
-        (true, false) => format!("No difference between A and {letter} could be shown."),
-        (false, _) => other_changes(letter, all),
-    }
-}
-
-/// Whether the trials are enough, but a figure is only a bound.
-fn is_bound(comparison: &RunComparison) -> bool {
-    comparison.verdict == ComparisonVerdict::NotEnoughData && comparison.ci95.is_some()
-}
-
-/// Like `B is worse in a, b and c, and in 2 more below.` `None` without names.
-fn changed_in(letter: &str, word: &str, names: &[String]) -> Option<String> {
-    let found = distinct(names);
-    let (shown, rest) = found.split_at(found.len().min(3));
-    let more = match rest.len() {
-        0 => String::new(),
-        more => format!(", and in {more} more below"),
-    };
-    (!found.is_empty()).then(|| format!("{letter} is {word} in {}{more}.", and(shown)))
-}
-
-/// What changed among all figures, in one sentence per direction.
-fn other_changes(letter: &str, compared: &[RunComparison]) -> String {
-    if compared.is_empty() {
-        return format!("A and {letter} have no subject and phase in common.");
-    }
-    if compared.iter().all(|c| c.verdict == ComparisonVerdict::NotEnoughData) {
-        return format!("Too few trials to tell {letter} from A.");
-    }
-    let of = |verdict: ComparisonVerdict| -> Vec<String> {
-        // List throughput and p95 first. Whole-trial metrics repeat in every phase, so name them once.
-        let is_main = |c: &&RunComparison| {
-            matches!(c.metric, Metric::Throughput | Metric::EndToEndP95 | Metric::ResponseP95)
-        };
-        let (main, others): (Vec<_>, Vec<_>) =
-            compared.iter().filter(|c| c.verdict == verdict).partition(is_main);
-        let name = |c: &RunComparison| match c.metric {
-            Metric::CpuPerMessage | Metric::RssPeak => format!("{} of {}", c.metric.title(), c.subject),
-            metric => format!("{} of {} in {}", metric.title(), c.subject, c.phase),
-        };
-        main.into_iter().chain(others).map(name).collect()
-    };
-    let sentences: Vec<String> =
-        DIRECTIONS.into_iter().filter_map(|(verdict, word)| changed_in(letter, word, &of(verdict))).collect();
-    if sentences.is_empty() {
-        format!("No difference between A and {letter} could be shown.")
-    } else {
-        sentences.join(" ")
     }
 }
 

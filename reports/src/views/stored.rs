@@ -24,6 +24,9 @@ pub struct StoredRun {
     format: String,
     /// Name of its folder.
     pub id: String,
+    /// What `--name` called it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// UTC, RFC 3339.
     pub started_at: String,
     /// Ended early.
@@ -150,6 +153,7 @@ impl StoredRun {
             profile: ProfileName { name: run.profile.name.clone() },
             format: FORMAT.to_owned(),
             id: run.id.clone(),
+            name: run.name.clone(),
             started_at: run.started_at.clone(),
             partial: run.partial,
             compared: run.compared.clone(),

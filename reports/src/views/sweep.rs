@@ -15,7 +15,7 @@ use crate::{
         gate::Slo,
         sweep::{self, Measure, Point, Slice, Sweep},
     },
-    text::{and, bounds, capitalized, plural},
+    text::{and, bounds, capitalized, plural, when},
     views::{
         chart::{estimate, extent, tick_of, with_direction},
         palette::Palette,
@@ -34,7 +34,7 @@ pub(crate) fn context(sweep: &Sweep) -> Value {
         plural(sweep.points.len(), "point"),
         plural(trials, "interleaved trial") + " in all",
         plural(whole.environment.cores as usize, "core"),
-        page::when(&whole.started_at),
+        when(&whole.started_at),
     ];
     let subjects = sweep.subjects().into_iter().map(|name| {
         let all = || sweep.each().filter_map(|run| Some((run, run.subject(name)?)));

@@ -32,6 +32,7 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
         lines,
         caveats,
         logs: logs([run]),
+        runs: Vec::new(),
         is_partial: run.partial,
         meta: Some(format!(
             "{} · {} cores · seed {} · {}",
@@ -60,7 +61,7 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
     }
 }
 
-fn note(run: &Concluded, warning: &Warning) -> Note {
+pub(super) fn note(run: &Concluded, warning: &Warning) -> Note {
     let weight = match warning.code {
         _ if is_routine(run, warning) => Weight::Routine,
         Some(WarningCode::DeliveryViolated) => Weight::Grave,

@@ -12,8 +12,21 @@ use crate::{
 const NUMBERS: [&str; 10] =
     ["three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve"];
 
-/// Like `Four queues compared`, or `nats under faults`.
+/// Like `Four queues compared`, or `main · nats under faults`.
 pub(crate) fn title(run: &Concluded) -> String {
+    with_name(run, what_was_measured(run))
+}
+
+/// Puts the run's name before a title.
+pub(super) fn with_name(run: &Concluded, title: String) -> String {
+    match &run.name {
+        Some(name) => format!("{name} · {title}"),
+        None => title,
+    }
+}
+
+/// Like `nats and redis`, or `Four queues`. `None` without subjects.
+pub(super) fn subject_names(run: &Concluded) -> Option<String> {
     let names: Vec<&str> = run.subjects.iter().map(|subject| subject.name.as_str()).collect();
     let kind = match run.compared.as_str() {
         "queues" => "queues",
@@ -24,22 +37,27 @@ pub(crate) fn title(run: &Concluded) -> String {
         "services" => "services",
         _ => "subjects",
     };
-    let who = match names.len() {
-        0 => return format!("A run of {}", run.profile.name),
+    Some(match names.len() {
+        0 => return None,
         1 | 2 => and(&names),
         count => NUMBERS
             .get(count - 3)
             .map_or_else(|| format!("{count} {kind}"), |word| format!("{} {kind}", capitalized(word))),
-    };
+    })
+}
+
+fn what_was_measured(run: &Concluded) -> String {
+    let Some(who) = subject_names(run) else { return format!("A run of {}", run.profile.name) };
+    let has_several = run.subjects.len() > 1;
     let what = if run.capacity.is_some() {
-        if names.len() > 1 { "at their highest rates" } else { "at its highest rate" }
+        if has_several { "at their highest rates" } else { "at its highest rate" }
     } else if run.objective().is_some() {
         "against an objective"
     } else if run.trials().any(|trial| trial.faults.iter().any(Fault::is_upgrade)) {
         "through an upgrade"
     } else if run.trials().any(|trial| !trial.faults.is_empty()) {
         "under faults"
-    } else if names.len() > 1 {
+    } else if has_several {
         "compared"
     } else {
         "under load"

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
+use queuebench_reports::run::parse_name;
 
 use super::placement::PlacementFlags;
 use super::servers::{ServerFlags, ViaArg};
@@ -66,6 +67,9 @@ pub(crate) struct RunFlags {
     /// QUEUEBENCH_REQUIRE that this run uses
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     require: Vec<String>,
+    /// Name the run in its title, in `runs` and in comparisons, like `main`
+    #[arg(long, value_name = "TEXT", value_parser = parse_name)]
+    name: Option<String>,
     /// Where run folders go
     #[arg(long, value_name = "DIR", default_value = "reports/runs")]
     out: Option<PathBuf>,
@@ -80,6 +84,7 @@ pub(crate) struct RunFlags {
 
 impl RunFlags {
     pub(crate) fn fill(self, options: &mut RunOptions) -> Output {
+        set(&mut options.name, self.name);
         set(&mut options.trials, self.trials);
         set(&mut options.budget, self.budget);
         set(&mut options.hold, self.hold);
@@ -106,7 +111,7 @@ pub(crate) struct GateFlags {
     /// A condition like `kafka.steady.p95 < 5ms`; may be given more than once. Exit code 3 when one fails
     #[arg(long = "gate", value_name = "EXPR")]
     gates: Vec<String>,
-    /// An earlier run, for gates like `*.*.p95 <= 1.1x baseline`
+    /// An earlier run to compare with, in the answer and in gates like `*.*.p95 <= 1.1x baseline`
     #[arg(long, value_name = "RUN")]
     baseline: Option<PathBuf>,
     /// Accept a baseline with a different load, machine or durability

@@ -76,6 +76,7 @@ impl Journal {
     pub(crate) fn begin_part(&self, point: &Point, parent: &str, name: &str) -> anyhow::Result<Self> {
         let whole = &self.record;
         let record = Run {
+            name: whole.name.clone(),
             compared: whole.compared.clone(),
             command: point.command.clone(),
             seed: whole.seed,
@@ -285,8 +286,12 @@ impl Journal {
         }
     }
 
-    /// Gives the folder its final name and draws the report.
-    pub(crate) fn finish(self, interrupted: bool) -> anyhow::Result<RunReport> {
+    /// Gives the folder its final name and draws the report, which compares the run with any baseline.
+    pub(crate) fn finish(
+        self,
+        interrupted: bool,
+        baseline: Option<&queuebench_reports::record::Run>,
+    ) -> anyhow::Result<RunReport> {
         let run = self.record.into();
         self.folder.write_concluded_record(&run)?;
         self.folder.write_histograms(&self.histograms, self.started_at)?;
@@ -294,7 +299,7 @@ impl Journal {
         // Rename the folder first: under its partial name, the report would show the run as interrupted.
         let folder = self.folder.finish()?;
         if self.writes_all {
-            render::write_all(&folder).context("drawing the report")?;
+            render::write_all_with_baseline(&folder, baseline).context("drawing the report")?;
         }
         let missing = self.missing.into_iter().map(Into::into).collect();
         Ok(RunReport { run, folder: folder.path().to_owned(), interrupted, failures: self.failures, missing })

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use queuebench_reports::comparison::terminal_with_baseline;
 use queuebench_reports::conclusion::{Conclusion, Ending};
 use queuebench_reports::folder::REPORT_FILE;
 use queuebench_reports::record::{Run, Skipped};
@@ -30,6 +31,12 @@ impl RunReport {
     pub fn objective_held(&self) -> bool {
         let mut searched = self.run.capacity.iter().flat_map(|search| &search.subjects);
         searched.all(|subject| subject.highest_per_s.is_some())
+    }
+
+    /// The same as [`Self::summary`], led by the comparison with a baseline.
+    pub(crate) fn summary_against(&self, baseline: &Run) -> String {
+        let page = self.folder.join(REPORT_FILE);
+        terminal_with_baseline(&self.run, baseline, Some(&page), crate::ui::width())
     }
 
     /// The answer and its table, for a terminal.

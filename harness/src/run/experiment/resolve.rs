@@ -170,6 +170,7 @@ impl Draft {
         let data_dir = options.place.data_dir.clone();
         let experiment = Experiment {
             spec,
+            name: options.name.clone(),
             axes,
             points,
             repeat,

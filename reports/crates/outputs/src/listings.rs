@@ -13,6 +13,7 @@ pub struct ListedRun<'r> {
     pub started_at: &'r str,
     pub state: &'r str,
     pub id: &'r str,
+    pub name: Option<&'r str>,
     pub headline: &'r str,
 }
 
@@ -37,7 +38,8 @@ pub struct Bar<'r> {
 pub fn runs<'r>(runs: impl Iterator<Item = ListedRun<'r>>) -> String {
     let mut out = String::new();
     for run in runs {
-        let _ = writeln!(out, "{}  {}  {}", minute(run.started_at), run.state, run.id);
+        let name = run.name.map(|name| format!("  {name}")).unwrap_or_default();
+        let _ = writeln!(out, "{}  {}  {}{name}", minute(run.started_at), run.state, run.id);
         for line in wrap(run.headline, 96, 0).iter().filter(|line| !line.is_empty()) {
             let _ = writeln!(out, "    {line}");
         }

@@ -1,4 +1,4 @@
-//! All that the terminal, Markdown and the top of the page say about a run or a sweep. It is text only.
+//! All that the terminal, Markdown and the top of the page say about a run, a sweep or a comparison of runs. It is text only.
 
 use std::fmt;
 
@@ -11,6 +11,8 @@ pub struct Summary {
     pub lines: Vec<Line>,
     pub caveats: Vec<Caveat>,
     pub logs: Vec<Log>,
+    /// The runs that it compares, the baseline first. Empty for a single run.
+    pub runs: Vec<ComparedRun>,
     pub is_partial: bool,
     /// Cores, seed and start.
     pub meta: Option<String>,
@@ -32,6 +34,17 @@ pub struct Summary {
     pub notes: Vec<Note>,
     /// Each subject with the reason.
     pub skipped: Vec<(String, String)>,
+    pub command: String,
+}
+
+/// Says which run a name in a comparison stands for.
+#[derive(Debug, Serialize)]
+pub struct ComparedRun {
+    /// Its name in a chart.
+    pub letter: &'static str,
+    pub name: String,
+    pub id: String,
+    pub when: String,
     pub command: String,
 }
 

@@ -44,6 +44,9 @@ pub fn of_run(summary: &Summary, tables: &[SummaryTable], report: Option<&Path>,
     if summary.is_partial {
         out.push_str(INCOMPLETE);
     }
+    for run in &summary.runs {
+        push_wrapped(&mut out, width, "  ", &format!("{}: {}", run.name, run.id));
+    }
     out += &notes(summary, width, left(&out));
     out + &path
 }

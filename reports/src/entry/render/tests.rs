@@ -284,19 +284,16 @@ fn two_runs_are_matched_by_subject_and_phase() {
     summarize(&mut later);
     let page = html_runs(&[(&run, &histograms), (&later, &histograms)]).unwrap();
     assert_sound(&page);
-    assert!(page.contains("memory is only in A."));
+    assert!(page.contains("memory was not measured in the new run."));
     assert!(page.contains("kernel 6.9"), "what may explain a difference is listed");
     assert!(page.contains(">Profile: workload.payload</th>") && !page.contains("Profile: trials"));
-    assert!(
-        page.contains("B is worse in response p95 of nats in steady-2k, response p95 of nats in steady-10k")
-    );
-    assert!(page.contains("50 % higher") && page.contains("neither p95 nor throughput clearly changed"));
+    assert!(page.contains("nats has a worse response p95 in steady-2k, response p95 in steady-10k"));
+    assert!(page.contains("50 % higher") && !page.contains("is slower"));
     let same = html_runs(&[(&run, &histograms); 2]).unwrap();
-    assert!(same.contains("No difference between A and B could be shown."));
+    assert!(!same.contains("is slower") && !same.contains("has a worse"));
     let three = html_runs(&[(&run, &histograms), (&run, &histograms), (&later, &histograms)]).unwrap();
     assert_sound(&three);
-    assert!(three.contains("No difference between A and B could be shown. From A to C, neither p95 nor"));
-    assert!(three.contains("memory is only in A and B."));
+    assert!(three.contains("In run C, nats has a worse") && !three.contains("In run B, "));
     assert!(three.contains(", C against A") && three.contains(">nats C</text>"));
 }
 
@@ -331,8 +328,8 @@ fn two_runs_lead_with_both_curves_and_list_only_what_was_chosen() {
     let page = html_runs(&[(&before, &none), (&after, &none)]).unwrap().replace("&#x2f;", "/");
     assert_sound(&page);
     let (top, _) = page.split_once("Figure by figure").unwrap();
-    let headline =
-        "B is worse in the p95 at 500/s of nats (50 % higher) and the throughput on the curve of nats (";
+    let headline = "nats is slower than in the baseline: a throughput of 2,000/s on the curve, against 10,000/s.\
+                    </b> The same goes for its p95 at 500/s on the curve";
     assert!(top.contains(headline), "{top}");
     assert!(top.contains(">nats A</text>") && top.contains(">nats B</text>"));
     let (_, differences) = top.split_once("What differs").unwrap();
@@ -343,7 +340,7 @@ fn two_runs_lead_with_both_curves_and_list_only_what_was_chosen() {
     );
 
     let a_step_lower = html_runs(&[(&before, &none), (&with_curve(1e3, 5e3), &none)]).unwrap();
-    assert!(a_step_lower.contains("No difference between A and B could be shown."));
+    assert!(!a_step_lower.contains("is slower"));
 }
 
 #[test]

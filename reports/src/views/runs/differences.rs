@@ -8,7 +8,7 @@ use super::LabelledRun;
 use crate::{
     conclusion::{Concluded, Subject},
     run::durability,
-    text::{and, or_dash, unquoted},
+    text::{or_dash, unquoted},
     views::tables,
     words::variants::choices,
 };
@@ -102,16 +102,4 @@ fn values(profile: &Value) -> IndexMap<String, String> {
     let mut found = IndexMap::new();
     add("", profile, &mut found);
     found
-}
-
-/// Subjects that are not in every run.
-pub(super) fn unmatched(runs: &[LabelledRun<'_>]) -> Vec<String> {
-    let subjects = runs.iter().flat_map(|one| &one.run.subjects);
-    let names: IndexSet<&String> = subjects.map(|subject| &subject.name).collect();
-    let partly = names.into_iter().filter_map(|name| {
-        let with = runs.iter().filter(|one| one.run.subject(name).is_some());
-        let letters: Vec<&str> = with.map(|one| one.letter).collect();
-        (letters.len() < runs.len()).then(|| format!("{name} is only in {}", and(&letters)))
-    });
-    partly.collect()
 }

@@ -15,6 +15,7 @@ use crate::{
         key_settings::{key_settings, many_changed_defaults},
         summary::logs,
         summary_table::delivery,
+        title::with_name,
     },
 };
 
@@ -71,7 +72,7 @@ impl Sweep {
     /// `sweep of consumers × payload · standard`.
     pub(crate) fn name(&self) -> String {
         let keys: Vec<_> = self.axes.iter().map(|axis| axis.key.as_str()).collect();
-        format!("sweep of {} · {}", keys.join(" × "), self.whole.profile.name)
+        with_name(&self.whole, format!("sweep of {} · {}", keys.join(" × "), self.whole.profile.name))
     }
 
     /// A sentence on each subject's settings.

@@ -2,12 +2,13 @@
 
 use std::fmt::Write as _;
 
-use crate::summary::{Note, Summary, SummaryTable};
+use crate::summary::{Line, Note, Summary, SummaryTable};
 
 pub fn of(summary: &Summary) -> String {
     let mut out = format!("# {}\n\n", escape(&summary.title));
     for line in &summary.lines {
-        let _ = writeln!(out, "- {}", escape(&line.to_string()));
+        let text = if summary.runs.is_empty() { escape(&line.to_string()) } else { with_bold_result(line) };
+        let _ = writeln!(out, "- {text}");
     }
     out.push('\n');
     for caveat in &summary.caveats {
@@ -23,6 +24,9 @@ pub fn of(summary: &Summary) -> String {
     for (heading, table) in &summary.tables {
         if let Some(heading) = heading {
             let _ = writeln!(out, "\n## {}\n", escape(heading));
+        } else if !out.ends_with("\n\n") {
+            // Without an empty line, a table would continue the one before it.
+            out.push('\n');
         }
         push_table(&mut out, table);
     }
@@ -31,7 +35,11 @@ pub fn of(summary: &Summary) -> String {
     }
     let subjects =
         summary.subjects.iter().map(|(name, text)| format!("**{}**: {}", escape(name), with_code(text)));
-    push_list(&mut out, "What was measured", subjects);
+    let runs = summary
+        .runs
+        .iter()
+        .map(|run| format!("**{}**: {}", escape(&run.name), escape(&format!("{}, {}", run.id, run.when))));
+    push_list(&mut out, "What was measured", runs.chain(subjects));
     push_list(&mut out, "Gates", summary.gates.iter().map(|result| escape(result)));
     let skipped = summary.skipped.iter().map(|(subject, reason)| escape(&format!("{subject}: {reason}")));
     push_list(&mut out, "Not measured", skipped);
@@ -42,6 +50,18 @@ pub fn of(summary: &Summary) -> String {
     push_list(&mut out, "Notes on this run", summary.notes.iter().map(note));
     let _ = writeln!(out, "\n## Run it again\n\n{}\n\n</details>", fenced(&summary.command));
     out
+}
+
+/// A comparison may have many lines, and is read in a hurry.
+fn with_bold_result(line: &Line) -> String {
+    let question =
+        if line.question.is_empty() { String::new() } else { format!("{}: ", escape(&line.question)) };
+    // Emphasis cannot end between a punctuation mark and another character.
+    let (result, rest) = match line.rest.split_once(' ') {
+        Some((mark, rest)) => (format!("{}{mark}", line.result), format!(" {rest}")),
+        None => (format!("{}{}", line.result, line.rest), String::new()),
+    };
+    format!("{question}**{}**{}", escape(&result), escape(&rest))
 }
 
 fn note(note: &Note) -> String {
@@ -101,10 +121,11 @@ fn push_table(out: &mut String, table: &SummaryTable) {
 fn escape(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
         match c {
-            '|' | '\\' | '`' | '*' | '_' | '[' | ']' | '#' => {
+            '|' | '\\' | '`' | '*' | '_' | '[' | ']' | '#' | '~' | '$' => {
                 out.push('\\');
                 out.push(c);
             }
+            '&' => out.push_str("&amp;"),
             '<' => out.push_str("&lt;"),
             '>' => out.push_str("&gt;"),
             '\n' | '\r' => out.push(' '),

@@ -226,5 +226,5 @@ fn a_comparison_of_runs_opens_with_what_one_of_them_lost() {
     delivery.lost = 402;
     delivery.verdict = crate::record::DeliveryVerdict::Violated;
     let page = crate::render::html_runs(&[(&sound, &histograms), (&lossy, &histograms)]).unwrap();
-    assert_in_order(&page, &["<main", "B: nats lost 402 of", "<table"]);
+    assert_in_order(&page, &["<main", "In the new run:", "nats lost 402 of", "<table"]);
 }

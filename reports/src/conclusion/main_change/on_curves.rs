@@ -1,0 +1,85 @@
+//! Compares a subject's curves in two runs: by the p95 at the rates of the baseline's table, and by the highest rate that
+//! it kept up with.
+
+use queuebench_model::{Interval, Metric, TRIALS_MIN};
+
+use super::{MainChange, Outcome, Value};
+use crate::{
+    conclusion::{
+        Concluded, CurvePoint, Subject, SubjectCurve,
+        table::{Compared, Figure, Pairing},
+    },
+    run::Counted,
+    text::rate,
+};
+
+/// Empty unless both runs have a curve.
+pub(super) fn changes(runs: [&Concluded; 2], sides: [&Subject; 2]) -> Vec<MainChange> {
+    let [Some(first), Some(second)] = runs.map(Concluded::curves) else { return Vec::new() };
+    let Some(before) = first.subject(&sides[0].name) else { return Vec::new() };
+    let after = second.subject(&sides[1].name);
+    let [latency, carried] = match first.counted {
+        Counted::Messages => [Metric::EndToEndP95, Metric::Received],
+        Counted::Operations => [Metric::ResponseP95, Metric::Throughput],
+    };
+    let mut changes = Vec::new();
+    for rate_per_s in first.table_rates_per_s() {
+        let load = format!("at {} {}/s on the curve", rate(rate_per_s), first.counted.many());
+        changes.extend(after.and_then(|after| p95_at([before, after], rate_per_s, latency, load)));
+    }
+    changes.extend(throughput(before, after, carried));
+    changes
+}
+
+/// `None` unless the subject kept up with the rate in both runs.
+fn p95_at(sides: [&SubjectCurve; 2], rate_per_s: f64, metric: Metric, load: String) -> Option<MainChange> {
+    let [first, second] = sides.map(|side| side.curve.at(rate_per_s).filter(|point| point.kept_up()));
+    let points = [first?, second?];
+    let [before, after] =
+        points.map(|point| Figure::of_values(metric, point.steps.iter().map(|step| step.p95_us)));
+    let Compared { ratio, ci95, verdict, .. } = after.compare(&before, Pairing::AcrossRuns)?;
+    Some(MainChange {
+        metric,
+        loads: [load.clone(), load],
+        values: points.map(|point| Some(Value { interval: point.p95_us()?, range: None })),
+        ratio: Some(ratio),
+        ci95,
+        outcome: Outcome::of(verdict, ci95),
+        is_ranked: false,
+    })
+}
+
+/// Two runs of one subject often end a step apart. So one is better only if it kept up with a rate above the one at which
+/// the other fell behind.
+fn throughput(before: &SubjectCurve, after: Option<&SubjectCurve>, metric: Metric) -> Option<MainChange> {
+    let kept = [before.curve.last_kept(), after.and_then(|after| after.curve.last_kept())];
+    let ends = [before.curve.first_behind(), after.and_then(|after| after.curve.first_behind())];
+    let outlasts = |kept: &CurvePoint, end: Option<&CurvePoint>| {
+        end.is_some_and(|end| end.offered_per_s < kept.offered_per_s)
+    };
+    let outcome = match kept {
+        [None, None] => return None,
+        [None, Some(_)] => Outcome::New,
+        [Some(_), None] if ends[1].is_some() => Outcome::FallsBehind,
+        [Some(_), None] => Outcome::Missing,
+        [Some(first), Some(second)] if first.trials.min(second.trials) < TRIALS_MIN => Outcome::TooFewTrials,
+        [_, Some(second)] if outlasts(second, ends[0]) => Outcome::Better,
+        [Some(first), _] if outlasts(first, ends[1]) => Outcome::Worse,
+        // A curve that never fell behind does not show where it ends.
+        _ if ends.iter().any(Option::is_none) => Outcome::OnlyABound,
+        _ => Outcome::Alike,
+    };
+    let value = |point: &CurvePoint| {
+        let trials = point.trials.try_into().unwrap_or(u32::MAX);
+        Value { interval: Interval { median: point.offered_per_s, ci95: None, trials }, range: None }
+    };
+    Some(MainChange {
+        metric,
+        loads: ["on the curve"; 2].map(str::to_owned),
+        values: kept.map(|point| point.map(value)),
+        ratio: kept[0].zip(kept[1]).map(|(first, second)| second.offered_per_s / first.offered_per_s),
+        ci95: None,
+        outcome,
+        is_ranked: false,
+    })
+}

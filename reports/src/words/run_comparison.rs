@@ -1,0 +1,224 @@
+//! The answer of a comparison of runs, each against the first. The terminal, Markdown and the pages all show this one.
+
+use indexmap::IndexMap;
+use queuebench_outputs::summary::{self, ComparedRun, Line, Log, Note, Summary};
+
+use super::{
+    answer::{caveats, sentences},
+    summary::{logs, note, of_run},
+    title::subject_names,
+};
+use crate::{
+    conclusion::{Caveat, Concluded, Outcome, RunChanges, place},
+    run::WarningCode,
+    text::{and, capitalized, when},
+};
+pub(crate) use table::ChangeTable;
+
+mod lines;
+mod table;
+
+/// They stand for the runs where a name has no room, as in a chart. More than four are hard to tell apart there.
+pub(crate) const LETTERS: [&str; 4] = ["A", "B", "C", "D"];
+
+/// A run under the words that name it in a sentence.
+struct Named<'r> {
+    run: &'r Concluded,
+    /// Like `main`, or `the baseline`.
+    label: String,
+    /// The same above a column.
+    heading: String,
+}
+
+/// The words of a comparison.
+pub(crate) struct Comparison {
+    pub(crate) summary: Summary,
+    /// The summary's tables, with what only a page can show.
+    pub(crate) tables: Vec<ChangeTable>,
+}
+
+impl Comparison {
+    /// Of one to four runs. The first is the baseline.
+    pub(crate) fn of_runs(runs: &[&Concluded]) -> Self {
+        Self::of(&named(runs, "the new run"))
+    }
+
+    /// The run's own summary, in which the comparison leads. The run's own answer moves below its table.
+    pub(crate) fn with_baseline(run: &Concluded, baseline: &Concluded) -> Self {
+        let Self { summary: compared, tables } = Self::of(&named(&[baseline, run], "this run"));
+        let own = of_run(run);
+        let is_said = |line: &&Line| compared.lines.iter().any(|other| other.result == line.result);
+        let own_answer = own.lines.iter().filter(|line| !is_said(line)).map(Line::to_string);
+        let findings: Vec<String> = own_answer.chain(compared.findings).collect();
+        let summary = Summary {
+            title: compared.title,
+            lines: compared.lines,
+            caveats: compared.caveats,
+            runs: compared.runs,
+            notes: compared.notes,
+            tables: [compared.tables, own.tables].concat(),
+            details: [findings.clone(), own.details].concat(),
+            findings: [findings, own.findings].concat(),
+            ..own
+        };
+        Self { summary, tables }
+    }
+
+    fn of(runs: &[Named<'_>]) -> Self {
+        let Some((baseline, later)) = runs.split_first() else {
+            return Self { summary: Summary::default(), tables: Vec::new() };
+        };
+        let changes: Vec<_> = later.iter().map(|one| (one, RunChanges::of(baseline.run, one.run))).collect();
+        let mut tables: Vec<_> =
+            changes.iter().map(|(one, changes)| ChangeTable::of([baseline, one], changes)).collect();
+        tables.retain(|table| !table.rows.is_empty());
+        let (lines, findings) = lines::all(baseline, &changes);
+        let (of_runs, notes) = caveats_and_notes(runs);
+        let caveats =
+            [differences(baseline, &changes), of_runs, Vec::from_iter(not_decided(&changes))].concat();
+        let summary = Summary {
+            title: title(baseline, later),
+            lines,
+            caveats: caveats
+                .into_iter()
+                .map(|Caveat { title, text }| summary::Caveat { title, text })
+                .collect(),
+            logs: later.iter().flat_map(logs_of).collect(),
+            runs: runs.iter().zip(LETTERS).map(|(one, letter)| legend(one, letter)).collect(),
+            tables: tables.iter().map(|table| (None, table.plain())).collect(),
+            details: findings.clone(),
+            findings,
+            gates: later.iter().flat_map(|one| gates(one, later.len() > 1)).collect(),
+            notes,
+            command: runs.iter().map(|one| one.run.command.as_str()).collect::<Vec<_>>().join("\n"),
+            ..Summary::default()
+        };
+        Self { summary, tables }
+    }
+}
+
+/// `second` stands for the later of two runs if it has no name. If two runs would read alike, all get their letters.
+fn named<'r>(runs: &[&'r Concluded], second: &str) -> Vec<Named<'r>> {
+    let mut all = Vec::new();
+    for (run, letter) in runs.iter().copied().zip(LETTERS) {
+        let unnamed = match runs.len() {
+            _ if all.is_empty() => "the baseline".to_owned(),
+            2 => second.to_owned(),
+            _ => format!("run {letter}"),
+        };
+        let heading = run.name.clone().unwrap_or_else(|| unnamed.trim_start_matches("the ").to_owned());
+        all.push(Named { run, label: run.name.clone().unwrap_or(unnamed), heading });
+    }
+    let is_repeated = |(index, one): (usize, &Named<'_>)| {
+        all[..index].iter().any(|other| other.label == one.label || other.heading == one.heading)
+    };
+    if all.iter().enumerate().any(is_repeated) {
+        for (one, letter) in all.iter_mut().zip(LETTERS) {
+            one.label = format!("{} ({letter})", one.label);
+            one.heading = format!("{} ({letter})", one.heading);
+        }
+    }
+    all
+}
+
+/// Like `pr-12 against main`. A single run without a name goes by its subjects.
+fn title(baseline: &Named<'_>, later: &[Named<'_>]) -> String {
+    let who = match later {
+        [] => return baseline.heading.clone(),
+        [one] if one.run.name.is_none() => subject_names(one.run).unwrap_or_else(|| capitalized(&one.label)),
+        [first, ..] => {
+            let all = and(&Vec::from_iter(later.iter().map(|one| one.label.as_str())));
+            if first.run.name.is_none() { capitalized(&all) } else { all }
+        }
+    };
+    format!("{who} against {}", baseline.label)
+}
+
+fn legend(one: &Named<'_>, letter: &'static str) -> ComparedRun {
+    ComparedRun {
+        letter,
+        name: one.heading.clone(),
+        id: one.run.id.clone(),
+        when: when(&one.run.started_at),
+        command: one.run.command.clone(),
+    }
+}
+
+fn gates(one: &Named<'_>, names_run: bool) -> Vec<String> {
+    let run = if names_run { format!("In {}: ", one.label) } else { String::new() };
+    one.run.gates.iter().map(|result| format!("{run}{result}")).collect()
+}
+
+fn logs_of(one: &Named<'_>) -> Vec<Log> {
+    let labelled = |Log { title, lines }| Log { title: format!("In {}: {title}", one.label), lines };
+    logs([one.run]).into_iter().map(labelled).collect()
+}
+
+/// What else than the subjects may explain a change.
+fn differences(baseline: &Named<'_>, changes: &[(&Named<'_>, RunChanges<'_>)]) -> Vec<Caveat> {
+    let mut all = Vec::new();
+    for (one, found) in changes {
+        if !found.differences.is_empty() {
+            let text = format!(
+                "The baseline differs, and that alone may explain a change: {}.",
+                found.differences.join("; ")
+            );
+            all.push(Caveat::new(
+                &format!("Not measured alike in {} and {}", baseline.label, one.label),
+                text,
+            ));
+        }
+        if let Some(text) = &found.other_pacing {
+            let title = format!("{} in {}", WarningCode::PacedOtherwise.title(), one.label);
+            all.push(Caveat::new(&title, text.clone()));
+        }
+    }
+    all
+}
+
+fn not_decided(changes: &[(&Named<'_>, RunChanges<'_>)]) -> Option<Caveat> {
+    let mut subjects = changes.iter().flat_map(|(_, found)| &found.subjects);
+    let is_open =
+        subjects.any(|subject| subject.leads().iter().any(|figure| figure.outcome == Outcome::NotDecided));
+    let text = "The trials vary too much to prove a change or to rule it out. Raise `--trials` in both runs.";
+    is_open.then(|| Caveat::new(WarningCode::NotDecided.title(), text.to_owned()))
+}
+
+/// Those of every run, with the baseline's last. What several runs share is said once.
+fn caveats_and_notes(runs: &[Named<'_>]) -> (Vec<Caveat>, Vec<Note>) {
+    let mut caveats = IndexMap::<(String, String), Vec<&str>>::new();
+    let mut notes = IndexMap::<String, (Note, Vec<&str>)>::new();
+    for one in runs.iter().skip(1).chain(runs.first()) {
+        // Whether a run decided among its own subjects does not matter here.
+        let placed = place(one.run, false);
+        for Caveat { title, text } in caveats::all(one.run, placed.caveats) {
+            caveats.entry((title, text)).or_default().push(&one.label);
+        }
+        for note in placed.notes.into_iter().map(|warning| note(one.run, warning)) {
+            notes.entry(note.text.clone()).or_insert((note, Vec::new())).1.push(&one.label);
+        }
+    }
+    let which = |mut labels: Vec<&str>| {
+        labels.dedup();
+        match labels.len() {
+            2 if runs.len() == 2 => "both runs".to_owned(),
+            3.. if labels.len() == runs.len() => "all runs".to_owned(),
+            _ => and(&labels),
+        }
+    };
+    let caveats = caveats
+        .into_iter()
+        .map(|((title, text), labels)| Caveat::new(&format!("{title} in {}", which(labels)), text));
+    let notes = notes
+        .into_values()
+        .map(|(note, labels)| Note { text: format!("In {}: {}", which(labels), note.text), ..note });
+    (caveats.collect(), notes.collect())
+}
+
+/// What a run's own answer has above its reply: what went wrong, and the lines of its gates.
+fn own_lines(run: &Concluded) -> (Vec<Line>, Vec<Line>) {
+    sentences(run).first.into_iter().partition(|line| !line.question.starts_with("Gate "))
+}
+
+#[cfg(test)]
+mod tests;

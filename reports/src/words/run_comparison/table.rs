@@ -1,0 +1,162 @@
+//! The table of a comparison: a row for each subject and figure, with the baseline, the later run and the change.
+
+use queuebench_model::Unit;
+use queuebench_outputs::summary::SummaryTable;
+use serde::Serialize;
+
+use super::Named;
+use crate::{
+    conclusion::{DeliveryState, MainChange, Outcome, RunChanges, SubjectChanges, Value},
+    run::Counted,
+    text::{
+        Scale, or_dash, range_of_times,
+        ratio::{against, between},
+        significant, with_unit,
+    },
+    words::{
+        answer::short_noun,
+        summary_table::{State, delivery},
+    },
+};
+
+#[derive(Debug, Serialize)]
+pub(crate) struct ChangeTable {
+    /// The names of the baseline and of the later run.
+    runs: [String; 2],
+    pub(crate) rows: Vec<ChangeRow>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct ChangeRow {
+    pub(crate) subject: String,
+    figure: String,
+    /// Each run's text, and the smaller one below it.
+    values: [(String, String); 2],
+    /// `None` in the row of a delivery.
+    change: Option<State>,
+    /// The interval of the ratio, or why there is no verdict.
+    detail: String,
+}
+
+impl ChangeTable {
+    pub(super) fn of(runs: [&Named<'_>; 2], changes: &RunChanges<'_>) -> Self {
+        let mut rows = Vec::new();
+        for subject in &changes.subjects {
+            rows.extend(delivery_row(runs, subject));
+            rows.extend(subject.figures.iter().map(|figure| row(subject, figure, runs[1].run.counted)));
+        }
+        Self { runs: runs.map(|one| one.heading.clone()), rows }
+    }
+
+    /// For Markdown and terminals.
+    pub(super) fn plain(&self) -> SummaryTable {
+        let cells = |row: &ChangeRow| {
+            let [before, after] = row.values.clone();
+            let change = row.change.as_ref().map(State::to_string).unwrap_or_default();
+            let plain = |text: &String| (text.clone(), String::new());
+            vec![plain(&row.subject), plain(&row.figure), before, after, (change, row.detail.clone())]
+        };
+        let [baseline, later] = self.runs.clone();
+        SummaryTable {
+            head: vec!["subject".to_owned(), "figure".to_owned(), baseline, later, "change".to_owned()],
+            right_aligned: vec![false, false, true, true, false],
+            secondary: Vec::new(),
+            rows: self.rows.iter().map(cells).collect(),
+            intervals_from: 2,
+        }
+    }
+}
+
+/// `None` where the answer says that nothing was lost, or the subject had no trial.
+fn delivery_row(runs: [&Named<'_>; 2], subject: &SubjectChanges<'_>) -> Option<ChangeRow> {
+    let sides = [0, 1].map(|index| Some((runs[index].run, subject.sides[index]?)));
+    let (_, doubted) = sides.into_iter().flatten().find(|(run, side)| {
+        !matches!(run.about(side).state, DeliveryState::NoneLost | DeliveryState::NotMeasured)
+    })?;
+    Some(ChangeRow {
+        subject: subject.name.to_owned(),
+        figure: doubted.kind.terms.verdict_heading.to_owned(),
+        values: sides
+            .map(|side| (or_dash(side.map(|(run, side)| delivery(run, side).to_string())), String::new())),
+        change: None,
+        detail: String::new(),
+    })
+}
+
+fn row(subject: &SubjectChanges<'_>, figure: &MainChange, counted: Counted) -> ChangeRow {
+    let scale = scale(figure);
+    let interval =
+        |value: Option<Value>| scale.figure(&value.filter(|value| value.range.is_none())?.interval).interval;
+    let [before, after] = values(figure).map(or_dash);
+    let mut below = figure.values.map(|value| interval(value).unwrap_or_default());
+    if figure.loads[0] != figure.loads[1] {
+        below = figure.loads.each_ref().map(|load| brief(load));
+    }
+    // A version is a part of a name, so the baseline may know the subject under another.
+    if let [Some(old), Some(new)] = subject.sides
+        && old.name != new.name
+    {
+        below = [old.name.clone(), new.name.clone()];
+    }
+    let [below_before, below_after] = below;
+    let (change, detail) = change(figure);
+    ChangeRow {
+        subject: subject.name.to_owned(),
+        figure: figure_name(figure, counted),
+        values: [(before, below_before), (after, below_after)],
+        change: Some(change),
+        detail,
+    }
+}
+
+fn change(figure: &MainChange) -> (State, String) {
+    let interval = figure.ci95.map(between).unwrap_or_default();
+    let amount = figure.ratio.filter(|ratio| *ratio > 0.0).map(against);
+    let with_amount =
+        |word: &str| amount.as_ref().map_or(word.to_owned(), |amount| format!("{word}, {amount}"));
+    let not_compared = |why: &str| (State::plain("?", "not compared"), why.to_owned());
+    match figure.outcome {
+        Outcome::FallsBehind => (State::bad("falls behind"), String::new()),
+        Outcome::Missing => (State::plain("–", "not measured"), String::new()),
+        Outcome::Worse => (State::bad(with_amount("worse")), interval),
+        Outcome::StillBehind => (State::plain("△", "falls behind in both"), String::new()),
+        Outcome::DeliveryInDoubt => not_compared("delivery in doubt"),
+        Outcome::NoLongerBehind => (State::good("no longer falls behind"), String::new()),
+        Outcome::Better => (State::good(with_amount("better")), interval),
+        Outcome::NotDecided => (State::plain("?", "not decided"), interval),
+        Outcome::TooFewTrials => (State::plain("?", "too few trials"), amount.unwrap_or_default()),
+        Outcome::OnlyABound => not_compared("only a bound"),
+        Outcome::NoRatio => not_compared("a figure is zero"),
+        Outcome::Alike => (State::plain("≈", "alike"), interval),
+        Outcome::New => (State::plain("–", "new"), String::new()),
+    }
+}
+
+/// Like `p95 at 500/s`. Where the runs had different loads, their cells name them.
+pub(super) fn figure_name(figure: &MainChange, counted: Counted) -> String {
+    let noun = short_noun(figure.metric, counted);
+    let [before, after] = &figure.loads;
+    if before == after { format!("{noun} {}", brief(after)) } else { noun.to_owned() }
+}
+
+pub(super) fn brief(load: &str) -> String {
+    load.replace(" messages/s", "/s")
+}
+
+fn scale(figure: &MainChange) -> Scale {
+    Scale::of(figure.metric.unit(), figure.values.iter().flatten().map(|value| value.interval.median))
+}
+
+/// The baseline's value and the later run's, in one unit. They have the three digits that a gate's result has too.
+pub(super) fn values(figure: &MainChange) -> [Option<String>; 2] {
+    let scale = scale(figure);
+    let text = |value: Value| {
+        let median = with_unit(&significant(value.interval.median / scale.factor, 3), scale.word);
+        match value.range {
+            None => median,
+            Some(_) if figure.metric.unit() == Unit::PerSecond => format!("at least {median}"),
+            Some(range) => range_of_times(range),
+        }
+    };
+    figure.values.map(|value| value.map(text))
+}
