@@ -29,7 +29,7 @@ pub(super) fn of_all(run: &Run, table: &Table) -> Vec<Comparison> {
     let metrics = if run.capacity.is_some() {
         vec![Metric::Throughput]
     } else {
-        [&KEY_METRICS[..], &[Metric::Received, Metric::PhaseCpuPerMessage]].concat()
+        [&KEY_METRICS[..], &[Metric::Received, Metric::PhaseCpuPerMessage, Metric::FaultP95]].concat()
     };
     for phase in run.measured_phases() {
         for &metric in &metrics {

@@ -3,16 +3,25 @@
 use std::collections::BTreeMap;
 
 use queuebench_model::{
-    Fault, FaultCost, FaultKind, MessagesHit, Outage, RecoveryDoubt, Subject, Trial,
+    Fault, FaultCost, FaultKind, MessagesHit, Metric, Outage, PartKind, RecoveryDoubt, Subject, Trial,
     recovery::{FaultRecovery, phase_of, recovery_after, recovery_after_client_fault},
 };
 use serde::Serialize;
 
 use crate::{
-    conclusion::statistics::{Vote, drained_s, median, p95s, recovered_s, windows},
+    conclusion::statistics::{Vote, drained_s, fault_cost::LASTING_S, median, p95s, recovered_s, windows},
     run::Run,
     sort::sort_by,
 };
+
+mod slowdown;
+
+pub(crate) use slowdown::Slowdown;
+
+/// A shorter gap is no outage where none was expected, or where only windows show it.
+const OUTAGE_MIN_S: f64 = 0.05;
+/// A part with this share of the load, or a side with this share of the outage, stands for the whole.
+const WHOLE_SHARE: f64 = 0.9;
 
 /// What one fault cost, or several that overlap. The figures are medians over the trials.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -49,6 +58,35 @@ pub(crate) struct FaultResult {
     pub(crate) new_leader_s: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) election_timeout_s: Option<f64>,
+    /// Whether `outage_s` is a time in which the subject was unavailable. Slowness and a killed client leave gaps too.
+    pub(crate) is_outage: bool,
+    /// Present if the faults only slow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) slowdown: Option<Slowdown>,
+}
+
+impl FaultResult {
+    /// Whether the subject was slow, and went on answering.
+    pub(crate) fn is_only_slow(&self) -> bool {
+        self.slowdown.is_some() && !self.is_outage
+    }
+
+    /// The worst part, and the share of the load that was hit; `None` if the whole load was.
+    pub(crate) fn worst_part(&self) -> Option<(PartKind, f64)> {
+        let sides = self.delivering.into_iter().chain(self.publishing);
+        let worst = sides.max_by(|a, b| a.length_s.total_cmp(&b.length_s))?;
+        if worst.load_share < WHOLE_SHARE { Some((worst.part?, worst.load_share)) } else { None }
+    }
+}
+
+/// The outage in publishing and that in delivering over these faults, for a side that was back clearly sooner than the other.
+pub(crate) fn shorter_sides_s(results: &[&FaultResult]) -> [Option<f64>; 2] {
+    let outage_s: f64 = results.iter().map(|result| result.outage_s).sum();
+    let if_shorter = |of_side: fn(&FaultResult) -> Option<Outage>| {
+        let total_s: Option<f64> = results.iter().map(|result| Some(of_side(result)?.length_s)).sum();
+        total_s.filter(|total_s| *total_s < WHOLE_SHARE * outage_s)
+    };
+    [if_shorter(|result| result.publishing), if_shorter(|result| result.delivering)]
 }
 
 /// In order of time. Empty for a record before 0.1.5.
@@ -87,11 +125,20 @@ fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
     let (trial, cost) = trials.first()?;
     let faults: Vec<Fault> =
         cost.faults.iter().filter_map(|index| trial.faults.get(*index)).cloned().collect();
+    let outage_s = in_most(&|_, cost| Some(cost.outage_s()))?;
+    let slowdown = faults.iter().all(Fault::only_slows).then(|| Slowdown::of(trials));
+    let is_outage = if slowdown.is_some() {
+        in_half(slowdown::stopped)
+    } else {
+        outage_s >= OUTAGE_MIN_S || !faults.iter().all(Fault::hit_client)
+    };
     Some(FaultResult {
+        is_outage,
+        slowdown,
         kinds: faults.iter().map(|fault| fault.name().to_owned()).collect(),
         faults,
         start_s: in_most(&start_s)?,
-        outage_s: in_most(&|_, cost| Some(cost.outage_s()))?,
+        outage_s,
         publishing: outage(|cost| cost.publishing),
         delivering: outage(|cost| cost.delivering),
         outage_is_lower_bound: in_half(|_, cost| cost.outlasts_load),
@@ -145,6 +192,8 @@ pub(crate) struct Unrecovered {
     pub(crate) lacks: Lack,
     /// Over all its faults.
     pub(crate) outage_s: f64,
+    /// Whether it was unavailable for that time, and not only slow.
+    pub(crate) is_outage: bool,
 }
 
 /// What was not back.
@@ -170,7 +219,7 @@ pub(super) fn unrecovered(run: &Run, subject: &Subject) -> Option<Unrecovered> {
         trials.iter().map(|all| all.iter().map(|after| after.unavailable_s).sum()).collect();
     let outage_s = median(&outages)?;
     if in_half(&trials, |after| after.outlasts_phase) {
-        return Some(Unrecovered { lacks: Lack::Answers, outage_s });
+        return Some(Unrecovered { lacks: Lack::Answers, outage_s, is_outage: true });
     }
     // Under a changing load, the old figures need not come back.
     let phases =
@@ -189,7 +238,18 @@ pub(super) fn unrecovered(run: &Run, subject: &Subject) -> Option<Unrecovered> {
     } else {
         Lack::RateOrP95
     };
-    Some(Unrecovered { lacks, outage_s })
+    Some(Unrecovered { lacks, outage_s, is_outage: is_outage(subject, outage_s) })
+}
+
+/// Whether the gaps of all a subject's faults, which add up to `gaps_s`, show that it was unavailable.
+fn is_outage(subject: &Subject, gaps_s: f64) -> bool {
+    if subject.has_fault_costs() {
+        gaps_s >= OUTAGE_MIN_S && results(subject).iter().any(|result| result.is_outage)
+    } else if subject.faults().all(Fault::only_slows) {
+        gaps_s >= LASTING_S
+    } else {
+        gaps_s >= OUTAGE_MIN_S
+    }
 }
 
 /// The recovery from one fault in a record before 0.1.5, with medians over trials. A figure is `None` unless most trials
@@ -209,6 +269,13 @@ pub(crate) struct FaultEstimate {
 }
 
 impl super::Subject {
+    /// For how long it was unavailable in all measured phases; `None` if it was not.
+    pub(crate) fn unavailable_s(&self) -> Option<f64> {
+        let phases = self.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
+        let gaps_s = phases.map(|figure| figure.median).sum::<f64>() / 1e6;
+        is_outage(self.measured(), gaps_s).then_some(gaps_s)
+    }
+
     /// Whether the killed replica was back before another one answered, so that the outage is not that of a fail-over.
     /// Nobody expects a single server to answer while it is dead.
     pub(crate) fn awaited_restart(&self) -> bool {

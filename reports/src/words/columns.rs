@@ -108,7 +108,7 @@ impl Column {
             let is_aside = matches!(metric, Metric::ResponseP95 | Metric::Throughput)
                 && !is_leading(run, &phase, metric);
             // The table of the faults has the recovery from each.
-            let is_of_fault = metric == Metric::Recovery && run.subjects.iter().any(Subject::has_fault_costs);
+            let is_of_fault = matches!(metric, Metric::Recovery | Metric::FaultP95) && run.subjects.iter().any(Subject::has_fault_costs);
             if is_searched || is_of_fault || is_crowded && is_aside || !is_shown(metric) {
                 continue;
             }

@@ -1,30 +1,28 @@
 //! Words what each fault cost, as measured from the messages: a small table, and a clause for its finding.
 
-use queuebench_model::{MessagesHit, Outage, PartKind};
+use queuebench_model::{MessagesHit, PartKind, Unit};
 use queuebench_outputs::summary::SummaryTable;
 
 use super::{answer::describe_fault, findings::fault_noun};
 use crate::{
     conclusion::{
         Concluded, Subject,
-        faults::{FaultResult, Lack, Unrecovered},
+        faults::{FaultResult, Lack, Slowdown, Unrecovered, shorter_sides_s},
     },
     run::Counted,
-    text::{and, count, distinct, or_dash, rounded},
+    text::{Scale, and, count, distinct, or_dash, rounded},
 };
 
 pub(crate) const TITLE: &str = "What each fault cost";
-/// The shortest outage to mention beside a missing recovery. A shorter one would print as 0.0 s.
-pub(super) const MIN_OUTAGE_S: f64 = 0.05;
-/// An outage that hit this share of the load is not put down to one part of it.
-const WHOLE_LOAD_SHARE: f64 = 0.9;
-/// A side whose gaps reach this share of the outage would only repeat it.
-const SHORTER: f64 = 0.9;
 
 /// Like `0.38 s` or `42.1 s`. The times are precise to 10 ms at best.
 pub(super) fn time(seconds: f64) -> String {
     let digits = rounded(seconds, if seconds < 10.0 { 2 } else { 1 });
     format!("{} s", digits.trim_end_matches('0').trim_end_matches('.'))
+}
+
+fn latency(microseconds: f64) -> String {
+    Scale::alone(Unit::Microseconds, microseconds)
 }
 
 /// Like `1.27 s`, `at least 5 s` or `under 0.01 s`.
@@ -50,21 +48,14 @@ pub(super) fn total_outage(results: &[&FaultResult]) -> String {
 
 /// Like `publishing stopped for 1.2 s`, for a side that was back clearly sooner than the other.
 pub(super) fn shorter_sides(results: &[&FaultResult]) -> Vec<String> {
-    let outage_s: f64 = results.iter().map(|result| result.outage_s).sum();
     let in_all = if results.len() > 1 { " in all" } else { "" };
-    let clause = |side: &str, of_side: fn(&FaultResult) -> Option<Outage>| {
-        let total_s: f64 =
-            results.iter().map(|result| Some(of_side(result)?.length_s)).sum::<Option<f64>>()?;
-        let what = if total_s > 0.0 {
-            format!("stopped for {}{in_all}", time(total_s))
-        } else {
-            "had no gap".to_owned()
-        };
-        (total_s < SHORTER * outage_s).then(|| format!("{side} {what}"))
+    let clause = |(side, total_s): (&str, Option<f64>)| {
+        Some(match total_s? {
+            0.0 => format!("{side} had no gap"),
+            total_s => format!("{side} stopped for {}{in_all}", time(total_s)),
+        })
     };
-    let both =
-        [clause("publishing", |result| result.publishing), clause("delivering", |result| result.delivering)];
-    both.into_iter().flatten().collect()
+    ["publishing", "delivering"].into_iter().zip(shorter_sides_s(results)).filter_map(clause).collect()
 }
 
 /// Like ` (its worst topic; 27 % of the load)`, of the longest outage. Empty if that hit the whole load.
@@ -84,18 +75,32 @@ pub(super) fn worst_part(results: &[&FaultResult]) -> String {
 impl FaultResult {
     /// The worst part and the share of the load, like `27 %`; `None` if the whole load was hit.
     fn part(&self) -> Option<(PartKind, String)> {
-        let sides = self.delivering.into_iter().chain(self.publishing);
-        let worst = sides.max_by(|a, b| a.length_s.total_cmp(&b.length_s))?;
-        let share = match worst.load_share * 100.0 {
+        let (part, load_share) = self.worst_part()?;
+        let share = match load_share * 100.0 {
             ..1.0 => "under 1 %".to_owned(),
             percent => format!("{percent:.0} %"),
         };
-        Some((worst.part.filter(|_| worst.load_share < WHOLE_LOAD_SHARE)?, share))
+        Some((part, share))
     }
 
     fn recovery(&self) -> String {
-        let missing = if self.recovery_doubt.is_some() { "not decided" } else { "not seen" };
-        self.recovery_s.map_or(missing.to_owned(), time)
+        match (self.recovery_s, self.slowdown) {
+            (None, _) if self.recovery_doubt.is_some() => "not decided".to_owned(),
+            (None, _) => "not seen".to_owned(),
+            (Some(_), Some(Slowdown { lingered_s: None, .. })) => "by its end".to_owned(),
+            (Some(_), Some(Slowdown { lingered_s: Some(seconds), .. })) => {
+                format!("{} after it", time(seconds))
+            }
+            (Some(seconds), None) => time(seconds),
+        }
+    }
+
+    /// Like `a p95 of 250 ms (usually 2.1 ms)`. A record without that figure has the longest delay.
+    pub(super) fn slowness(&self) -> Option<(&'static str, String)> {
+        let Slowdown { p95_us, usual_p95_us, .. } = self.slowdown?;
+        let Some(p95_us) = p95_us else { return Some(("a longest delay of", self.longest_delay()?)) };
+        let usual = usual_p95_us.map(|us| format!(" (usually {})", latency(us))).unwrap_or_default();
+        Some(("a p95 of", latency(p95_us) + &usual))
     }
 
     fn outage(&self) -> String {
@@ -137,30 +142,35 @@ pub(crate) fn table(run: &Concluded) -> Option<SummaryTable> {
             let when = if has_twin { format!(" at {}", time(result.start_s)) } else { String::new() };
             let faults: Vec<String> =
                 result.faults.iter().map(|fault| describe_fault(subject, fault)).collect();
-            let cells = [
-                format!("{}: {}{when}", subject.name, and(&distinct(&faults))),
-                match result.part() {
-                    Some((_, share)) => format!("{}, {share} of load", result.outage()),
-                    None => result.outage(),
-                },
-                hit(result.hit),
-                or_dash(result.longest_delay()),
-                result.recovery(),
-            ];
-            rows.push(cells.map(|text| (text, String::new())).into());
+            let outage = match result.part() {
+                Some((_, share)) => format!("{}, {share} of load", result.outage()),
+                None => result.outage(),
+            };
+            rows.push([
+                Some(format!("{}: {}{when}", subject.name, and(&distinct(&faults)))),
+                (!result.is_only_slow()).then_some(outage),
+                result.slowdown.and_then(|slowdown| slowdown.p95_us).map(latency),
+                result.slowdown.and_then(|slowdown| slowdown.usual_p95_us).map(latency),
+                Some(hit(result.hit)),
+                Some(or_dash(result.longest_delay())),
+                Some(result.recovery()),
+            ]);
         }
     }
-    if rows.is_empty() {
-        return None;
-    }
+    rows.first()?;
     let hit = format!("{} hit", run.counted.many());
-    let head = ["subject and fault", "outage", &hit, "longest delay", "recovery"].map(str::to_owned);
+    let head =
+        ["subject and fault", "outage", "p95 in fault", "usual p95", &hit, "longest delay", "recovery"];
+    let shown: Vec<usize> = (0..head.len()).filter(|at| rows.iter().any(|row| row[*at].is_some())).collect();
+    let cells = |row: &[Option<String>; 7]| {
+        shown.iter().map(|at| (or_dash(row[*at].clone()), String::new())).collect()
+    };
     Some(SummaryTable {
-        right_aligned: vec![false, true, true, true, true],
-        intervals_from: head.len(),
-        head: head.into(),
+        right_aligned: shown.iter().map(|at| *at > 0).collect(),
+        intervals_from: shown.len(),
+        head: shown.iter().map(|at| head[*at].to_owned()).collect(),
         secondary: Vec::new(),
-        rows,
+        rows: rows.iter().map(cells).collect(),
     })
 }
 
@@ -177,15 +187,26 @@ pub(super) fn lead(run: &Concluded, figures: SummaryTable) -> Vec<(Option<String
 /// Like `nats had an outage of 1.27 s in the pause, and recovered after 1.3 s; messages hit: 630 delayed`.
 pub(super) fn clause(name: &str, result: &FaultResult, counted: Counted, at: &str) -> String {
     let nouns: Vec<String> = result.kinds.iter().map(|kind| fault_noun(kind)).collect();
-    let recovery = match result.recovery_s {
-        Some(seconds) => format!("recovered after {}", time(seconds)),
-        None if result.recovery_doubt.is_some() => "its recovery is not decided".to_owned(),
-        None => "was not seen to recover".to_owned(),
+    let recovery = match (result.recovery_s, result.slowdown) {
+        (None, _) if result.recovery_doubt.is_some() => "its recovery is not decided".to_owned(),
+        (None, _) => "was not seen to recover".to_owned(),
+        (Some(_), Some(Slowdown { lingered_s: None, .. })) => "recovered by its end".to_owned(),
+        (Some(_), Some(Slowdown { lingered_s: Some(seconds), .. })) => {
+            format!("recovered {} after its end", time(seconds))
+        }
+        (Some(seconds), None) => format!("recovered after {}", time(seconds)),
     };
+    let mut costs = Vec::new();
+    if !result.is_only_slow() {
+        costs.push(format!("an outage of {}{}", result.outage(), worst_part(&[result])));
+    }
+    costs.extend(result.slowness().map(|(noun, figure)| format!("{noun} {figure}")));
+    if result.slowdown.is_some_and(|slowdown| slowdown.fell_behind) {
+        costs.push("a growing backlog".to_owned());
+    }
     format!(
-        "{name} had an outage of {}{} in the {}{at}, and {recovery}; {} hit: {}",
-        result.outage(),
-        worst_part(&[result]),
+        "{name} had {} in the {}{at}, and {recovery}; {} hit: {}",
+        if costs.is_empty() { "no outage".to_owned() } else { and(&costs) },
         and(&distinct(&nouns)),
         counted.many(),
         hit(result.hit)
@@ -207,11 +228,11 @@ impl Unrecovered {
 
     /// The outage in brackets, or nothing.
     pub(super) fn outage(self) -> String {
-        let Self { lacks, outage_s } = self;
+        let Self { lacks, outage_s, is_outage } = self;
         match lacks {
             Lack::Answers => format!(" (unavailable for at least {outage_s:.1} s)"),
-            _ if outage_s < MIN_OUTAGE_S => String::new(),
-            _ => format!(" (unavailable for {outage_s:.1} s)"),
+            _ if is_outage => format!(" (unavailable for {outage_s:.1} s)"),
+            _ => String::new(),
         }
     }
 }

@@ -91,6 +91,7 @@ pub(super) fn check_metrics(objective: &[Slo], profile: &Profile) -> Result<(), 
                 "--work or a [consumer] table"
             }
             Metric::Recovery | Metric::Unavailable if !profile.has_faults() => "a fault",
+            Metric::FaultP95 if !profile.has_faults() => "a slow link or disk",
             _ => continue,
         };
         return Err(Usage::naming(|names| {

@@ -101,6 +101,9 @@ metrics! {
     ResponseMax: "response_max_us", "response max";
     /// Acknowledged messages without a result, as a share of all. Only for a service whose results are read.
     MissingShare: "missing_share", "share of missing results";
+    /// Due time to receipt by the consumer, or to the response if nobody reads, of the messages that became due while a
+    /// fault slowed a link or a disk; the highest if a phase has several such faults.
+    FaultP95: "fault_p95_us", "p95 in the fault";
 }
 
 /// Which way a metric is better.
@@ -225,6 +228,7 @@ impl Metric {
                 let found = after_faults(trial, phase)?;
                 Some(found.iter().map(|after| after.unavailable_s).sum::<f64>() * 1e6)
             }
+            Self::FaultP95 => trial.slowed_latencies(phase).map(|latency| latency.p95_us).reduce(f64::max),
             Self::Recovery if trial.lacks_messages() => None,
             Self::Recovery if trial.faults.iter().all(|fault| fault.hit_client()) => {
                 let began = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));

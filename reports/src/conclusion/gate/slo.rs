@@ -75,7 +75,7 @@ impl Slo {
     /// Whether it needs a fault or paused consumers, which probes and holds do not have.
     #[doc(hidden)]
     pub fn needs_event(&self) -> bool {
-        matches!(self.metric, Metric::Unavailable | Metric::Recovery | Metric::DrainTime)
+        matches!(self.metric, Metric::Unavailable | Metric::Recovery | Metric::FaultP95 | Metric::DrainTime)
     }
 
     /// Whether it holds in one part of the range, and fails in another.

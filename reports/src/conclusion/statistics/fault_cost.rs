@@ -3,6 +3,7 @@
 //! A message belongs to the moment at which it was due, whenever it arrived. Faults that overlap form one *episode* with
 //! one cost, and each moment and each message belongs to one episode at most. `usual` finds the delay threshold in the
 //! calm time before an episode, `outage` finds the part of the load that was away longest, and `recovery` the end of the trouble.
+//! `latency` measures what a fault cost that only slows.
 
 use queuebench_model::{
     Delays, DueBin, Fault, FaultCost, MessageTimes, MessagesHit, Model, Outage, Phase, Trial,
@@ -13,6 +14,7 @@ use crate::sort::sort_by;
 use outage::{Away, Gaps, Side};
 use usual::Usual;
 
+mod latency;
 mod outage;
 mod recovery;
 mod usual;
@@ -20,7 +22,7 @@ mod usual;
 /// Trouble belongs to a fault if it begins within this time after the fault's end, or after earlier trouble.
 const CALM_S: f64 = 1.0;
 /// Trouble of this length always counts. Shorter trouble may be slowness or chance.
-const LASTING_S: f64 = 0.5;
+pub(crate) const LASTING_S: f64 = 0.5;
 /// A busy machine causes shorter pauses than this without any fault.
 const BRIEF_S: f64 = 0.1;
 /// Random arrivals all but never leave a lull of so many times their mean spacing.
@@ -51,6 +53,9 @@ pub fn measure_faults(trial: &mut Trial) {
         let mut cost = effect.cost();
         if !cost.outlasts_load {
             effect.judge_recovery(trial, &mut cost, before.is_some());
+        }
+        if episode.faults.iter().all(|index| trial.faults[*index].only_slows()) {
+            cost.latency = effect.latency(&times, before.is_some());
         }
         let is_last_of = |phase: &&Phase| {
             (phase.start_s..phase.end_s).contains(&episode.start_s) && episode.next_s >= phase.end_s
@@ -88,6 +93,7 @@ struct Episode {
     faults: Vec<usize>,
     start_s: f64,
     end_s: f64,
+    has_ended: bool,
     /// When the next episode begins.
     next_s: f64,
 }
@@ -102,6 +108,7 @@ fn episodes(faults: &[Fault], load_end_s: f64) -> Vec<Episode> {
             if fault.start_s <= earlier.end_s {
                 earlier.faults.push(index);
                 earlier.end_s = earlier.end_s.max(fault.until_s());
+                earlier.has_ended &= fault.end_s.is_some();
                 continue;
             }
             earlier.next_s = fault.start_s;
@@ -110,6 +117,7 @@ fn episodes(faults: &[Fault], load_end_s: f64) -> Vec<Episode> {
             faults: vec![index],
             start_s: fault.start_s,
             end_s: fault.until_s(),
+            has_ended: fault.end_s.is_some(),
             next_s: f64::INFINITY,
         });
     }

@@ -91,8 +91,8 @@ impl Proves {
 impl Row {
     /// The gravest one.
     pub(crate) fn omission(&self, metric: Metric) -> Option<Omission> {
-        let ends_at_consumer =
-            metric.is_end_to_end() || matches!(metric, Metric::WaitingP50 | Metric::WaitingP99);
+        let ends_at_consumer = metric.is_end_to_end()
+            || matches!(metric, Metric::WaitingP50 | Metric::WaitingP99 | Metric::FaultP95);
         let lacks_unsent = (ends_at_consumer || metric.is_response_time()) && self.unsent_share.is_some();
         if lacks_unsent || ends_at_consumer && self.lacks_messages {
             Some(Omission::SlowestMessages)

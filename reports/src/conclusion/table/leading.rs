@@ -1,6 +1,6 @@
 //! Chooses the phases and the metrics that the answer leads with.
 
-use queuebench_model::{Metric, Model};
+use queuebench_model::{Metric, Model, recovery::phase_of};
 
 use super::{Row, Table};
 use crate::{
@@ -18,7 +18,7 @@ pub(crate) struct Leading {
     pub(crate) throughput_phase: Option<String>,
     /// The phase with the highest rate. `None` unless the run is a replay.
     pub(crate) peak_phase: Option<String>,
-    /// What is ranked of events: the recovery and the drain time.
+    /// What is ranked of events: the recovery, the p95 in a fault that only slows, and the drain time.
     pub(crate) events: Vec<PhaseMetric>,
     /// What is ranked of normal operation: the latency and the throughput.
     pub(crate) usual: Vec<PhaseMetric>,
@@ -30,8 +30,11 @@ impl Leading {
         let throughput_phase = throughput_phase(run, table);
         let peak_phase = peak_phase(run, table, headline_phase.as_ref());
         let first = |metric: Metric| {
-            let phase = run.measured_phases().into_iter().find(|phase| is_measured(run, phase, metric))?;
-            Some((metric, phase))
+            let mut phases = run.measured_phases().into_iter();
+            Some((
+                metric,
+                phases.find(|phase| is_measured(run, phase, metric) && tells_event(run, phase, metric))?,
+            ))
         };
         let latency =
             peak_phase.clone().or(headline_phase.clone()).map(|phase| (latency_metric(run, &phase), phase));
@@ -43,7 +46,10 @@ impl Leading {
             headline_phase,
             throughput_phase,
             peak_phase,
-            events: [Metric::Recovery, Metric::DrainTime].into_iter().filter_map(first).collect(),
+            events: [Metric::Recovery, Metric::FaultP95, Metric::DrainTime]
+                .into_iter()
+                .filter_map(first)
+                .collect(),
             usual: latency.into_iter().chain(throughput).collect(),
         }
     }
@@ -56,6 +62,22 @@ impl Leading {
     /// Those of events first.
     pub(crate) fn ranked(&self) -> impl Iterator<Item = &PhaseMetric> {
         self.events.iter().chain(&self.usual)
+    }
+}
+
+/// Whether a metric tells what an event in this phase cost.
+fn tells_event(run: &Run, phase: &str, metric: Metric) -> bool {
+    let mut trials = run.trials().filter_map(|trial| Some((trial, trial.phase(phase)?)));
+    match metric {
+        // A slowed subject is slow until the fault ends, so its recovery is the fault's own length.
+        Metric::Recovery => !trials.any(|(trial, phase)| {
+            trial.faults.iter().any(|fault| fault.only_slows() && phase_of(trial, fault) == Some(phase))
+        }),
+        // A link that is slow from the start is a condition of the whole load.
+        Metric::FaultP95 => trials.any(|(trial, phase)| {
+            trial.slowed_latencies(phase).any(|latency| latency.usual_p95_us.is_some())
+        }),
+        _ => true,
     }
 }
 

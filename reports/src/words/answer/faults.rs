@@ -1,7 +1,7 @@
 //! Describes the effect of faults on each subject.
 
 use indexmap::IndexMap;
-use queuebench_model::{Fault, FaultKind, Metric, RecoveryDoubt};
+use queuebench_model::{Fault, FaultKind, RecoveryDoubt};
 
 use crate::{
     conclusion::{
@@ -11,8 +11,10 @@ use crate::{
     run::Counted,
     sort::sort_by,
     text::{Clause, and, count, distinct, plural},
-    words::fault_cost::{self, MIN_OUTAGE_S},
+    words::fault_cost,
 };
+
+mod slowdown;
 
 /// The headline has the outages of so many subjects. The table has all.
 const OUTAGES_MAX: usize = 4;
@@ -46,7 +48,8 @@ pub(super) fn nothing_lost_in_power_cut(run: &Concluded) -> Option<String> {
 fn outage(run: &Concluded) -> Option<String> {
     let mut outages: Vec<(&Subject, String)> =
         run.subjects.iter().filter_map(|subject| Some((subject, leading_outage(run, subject)?))).collect();
-    sort_by(&mut outages, |a, b| outage_s(a.0).total_cmp(&outage_s(b.0)));
+    let length_s = |subject: &Subject| subject.unavailable_s().unwrap_or(0.0);
+    sort_by(&mut outages, |a, b| length_s(a.0).total_cmp(&length_s(b.0)));
     let mut clauses: Vec<Clause> = outages
         .iter()
         .map(|(subject, outage)| Clause::new(&subject.name, "was unavailable", &format!(" for {outage}")))
@@ -97,27 +100,19 @@ fn hit_whole(subject: &Subject, fault: &Fault) -> bool {
     [&subject.name, &subject.backend].contains(&&fault.victim.to_string())
 }
 
-fn outage_s(subject: &Subject) -> f64 {
-    let phases = subject.summary.values().filter_map(|figures| figures.get(Metric::Unavailable.key()));
-    phases.map(|figure| figure.median).sum::<f64>() / 1e6
-}
-
 /// `None` if there is none to tell, or if the sentence on an upgrade or on a missing recovery has it.
 fn leading_outage(run: &Concluded, subject: &Subject) -> Option<String> {
     if still_missing(run, subject).is_some() || subject.faults().all(|fault| fault.is_upgrade()) {
         return None;
     }
-    let seconds = outage_s(subject);
-    let results = fault_cost::results(run, subject);
+    let mut results = fault_cost::results(run, subject);
     if results.is_empty() {
         let bound = if subject.outage_outlasts_phase() { "at least " } else { "" };
-        return (seconds >= MIN_OUTAGE_S).then(|| format!("{bound}{seconds:.1} s"));
+        return Some(format!("{bound}{:.1} s", subject.unavailable_s()?));
     }
-    // Nobody expects an outage of a killed client, or of a slow link or disk.
-    let is_mild =
-        |fault: &Fault| fault.hit_client() || matches!(fault.kind, FaultKind::SlowLink | FaultKind::SlowDisk);
-    let is_news = seconds >= MIN_OUTAGE_S || !subject.faults().all(is_mild);
-    is_news.then(|| fault_cost::total_outage(&results) + &fault_cost::worst_part(&results))
+    results.retain(|result| !result.is_only_slow());
+    let is_outage = results.iter().any(|result| result.is_outage);
+    is_outage.then(|| fault_cost::total_outage(&results) + &fault_cost::worst_part(&results))
 }
 
 /// Names the subjects whose recovery is not decided, in a sentence for each cause.
@@ -137,12 +132,16 @@ pub(super) fn undecided(run: &Concluded) -> Vec<String> {
     sentences
 }
 
-/// The outages, and who did not recover.
+/// The outages, who did not recover, and the latency in a fault that only slows.
 pub(super) fn sentences(run: &Concluded) -> Vec<String> {
     // An objective on the outage has its figure in the table.
     let outage = outage(run).filter(|_| run.objective().is_none());
     let opening = if outage.is_some() { "" } else { "After the fault, " };
-    outage.into_iter().chain(unrecovered(run).map(|text| format!("{opening}{text}."))).collect()
+    let unrecovered = unrecovered(run).map(|text| format!("{opening}{text}."));
+    let slowdown = slowdown::sentence(run);
+    // The answer has room for two, and a failure comes before a figure.
+    let all = if outage.is_some() { [outage, unrecovered, slowdown] } else { [slowdown, unrecovered, None] };
+    all.into_iter().flatten().collect()
 }
 
 /// Names every subject that did not recover.
@@ -187,7 +186,8 @@ pub(super) fn sentence(run: &Concluded, subject: &Subject) -> Option<String> {
     let results = fault_cost::results(run, subject);
     let mut facts = Vec::from_iter(limit_of_record(subject, &results));
     if !only_clients && !subject.faults().all(|fault| fault.is_upgrade()) {
-        facts.extend(fault_cost::shorter_sides(&results));
+        let outages = Vec::from_iter(results.iter().copied().filter(|result| !result.is_only_slow()));
+        facts.extend(fault_cost::shorter_sides(&outages));
         facts.extend(election(&results));
     }
     if let Some(dead_s) = subject.killed_for_s() {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::Trial;
+use super::{SlowedLatency, Trial};
 use crate::{Phase, Subject};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,6 +143,11 @@ impl Fault {
         self.end_s.unwrap_or(self.start_s)
     }
 
+    /// Whether it lets the servers go on, only more slowly. They may still stop over it.
+    pub fn only_slows(&self) -> bool {
+        matches!(self.kind, FaultKind::SlowLink | FaultKind::SlowDisk)
+    }
+
     pub fn cut_power(&self) -> bool {
         matches!(self.kind, FaultKind::PowerCut | FaultKind::TornPowerCut)
     }
@@ -167,6 +172,14 @@ impl Subject {
 }
 
 impl Trial {
+    /// The latency within each slowing fault that began in `phase`.
+    pub fn slowed_latencies(&self, phase: &Phase) -> impl Iterator<Item = SlowedLatency> {
+        self.fault_costs.iter().filter_map(move |cost| {
+            let start_s = self.faults.get(*cost.faults.first()?)?.start_s;
+            if (phase.start_s..phase.end_s).contains(&start_s) { cost.latency } else { None }
+        })
+    }
+
     /// Whether a fault ended a server or a producer during `phase`, and with it the requests that were on their way.
     pub fn was_killed_in(&self, phase: &Phase) -> bool {
         let is_during = |fault: &Fault| fault.start_s <= phase.end_s && fault.until_s() >= phase.start_s;

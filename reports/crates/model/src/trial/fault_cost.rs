@@ -35,6 +35,24 @@ pub struct FaultCost {
     /// That of the store's members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub election_timeout_s: Option<f64>,
+    /// Only for faults that only slow. `None` in an earlier record, and if the fault was too short to have a p95.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latency: Option<SlowedLatency>,
+}
+
+/// The latency of the messages that became due within a fault: until their delivery, or their response if nobody reads them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SlowedLatency {
+    pub p50_us: f64,
+    pub p95_us: f64,
+    /// That of the calm time before the fault, if there was one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usual_p95_us: Option<f64>,
+    /// The longest time for which one shard waited for one part in vain. The outage joins those of several shards.
+    pub longest_gap_s: f64,
+    /// A backlog kept growing while the fault lasted, so a longer fault would give a higher latency.
+    pub fell_behind: bool,
 }
 
 /// The outage of the worst part, in publishing or in delivering.

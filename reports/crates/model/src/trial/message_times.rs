@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Parts;
+use super::{DueLatencies, Parts};
 
 /// When messages were due, and how they fared. Times are in nanoseconds since the trial's start.
 ///
@@ -24,6 +24,9 @@ pub struct MessageTimes {
     pub bin_ns: u64,
     /// By due time, divided by `bin_ns`.
     pub bins: BTreeMap<u64, DueBin>,
+    /// By the start of their slice, which is as long as [`Self::BINS_PER_SLICE`] bins.
+    #[serde(default)]
+    pub latencies: BTreeMap<u64, DueLatencies>,
     #[serde(default)]
     pub parts: Parts,
 }
@@ -95,6 +98,7 @@ impl Default for MessageTimes {
             new_leaders: Vec::new(),
             bin_ns: Self::PRECISION_NS,
             bins: BTreeMap::new(),
+            latencies: BTreeMap::new(),
             parts: Parts::default(),
         }
     }
@@ -103,8 +107,9 @@ impl Default for MessageTimes {
 impl MessageTimes {
     /// The schedulers of an idle machine cause shorter pauses than this, without any fault.
     pub const PRECISION_NS: u64 = 10_000_000;
-    /// The most bins. That is full precision for five minutes, in some 5 MB.
+    /// The most bins. That is full precision for five minutes, in some 15 MB with the latencies.
     const ENTRIES_MAX: usize = 1 << 15;
+    const BINS_PER_SLICE: u64 = 20;
 
     #[inline]
     pub fn send(&mut self, due: u64) {
@@ -119,11 +124,24 @@ impl MessageTimes {
     #[inline]
     pub fn acknowledge(&mut self, due: u64, now: u64) {
         self.bin(due).responses.add(now.saturating_sub(due));
+        self.slice(due).responses.add(now.saturating_sub(due));
     }
 
     #[inline]
     pub fn deliver(&mut self, due: u64, now: u64) {
         self.bin(due).deliveries.add(now.saturating_sub(due));
+        self.slice(due).deliveries.add(now.saturating_sub(due));
+    }
+
+    /// Those of the slices that lie wholly between two due times.
+    pub fn latencies_within(&self, from: u64, to: u64) -> DueLatencies {
+        let mut all = DueLatencies::default();
+        for (_, slice) in
+            self.latencies.range(from..).take_while(|(start, _)| **start + self.slice_ns() <= to)
+        {
+            all.absorb(slice);
+        }
+        all
     }
 
     /// Adds the times of another thread or shard.
@@ -136,8 +154,27 @@ impl MessageTimes {
             self.widen_bins(other.bin_ns);
         }
         other.bins.into_values().for_each(|bin| self.add_bin(bin));
+        self.add_slices(&other.latencies);
         self.bound_bins();
         self.parts.absorb(other.parts);
+    }
+
+    #[inline]
+    fn slice_ns(&self) -> u64 {
+        Self::BINS_PER_SLICE * self.bin_ns
+    }
+
+    #[inline]
+    fn slice(&mut self, due: u64) -> &mut DueLatencies {
+        let start = due - due % self.slice_ns();
+        self.latencies.entry(start).or_default()
+    }
+
+    #[inline]
+    fn add_slices(&mut self, slices: &BTreeMap<u64, DueLatencies>) {
+        for (start, latencies) in slices {
+            self.slice(*start).absorb(latencies);
+        }
     }
 
     #[inline]
@@ -161,6 +198,8 @@ impl MessageTimes {
     fn widen_bins(&mut self, bin_ns: u64) {
         self.bin_ns = bin_ns;
         std::mem::take(&mut self.bins).into_values().for_each(|bin| self.add_bin(bin));
+        let narrow = std::mem::take(&mut self.latencies);
+        self.add_slices(&narrow);
     }
 
     #[inline]
@@ -198,5 +237,8 @@ mod tests {
         assert_eq!(sum(|bin| bin.sent), 40_001);
         assert_eq!(sum(|bin| bin.responses.longer_than(10_000_000)), 40_000);
         assert_eq!(sum(|bin| bin.responses.longer_than(20_000_000)), 0);
+        assert!(merged.latencies.keys().all(|start| start % merged.slice_ns() == 0));
+        let p95_us = merged.latencies_within(0, u64::MAX).responses.percentile_us(95).unwrap();
+        assert!((p95_us / 15e3 - 1.0).abs() < 0.016, "{p95_us}");
     }
 }

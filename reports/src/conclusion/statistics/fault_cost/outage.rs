@@ -3,6 +3,7 @@
 use queuebench_model::{MessageTimes, Part, PartKind, PartTimes, Route, Trial};
 
 use super::{BRIEF_S, CALM_S, LASTING_S, Period, Usual, joined, length, seconds};
+use crate::sort::sort_by;
 
 /// The reads and writes of a store count as publishing.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,6 +93,12 @@ impl Gaps {
         })
     }
 
+    /// The longest gap of any part in any shard that lasts into a period.
+    pub(super) fn longest_s(&self, [from_s, to_s]: Period) -> f64 {
+        let gaps = self.parts.iter().flat_map(|part| &part.gaps);
+        gaps.filter(|[start_s, end_s]| *end_s > from_s && *start_s <= to_s).map(length).fold(0.0, f64::max)
+    }
+
     /// Twice the longest gap of the calm time. The subject has such gaps without any fault.
     fn usual_gap_s(&self, side: Side, usual: Usual) -> f64 {
         let [from_s, to_s] = usual.calm;
@@ -127,8 +134,7 @@ impl Gaps {
         let mut outlasts_load = false;
         for part in rivals() {
             outlasts_load |= part.last_gap.as_ref().and_then(overdue_within).is_some();
-            let periods =
-                outages(&joined(part.gaps.iter().filter_map(overdue_within).collect(), 0.0), has_break);
+            let periods = outages(&of_all_shards(part.gaps.iter().filter_map(overdue_within)), has_break);
             let away = Away { periods, ..Away::default() };
             if away.length_s() > worst.length_s() {
                 worst = away;
@@ -139,6 +145,20 @@ impl Gaps {
             worst_part.and_then(|worst| rivals().filter_map(|other| difference(worst, other.part)).next());
         Away { part, outlasts_load, ..worst }
     }
+}
+
+/// Joins the gaps that overlap, in order of time. The brief ones stay apart: under a slow server, each shard has one before
+/// every response, and together they would cover the whole fault.
+fn of_all_shards(gaps: impl Iterator<Item = Period>) -> Vec<Period> {
+    let (mut brief, long): (Vec<Period>, Vec<Period>) = gaps.partition(|gap| length(gap) < BRIEF_S);
+    let mut all = joined(long, 0.0);
+    brief.retain(|[start_s, end_s]| {
+        let next = all.partition_point(|[_, to_s]| to_s <= start_s);
+        all.get(next).is_none_or(|[from_s, _]| from_s >= end_s)
+    });
+    all.append(&mut brief);
+    sort_by(&mut all, |a, b| a[0].total_cmp(&b[0]));
+    all
 }
 
 /// The gaps that add up to a part's outage.
