@@ -12,6 +12,7 @@ use crate::{
 };
 
 mod calls;
+mod capacity;
 mod caveats;
 mod change;
 mod comparisons;
@@ -28,6 +29,7 @@ mod main_change;
 pub(crate) mod main_figures;
 pub mod merge;
 pub(crate) mod objective;
+pub(crate) mod places;
 mod ranking;
 mod replay;
 mod run_comparison;
@@ -41,6 +43,7 @@ pub mod undecided;
 mod upgrade;
 mod warnings;
 
+pub(crate) use capacity::held_far_above;
 pub(crate) use caveats::{Caveat, QUIET, is_routine, place, undecided_caveat};
 pub(crate) use change::{Difference, Shown};
 pub(crate) use concluded::{Concluded, Progress, Subject, TrialSeries};

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::warnings::bottleneck::what_to_raise;
 use crate::{
     conclusion::{
-        Concluded, Range, Table,
+        Concluded, Range, SubjectConclusion, Table,
         statistics::{Rule, is_busy},
     },
     run::{Run, Warning, WarningCode},
@@ -210,6 +210,11 @@ impl<'r> Question<'r> {
             {
                 "Use `--trials 3` or more."
             }
+            WarningCode::MachineBusy | WarningCode::CpuStolen | WarningCode::OtherProcesses
+                if self.is_objective_proven() =>
+            {
+                return None;
+            }
             WarningCode::MachineBusy if self.phases().any(|phase| is_busy(run, phase)) => {
                 return Some(format!(
                     "There were too few calm rounds, so the figures include disturbed ones. {QUIET}"
@@ -304,6 +309,16 @@ impl<'r> Question<'r> {
         let misses = verdict.is_some_and(|verdict| verdict != Verdict::Met);
         let fails = self.run.gates.iter().any(|gate| gate.subject == subject.name && !gate.holds);
         misses || fails || self.run.capacity.is_some()
+    }
+
+    /// Whether the answer is that every subject meets the objective. Other work only adds time, so it cannot undo that.
+    fn is_objective_proven(&self) -> bool {
+        let is_met = |subject: &SubjectConclusion| subject.verdict == Some(Verdict::Met);
+        self.concluded.conclusion().subjects.iter().all(is_met)
+            && self.concluded.objective().is_some()
+            && self.run.gates.iter().all(|gate| gate.holds && !gate.is_undecided() && gate.baseline.is_none())
+            // A search for headroom may find more on a quiet machine.
+            && self.run.subjects.iter().all(|subject| subject.headroom.is_none())
     }
 
     /// Whether better figures of a subject could give another answer: it misses a limit, or it may overtake a rival.

@@ -121,9 +121,7 @@ impl Concluded {
         let Some((curves, phase)) = self.curves().zip(self.run.phases_named(phase).next()) else {
             return false;
         };
-        let is_near = |per_s: f64| {
-            curves.points().any(|point| (point.offered_per_s / per_s - 1.0).abs() < NOISE_THRESHOLD)
-        };
+        let is_near = |per_s: f64| curves.points().any(|point| is_same_rate(point.offered_per_s, per_s));
         phase.offered_per_s.is_none_or(is_near)
     }
 
@@ -143,6 +141,21 @@ impl Concluded {
         let burst_per_s = subject.median(phase, Metric::Throughput).filter(|_| is_closed);
         subject.row(phase).doubt.is_limited
             || kept.zip(burst_per_s).is_some_and(|(kept, per_s)| kept.offered_per_s > per_s)
+    }
+
+    /// Whether a subject acknowledged clearly more or less in a phase than each of its consumer groups got.
+    pub(crate) fn acknowledged_rate_differs(&self, phase: &str) -> bool {
+        let differs = |subject: &Subject| {
+            let delivered = subject.median(phase, Metric::Received)? / self.profile.consumer_groups as f64;
+            Some(!is_same_rate(delivered, subject.median(phase, Metric::Throughput)?))
+        };
+        self.rate_metric(phase) == Metric::Received
+            && self.subjects.iter().any(|subject| differs(subject) == Some(true))
+    }
+
+    /// Whether this is the rate of [`Self::own_rate`].
+    pub(crate) fn is_own_rate(&self, per_s: f64) -> bool {
+        self.own_rate().is_some_and(|(_, own_per_s)| is_same_rate(per_s, own_per_s))
     }
 
     /// Each subject with what is concluded about it.
@@ -177,6 +190,10 @@ impl Concluded {
         all.sort_by_key(|(_, judgement)| judgement.verdict);
         all
     }
+}
+
+fn is_same_rate(per_s: f64, reference_per_s: f64) -> bool {
+    (per_s - reference_per_s).abs() <= NOISE_THRESHOLD * reference_per_s
 }
 
 /// The subjects, and their series.

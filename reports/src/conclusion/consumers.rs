@@ -1,15 +1,21 @@
 //! Finds what held working consumers back.
 
-use queuebench_model::{ConsumerFigures, Phase, Subject};
+use queuebench_model::{ConsumerFigures, Phase, Subject, Verdict};
 
 use crate::{
-    conclusion::{Table, statistics::median},
+    conclusion::{Concluded, Objective, Table, statistics::median},
     run::Run,
     text::{count, in_millis, rounded},
 };
 
 /// Workers that work for this share of a phase have no time to spare.
 const SATURATED: f64 = 0.9;
+
+/// Workers that the load keeps busy for more than this share of their time cannot work off a delay.
+const NO_ROOM: f64 = 0.95;
+
+/// Work that takes this many times its plan shows the machine and not the subject.
+const STRETCHED: f64 = 1.1;
 
 /// From this share on, most messages of a consumer find it busy.
 const OFTEN_BUSY: f64 = 0.5;
@@ -119,6 +125,26 @@ pub(super) fn workers_backlog(run: &Run, subject: &Subject) -> Option<WorkersBac
         Some(WorkersBacklog { limit_per_s: all_per_s / groups, messages: messages / groups })
     };
     trial.phases.iter().filter_map(largest_in).max_by(|a, b| a.messages.total_cmp(&b.messages))
+}
+
+impl Concluded {
+    /// Short trials can meet an objective with workers that are always busy, and a longer load then misses it.
+    pub(crate) fn meets_objective_without_room(&self) -> bool {
+        let lacks_room = |objective: &Objective| {
+            objective
+                .worker_limit_per_s
+                .is_some_and(|limit_per_s| objective.rate_per_s > NO_ROOM * limit_per_s)
+        };
+        self.objective().is_some_and(lacks_room)
+            && self.judgements().iter().any(|(_, judgement)| judgement.verdict == Verdict::Met)
+    }
+}
+
+/// By which share of its plan the machine lengthened the consumers' work; `None` if the work went about as planned.
+pub(super) fn work_overrun(subject: &Subject) -> Option<f64> {
+    let worked = subject.consumer_figures().into_iter().filter(|figures| figures.planned_work_s > 0.0);
+    let ratio = median(&Vec::from_iter(worked.map(|figures| figures.work_s / figures.planned_work_s)))?;
+    (ratio > STRETCHED).then_some(ratio - 1.0)
 }
 
 /// Why messages waited for workers that kept up with the load as a whole.

@@ -15,6 +15,7 @@ use crate::{
 };
 
 mod comparisons;
+mod disturbance;
 mod leads;
 
 pub(super) use comparisons::decide_by_curve;

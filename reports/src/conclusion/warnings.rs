@@ -259,12 +259,16 @@ impl Warnings {
 
     fn about_consumers(&mut self, run: &Run, table: &Table, subject: &Subject) {
         for phase in subject.summary.keys().filter(|phase| table.row(subject, phase).consumers_fell_behind) {
-            let median = |metric| subject.median(phase, metric).unwrap_or(0.0);
-            let share =
-                median(Metric::Received) / run.profile.consumer_groups as f64 / median(Metric::Throughput);
+            let rates =
+                subject.median(phase, Metric::Received).zip(subject.median(phase, Metric::Throughput));
+            let share = rates
+                .map(|(received, acknowledged)| received / run.profile.consumer_groups as f64 / acknowledged);
             let how_far = match table.row(subject, phase).keeping_up.filter(|found| found.is_only_at_peak) {
                 Some(found) => format!("up to {} messages waited at its peak", count(found.largest_backlog)),
-                None => format!("they got {:.0} % of what it acknowledged", share * 100.0),
+                None => match share.filter(|share| share.is_finite()) {
+                    Some(share) => format!("they got {:.0} % of what it acknowledged", share * 100.0),
+                    None => "its backlog kept growing".to_owned(),
+                },
             };
             let text = if SubjectKind::of(subject).is_behind_broker {
                 format!(

@@ -16,10 +16,7 @@ use crate::{
         curve,
         palette::Palette,
     },
-    words::{
-        columns::{acknowledged_rate_differs, work_words},
-        load::column_scale,
-    },
+    words::{columns::work_words, load::column_scale},
 };
 
 mod capacity;
@@ -311,7 +308,7 @@ impl Sections<'_> {
             let metrics = [(Metric::Received, "delivered"), (Metric::Throughput, "acknowledged")];
             let axis = self.shared_axis(std::slice::from_ref(phase), &metrics.map(|(metric, _)| metric));
             let is_shown = |metric: Metric| {
-                metric == self.run.rate_metric(phase) || acknowledged_rate_differs(self.run, phase)
+                metric == self.run.rate_metric(phase) || self.run.acknowledged_rate_differs(phase)
             };
             for (metric, word) in metrics {
                 let id = format!(

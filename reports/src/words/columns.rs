@@ -1,6 +1,6 @@
 //! Chooses the columns of the answer's tables, and names them.
 
-use queuebench_model::{Metric, NOISE_THRESHOLD, Unit};
+use queuebench_model::{Metric, Unit};
 
 use super::hold;
 use crate::{
@@ -38,7 +38,7 @@ pub(crate) fn answer_columns(run: &Concluded) -> Vec<PhaseMetric> {
         run.throughput_phase().or_else(|| run.headline_phase()).filter(|_| run.replay.is_none())
     {
         columns.push((run.rate_metric(&phase), phase.clone()));
-        if acknowledged_rate_differs(run, &phase) {
+        if run.acknowledged_rate_differs(&phase) {
             columns.push((Metric::Throughput, phase));
         }
     }
@@ -58,17 +58,6 @@ pub(crate) fn short_heading_in(run: &Concluded, metric: Metric, unit: &str) -> S
         Metric::Received => with_unit(heading_in(run, metric), unit),
         _ => run.counted.short_heading(metric, unit),
     }
-}
-
-/// Whether a subject acknowledged clearly more or less in a phase than each of its consumer groups got.
-pub(crate) fn acknowledged_rate_differs(run: &Concluded, phase: &str) -> bool {
-    let differs = |subject: &Subject| {
-        let delivered = subject.median(phase, Metric::Received)? / run.profile.consumer_groups as f64;
-        let acknowledged = subject.median(phase, Metric::Throughput)?;
-        Some((acknowledged - delivered).abs() > NOISE_THRESHOLD * acknowledged)
-    };
-    run.rate_metric(phase) == Metric::Received
-        && run.subjects.iter().any(|subject| differs(subject) == Some(true))
 }
 
 /// A column of figures in the table of the answer.
@@ -107,8 +96,9 @@ impl Column {
             let is_searched = run.capacity.is_some() && metric.unit() == Unit::PerSecond;
             let is_aside = matches!(metric, Metric::ResponseP95 | Metric::Throughput)
                 && !is_leading(run, &phase, metric);
-            // The table of the faults has the recovery from each.
-            let is_of_fault = matches!(metric, Metric::Recovery | Metric::FaultP95) && run.subjects.iter().any(Subject::has_fault_costs);
+            // The table of the faults has these for each.
+            let is_of_fault = matches!(metric, Metric::Recovery | Metric::FaultP95)
+                && run.subjects.iter().any(Subject::has_fault_costs);
             if is_searched || is_of_fault || is_crowded && is_aside || !is_shown(metric) {
                 continue;
             }

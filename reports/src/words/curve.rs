@@ -5,6 +5,7 @@ use queuebench_model::{RateStep, StepLimit, Unit};
 
 use crate::{
     conclusion::{Caveat, Concluded, CurvePoint, Curves, QUIET, Range, SubjectConclusion, SubjectCurve},
+    run::WarningCode,
     sort::sort_by,
     text::{Clause, Scale, and, capitalized, count, rate, span},
 };
@@ -185,7 +186,7 @@ pub(super) fn limits(curves: &Curves) -> Vec<Caveat> {
 
 fn limit_words(limit: StepLimit) -> [&'static str; 3] {
     match limit {
-        StepLimit::Machine => ["Full machine", "The run filled this machine's cores", " on a larger one"],
+        StepLimit::Machine => ["Full machine", "This machine's cores were full", " on a larger one"],
         StepLimit::Harness => ["Limited by the harness", "Our own client could not do more", ""],
         StepLimit::Workers => ["Limited by the workers", "The workers were all busy", " with more workers"],
     }
@@ -199,7 +200,7 @@ pub(super) fn check_length(length_s: f64) -> String {
 /// Says so if most of a p95 passed before the message was sent, and the subject was not the reason.
 pub(super) fn own_part(check: &RateStep) -> &'static str {
     let is_ours = matches!(check.limited_by, Some(StepLimit::Machine | StepLimit::Harness));
-    if is_ours && check.schedule_lag_p95_us * 2.0 > check.p95_us { ", mostly our own delay" } else { "" }
+    if is_ours && check.is_mostly_lag() { ", mostly our own delay" } else { "" }
 }
 
 /// The limit of a point. Busy cores lengthen its p95, but a server that batches may carry far more on them.
@@ -239,13 +240,15 @@ pub(super) fn doubts(curves: &Curves) -> Vec<Caveat> {
             all.push(Caveat::new("Ended early", text));
         }
     }
-    let disturbed = curves.points().filter(|point| point.is_disturbed()).count();
-    if disturbed > 0 {
-        let points = curves.points().count();
-        let text = format!("Other work disturbed {disturbed} of the {points} points. {QUIET}");
-        all.push(Caveat::new("Busy machine", text));
-    }
+    all.extend(disturbance(&curves.disturbed_subjects()));
     all
+}
+
+/// `names` are the subjects whose disturbed trials could change the answer.
+pub(super) fn disturbance(names: &[&str]) -> Option<Caveat> {
+    names.first()?;
+    let text = format!("Other work disturbed {} at rates that decide the answer. {QUIET}", and(names));
+    Some(Caveat::new(WarningCode::MachineBusy.title(), text))
 }
 
 #[cfg(test)]

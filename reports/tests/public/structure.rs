@@ -150,7 +150,8 @@ Each entry of `warnings` in the [record](record.md) has one of [these codes](#co
 A report shows a warning in one of three ways:
 
 - If the warning could change the answer, it is a *caveat*, and says what to do. The two gravest stand right below the answer,
-  and any others below the table.
+  and any others below the table. A busy machine is none if every subject meets the objective anyway, or if it disturbed no
+  rate that decides a lead or the end of a curve.
 - If it only concerns this run, it is under \"Notes on this run\".
 - If it is true of most runs, only the record has it. The next section lists those.
 

@@ -26,7 +26,7 @@ pub(crate) fn judge(phases: &mut [Phase], spec: &ShardSpec) {
 fn judge_phase(phase: &mut Phase) {
     if phase.model == Model::Open
         && phase.bottleneck.is_none()
-        && phase.filled_machine()
+        && phase.lacked_room()
         && let Some(cores) = phase.core_use
         && cores.harness_share >= LARGE_SHARE
     {

@@ -150,10 +150,22 @@ impl Phase {
         self.disturbance.as_ref().is_some_and(|found| found.disturbed)
     }
 
-    /// Whether the run left the machine no room. What other processes used is a disturbance, and does not count here.
+    /// Whether the cores were too busy to leave room, apart from what others are known to have taken.
+    pub fn lacked_room(&self) -> bool {
+        let machine = self.disturbance.as_ref().map(|found| found.whole).unwrap_or_default();
+        let of_others: f64 = [machine.foreign_share, machine.stolen_share].into_iter().flatten().sum();
+        self.core_use.is_some_and(|cores| cores.busy_share - of_others >= FULL_SHARE)
+    }
+
+    /// Whether the run itself is shown to have left the machine no room.
+    ///
+    /// Beside a server that the run did not start, the share of other processes is unknown. Only the harness's own share
+    /// is then certainly the run's.
     pub fn filled_machine(&self) -> bool {
-        let foreign_share =
-            self.disturbance.as_ref().and_then(|found| found.whole.foreign_share).unwrap_or(0.0);
-        self.core_use.is_some_and(|cores| cores.busy_share - foreign_share >= FULL_SHARE)
+        if self.disturbance.as_ref().is_some_and(|found| found.whole.foreign_share.is_some()) {
+            self.lacked_room()
+        } else {
+            self.core_use.is_some_and(|cores| cores.harness_share >= FULL_SHARE)
+        }
     }
 }

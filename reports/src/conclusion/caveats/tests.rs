@@ -1,4 +1,4 @@
-use queuebench_model::{Bottleneck, Durability, LoadVerdict};
+use queuebench_model::{Bottleneck, Disturbance, Durability, LoadVerdict};
 
 use super::*;
 use crate::{
@@ -134,6 +134,29 @@ fn a_limit_of_the_harness_cannot_undo_an_objective_that_is_met() {
             .iter_mut()
             .for_each(|it| it.phases[1].load_verdict = LoadVerdict::GeneratorLimited);
         assert_eq!(titles(&mut run).contains(&"Limited by the harness".to_owned()), matters);
+    }
+}
+
+#[test]
+fn a_busy_machine_cannot_undo_an_objective_that_is_met() {
+    for (slo, matters) in [("response_p99_us < 1s", false), ("response_p99_us < 1us", true)] {
+        let (mut run, _) = sample::raw(3);
+        let conditions = vec![slo.parse().unwrap()];
+        let objective = Objective {
+            conditions,
+            phase: "steady-2k".to_owned(),
+            rate_per_s: 2e3,
+            worker_limit_per_s: None,
+        };
+        let busy = Disturbance { foreign_share: Some(0.5), ..Disturbance::default() };
+        for subject in &mut run.subjects {
+            subject.edit(|subject| objective.describe(subject));
+            for trial in &mut subject.trials {
+                trial.phases[1].edit(|phase| phase.disturbance = Some(sample::metered(busy, true, &[])));
+            }
+        }
+        assert_eq!(titles(&mut run).contains(&"Busy machine".to_owned()), matters);
+        assert_eq!(notes(&run).contains(&"machine-busy".to_owned()), !matters);
     }
 }
 

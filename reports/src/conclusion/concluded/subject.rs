@@ -171,11 +171,14 @@ impl Subject {
         self.median_of(|trial| trial.extension_s)
     }
 
-    /// The errors that its client went on after in all trials, the most in one, and that trial's most frequent one.
-    pub(crate) fn client_errors(&self) -> Option<(u64, u64, &str)> {
+    /// The errors that its client went on after in all trials, and the most frequent one of the trial that had most.
+    /// `None` unless they repeated within a trial.
+    pub(crate) fn repeated_client_errors(&self) -> Option<(u64, &str)> {
+        /// A client meets an error or two whenever a connection ends.
+        const REPEATED: u64 = 3;
         let errors = || self.measured().trials.iter().flat_map(|trial| &trial.client_errors);
-        let (most, text) = errors().max()?;
-        Some((errors().map(|(count, _)| count).sum(), *most, text))
+        let (_, text) = errors().max().filter(|(most, _)| *most >= REPEATED)?;
+        Some((errors().map(|(count, _)| count).sum(), text))
     }
 
     /// Those of all phases of all trials.
@@ -183,10 +186,8 @@ impl Subject {
         self.measured().consumer_figures()
     }
 
-    /// How many times its plan the consumers' work took.
-    pub(crate) fn work_stretch(&self) -> Option<f64> {
-        let worked = self.consumer_figures().into_iter().filter(|figures| figures.planned_work_s > 0.0);
-        median(&worked.map(|figures| figures.work_s / figures.planned_work_s).collect::<Vec<_>>())
+    pub(crate) fn work_overrun(&self) -> Option<f64> {
+        consumers::work_overrun(self.measured())
     }
 
     /// A figure of each period of the consumers' timeline that had messages.

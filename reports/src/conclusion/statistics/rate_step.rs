@@ -28,26 +28,33 @@ fn limit(phase: &Phase, step: &RateStep) -> Option<StepLimit> {
         return Some(StepLimit::Machine);
     }
     // A few late sends give a phase this verdict too, and change neither its p95 nor its rate.
-    let matters = if step.kept_up {
-        step.schedule_lag_p95_us * 2.0 > step.p95_us
-    } else {
-        phase.bottleneck.is_some() || phase.fell_short()
-    };
+    let matters =
+        if step.kept_up { step.is_mostly_lag() } else { phase.bottleneck.is_some() || phase.fell_short() };
     (phase.load_verdict == LoadVerdict::GeneratorLimited && matters).then_some(StepLimit::Harness)
 }
 
 #[cfg(test)]
 mod tests {
-    use queuebench_model::CoreUse;
+    use queuebench_model::{CoreUse, Disturbance, Metered};
 
     use super::*;
 
     #[test]
-    fn a_full_machine_marks_a_step_that_was_kept_up_with() {
+    fn a_full_machine_marks_a_step_only_if_the_run_is_known_to_have_filled_it() {
         let mut trial = crate::sample::raw(1).0.subjects[1].trials[0].decode();
         let step = |trial: &Trial| rate_step(trial, &trial.phases[1], Some(1)).unwrap();
         assert_eq!(step(&trial).limited_by, None);
-        trial.phases[1].core_use = Some(CoreUse { busy_share: 0.9, harness_share: 0.4 });
-        assert_eq!((step(&trial).kept_up, step(&trial).limited_by), (true, Some(StepLimit::Machine)));
+        for (foreign_share, stolen_share, harness_share, wanted) in [
+            (Some(0.0), 0.0, 0.4, Some(StepLimit::Machine)),
+            (Some(0.4), 0.0, 0.4, None),
+            (Some(0.0), 0.4, 0.4, None),
+            (None, 0.0, 0.03, None),
+            (None, 0.0, 0.85, Some(StepLimit::Machine)),
+        ] {
+            let whole = Disturbance { foreign_share, stolen_share: Some(stolen_share), hiccup_share: None };
+            trial.phases[1].disturbance = Some(Metered { whole, ..Metered::default() });
+            trial.phases[1].core_use = Some(CoreUse { busy_share: 0.9, harness_share });
+            assert_eq!((step(&trial).kept_up, step(&trial).limited_by), (true, wanted), "{whole:?}");
+        }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct Doubt {
     pub(crate) is_disturbed: bool,
     pub(crate) sent_late: bool,
     /// Whether the cores were so busy that a latency shows the wait for one.
-    pub(crate) filled_machine: bool,
+    pub(crate) lacked_room: bool,
     /// The most that all this may have added to a time.
     pub(crate) delay_us: f64,
     /// The same, if no lack of CPU time can have caused a backlog.
@@ -41,7 +41,7 @@ impl Doubt {
             is_disturbed: !in_most(|phase| !phase.is_disturbed()),
             sent_late: inherited_us > PAUSE_US
                 || in_most(|phase| phase.blocked == 0 && phase.schedule_lag_us.p99 > PAUSE_US),
-            filled_machine: in_most(Phase::filled_machine),
+            lacked_room: in_most(Phase::lacked_room),
             delay_us: inherited_us + median(&Vec::from_iter(delays_us)).unwrap_or(0.0),
             stood_still_us: inherited_us + median(&Vec::from_iter(standstills_us)).unwrap_or(0.0),
             fastest_us: fastest_us(subject),

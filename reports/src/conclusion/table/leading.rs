@@ -95,7 +95,7 @@ fn headline_phase(run: &Run, table: &Table) -> Option<String> {
     if candidates.iter().any(is_fault_free) {
         candidates.retain(is_fault_free);
     }
-    let had_room = |row: &Row| !row.fell_behind() && !row.doubt.is_limited && !row.doubt.filled_machine;
+    let had_room = |row: &Row| !row.fell_behind() && !row.doubt.is_limited && !row.doubt.lacked_room;
     let best = candidates
         .iter()
         .filter(|name| rows(run, table, name).all(had_room))

@@ -4,15 +4,12 @@ use queuebench_model::{Capacity, CapacityLimit, CapacitySearch};
 
 use super::stages::open_capacity;
 use crate::{
-    conclusion::{Concluded, Group, gate::Slo},
+    conclusion::{Concluded, Group, gate::Slo, held_far_above},
     run::{highest_held, is_unfinished},
     sort::sort_by,
     text::{and, rate},
     words::{load::rate_unit, objective::hold},
 };
-
-/// A trial that held at so many times the confirmed rate is mentioned.
-const MOVED_RATIO: f64 = 1.5;
 
 /// States the highest rate at which each subject meets the objective.
 pub(super) fn sentences(run: &Concluded, search: &CapacitySearch) -> Vec<String> {
@@ -86,8 +83,8 @@ pub(super) fn findings(run: &Concluded, search: &CapacitySearch) -> Vec<String> 
                 .to_owned(),
         );
     }
-    for (capacity, highest) in by_rate(&search).into_iter().filter(|(capacity, _)| !was_held(capacity)) {
-        if let Some(held) = highest_held(capacity).filter(|held| *held > MOVED_RATIO * highest) {
+    for (capacity, _) in by_rate(&search).into_iter().filter(|(capacity, _)| !was_held(capacity)) {
+        if let Some(held) = held_far_above(capacity) {
             details.push(format!(
                 "{} held the objective at {} {unit} in a single trial, so its limit varied during the search.",
                 capacity.subject,

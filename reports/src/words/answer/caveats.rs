@@ -1,6 +1,5 @@
 //! Chooses the caveats below an answer. The others stand below the table.
 
-use queuebench_model::Verdict;
 use queuebench_outputs::summary::{self, Note, Weight};
 
 use super::{drift, faults, replay, service};
@@ -11,8 +10,6 @@ use crate::{
 };
 
 const CAVEATS_MAX: usize = 2;
-/// Workers that are busy for more than this share of their time have no room.
-const BUSY_WORKERS: f64 = 0.95;
 
 /// The caveats that no warning gives, the gravest first.
 pub(super) fn of_figures(run: &Concluded) -> Vec<Caveat> {
@@ -45,14 +42,9 @@ fn limits(run: &Concluded) -> Vec<Caveat> {
     run.curves().map(curve::limits).unwrap_or_default()
 }
 
-/// Short trials can meet an objective with workers that are always busy, and a longer load then misses it.
 fn no_room(run: &Concluded) -> Option<Caveat> {
-    let objective = run.objective()?;
-    let limit_per_s = objective.worker_limit_per_s?;
-    let is_met = run.judgements().iter().any(|(_, judgement)| judgement.verdict == Verdict::Met);
     let text = "The workers are nearly always busy, so any delay leaves a backlog that hardly shrinks.";
-    (is_met && objective.rate_per_s > BUSY_WORKERS * limit_per_s)
-        .then(|| Caveat::new("No room", text.to_owned()))
+    run.meets_objective_without_room().then(|| Caveat::new("No room", text.to_owned()))
 }
 
 /// Names the skipped subjects that the user expects.

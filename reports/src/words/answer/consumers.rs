@@ -8,9 +8,6 @@ use crate::{
     text::{and, capitalized, count, in_millis, rounded, span},
 };
 
-/// Work that takes this many times its plan shows the machine and not the subject.
-const STRETCHED: f64 = 1.1;
-
 pub(super) fn findings(run: &Concluded) -> Vec<String> {
     let mut all = Vec::from_iter(run.conclusion().subjects.iter().filter_map(delivery_limit));
     for phase in run.measured_phases() {
@@ -117,8 +114,7 @@ fn lateness(run: &Concluded, subject: &Subject, concluded: &SubjectConclusion) -
 
 fn stretch(run: &Concluded) -> Option<String> {
     let of_subject = |subject: &Subject| {
-        let ratio = subject.work_stretch()?;
-        (ratio > STRETCHED).then(|| format!("{} % for {}", rounded((ratio - 1.0) * 100.0, 0), subject.name))
+        Some(format!("{} % for {}", rounded(subject.work_overrun()? * 100.0, 0), subject.name))
     };
     let subjects: Vec<_> = run.subjects.iter().filter_map(of_subject).collect();
     (!subjects.is_empty()).then(|| {

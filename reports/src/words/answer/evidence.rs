@@ -7,9 +7,6 @@ use crate::{
 
 mod messages;
 
-/// Fewer errors than this in every trial are not worth a sentence.
-const REPEATED: u64 = 3;
-
 /// What became of single messages.
 pub(super) fn findings(run: &Concluded) -> Vec<String> {
     run.subjects
@@ -37,7 +34,7 @@ fn file_of_stages(subject: &Subject) -> Option<String> {
 
 /// Quotes a client's most frequent error, if errors repeated.
 pub(super) fn client_errors(subject: &Subject) -> Option<String> {
-    let (total, _, error) = subject.client_errors().filter(|(_, most, _)| *most >= REPEATED)?;
+    let (total, error) = subject.repeated_client_errors()?;
     let total = count(total);
     Some(format!(
         "The client of {} met {total} errors, most often: {}.",

@@ -1,6 +1,6 @@
 //! The columns of the answer in a run with a curve.
 
-use queuebench_model::{NOISE_THRESHOLD, StepLimit, Unit};
+use queuebench_model::{StepLimit, Unit};
 
 use crate::{
     conclusion::{Concluded, Curves, Subject, SubjectCurve},
@@ -31,9 +31,7 @@ impl CurveColumn {
     pub(crate) fn all(run: &Concluded, curves: &Curves) -> Vec<Self> {
         let mut rates_per_s = curves.table_rates_per_s();
         // The user's rate has a column of its own.
-        if let Some((_, own_per_s)) = run.own_rate() {
-            rates_per_s.retain(|per_s| (per_s / own_per_s - 1.0).abs() > NOISE_THRESHOLD);
-        }
+        rates_per_s.retain(|per_s| !run.is_own_rate(*per_s));
         let mut columns: Vec<Self> = rates_per_s.into_iter().map(Self::Latency).collect();
         columns.push(Self::KeptUp);
         if curves.subjects.iter().any(|subject| !subject.holds.is_empty()) {

@@ -4,11 +4,12 @@ use indexmap::IndexMap;
 
 use crate::{
     conclusion::{
-        Caveat, Concluded, place,
+        Caveat, Concluded, Curves, QUIET, place,
         sweep::{Point, Sweep},
         undecided_caveat,
     },
-    text::without_log,
+    run::WarningCode,
+    text::{distinct, without_log},
     words::{
         answer::{Line, caveats::of_subjects},
         curve,
@@ -16,21 +17,30 @@ use crate::{
     },
 };
 
+/// Where curves tell whether a busy machine could change the answer, that of a single point is only a note.
+fn is_busy(caveat: &Caveat) -> bool {
+    caveat.title == WarningCode::MachineBusy.title()
+}
+
 impl Sweep {
     /// Skipped subjects, and what could change an answer with these `lines`.
     pub(crate) fn caveats(&self, lines: &[Line]) -> Vec<Caveat> {
-        let mut all = self.gathered(|run| {
+        let has_curves = self.is_told_by_curves();
+        let mut all = self.gathered(&|run| {
             let skipped = run
                 .skipped
                 .iter()
                 .map(|it| (format!("{} was skipped", it.subject), without_log(&it.reason).0));
 
-            let all = [of_subjects(run), place(run, false).caveats].concat();
+            let mut all = [of_subjects(run), place(run, false).caveats].concat();
+            all.retain(|caveat| !(has_curves && is_busy(caveat)));
             skipped.chain(all.into_iter().map(|caveat| (caveat.title, caveat.text))).collect()
         });
-        if let Some(curves) = self.slices().find_map(|slice| self.curves(&slice)) {
-            all.extend(curve::limits(&curves));
+        let curves = Vec::from_iter(self.slices().filter_map(|slice| self.curves(&slice)));
+        if has_curves {
+            all.extend(curve::disturbance(&distinct(curves.iter().flat_map(Curves::disturbed_subjects))));
         }
+        all.extend(curves.first().map(curve::limits).unwrap_or_default());
         all.extend(
             self.each().next().and_then(|run| undecided_caveat(run, lines.iter().any(|line| line.is_open))),
         );
@@ -39,18 +49,25 @@ impl Sweep {
 
     /// The other warnings.
     pub(crate) fn notes(&self) -> Vec<Caveat> {
-        self.gathered(|run| {
-            let notes = place(run, false).notes.into_iter().filter(|_| run.trials().next().is_some());
+        let has_curves = self.is_told_by_curves();
+        self.gathered(&|run| {
+            let placed = place(run, false);
+            let notes = placed.notes.into_iter().filter(|_| run.trials().next().is_some());
             let titled = notes.map(|it| {
                 let about = it.subject.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
                 (format!("{}{about}", it.title()), note_text(run, it))
             });
-            titled.collect()
+            let left = placed.caveats.into_iter().filter(|caveat| has_curves && is_busy(caveat));
+            titled
+                .chain(
+                    left.map(|caveat| (caveat.title, caveat.text.replace(QUIET, "").trim_end().to_owned())),
+                )
+                .collect()
         })
     }
 
     /// Joins the titles and texts of all points. The first point with a title gives the text.
-    fn gathered(&self, of: fn(&Concluded) -> Vec<(String, String)>) -> Vec<Caveat> {
+    fn gathered(&self, of: &dyn Fn(&Concluded) -> Vec<(String, String)>) -> Vec<Caveat> {
         let mut found = IndexMap::<_, (Vec<String>, Vec<&Point>)>::new();
         for point in &self.points {
             for (title, text) in of(&point.run) {

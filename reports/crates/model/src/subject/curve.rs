@@ -54,6 +54,13 @@ pub struct RateStep {
     pub disturbed: bool,
 }
 
+impl RateStep {
+    /// Whether most of its p95 passed before the messages were sent.
+    pub fn is_mostly_lag(&self) -> bool {
+        self.schedule_lag_p95_us * 2.0 > self.p95_us
+    }
+}
+
 /// What set the figures of a step besides the subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -1,18 +1,17 @@
 //! Says where in time the lost, repeated, altered and held messages lie, and which file lists them.
 
-use std::collections::BTreeMap;
-
 use queuebench_model::{Evidence, Fate, Fault, FaultKind};
 
 use crate::{
-    conclusion::TrialSeries,
+    conclusion::{
+        TrialSeries,
+        places::{Place, Side, places},
+    },
     run::SubjectKind,
     text::{and, count, plural},
     words::findings::fault_noun,
 };
 
-/// A fault takes a moment to strike, and answers are still on their way then. They count as before it.
-const STRIKE_S: f64 = 0.1;
 /// A sentence names no more places than this.
 const PLACES_MAX: usize = 3;
 
@@ -21,15 +20,6 @@ const PLACES_MAX: usize = 3;
 pub(super) struct Owner<'a> {
     pub(super) name: &'a str,
     pub(super) kind: SubjectKind,
-}
-
-/// The messages that lie nearest to one fault, in all trials.
-struct Place {
-    /// Like `the power cut`; `None` without faults.
-    fault: Option<String>,
-    count: u64,
-    /// Since the fault began, or the load.
-    time_s: [f64; 2],
 }
 
 /// One sentence for each fate in these trials of a subject. The last names the file.
@@ -52,39 +42,22 @@ fn sentence(subject: Owner<'_>, fate: Fate, found: &[(&TrialSeries, &Evidence)])
     let word = if fate == Fate::Lost { kind.terms.lost_adjective } else { fate.word() };
     let verb = if fate.is_acknowledged() { "acknowledged" } else { "sent" };
     let were = |messages| if messages == 1 { "was" } else { "were" };
-    Some(match &places(kind.has_workers, fate, found)[..] {
+    let when = |place: &Place<'_>| when(kind.has_workers, place);
+    Some(match &places(fate, found)[..] {
         [] if total == 0 => return None,
         [] => format!("{name} has {word} {noun}s whose times are not known."),
-        [place] if total == 1 => format!("The {word} {noun} of {name} was {verb} {}.", place.words()),
+        [place] if total == 1 => format!("The {word} {noun} of {name} was {verb} {}.", when(place)),
         [place] if place.count == total => {
-            format!("All {word} {noun}s of {name} were {verb} {}.", place.words())
+            format!("All {word} {noun}s of {name} were {verb} {}.", when(place))
         }
         places => {
-            let part = |it: &Place| format!("{} {} {verb} {}", count(it.count), were(it.count), it.words());
+            let part = |place: &Place<'_>| {
+                format!("{} {} {verb} {}", count(place.count), were(place.count), when(place))
+            };
             let parts: Vec<_> = places.iter().take(PLACES_MAX).map(part).collect();
             format!("Of the {word} {noun}s of {name}, {}.", and(&parts))
         }
     })
-}
-
-/// In the order of the faults.
-fn places(has_workers: bool, fate: Fate, found: &[(&TrialSeries, &Evidence)]) -> Vec<Place> {
-    let mut by_fault = BTreeMap::new();
-    for (trial, evidence) in found {
-        for (count, [from, to]) in evidence.of(fate).filter_map(|it| Some((it.count, it.time_s?))) {
-            let distance = |fault: &Fault| (fault.start_s - to).max(from - fault.start_s);
-            let nearest =
-                trial.faults.iter().enumerate().min_by(|a, b| distance(a.1).total_cmp(&distance(b.1)));
-            let time_s = [from, to].map(|at| at - nearest.map_or(0.0, |(_, fault)| fault.start_s));
-            // Messages from both sides of an outage would seem to fill it.
-            let side = nearest.map(|(index, _)| (index, time_s[0] > STRIKE_S));
-            let fault = nearest.map(|(_, fault)| fault_name(has_workers, trial, fault));
-            let place = by_fault.entry(side).or_insert(Place { fault, count: 0, time_s });
-            place.count += count;
-            place.time_s = [place.time_s[0].min(time_s[0]), place.time_s[1].max(time_s[1])];
-        }
-    }
-    by_fault.into_values().collect()
 }
 
 fn fault_name(has_workers: bool, trial: &TrialSeries, fault: &Fault) -> String {
@@ -98,19 +71,17 @@ fn fault_name(has_workers: bool, trial: &TrialSeries, fault: &Fault) -> String {
     }
 }
 
-impl Place {
-    /// Rounds outwards, so that the words hold for every message.
-    fn words(&self) -> String {
-        let (from, to) = ((self.time_s[0] * 10.0).floor() / 10.0, (self.time_s[1] * 10.0).ceil() / 10.0);
-        match &self.fault {
-            None => format!("{from:.1} to {to:.1} s into the load"),
-            Some(fault) if from >= 0.0 => format!("{from:.1} to {to:.1} s after {fault} began"),
-            Some(fault) if to > STRIKE_S => {
-                format!("from {:.1} s before {fault} began to {to:.1} s after", -from)
-            }
-            Some(fault) if to < from / 2.0 => format!("{:.1} to {:.1} s before {fault}", -to, -from),
-            Some(fault) => format!("in the {:.1} s before {fault}", -from),
-        }
+/// Rounds outwards, so that the words hold for every message.
+fn when(has_workers: bool, place: &Place<'_>) -> String {
+    let from = (place.time_s[0] * 10.0).floor() / 10.0;
+    let to = (place.time_s[1] * 10.0).ceil() / 10.0;
+    let Some((trial, fault)) = place.fault else { return format!("{from:.1} to {to:.1} s into the load") };
+    let fault = fault_name(has_workers, trial, fault);
+    match place.side() {
+        Side::After => format!("{from:.1} to {to:.1} s after {fault} began"),
+        Side::Across => format!("from {:.1} s before {fault} began to {to:.1} s after", -from),
+        Side::WellBefore => format!("{:.1} to {:.1} s before {fault}", to.abs(), -from),
+        Side::JustBefore => format!("in the {:.1} s before {fault}", -from),
     }
 }
 
