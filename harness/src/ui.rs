@@ -1,7 +1,8 @@
 //! Progress output of a run, all on standard error. A terminal shows one table that changes in place, and above it what
-//! went wrong. Elsewhere each trial gets a line. The run's `log.txt` has those lines with timestamps, and what happens
-//! within a trial.
+//! went wrong. Elsewhere each trial gets a line, and a long one also a heartbeat. The run's `log.txt` has the trials' lines
+//! with timestamps, and what happens within a trial.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Write as _;
 use std::sync::Arc;
@@ -16,9 +17,11 @@ use queuebench_testcontainers::{Progress, Running};
 
 use crate::event::{Event, Live, Snapshot};
 use crate::operation::functions::NO_PROMISE;
+use heartbeat::Heartbeat;
 use screen::Screen;
 use table::{Activity, Table};
 
+mod heartbeat;
 mod screen;
 mod table;
 
@@ -37,6 +40,8 @@ pub struct Step {
     ui: Ui,
     name: String,
     bar: Option<ProgressBar>,
+    /// Present without a terminal.
+    heartbeat: Option<Heartbeat>,
     since: Instant,
 }
 
@@ -46,6 +51,8 @@ pub struct TrialBar {
     ui: Ui,
     label: String,
     bar: Option<ProgressBar>,
+    /// Present without a terminal, unless the trial is hidden.
+    heartbeat: Option<Heartbeat>,
     planned: Duration,
     /// The planned time of the trials after this one.
     rest: Duration,
@@ -66,6 +73,8 @@ struct TrialState {
     /// When the first and the latest pass began; a warm-up has several.
     starts_ns: Option<[u64; 2]>,
     live: Option<Live>,
+    /// The latest rates of this phase, at most [`RECENT_RATES`].
+    rates_per_s: VecDeque<f64>,
 }
 
 /// Widest summary; longer lines are hard to read.
@@ -74,6 +83,9 @@ const WIDTH: usize = 100;
 const WIDTH_MIN: usize = 40;
 /// Without a terminal, a trial logs its progress this often.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
+/// A line of progress has the mean of so many reports, which is five seconds of one shard. At a low rate, a single report
+/// often has no message.
+const RECENT_RATES: usize = 25;
 
 /// Whether this process is our command. A library's caller gets no signal when its pipe breaks.
 pub(crate) static IS_COMMAND: AtomicBool = AtomicBool::new(false);
@@ -169,6 +181,11 @@ impl Ui {
         }
     }
 
+    /// Without a terminal, shows that some work goes on until the result is dropped.
+    pub(crate) fn heartbeat(&self, label: &str) -> Option<Heartbeat> {
+        self.bars.is_none().then(|| Heartbeat::start(label))
+    }
+
     /// Begins a slow step.
     pub fn step(&self, name: &str) -> Step {
         self.note(name);
@@ -182,7 +199,13 @@ impl Ui {
         if bar.is_none() {
             say(name);
         }
-        Step { ui: self.clone(), name: name.to_owned(), bar, since: Instant::now() }
+        Step {
+            ui: self.clone(),
+            name: name.to_owned(),
+            bar,
+            heartbeat: self.heartbeat(name),
+            since: Instant::now(),
+        }
     }
 
     /// Begins trial `number` of `total`; `total` is zero if the number of trials is unknown.
@@ -222,7 +245,8 @@ impl Ui {
             bar
         });
         self.note(&label);
-        TrialBar { label, bar, planned, hidden: false, ..self.hidden() }
+        let heartbeat = self.heartbeat(&label);
+        TrialBar { label, bar, heartbeat, planned, hidden: false, ..self.hidden() }
     }
 
     /// A trial whose progress is not shown.
@@ -233,11 +257,13 @@ impl Ui {
             remarks: Vec::new(),
             starts_ns: None,
             live: None,
+            rates_per_s: VecDeque::new(),
         };
         TrialBar {
             ui: self.clone(),
             label: String::new(),
             bar: None,
+            heartbeat: None,
             planned: Duration::ZERO,
             rest: Duration::ZERO,
             is_budget: false,
@@ -280,7 +306,21 @@ impl Step {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }
+        if let Some(heartbeat) = &self.heartbeat {
+            heartbeat.stop();
+        }
         self.ui.say(line);
+    }
+}
+
+impl TrialState {
+    /// Takes the latest rate, and returns the mean of the recent ones.
+    fn mean_rate_with(&mut self, latest_per_s: f64) -> f64 {
+        if self.rates_per_s.len() == RECENT_RATES {
+            self.rates_per_s.pop_front();
+        }
+        self.rates_per_s.push_back(latest_per_s);
+        self.rates_per_s.iter().sum::<f64>() / self.rates_per_s.len() as f64
     }
 }
 
@@ -301,18 +341,29 @@ impl TrialBar {
         }
     }
 
+    fn set_heartbeat(&self, figures: &str) {
+        if let Some(heartbeat) = &self.heartbeat {
+            heartbeat.set(figures);
+        }
+    }
+
     /// Shows an event of the trial's process.
     pub fn event(&self, event: &Event) {
         let mut state = self.state.lock();
         match event {
-            Event::Phase { name, .. } => state.phase.clone_from(name),
+            Event::Phase { name, .. } => {
+                state.phase.clone_from(name);
+                state.rates_per_s.clear();
+            }
             Event::Started { at_ns, .. } => state.starts_ns.get_or_insert([*at_ns; 2])[1] = *at_ns,
             Event::Progress(snapshot) => {
                 let earlier_s = state
                     .starts_ns
                     .map_or(0.0, |[first, latest]| crate::clock::seconds(latest.saturating_sub(first)));
                 let snapshot = &Snapshot { elapsed_s: snapshot.elapsed_s + earlier_s, ..*snapshot };
-                let text = self.text(&state, snapshot);
+                let rate_per_s = state.mean_rate_with(snapshot.rate_per_s);
+                let text = self.text(&state, &Snapshot { rate_per_s, ..*snapshot });
+                self.set_heartbeat(&text);
                 self.change_row(|row| {
                     row.phase.clone_from(&state.phase);
                     row.rate_per_s = snapshot.rate_per_s;
@@ -335,6 +386,7 @@ impl TrialBar {
             }
             Event::Draining { outstanding } if *outstanding > 0 => {
                 let text = format!("draining, {outstanding} left");
+                self.set_heartbeat(&text);
                 self.change_row(|row| {
                     row.is_draining = true;
                     row.live.backlog = outstanding.cast_signed();
@@ -345,7 +397,8 @@ impl TrialBar {
                     None => self.ui.note(&format!("{}: {text}", self.label)),
                 }
             }
-            Event::Draining { .. } | Event::Waiting { .. } | Event::Warning { .. } => {}
+            Event::Draining { .. } => self.set_heartbeat("the load is over"),
+            Event::Waiting { .. } | Event::Warning { .. } => {}
         }
     }
 
@@ -465,6 +518,9 @@ impl TrialBar {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }
+        if let Some(heartbeat) = &self.heartbeat {
+            heartbeat.stop();
+        }
         if self.has_row {
             self.ui.change_table(|table| table.activity = None);
         }
@@ -550,5 +606,22 @@ mod tests {
         assert_eq!(count(950.4), "950");
         assert_eq!(count(12_345.0), "12.3k");
         assert_eq!(count(2_345_678.0), "2.35M");
+    }
+
+    #[test]
+    fn without_a_terminal_a_trial_has_its_figures_ready_until_it_ends() {
+        let bar = Ui::plain().trial("nats", 1, 1, 1, Duration::from_secs(75));
+        let line = || bar.heartbeat.as_ref().unwrap().line_after(Duration::ZERO);
+        bar.event(&Event::Phase { name: "steady".to_owned(), measured: true });
+        bar.set_live(Live { p95_us: Some(12_400.0), backlog: 3 });
+        for rate_per_s in [0.0, 5.0, 0.0, 5.0, 0.0] {
+            bar.event(&Event::Progress(Snapshot { elapsed_s: 30.0, rate_per_s, ..Snapshot::default() }));
+        }
+        assert_eq!(line().unwrap(), "[1/1] nats, trial 1: steady 2/s p95 12.40 ms, backlog 3, 45 s left");
+        bar.event(&Event::Draining { outstanding: 7 });
+        assert_eq!(line().unwrap(), "[1/1] nats, trial 1: draining, 7 left");
+        bar.end("done");
+        assert_eq!(line(), None);
+        assert!(Ui::plain().hidden().heartbeat.is_none());
     }
 }

@@ -20,6 +20,8 @@ pub(crate) async fn prepare(testbed: &mut Testbed, benchmarks: &[Benchmark], sta
     if testbed.machines.is_some() {
         return;
     }
+    // A build can be silent for minutes.
+    let _heartbeat = testbed.ui.heartbeat("preparing the servers");
     let subjects: Vec<_> = benchmarks.iter().map(|benchmark| benchmark.request.clone()).collect();
     testbed.servers.choose_store_via(&subjects).await;
     Box::pin(testbed.servers.choose_upgrade_via(benchmarks)).await;
