@@ -73,11 +73,9 @@ impl Report {
                 return Err(needs_a_point("--forget-gate", path).into());
             }
             if folders.len() > 1 || !gates.is_empty() {
-                return Err(needs_a_point(
-                    if gates.is_empty() { "a page of several runs" } else { "--gate" },
-                    path,
-                )
-                .into());
+                return Err(
+                    needs_a_point(if gates.is_empty() { "a comparison" } else { "--gate" }, path).into()
+                );
             }
             if gates.baseline.is_some() {
                 say(&format!("note: {}", needs_a_point("--baseline", path)));

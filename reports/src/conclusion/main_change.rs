@@ -1,11 +1,11 @@
 //! Compares a run with a baseline by what a user gets: each subject's p95 in an open phase, its throughput in a closed one,
 //! and its time to recover or to drain.
 
-use queuebench_model::{Interval, KeptUp, Metric, Model, Unit};
+use queuebench_model::{Interval, KeptUp, Metric, Model};
 
 use super::{
-    Concluded, DeliveryState, RunComparison, Subject, gate::differences_between,
-    run_comparison::compare_across, statistics::is_decided,
+    Concluded, DeliveryState, Subject, gate::differences_between, run_comparison::compare_across,
+    statistics::is_decided,
 };
 use crate::{record::ComparisonVerdict, run::WarningCode};
 
@@ -13,7 +13,7 @@ mod on_curves;
 
 /// All that a run shows against a baseline. In each pair, the baseline's value is the first.
 pub(crate) struct RunChanges<'r> {
-    /// Those of the run, and then those that only the baseline has.
+    /// Those of both runs, the one that did worst first.
     pub(crate) subjects: Vec<SubjectChanges<'r>>,
     /// The measured phases that the other run lacks.
     pub(crate) unmatched_phases: [Vec<String>; 2],
@@ -51,6 +51,8 @@ pub(crate) struct Value {
     pub(crate) interval: Interval,
     /// The lowest and the highest possible value, if no more is known.
     pub(crate) range: Option<[f64; 2]>,
+    /// Whether the harness was the limit, so that the subject may be better.
+    pub(crate) is_limited: bool,
 }
 
 /// What became of a figure, the gravest first.
@@ -72,7 +74,9 @@ pub(crate) enum Outcome {
     TooFewTrials,
     /// The figure is zero in just one of the runs.
     NoRatio,
-    /// A figure leaves out a part of the load, or is known only as a range, or the harness was the limit.
+    /// The harness was the limit in one of the runs, so that figure cannot lose.
+    HarnessLimited,
+    /// A figure leaves out a part of the load, or is known only as a range.
     OnlyABound,
     Alike,
     /// The baseline lacks the figure.
@@ -82,6 +86,11 @@ pub(crate) enum Outcome {
 impl Outcome {
     pub(crate) fn is_bad(self) -> bool {
         self <= Self::StillBehind
+    }
+
+    /// Whether the trials show neither a change nor that there is none.
+    pub(crate) fn is_unproven(self) -> bool {
+        (Self::NotDecided..=Self::OnlyABound).contains(&self)
     }
 
     pub(crate) fn is_behind(self) -> bool {
@@ -116,6 +125,8 @@ impl<'r> RunChanges<'r> {
                 subjects.push(SubjectChanges::of(&before.name, runs, [Some(before), None], &measures));
             }
         }
+        subjects
+            .sort_by_key(|subject| subject.gravest(|_| true).map_or(Outcome::New, |figure| figure.outcome));
         let only_in = |one: &Concluded, other: &Concluded| {
             let mut phases = one.measured_phases();
             let of_other = other.measured_phases();
@@ -230,7 +241,7 @@ impl<'r> SubjectChanges<'r> {
     fn gravest(&self, is_wanted: impl Fn(Outcome) -> bool) -> Option<&MainChange> {
         let outcomes = self.figures.iter().map(|figure| figure.outcome);
         let outcome = outcomes.filter(|outcome| is_wanted(*outcome)).min()?;
-        let prefers_ranked = !matches!(outcome, Outcome::Worse | Outcome::Better | Outcome::NotDecided);
+        let prefers_ranked = outcome == Outcome::Alike || outcome.is_behind();
         let is_preferred = |figure: &MainChange| prefers_ranked && figure.is_ranked;
         self.figures
             .iter()
@@ -264,10 +275,12 @@ impl MainChange {
                 Outcome::NoLongerBehind
             }
             (_, [true, false], _) => Outcome::OnlyABound,
-            (.., Some(RunComparison { verdict: ComparisonVerdict::Same, .. })) if is_limited => {
-                Outcome::OnlyABound
-            }
-            (.., Some(found)) => Outcome::of(found.verdict, found.ci95),
+            (.., Some(found)) => match Outcome::of(found.verdict, found.ci95) {
+                Outcome::Alike | Outcome::NotDecided | Outcome::OnlyABound if is_limited => {
+                    Outcome::HarnessLimited
+                }
+                outcome => outcome,
+            },
             ([Some(before), Some(after)], _, None) if before.interval.median == after.interval.median => {
                 Outcome::Alike
             }
@@ -314,8 +327,13 @@ impl Value {
     fn of(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
         let interval = subject.figure(phase, metric)?;
         let row = subject.row(phase);
-        let is_capped = metric.unit() == Unit::PerSecond && row.doubt.is_limited;
-        let range = if is_capped { Some([interval.median, f64::INFINITY]) } else { row.range(metric) };
-        Some(Self { interval, range })
+        // A figure that also leaves out a part of the load is a bound in neither direction.
+        let is_limited = row.doubt.is_limited && row.proves(metric).can_win();
+        Some(Self { interval, range: row.range(metric), is_limited })
+    }
+
+    /// A figure that is no bound.
+    fn exact(interval: Interval) -> Self {
+        Self { interval, range: None, is_limited: false }
     }
 }

@@ -211,7 +211,7 @@ fn caveats_and_notes(runs: &[Named<'_>]) -> (Vec<Caveat>, Vec<Note>) {
         .map(|((title, text), labels)| Caveat::new(&format!("{title} in {}", which(labels)), text));
     let notes = notes
         .into_values()
-        .map(|(note, labels)| Note { text: format!("In {}: {}", which(labels), note.text), ..note });
+        .map(|(note, labels)| Note { text: format!("{} (in {})", note.text, which(labels)), ..note });
     (caveats.collect(), notes.collect())
 }
 

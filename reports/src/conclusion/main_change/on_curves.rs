@@ -41,7 +41,7 @@ fn p95_at(sides: [&SubjectCurve; 2], rate_per_s: f64, metric: Metric, load: Stri
     Some(MainChange {
         metric,
         loads: [load.clone(), load],
-        values: points.map(|point| Some(Value { interval: point.p95_us()?, range: None })),
+        values: points.map(|point| point.p95_us().map(Value::exact)),
         ratio: Some(ratio),
         ci95,
         outcome: Outcome::of(verdict, ci95),
@@ -71,7 +71,7 @@ fn throughput(before: &SubjectCurve, after: Option<&SubjectCurve>, metric: Metri
     };
     let value = |point: &CurvePoint| {
         let trials = point.trials.try_into().unwrap_or(u32::MAX);
-        Value { interval: Interval { median: point.offered_per_s, ci95: None, trials }, range: None }
+        Value::exact(Interval { median: point.offered_per_s, ci95: None, trials })
     };
     Some(MainChange {
         metric,

@@ -15,7 +15,7 @@ use crate::{
     words::answer::{none_lost, short_noun},
 };
 
-/// Up to so many subjects that got worse in one way have a line each. More share one.
+/// Up to so many subjects that changed in one way have a line each. More share one.
 const OWN_LINES_MAX: usize = 3;
 /// A sentence lists at most so many figures.
 const FIGURES_MAX: usize = 3;
@@ -52,8 +52,9 @@ pub(super) fn all(
                 line.question = format!("{} in {}", line.question, one.label);
             }
         }
-        bad_news.extend(what_went_wrong(one, true).into_iter().chain(worse).chain(gates));
-        others.extend(rest);
+        let (failed, undecided): (Vec<_>, Vec<_>) = gates.into_iter().partition(|line| line.is_failure);
+        bad_news.extend([what_went_wrong(one, true), worse, failed].concat());
+        others.extend([rest, undecided].concat());
         others.extend(objective(one.run, false).map(|sentence| about(one, sentence.into(), false)));
         findings.extend(found.subjects.iter().filter_map(|subject| pair.also_worse(subject)));
     }
@@ -111,8 +112,8 @@ impl<'c> Pair<'c> {
         let mut worse = Vec::new();
         let mut rest = Vec::new();
         for (outcome, leads) in by_outcome {
-            let (lines, own_lines_max) =
-                if outcome.is_bad() { (&mut worse, OWN_LINES_MAX) } else { (&mut rest, 1) };
+            let lines = if outcome.is_bad() { &mut worse } else { &mut rest };
+            let own_lines_max = if outcome <= Outcome::Better { OWN_LINES_MAX } else { 1 };
             if leads.len() <= own_lines_max {
                 lines.extend(leads.into_iter().map(|lead| self.own_line(lead)));
             } else {
@@ -132,14 +133,22 @@ impl<'c> Pair<'c> {
         if subject.sides[1].is_none_or(|side| side.trials.is_empty()) {
             return format!("{} was not measured in {}.", subject.name, self.later.label).into();
         }
-        let others = subject.figures.iter().filter(|other| {
-            other.outcome == figure.outcome && other.outcome.is_bad() && !std::ptr::eq(*other, figure)
-        });
-        let others: Vec<String> = others.map(|other| figure_name(other, self.later.run.counted)).collect();
-        let rest = match others.is_empty() {
-            true => String::new(),
-            false => format!(" The same goes for its {}.", list(others)),
+        let others = |is_wanted: &dyn Fn(Outcome) -> bool| {
+            let others = subject.figures.iter().filter(|other| !std::ptr::eq(*other, figure));
+            let wanted = others.filter(|other| is_wanted(other.outcome));
+            let names: Vec<String> = wanted.map(|other| figure_name(other, self.later.run.counted)).collect();
+            (!names.is_empty()).then(|| list(names))
         };
+        let rest = if figure.outcome.is_bad() {
+            others(&|outcome| outcome == figure.outcome)
+                .map(|names| format!(" The same goes for its {names}."))
+        } else if figure.outcome.is_unproven() {
+            None
+        } else {
+            // A gain in one figure must not cover for another that may have got worse.
+            others(&Outcome::is_unproven).map(|names| format!(" Nothing is proven of its {names}."))
+        };
+        let rest = rest.unwrap_or_default();
         Line { result: format!("{claim}: {}.", self.figures((subject, figure))), rest, ..Line::default() }
     }
 
@@ -147,7 +156,7 @@ impl<'c> Pair<'c> {
         let names: Vec<&str> = leads.iter().map(|(subject, _)| subject.name).collect();
         let furthest = leads.iter().max_by(|(_, a), (_, b)| a.distance().total_cmp(&b.distance()));
         let rest = match furthest {
-            Some(lead) if matches!(outcome, Outcome::Worse | Outcome::Better | Outcome::NotDecided) => {
+            Some(lead) if lead.1.ratio.is_some() && outcome != Outcome::Alike => {
                 format!(" {} differs most, with {}.", lead.0.name, self.figures(*lead))
             }
             _ => String::new(),
@@ -170,6 +179,9 @@ impl<'c> Pair<'c> {
             Outcome::Better => format!("{who} {is} faster than in {baseline}"),
             Outcome::NotDecided => format!("{who} {is} not clearly slower or faster than in {baseline}"),
             Outcome::TooFewTrials => format!("{who} {has} too few trials for a comparison with {baseline}"),
+            Outcome::HarnessLimited => {
+                format!("No change from {baseline} is proven for {who}, as the harness was the limit")
+            }
             Outcome::OnlyABound => {
                 format!("No change from {baseline} is proven for {who}, as a figure is only a bound")
             }

@@ -1,6 +1,6 @@
 //! The table of a comparison: a row for each subject and figure, with the baseline, the later run and the change.
 
-use queuebench_model::Unit;
+use queuebench_model::Direction;
 use queuebench_outputs::summary::SummaryTable;
 use serde::Serialize;
 
@@ -29,12 +29,14 @@ pub(crate) struct ChangeTable {
 #[derive(Debug, Serialize)]
 pub(crate) struct ChangeRow {
     pub(crate) subject: String,
+    /// Whether it is its subject's first row.
+    is_first: bool,
     figure: String,
     /// Each run's text, and the smaller one below it.
     values: [(String, String); 2],
     /// `None` in the row of a delivery.
     change: Option<State>,
-    /// The interval of the ratio, or why there is no verdict.
+    /// The interval of the ratio.
     detail: String,
 }
 
@@ -42,8 +44,12 @@ impl ChangeTable {
     pub(super) fn of(runs: [&Named<'_>; 2], changes: &RunChanges<'_>) -> Self {
         let mut rows = Vec::new();
         for subject in &changes.subjects {
+            let first = rows.len();
             rows.extend(delivery_row(runs, subject));
             rows.extend(subject.figures.iter().map(|figure| row(subject, figure, runs[1].run.counted)));
+            if let Some(row) = rows.get_mut(first) {
+                row.is_first = true;
+            }
         }
         Self { runs: runs.map(|one| one.heading.clone()), rows }
     }
@@ -75,6 +81,7 @@ fn delivery_row(runs: [&Named<'_>; 2], subject: &SubjectChanges<'_>) -> Option<C
     })?;
     Some(ChangeRow {
         subject: subject.name.to_owned(),
+        is_first: false,
         figure: doubted.kind.terms.verdict_heading.to_owned(),
         values: sides
             .map(|side| (or_dash(side.map(|(run, side)| delivery(run, side).to_string())), String::new())),
@@ -87,7 +94,7 @@ fn row(subject: &SubjectChanges<'_>, figure: &MainChange, counted: Counted) -> C
     let scale = scale(figure);
     let interval =
         |value: Option<Value>| scale.figure(&value.filter(|value| value.range.is_none())?.interval).interval;
-    let [before, after] = values(figure).map(or_dash);
+    let [before, after] = figure.values.map(|value| or_dash(value.map(|value| cell(figure, value))));
     let mut below = figure.values.map(|value| interval(value).unwrap_or_default());
     if figure.loads[0] != figure.loads[1] {
         below = figure.loads.each_ref().map(|load| brief(load));
@@ -102,6 +109,7 @@ fn row(subject: &SubjectChanges<'_>, figure: &MainChange, counted: Counted) -> C
     let (change, detail) = change(figure);
     ChangeRow {
         subject: subject.name.to_owned(),
+        is_first: false,
         figure: figure_name(figure, counted),
         values: [(before, below_before), (after, below_after)],
         change: Some(change),
@@ -114,22 +122,25 @@ fn change(figure: &MainChange) -> (State, String) {
     let amount = figure.ratio.filter(|ratio| *ratio > 0.0).map(against);
     let with_amount =
         |word: &str| amount.as_ref().map_or(word.to_owned(), |amount| format!("{word}, {amount}"));
-    let not_compared = |why: &str| (State::plain("?", "not compared"), why.to_owned());
-    match figure.outcome {
-        Outcome::FallsBehind => (State::bad("falls behind"), String::new()),
-        Outcome::Missing => (State::plain("–", "not measured"), String::new()),
-        Outcome::Worse => (State::bad(with_amount("worse")), interval),
-        Outcome::StillBehind => (State::plain("△", "falls behind in both"), String::new()),
-        Outcome::DeliveryInDoubt => not_compared("delivery in doubt"),
-        Outcome::NoLongerBehind => (State::good("no longer falls behind"), String::new()),
-        Outcome::Better => (State::good(with_amount("better")), interval),
-        Outcome::NotDecided => (State::plain("?", "not decided"), interval),
-        Outcome::TooFewTrials => (State::plain("?", "too few trials"), amount.unwrap_or_default()),
-        Outcome::OnlyABound => not_compared("only a bound"),
-        Outcome::NoRatio => not_compared("a figure is zero"),
-        Outcome::Alike => (State::plain("≈", "alike"), interval),
-        Outcome::New => (State::plain("–", "new"), String::new()),
-    }
+    let state = match figure.outcome {
+        Outcome::FallsBehind => State::bad("falls behind"),
+        Outcome::Missing => State::plain("–", "not measured"),
+        Outcome::Worse => State::bad(with_amount("worse")),
+        Outcome::StillBehind => State::plain("△", "falls behind in both"),
+        Outcome::DeliveryInDoubt => State::plain("?", "delivery in doubt"),
+        Outcome::NoLongerBehind => State::good("no longer falls behind"),
+        Outcome::Better => State::good(with_amount("better")),
+        Outcome::NotDecided => State::plain("?", "not decided"),
+        Outcome::TooFewTrials => State::plain("?", "too few trials"),
+        Outcome::NoRatio => State::plain("?", "no ratio to zero"),
+        Outcome::HarnessLimited => State::plain("?", "harness was the limit"),
+        Outcome::OnlyABound => State::plain("?", "only a bound"),
+        Outcome::Alike => State::plain("≈", "alike"),
+        Outcome::New => State::plain("–", "new"),
+    };
+    let is_judged =
+        matches!(figure.outcome, Outcome::Worse | Outcome::Better | Outcome::NotDecided | Outcome::Alike);
+    (state, if is_judged { interval } else { String::new() })
 }
 
 /// Like `p95 at 500/s`. Where the runs had different loads, their cells name them.
@@ -147,16 +158,42 @@ fn scale(figure: &MainChange) -> Scale {
     Scale::of(figure.metric.unit(), figure.values.iter().flatten().map(|value| value.interval.median))
 }
 
-/// The baseline's value and the later run's, in one unit. They have the three digits that a gate's result has too.
+/// A number in the unit of both runs. It has the three digits that a gate's result has too.
+fn number(figure: &MainChange, number: f64) -> String {
+    significant(number / scale(figure).factor, 3)
+}
+
+/// Like `708 ms`, `≤708 ms` or `690–708 ms`.
+fn cell(figure: &MainChange, value: Value) -> String {
+    let number = |value| number(figure, value);
+    let text = match value.range {
+        // A histogram has no zero.
+        Some([..1.0, f64::INFINITY]) => return "?".to_owned(),
+        Some([..1.0, highest]) => format!("≤{}", number(highest)),
+        Some([lowest, f64::INFINITY]) => format!("≥{}", number(lowest)),
+        Some([lowest, highest]) => format!("{}–{}", number(lowest), number(highest)),
+        None => format!("{}{}", bound(figure, value, ["≤", "≥"]), number(value.interval.median)),
+    };
+    with_unit(&text, scale(figure).word)
+}
+
+/// The baseline's value and the later run's for a sentence, like `708 ms` or `at most 708 ms`.
 pub(super) fn values(figure: &MainChange) -> [Option<String>; 2] {
-    let scale = scale(figure);
-    let text = |value: Value| {
-        let median = with_unit(&significant(value.interval.median / scale.factor, 3), scale.word);
-        match value.range {
-            None => median,
-            Some(_) if figure.metric.unit() == Unit::PerSecond => format!("at least {median}"),
-            Some(range) => range_of_times(range),
+    let text = |value: Value| match value.range {
+        Some(range) => range_of_times(range),
+        None => {
+            let median = with_unit(&number(figure, value.interval.median), scale(figure).word);
+            format!("{}{median}", bound(figure, value, ["at most ", "at least "]))
         }
     };
     figure.values.map(|value| value.map(text))
+}
+
+/// What stands before a figure that the harness held back.
+fn bound(figure: &MainChange, value: Value, [at_most, at_least]: [&'static str; 2]) -> &'static str {
+    match figure.metric.better() {
+        _ if !value.is_limited => "",
+        Direction::Lower => at_most,
+        _ => at_least,
+    }
 }

@@ -205,6 +205,39 @@ fn a_closed_phase_is_judged_by_its_throughput_and_a_gain_elsewhere_does_not_hide
 }
 
 #[test]
+fn a_figure_that_the_harness_held_back_is_a_bound_and_cannot_lose() {
+    let held_back =
+        each_phase(billing("pr-12", &SLOW), |phase| phase.load_verdict = LoadVerdict::GeneratorLimited);
+    let runs = [&billing("main", &STEADY), &held_back];
+    let said = answer(&runs);
+    assert!(
+        said.contains("as the harness was the limit: a p95 of at most 708 ms, against 110 ms."),
+        "{said}"
+    );
+    assert!(terminal(&runs, 100).contains("≤708 ms  ? harness was the limit"));
+}
+
+#[test]
+fn a_gain_names_the_figures_that_are_not_decided() {
+    let later = changed(queues("pr-12", &["nats"], |phase| phase.end_to_end_us.p95 /= 4.0), |run| {
+        for (trial, factor) in run.subjects[1].trials.iter_mut().zip([2.0, 8.0, 30.0]) {
+            trial.phases[2].end_to_end_us.p95 *= factor;
+        }
+    });
+    let said = answer(&[&queues("main", &[], |_| ()), &later]);
+    assert!(
+        said.starts_with("nats is faster") && said.contains("Nothing is proven of its p95 at 10,000/s."),
+        "{said}"
+    );
+}
+
+#[test]
+fn the_table_begins_with_the_subject_that_did_worst() {
+    let later = queues("pr-12", &["kafka"], |phase| phase.end_to_end_us.p95 *= 2.0);
+    assert_eq!(summary(&[&queues("main", &[], |_| ()), &later]).tables[0].1.rows[0][0].0, "kafka");
+}
+
+#[test]
 fn a_store_is_judged_by_its_response_time() {
     let store = |name, factor: f64| {
         let run = changed(billing(name, &STEADY), |run| {

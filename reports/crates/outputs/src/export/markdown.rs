@@ -56,12 +56,7 @@ pub fn of(summary: &Summary) -> String {
 fn with_bold_result(line: &Line) -> String {
     let question =
         if line.question.is_empty() { String::new() } else { format!("{}: ", escape(&line.question)) };
-    // Emphasis cannot end between a punctuation mark and another character.
-    let (result, rest) = match line.rest.split_once(' ') {
-        Some((mark, rest)) => (format!("{}{mark}", line.result), format!(" {rest}")),
-        None => (format!("{}{}", line.result, line.rest), String::new()),
-    };
-    format!("{question}**{}**{}", escape(&result), escape(&rest))
+    format!("{question}**{}**{}", escape(&line.result), escape(&line.rest))
 }
 
 fn note(note: &Note) -> String {
