@@ -99,7 +99,7 @@ pub struct Comparison {
     pub b: String,
     /// `a / b`, the median over rounds.
     pub ratio: f64,
-    /// 95 % interval of the ratio (Student, or sequential); null with fewer than three rounds.
+    /// Interval of the ratio, from the ranks of the trials; null with fewer than three rounds.
     pub ci95: Option<[f64; 2]>,
     /// How `a` compares with `b`.
     pub verdict: ComparisonVerdict,

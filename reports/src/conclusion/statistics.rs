@@ -11,7 +11,6 @@ pub(super) mod calm;
 mod changes;
 mod comparison;
 mod curve;
-pub(super) mod difference;
 pub(crate) mod drift;
 mod failover;
 pub(crate) mod fault_cost;
@@ -29,7 +28,7 @@ mod vote;
 pub(crate) use around_fault::{drained_s, p95s, recovered_s, windows};
 pub(crate) use calm::{describe_disturbance, is_busy};
 pub(crate) use changes::changes;
-pub(crate) use comparison::{Rule, is_decided, judge, verdict};
+pub(crate) use comparison::{Costs, Rule, cost, interval_of, is_decided, verdict};
 pub(crate) use drift::{LONG_S, Levels, Trends, step_ranges, trends};
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
@@ -65,16 +64,7 @@ fn summarize_phase(seed: u64, subject: &Subject, phase: &str) -> PhaseSummary {
 ///
 /// Skips the rounds that are left out as disturbed. Error metrics always include every round.
 pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeMap<u32, f64> {
-    let all = matches!(metric, Metric::Errors | Metric::ErrorShare);
-    let skips_limited = skips_limited_trials(subject, phase);
-    let is_skipped = |phase: &Phase| {
-        phase.is_left_out || skips_limited && phase.load_verdict == LoadVerdict::GeneratorLimited
-    };
-    let values: BTreeMap<u32, f64> = measured_as(subject, phase)
-        .filter(|(_, phase)| all || !is_skipped(phase))
-        .filter_map(|(trial, phase)| Some((trial.index, metric.read(subject.provisioner, trial, phase)?)))
-        .filter(|(_, value)| value.is_finite())
-        .collect();
+    let values = values_by_round(subject, phase, metric, false);
     // A subject that did not recover in most trials has no median time to recover. The other trials would flatter it.
     if metric == Metric::Recovery
         && !Vote::new(values.len(), by_round(subject, phase, Metric::Unavailable).len()).is_most()
@@ -82,6 +72,25 @@ pub(crate) fn by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeM
         return BTreeMap::new();
     }
     values
+}
+
+/// Its value in the rounds that [`by_round`] skips.
+pub(crate) fn left_out_by_round(subject: &Subject, phase: &str, metric: Metric) -> BTreeMap<u32, f64> {
+    values_by_round(subject, phase, metric, true)
+}
+
+fn values_by_round(subject: &Subject, phase: &str, metric: Metric, left_out: bool) -> BTreeMap<u32, f64> {
+    let counts_all = matches!(metric, Metric::Errors | Metric::ErrorShare);
+    let skips_limited = skips_limited_trials(subject, phase);
+    let is_skipped = |phase: &Phase| {
+        let is_limited = phase.load_verdict == LoadVerdict::GeneratorLimited;
+        !counts_all && (phase.is_left_out || skips_limited && is_limited)
+    };
+    measured_as(subject, phase)
+        .filter(|(_, phase)| is_skipped(phase) == left_out)
+        .filter_map(|(trial, phase)| Some((trial.index, metric.read(subject.provisioner, trial, phase)?)))
+        .filter(|(_, value)| value.is_finite())
+        .collect()
 }
 
 /// Whether the trials in which the harness was the limit are taken as disturbed. A subject can cause that by filling the

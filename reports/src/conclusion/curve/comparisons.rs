@@ -46,7 +46,7 @@ mod tests {
     fn a_lead_on_the_curve_counts_at_the_rates_that_it_covers() {
         let (mut run, _) = sample::raw(3);
         run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));
-        for (trial, factor) in run.subjects[1].trials.iter_mut().zip([0.3, 1.0, 5.0]) {
+        for (trial, factor) in run.subjects[1].trials.iter_mut().zip([0.1, 1.0, 5.0]) {
             trial.phases.iter_mut().for_each(|phase| phase.end_to_end_us.p95 *= factor);
         }
         let verdicts = |run: &mut crate::record::Run| {

@@ -8,18 +8,12 @@ use serde::Serialize;
 
 use super::{SubjectCurve, rates};
 use crate::{
-    conclusion::statistics::{CurvePoint, Rule, judge, median},
-    record::ComparisonVerdict,
+    conclusion::statistics::{Costs, CurvePoint, Rule, cost, median},
     text::bounds,
 };
 
 /// A median that is lower by less than this factor does not begin or end a lead.
 const CLEAR_FACTOR: f64 = 1.1;
-/// A curve has many rates, and at one of them a subject is lucky. So a lead at a single rate needs this factor.
-const SINGLE_RATE_FACTOR: f64 = 1.5;
-/// A gap of this factor between all trials needs no further proof. Near a subject's end its p95 varies so widely that
-/// three trials give no useful interval.
-const WIDE_GAP: f64 = 2.0;
 
 /// Neighbouring rates with one answer.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -45,12 +39,11 @@ enum Duel {
     /// The other did not keep up.
     Outlasts,
     Latency {
-        /// The best's p95 over the other's, trial by trial.
-        log_ratios: Vec<f64>,
+        costs: Costs,
         /// The other's median over the best's.
         factor: f64,
-        /// The other's fastest trial over the best's slowest.
-        gap: f64,
+        /// Whether all trials of the other are slower than all of the best.
+        are_apart: bool,
     },
 }
 
@@ -87,26 +80,21 @@ fn proven_part(rungs: &[Rung]) -> std::ops::Range<usize> {
     start.unwrap_or(end)..end
 }
 
+/// Either each rate proves the lead, or all of them together do. Each rate is one of many looks at the two subjects, and at
+/// one of them a subject is lucky. So a rate alone is judged like a round of `--trials auto`.
 fn is_proven(rungs: &[Rung]) -> bool {
+    let proves =
+        |costs: &Costs, rule: Rule, trials| costs.gap_at_least(rule) > rule.threshold(trials).ln_1p();
     let beats = |rival: usize| {
-        let mut all_ratios = Vec::new();
-        let mut factors = Vec::new();
-        let mut are_gaps_wide = true;
-        for rung in rungs {
-            if let Some(Duel::Latency { log_ratios, factor, gap }) = &rung.duels[rival] {
-                all_ratios.extend(log_ratios);
-                factors.push(*factor);
-                are_gaps_wide &= *gap >= WIDE_GAP;
-            }
-        }
-        match factors[..] {
-            _ if are_gaps_wide => true,
-            [factor] if factor < SINGLE_RATE_FACTOR => false,
-            _ => matches!(
-                judge(&all_ratios, Direction::Lower, Rule::Fixed),
-                Some((_, _, ComparisonVerdict::Better))
-            ),
-        }
+        let duels = Vec::from_iter(rungs.iter().filter_map(|rung| match &rung.duels[rival] {
+            Some(Duel::Latency { costs, .. }) => Some(costs),
+            Some(Duel::Outlasts) | None => None,
+        }));
+        let in_rounds = Vec::from_iter(duels.iter().flat_map(|costs| &costs.in_rounds).copied());
+        let trials = [in_rounds.len(); 2];
+        let together = Costs { in_rounds, ..Costs::default() };
+        duels.iter().all(|costs| proves(costs, Rule::Sequential, [costs.slower.len(), costs.faster.len()]))
+            || duels.len() > 1 && proves(&together, Rule::Fixed, trials)
     };
     (0..rungs[0].duels.len()).all(beats)
 }
@@ -174,18 +162,20 @@ impl Duel {
         let Some(other) = other.filter(|other| best.kept_share() - other.kept_share() <= 0.5) else {
             return Self::Outlasts;
         };
-        let pairs = best.steps.iter().zip(&other.steps).filter(|(a, b)| a.p95_us > 0.0 && b.p95_us > 0.0);
+        let [faster, slower] = [best, other]
+            .map(|point| Vec::from_iter(point.steps.iter().map(|step| cost(step.p95_us, Direction::Lower))));
+        let in_rounds = slower.iter().zip(&faster).map(|(slower, faster)| slower - faster).collect();
         Self::Latency {
-            log_ratios: pairs.map(|(a, b)| (a.p95_us / b.p95_us).ln()).collect(),
+            costs: Costs { slower, faster, in_rounds },
             factor: median_us(other) / median_us(best),
-            gap: range_us(other).0 / range_us(best).1,
+            are_apart: range_us(other).0 > range_us(best).1,
         }
     }
 
     fn is_clear(&self) -> bool {
         match self {
             Self::Outlasts => true,
-            Self::Latency { factor, gap, .. } => *gap > 1.0 && *factor >= CLEAR_FACTOR,
+            Self::Latency { factor, are_apart, .. } => *are_apart && *factor >= CLEAR_FACTOR,
         }
     }
 }

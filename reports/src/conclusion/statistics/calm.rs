@@ -97,7 +97,7 @@ pub fn behind_in_calm_trials(run: &Run) -> Vec<usize> {
 }
 
 /// Pairs two subjects' values by round. With `repeats`, a value that has no partner in its round takes the other
-/// subject's next such value. A later round never changes an earlier pair, which the sequential interval relies on.
+/// subject's next such value. A later round never changes an earlier pair.
 pub(crate) fn paired(a: &BTreeMap<u32, f64>, b: &BTreeMap<u32, f64>, repeats: bool) -> Vec<(f64, f64)> {
     let (mut pairs, mut single_a, mut single_b) = (Vec::new(), VecDeque::new(), VecDeque::new());
     for round in a.keys().chain(b.keys()).collect::<BTreeSet<_>>() {

@@ -5,7 +5,7 @@
 
 use queuebench_model::NOISE_THRESHOLD;
 
-use super::{difference, median};
+use super::median;
 
 /// Fewest runs on either side of a change.
 const STRETCH_MIN: usize = 3;
@@ -47,11 +47,8 @@ fn cut(values: &[f64], from: usize, found: &mut Vec<usize>) {
     let strength = |(at, (reach, margin)): (usize, (usize, f64))| -> Option<(f64, usize)> {
         let (before, after) =
             (&values[at.saturating_sub(reach)..at], &values[at..values.len().min(at + reach)]);
-        let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len() as f64;
         let matters = (mean(after) - mean(before)).abs() > NOISE_THRESHOLD.ln_1p();
-        difference::significant_difference(before, after, margin)
-            .filter(|_| matters)
-            .map(|strength| (strength, at))
+        significant_difference(before, after, margin).filter(|_| matters).map(|strength| (strength, at))
     };
     let places = STRETCH_MIN..=values.len() - STRETCH_MIN;
     // Test both locally and over the whole series: a rise followed by a fall shows only locally.
@@ -61,6 +58,25 @@ fn cut(values: &[f64], from: usize, found: &mut Vec<usize>) {
         found.push(from + at);
         cut(&values[at..], from + at, found);
     }
+}
+
+/// Student's t of two stretches, if they differ. The level is 0.001, because many split points are tried. For the local test
+/// on few values, t must be larger by the factor `margin`. Each stretch has at least two values.
+fn significant_difference(first: &[f64], second: &[f64], margin: f64) -> Option<f64> {
+    let squares = |values: &[f64]| {
+        let mean = mean(values);
+        values.iter().map(|value| (value - mean).powi(2)).sum::<f64>()
+    };
+    let [n1, n2] = [first, second].map(|values| values.len() as f64);
+    let freedom = n1 + n2 - 2.0;
+    let pooled = (squares(first) + squares(second)) / freedom;
+    let difference = (mean(second) - mean(first)).abs();
+    let t = difference / (pooled * (1.0 / n1 + 1.0 / n2)).sqrt().max(f64::MIN_POSITIVE);
+    (difference > 0.0 && t > margin * distrs::StudentsT::ppf(1.0 - 0.001 / 2.0, freedom)).then_some(t)
+}
+
+fn mean(values: &[f64]) -> f64 {
+    values.iter().sum::<f64>() / values.len() as f64
 }
 
 #[cfg(test)]

@@ -1,21 +1,29 @@
-//! Paired comparisons: the ratio of one subject's figure to another's, round by round.
+//! Compares the trials of two figures: subjects, runs, points of a sweep, and rates of a curve.
 //!
-//! Rounds are paired by index, because a disturbance of the machine affects the trials of one round alike. The ratio is
-//! the median over rounds; its interval is that of the mean of the log ratios ([`difference`](super::difference)). With
-//! a fixed number of trials, a verdict needs the whole interval to be more than [`NOISE_THRESHOLD`] away from 1. With
-//! sequential trials the interval accounts for the stopping rule, and excluding 1 is enough.
+//! Noise on a shared machine only adds time, and one trial may take twenty times as long as the others. A mean and a variance
+//! would let that trial hide any difference. So each end of an interval is the strongest of a few bounds that use only the
+//! order of the trials. None of them falls when a trial of the slower side gets slower. See `docs/method/trials.md`.
 
-use queuebench_model::{Direction, NOISE_THRESHOLD, TRIALS_MIN};
+use queuebench_model::{Direction, NOISE_THRESHOLD};
+use queuebench_numerics::{bootstrap::median, ranks};
 
-use super::{bootstrap, difference};
 use crate::{record::ComparisonVerdict, run::Run};
 
-/// The stopping rule for trials.
+/// Figures that differ by no more than this factor are alike.
+const ALIKE: f64 = 1.1;
+/// A bound that rests on too few trials for a test of ranks is lowered by this factor. It covers trials that vary by 10 %.
+const ALLOWANCE: f64 = 1.3;
+/// Zero has no logarithm, so it counts as this value.
+const LEAST: f64 = 1e-3;
+/// Bound on log ratios, because JSON has no infinity.
+const BOUND: f64 = 20.0;
+
+/// How often somebody looks at a comparison. Each look is a chance to find a difference that is not there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// Stop after a given number of trials.
+    /// Once, after a given number of trials.
     Fixed,
-    /// Stop when the comparisons are decided.
+    /// After each round, until it is decided.
     Sequential,
 }
 
@@ -24,38 +32,88 @@ impl Rule {
         if run.profile.is_sequential { Self::Sequential } else { Self::Fixed }
     }
 
-    /// How far from 1 an interval must be for a verdict.
-    pub(crate) fn threshold(self) -> f64 {
+    /// The level of a test of ranks, as a quantile of the normal distribution. The sequential one rises with the number of
+    /// looks. Its constant makes all looks together err in about 5 % of the simulated comparisons.
+    fn z(self, trials: usize) -> f64 {
         match self {
+            Self::Fixed => 1.96,
+            Self::Sequential => (6.0 + (trials as f64).ln()).sqrt(),
+        }
+    }
+
+    /// What a bound from few trials loses, as a logarithm. A sequential run can wait for more trials.
+    fn patience(self) -> f64 {
+        match self {
+            Self::Fixed => 0.0,
+            Self::Sequential => ALLOWANCE.ln(),
+        }
+    }
+
+    /// How far from 1 an interval must be for a verdict, with so many trials on each side.
+    pub(crate) fn threshold(self, [own, other]: [usize; 2]) -> f64 {
+        match self {
+            _ if ranks::rank_of_shift(own, other, self.z(own.min(other))).is_none() => ALIKE - 1.0,
             Self::Fixed => NOISE_THRESHOLD,
             Self::Sequential => 0.0,
         }
     }
 }
 
-/// Bound on log ratios, because JSON has no infinity.
-const BOUND: f64 = 20.0;
-
-/// Ratio, interval and verdict from the logarithms of paired ratios.
-pub(crate) fn judge(
-    log_ratios: &[f64],
-    better: Direction,
-    rule: Rule,
-) -> Option<(f64, Option<[f64; 2]>, ComparisonVerdict)> {
-    let middle = bootstrap::median(log_ratios)?;
-    if log_ratios.len() < TRIALS_MIN {
-        return Some((middle.exp(), None, ComparisonVerdict::NotEnoughData));
-    }
-    let interval = match rule {
-        Rule::Fixed => difference::fixed95(log_ratios),
-        Rule::Sequential => difference::sequential95(log_ratios),
-    };
-    let interval = difference::widened_to(interval, middle).map(|bound| bound.clamp(-BOUND, BOUND).exp());
-    Some((middle.exp(), Some(interval), verdict(interval, better, rule.threshold())))
+/// A value as a logarithm that is higher if the value is worse.
+pub(crate) fn cost(value: f64, better: Direction) -> f64 {
+    let logarithm = value.max(LEAST).ln();
+    if better == Direction::Lower { logarithm } else { -logarithm }
 }
 
-/// Subjects that differ by no more than this factor are alike.
-const ALIKE: f64 = 1.1;
+/// The [`cost`] of each trial of two sides, of which one is suspected to be the slower.
+#[derive(Debug, Default)]
+pub(crate) struct Costs {
+    pub(crate) slower: Vec<f64>,
+    pub(crate) faster: Vec<f64>,
+    /// Slower minus faster, for each round that they shared.
+    pub(crate) in_rounds: Vec<f64>,
+}
+
+impl Costs {
+    /// The least by which the slower side is slower. It is negative if that side may be the faster one.
+    pub(crate) fn gap_at_least(&self, rule: Rule) -> f64 {
+        let bounds = [self.by_ranks(rule), self.by_best_trial(rule), self.by_rounds(rule)];
+        bounds.into_iter().flatten().fold(f64::NEG_INFINITY, f64::max)
+    }
+
+    /// With too few trials for the test, it is the best of the slower side against the worst of the faster one.
+    fn by_ranks(&self, rule: Rule) -> Option<f64> {
+        let without_overlap =
+            lowest(&self.slower)? - self.faster.iter().copied().reduce(f64::max)? - rule.patience();
+        let z = rule.z(self.slower.len().min(self.faster.len()));
+        Some(ranks::shift_at_least(&self.slower, &self.faster, z).unwrap_or(without_overlap))
+    }
+
+    /// The best of the slower side against the median of the faster one. It still shows a large gap if a trial of the faster
+    /// side was disturbed.
+    fn by_best_trial(&self, rule: Rule) -> Option<f64> {
+        Some(lowest(&self.slower)? - median(&self.faster)? - ALLOWANCE.ln() - rule.patience())
+    }
+
+    /// It shows a gap that a drift of the machine hides from the others. With too few rounds for the test, it is the round with
+    /// the smallest gap.
+    fn by_rounds(&self, rule: Rule) -> Option<f64> {
+        let in_each = lowest(&self.in_rounds)? - ALLOWANCE.ln() - rule.patience();
+        let tested = ranks::middle_at_least(&self.in_rounds, rule.z(self.in_rounds.len()));
+        Some(tested.map_or(in_each, |tested| tested.max(in_each)))
+    }
+}
+
+fn lowest(values: &[f64]) -> Option<f64> {
+    values.iter().copied().reduce(f64::min)
+}
+
+/// The interval of one figure over another, from the least by which each is worse than the other. It contains `ratio`.
+pub(crate) fn interval_of(ratio: f64, [own_worse, other_worse]: [f64; 2], better: Direction) -> [f64; 2] {
+    let ends = if better == Direction::Lower { [own_worse, -other_worse] } else { [other_worse, -own_worse] };
+    let [low, high] = ends.map(|end| end.clamp(-BOUND, BOUND).exp());
+    [low.min(ratio), high.max(ratio)]
+}
 
 /// Whether more trials are unnecessary: the subjects differ, or are too close for a difference to matter.
 pub(crate) fn is_decided(ci95: Option<[f64; 2]>, verdict: ComparisonVerdict) -> bool {
@@ -76,73 +134,5 @@ pub(crate) fn verdict([low, high]: [f64; 2], better: Direction, threshold: f64) 
         (Direction::Higher, true, _) | (Direction::Lower, _, true) => ComparisonVerdict::Better,
         (Direction::Higher, _, true) | (Direction::Lower, true, _) => ComparisonVerdict::Worse,
         _ => ComparisonVerdict::Same,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rand::SeedableRng as _;
-    use rand_pcg::Pcg64;
-
-    use super::*;
-    use crate::sample::normal;
-
-    /// Outcomes of simulated sequential comparisons.
-    #[derive(Default)]
-    struct Tally {
-        different: usize,
-        alike: usize,
-        open: usize,
-        trials: usize,
-    }
-
-    /// Comparisons of two subjects whose trials vary by `spread` around a ratio, with at most `most` trials each.
-    fn simulate(ratio: f64, spread: f64, most: usize) -> Tally {
-        let mut tally = Tally::default();
-        for seed in 0..RUNS {
-            let mut rng = Pcg64::seed_from_u64(seed as u64);
-            let mut log_ratios: Vec<f64> = Vec::new();
-            let verdict = loop {
-                log_ratios.push(ratio.ln() + spread * normal(&mut rng));
-                let (_, ci95, verdict) = judge(&log_ratios, Direction::Lower, Rule::Sequential).unwrap();
-                if is_decided(ci95, verdict) || log_ratios.len() == most {
-                    break (is_decided(ci95, verdict), verdict);
-                }
-            };
-            tally.trials += log_ratios.len();
-            match verdict {
-                (true, ComparisonVerdict::Same) => tally.alike += 1,
-                (true, _) => tally.different += 1,
-                (false, _) => tally.open += 1,
-            }
-        }
-        tally
-    }
-
-    const RUNS: usize = 1_000;
-
-    /// The figures of `docs/method/figures.md`.
-    #[test]
-    fn sequential_trials_rarely_err_and_detect_ten_percent() {
-        let report = |what: &str, tally: &Tally| {
-            println!(
-                "{what}: {} different, {} alike, {} open of {RUNS}, {:.1} trials each",
-                tally.different,
-                tally.alike,
-                tally.open,
-                tally.trials as f64 / RUNS as f64
-            );
-        };
-        for spread in [0.03, 0.1, 0.3] {
-            let same = simulate(1.0, spread, 30);
-            report(&format!("A against A, trials vary by {spread}"), &same);
-            assert!(same.different * 100 < RUNS * 5, "{} false alarms of {RUNS}", same.different);
-        }
-        let planted = simulate(1.1, 0.05, 20);
-        report("10 % planted, trials vary by 0.05", &planted);
-        assert!(planted.different * 100 >= RUNS * 95, "{} found of {RUNS}", planted.different);
-        let large = simulate(4.0, 0.15, 10);
-        report("4 times, trials vary by 0.15", &large);
-        assert_eq!(large.different, RUNS);
     }
 }

@@ -139,7 +139,7 @@ fn an_unproven_gap_is_no_tie() {
     let sweep = sweep(&[("consumers", "1,2")], &[[500.0, 505.0], [500.0, 900.0]]);
     let sweep = changed(&sweep, |index, run| {
         if index == 1 {
-            run.subjects[1].trials[0].phases[0].received_per_s = 100.0;
+            run.subjects[0].trials[0].phases[0].received_per_s = 1_000.0;
             summarize(run);
         }
     });

@@ -9,7 +9,9 @@ use queuebench_model::{Direction, Metric, Model, NOISE_THRESHOLD, Subject, TRIAL
 
 use super::{Row, Table};
 use crate::{
-    conclusion::statistics::{Rule, by_round, calm, difference, judge, measured_as, median, verdict},
+    conclusion::statistics::{
+        Costs, Rule, by_round, calm, cost, interval_of, left_out_by_round, measured_as, median, verdict,
+    },
     record::ComparisonVerdict,
 };
 
@@ -46,15 +48,28 @@ pub(crate) enum Pairing {
     AcrossRuns,
 }
 
+impl Pairing {
+    fn rule(self) -> Rule {
+        match self {
+            Self::InRounds(rule) => rule,
+            Self::AcrossRuns => Rule::Fixed,
+        }
+    }
+
+    fn has_rounds(self) -> bool {
+        matches!(self, Self::InRounds(_))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Figure {
     metric: Metric,
     by_round: BTreeMap<u32, f64>,
+    /// The disturbed rounds. They are in no median, but may still prove a difference.
+    left_out: BTreeMap<u32, f64>,
     pub(crate) proves: Proves,
     /// See [`Row::range`].
     range: Option<[f64; 2]>,
-    /// Whether later rounds stand in for disturbed ones.
-    has_repeats: bool,
     /// Subjects that keep up with an open rate deliver that rate. What is left between them is no difference.
     is_open_rate: bool,
 }
@@ -128,15 +143,14 @@ impl Row {
 
 impl Table {
     pub(crate) fn figure(&self, subject: &Subject, phase: &str, metric: Metric) -> Figure {
-        let phases = || measured_as(subject, phase).map(|(_, phase)| phase);
         Figure {
             metric,
             by_round: by_round(subject, phase, metric),
+            left_out: left_out_by_round(subject, phase, metric),
             proves: self.row(subject, phase).proves(metric),
             range: self.row(subject, phase).range(metric),
-            has_repeats: phases().any(|phase| phase.is_left_out),
             is_open_rate: metric.unit() == Unit::PerSecond
-                && phases().all(|phase| phase.model == Model::Open),
+                && measured_as(subject, phase).all(|(_, phase)| phase.model == Model::Open),
         }
     }
 }
@@ -145,7 +159,8 @@ impl Figure {
     /// From trials that carried their whole load, such as those of a kept step of a curve.
     pub(crate) fn of_values(metric: Metric, values: impl Iterator<Item = f64>) -> Self {
         let by_round = (0..).zip(values).collect();
-        Self { metric, by_round, proves: Proves::Value, range: None, has_repeats: false, is_open_rate: false }
+        let left_out = BTreeMap::new();
+        Self { metric, by_round, left_out, proves: Proves::Value, range: None, is_open_rate: false }
     }
 
     pub(crate) fn values(&self) -> Vec<f64> {
@@ -155,16 +170,15 @@ impl Figure {
     /// This figure against another. `None` if they have no ratio.
     pub(crate) fn compare(&self, other: &Self, pairing: Pairing) -> Option<Compared> {
         let better = self.metric.better();
-        let (ratio, ci95, threshold) = match pairing {
-            Pairing::InRounds(rule) => {
-                let (ratio, ci95, _) = judge(&self.log_ratios(other), better, rule)?;
-                (ratio, ci95, if self.is_open_rate { NOISE_THRESHOLD } else { rule.threshold() })
-            }
-            Pairing::AcrossRuns => {
-                let (ratio, ci95) = unpaired_ratio(&self.values(), &other.values())?;
-                (ratio, ci95, NOISE_THRESHOLD)
-            }
-        };
+        let (ratio, trials) = self.ratio_to(other, pairing)?;
+        let ci95 = (trials >= TRIALS_MIN).then(|| {
+            interval_of(ratio, [self.gap_at_least(other, pairing), other.gap_at_least(self, pairing)], better)
+        });
+        let all_trials = [self, other].map(|figure| figure.by_round.len() + figure.left_out.len());
+        let mut threshold = pairing.rule().threshold(all_trials);
+        if self.is_open_rate {
+            threshold = threshold.max(NOISE_THRESHOLD);
+        }
         let of_numbers = ci95
             .filter(|_| !self.overlaps(other))
             .map_or(ComparisonVerdict::NotEnoughData, |ci95| verdict(ci95, better, threshold));
@@ -181,11 +195,21 @@ impl Figure {
                 .is_some_and(|(own, other)| own[0] <= other[1] && other[0] <= own[1])
     }
 
+    /// The ratio, and the number of trials a side behind it. `None` if either figure is missing or zero.
+    fn ratio_to(&self, other: &Self, pairing: Pairing) -> Option<(f64, usize)> {
+        if pairing.has_rounds() {
+            let log_ratios = self.log_ratios(other);
+            return Some((median(&log_ratios)?.exp(), log_ratios.len()));
+        }
+        let positive = |figure: &Self| median(&figure.values()).filter(|median| *median > 0.0);
+        Some((positive(self)? / positive(other)?, self.by_round.len().min(other.by_round.len())))
+    }
+
     /// Skips rounds in which either value is missing or zero. The exception is zero throughput against non-zero throughput:
     /// skipping that round would favour the subject that failed.
     fn log_ratios(&self, other: &Self) -> Vec<f64> {
         let is_rate = self.metric.better() == Direction::Higher;
-        calm::paired(&self.by_round, &other.by_round, self.has_repeats || other.has_repeats)
+        calm::paired(&self.by_round, &other.by_round, self.either_has_left_out(other))
             .into_iter()
             .filter_map(|(own, other)| match (own > 0.0, other > 0.0) {
                 (true, true) => Some((own / other).ln()),
@@ -195,17 +219,45 @@ impl Figure {
             })
             .collect()
     }
+
+    fn either_has_left_out(&self, other: &Self) -> bool {
+        !self.left_out.is_empty() || !other.left_out.is_empty()
+    }
+
+    /// The least by which this figure is worse than the other, as a logarithm.
+    ///
+    /// Calm trials alone may be too few for a proof that all trials give. But a disturbance that hit only this side proves
+    /// nothing against it. So such a trial counts as no worse than this side's best calm one.
+    fn gap_at_least(&self, other: &Self, pairing: Pairing) -> f64 {
+        let has_left_out = self.either_has_left_out(other);
+        let gap = |own: &BTreeMap<u32, f64>, other: &BTreeMap<u32, f64>, repeats| {
+            let rounds = if pairing.has_rounds() { calm::paired(own, other, repeats) } else { Vec::new() };
+            let costs = Costs {
+                slower: own.values().copied().collect(),
+                faster: other.values().copied().collect(),
+                in_rounds: rounds.into_iter().map(|(own, other)| own - other).collect(),
+            };
+            costs.gap_at_least(pairing.rule())
+        };
+        let costs = |values: &BTreeMap<u32, f64>| -> BTreeMap<u32, f64> {
+            values.iter().map(|(round, value)| (*round, cost(*value, self.metric.better()))).collect()
+        };
+        let [mut of_own, mut of_other] = [self, other].map(|figure| costs(&figure.by_round));
+        let of_calm = gap(&of_own, &of_other, has_left_out);
+        if !has_left_out {
+            return of_calm;
+        }
+        let best_calm = of_own.values().copied().fold(f64::INFINITY, f64::min);
+        for (round, cost) in costs(&self.left_out) {
+            let hit_both = pairing.has_rounds() && other.left_out.contains_key(&round);
+            of_own.insert(round, if hit_both { cost } else { cost.min(best_calm) });
+        }
+        of_other.extend(costs(&other.left_out));
+        of_calm.max(gap(&of_own, &of_other, false))
+    }
 }
 
-/// The ratio of two medians, with its interval if both have enough trials. `None` if either is missing or zero.
-fn unpaired_ratio(above: &[f64], below: &[f64]) -> Option<(f64, Option<[f64; 2]>)> {
-    let positive = |values| median(values).filter(|median| *median > 0.0);
-    let ratio = positive(above)? / positive(below)?;
-    // Zero has no logarithm, so a trial with the value zero counts as a very small value.
-    let logarithms = |values: &[f64]| Vec::from_iter(values.iter().map(|value| value.max(1e-3).ln()));
-    let ci95 = (below.len().min(above.len()) >= TRIALS_MIN).then(|| {
-        let interval = difference::unpaired95(&logarithms(below), &logarithms(above));
-        difference::widened_to(interval, ratio.ln()).map(f64::exp)
-    });
-    Some((ratio, ci95))
-}
+#[cfg(test)]
+mod error_rate_tests;
+#[cfg(test)]
+mod tests;

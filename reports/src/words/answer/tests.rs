@@ -242,16 +242,19 @@ fn a_tie_is_called_a_tie() {
 
 #[test]
 fn an_unproven_wide_gap_is_no_tie() {
-    let text =
-        answer_text(&with_p95(&[(1, [1_000.0, 1_000.0, 9_000.0]), (2, [5_000.0; 3]), (3, [20_000.0; 3])]));
-    assert!(text.contains("not decided between nats (1.0 ms) and kafka (5.00 ms)."), "{text}");
+    let text = answer_text(&with_p95(&[
+        (1, [1_000.0, 1_000.0, 9_000.0]),
+        (2, [900.0, 5_000.0, 5_000.0]),
+        (3, [20_000.0; 3]),
+    ]));
+    assert!(text.contains("not decided between nats (1.0 ms) and kafka (5.0 ms)."), "{text}");
 }
 
 #[test]
 fn subjects_that_are_not_shown_to_be_alike_are_no_tie() {
     let text =
-        answer_text(&with_p95(&[(1, [1_000.0, 1_000.0, 3_000.0]), (2, [1_500.0; 3]), (3, [2_000.0; 3])]));
-    assert!(text.contains("not decided between nats (1.0 ms) and kafka (1.50 ms)."), "{text}");
+        answer_text(&with_p95(&[(1, [1_000.0, 1_000.0, 3_000.0]), (2, [1_400.0; 3]), (3, [2_000.0; 3])]));
+    assert!(text.contains("not decided between nats (1.0 ms) and kafka (1.40 ms)."), "{text}");
 }
 
 #[test]
@@ -470,7 +473,7 @@ fn a_certain_winner_needs_more_trials_while_its_ratio_is_imprecise() {
         summarize(&mut run);
         [undecided(&run), imprecise(&run)].map(|open| open.iter().any(|one| one.what.contains("p95")))
     };
-    assert_eq!(open_in_p95([300.0, 400.0, 500.0]), [false, true]);
+    assert_eq!(open_in_p95([250.0, 400.0, 600.0]), [false, true]);
     assert_eq!(open_in_p95([390.0, 400.0, 410.0]), [false, false]);
 }
 

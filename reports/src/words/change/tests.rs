@@ -48,8 +48,8 @@ fn two_versions_are_answered_by_their_change() {
     assert_eq!(
         lines(&two(SLOWER, |it| it.version = "2.11.3".to_owned())),
         [
-            "From nats 2.11.1 to 2.11.3: p95 48 % higher (43 to 53 %), from 200 ms to 296 ms at 10,000/s.",
-            "From nats 2.11.1 to 2.11.3: throughput the same within 1 %, from 61,800/s to 61,800/s with 256 in flight. No \
+            "From nats 2.11.1 to 2.11.3: p95 48 % higher (46 to 50 %), from 200 ms to 296 ms at 10,000/s.",
+            "From nats 2.11.1 to 2.11.3: throughput the same within 3 %, from 61,800/s to 61,800/s with 256 in flight. No \
              message was lost."
         ]
     );
@@ -88,7 +88,7 @@ fn below_the_table_a_change_leaves_its_figures_to_it() {
     summarize(&mut run);
     let details = answer(&run).details;
     assert!(
-        details.contains(&"From old to new: p95 48 % higher (43 to 53 %) at 10,000/s.".to_owned()),
+        details.contains(&"From old to new: p95 48 % higher (46 to 50 %) at 10,000/s.".to_owned()),
         "{details:?}"
     );
 
@@ -103,8 +103,8 @@ fn below_the_table_a_change_leaves_its_figures_to_it() {
 
 #[test]
 fn nothing_is_claimed_beyond_the_interval() {
-    assert_says(&two([196.5, 200.0, 203.5], |_| ()), "From old to new: p95 the same within 5 %,");
-    assert_says(&two([160.0, 200.0, 250.0], |_| ()), "p95 not clearly changed (43 % lower to 74 % higher)");
+    assert_says(&two([196.5, 200.0, 203.5], |_| ()), "From old to new: p95 the same within 2 %,");
+    assert_says(&two([160.0, 200.0, 250.0], |_| ()), "p95 not clearly changed (20 % lower to 25 % higher)");
     assert_says(
         &two(SLOWER, |it| it.trials.truncate(2)),
         "A first look: at 10,000/s, old has a p95 of 200 ms, and new",
@@ -119,7 +119,7 @@ fn nothing_is_claimed_beyond_the_interval() {
 #[test]
 fn a_rate_that_the_harness_caps_can_gain_but_not_lose() {
     for (factor, wanted) in
-        [(1.5, "throughput at least 50 % higher"), (0.5, "throughput not compared (the harness")]
+        [(1.5, "throughput at least 46 % higher"), (0.5, "throughput not compared (the harness")]
     {
         let run = two(SLOWER, |subject| {
             for phase in subject.trials.iter_mut().map(|trial| &mut trial.phases[3]) {
@@ -188,6 +188,6 @@ fn a_baseline_gets_the_same_words() {
         panic!("only one subject is in both")
     };
     let p95 = changed.p95.as_ref().unwrap().to_string();
-    assert_eq!(p95, "p95 48 % higher (43 to 53 %), from 200 ms to 296 ms at 10,000/s");
+    assert_eq!(p95, "p95 48 % higher (46 to 50 %), from 200 ms to 296 ms at 10,000/s");
     assert!(changed.throughput.as_ref().unwrap().to_string().starts_with("throughput the same within"));
 }
