@@ -252,10 +252,10 @@ async fn measure(
     let labels = parts.iter().map(|part| sweep::label(axes, &part.point.values)).collect();
     let mut schedule: Box<dyn Schedule> = match &engine.spec.task {
         Task::Rounds if let Some(curve) = &parts[0].point.curve => {
-            let rounds = Rounds::new(&engine.spec.profile, labels);
+            let rounds = Rounds::new(&engine.spec.profile, &engine.spec.gates, labels);
             Box::new(Climbs::new(curve.clone(), rounds, parts[0].point.wants_all_rounds(&engine.spec.gates)))
         }
-        Task::Rounds => Box::new(Rounds::new(&engine.spec.profile, labels)),
+        Task::Rounds => Box::new(Rounds::new(&engine.spec.profile, &engine.spec.gates, labels)),
         Task::Capacity(task) => Box::new(Searches::new(task.clone(), None)),
     };
     Box::pin(engine.stage(parts, &mut *schedule)).await?;

@@ -17,7 +17,7 @@ const TOPICS: [(&str, &str); 9] = [
     ("Search", "headroom from to growth precision step limit"),
     ("Trials", "trials budget curve no-curve hold"),
     ("Servers", "at via durability replicas require data-dir allow-harm allow-programs"),
-    ("Gates", "gate baseline any-baseline"),
+    ("Gates", "gate baseline any-baseline strict"),
     ("Output", "name out json dry-run"),
     ("Load from other machines", OTHER_MACHINES),
     ("Other", ""),

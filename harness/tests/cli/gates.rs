@@ -1,6 +1,6 @@
-//! Gates that `report` checks after the run.
+//! Gates on a run, and those that `report` checks afterwards.
 
-use super::{COMPARE, QUICK, assert_exit, assert_fails, page, queuebench, record, text, with_profile};
+use super::*;
 
 #[test]
 fn a_gate_marks_a_stored_run_until_it_is_forgotten() {
@@ -23,4 +23,33 @@ fn a_gate_marks_a_stored_run_until_it_is_forgotten() {
     assert_exit(&report(&["--forget-gate", HOLDS]), 0);
     let after = record(dir.path());
     assert_eq!([&after["gates"], &after["verdicts"]], [&before["gates"], &before["verdicts"]]);
+}
+
+#[test]
+fn a_gate_that_is_not_decided_gets_more_trials_and_fails_if_it_is_strict() {
+    const GATE: &str = "*.steady.p95 <= 1.1x baseline";
+    let dir = with_profile(QUICK);
+    assert_exit(&queuebench(dir.path(), &[&COMPARE[..], &["--trials", "3", "--out", "base"]].concat()), 0);
+    // No trials can decide a gate against these.
+    let path = dir.path().join("base/latest/result.json");
+    let mut baseline: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    let trials = baseline["subjects"][0]["trials"].as_array_mut().unwrap();
+    for (trial, p95_us) in trials.iter_mut().zip([0.01, 1e9, 1e9]) {
+        for phase in trial["phases"].as_array_mut().unwrap() {
+            phase["end_to_end_us"]["p95"] = p95_us.into();
+        }
+    }
+    std::fs::write(&path, baseline.to_string()).unwrap();
+
+    let against = ["--baseline", "base/latest", "--gate", GATE];
+    let run = start(dir.path(), &[&COMPARE[..], &against, &["--trials", "auto", "--budget", "10m"]].concat());
+    wait_until("the gate gets a further round", || logs(dir.path()).contains("not decided yet: the gate "));
+    signal(run.id(), rustix::process::Signal::INT);
+    assert_exit(&finish(run, Duration::from_secs(120)), 130);
+
+    let report =
+        |flags: &[&str]| queuebench(dir.path(), &[&["report", "reports/runs/latest"], flags].concat());
+    assert_fails(&report(&against), 0, "not decided");
+    assert_fails(&report(&[&against[..], &["--strict"]].concat()), 3, "--strict fails it");
+    assert_fails(&report(&["--strict"]), 2, "it has none");
 }

@@ -59,6 +59,7 @@ pub struct Gate {
     operator: Operator,
     limit: Limit,
     any_baseline: bool,
+    is_strict: bool,
 }
 
 /// A subject with the table of its run.
@@ -104,7 +105,7 @@ fn total(subject: &Subject, count: LedgerCount) -> u64 {
 pub enum GateOutcome {
     /// The gate holds, or the data shows no violation.
     Holds,
-    /// The gate is violated.
+    /// The gate is violated, or it is [strict](Gate::with_strict) and not decided.
     Broken,
     /// Too few trials to tell.
     NotEnoughData,
@@ -127,10 +128,15 @@ impl GateResult {
 
     /// Whether the gate holds only for that reason, or because the ratio to the baseline is too uncertain to break it.
     pub(crate) fn is_undecided(&self) -> bool {
-        let Some(baseline) = self.baseline.as_ref().filter(|_| self.holds) else { return self.is_too_fine() };
+        self.is_too_fine() || self.holds && self.is_open()
+    }
+
+    /// Whether the ratio to the baseline may lie on either side of the limit. That fails only a strict gate.
+    pub(crate) fn is_open(&self) -> bool {
+        let Some(baseline) = &self.baseline else { return false };
         match (self.gate.parse(), baseline.ci95) {
             (Ok(Gate { operator, limit: Limit::Baseline(times), .. }), Some(ci95)) => {
-                !operator.must_hold(ci95, times)
+                operator.may_hold(ci95, times) && !operator.must_hold(ci95, times)
             }
             _ => !baseline.decided,
         }
@@ -168,16 +174,19 @@ impl fmt::Display for GateResult {
         if let Some(baseline) = &self.baseline {
             write!(f, " ({} the baseline", ratio::compared_to(baseline.ratio))?;
             if let Some(ci95) = baseline.ci95 {
-                write!(f, ", 95 % interval {}", ratio::between(ci95))?;
+                write!(f, ", interval {}", ratio::between(ci95))?;
             }
             f.write_str(")")?;
         }
         write!(f, ", and the limit is {limit}")?;
-        match self.outcome() {
-            GateOutcome::NotEnoughData => f.write_str("; not enough data: both runs need three trials"),
-            _ if self.is_undecided() => f.write_str("; not decided: the interval includes the limit"),
-            _ => Ok(()),
+        match &self.baseline {
+            Some(baseline) if !baseline.decided => {
+                f.write_str("; not enough data: both runs need three trials")?
+            }
+            _ if self.is_open() => f.write_str("; not decided: the interval includes the limit")?,
+            _ => return Ok(()),
         }
+        if self.holds { Ok(()) } else { f.write_str(", and --strict fails it for that") }
     }
 }
 
@@ -270,6 +279,12 @@ impl Gate {
     #[must_use]
     pub fn with_any_baseline(self, any_baseline: bool) -> Self {
         Self { any_baseline, ..self }
+    }
+
+    /// Sets whether the gate fails if the run does not decide it.
+    #[must_use]
+    pub fn with_strict(self, is_strict: bool) -> Self {
+        Self { is_strict, ..self }
     }
 
     /// Whether the gate needs a baseline that has no [`differences`] from the run.
@@ -376,6 +391,9 @@ impl Gate {
             let is_too_fine = result.limit.is_some_and(|limit| may_hide_outage(subject, phase, limit));
             result.value = result.value.filter(|_| !is_too_fine);
         }
+        if self.is_strict && result.is_undecided() {
+            result.holds = false;
+        }
         result
     }
 
@@ -418,7 +436,14 @@ impl FromStr for Gate {
 
     fn from_str(text: &str) -> Result<Self, ParseGateError> {
         let Condition { target, operator, limit } = condition::gate(text)?;
-        Ok(Self { text: text.trim().to_owned(), target, operator, limit, any_baseline: false })
+        Ok(Self {
+            text: text.trim().to_owned(),
+            target,
+            operator,
+            limit,
+            any_baseline: false,
+            is_strict: false,
+        })
     }
 }
 
@@ -440,6 +465,19 @@ pub fn evaluate_all(
     let results = results_of_all(gates, &Run::decode(run), baseline.map(Run::decode).as_ref())?;
     let hold = results.iter().all(|result| result.holds);
     Ok((results, hold))
+}
+
+/// The results against a baseline that more trials of this run may decide. A gate that does not fit has none.
+#[doc(hidden)]
+pub fn open_results(gates: &[Gate], run: &Run, baseline: &Run) -> Vec<GateResult> {
+    let table = Table::of(run);
+    let baseline = (baseline, Table::of(baseline));
+    let results =
+        gates.iter().flat_map(|gate| gate.results(run, &table, Some(&baseline)).unwrap_or_default());
+    // Without an interval it is the baseline that lacks trials.
+    results
+        .filter(|result| result.is_open() && result.baseline.as_ref().is_some_and(|it| it.decided))
+        .collect()
 }
 
 #[doc(hidden)]

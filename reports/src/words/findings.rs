@@ -172,6 +172,9 @@ fn gate_lines(kind: FindingKind, all: &[Located<'_>]) -> Vec<Line> {
     let has_failed = kind == FindingKind::GateFailed;
     let line = |(gate, results): (Option<&str>, Vec<&Located<'_>>)| {
         let advice = match &results[0].finding.detail {
+            _ if has_failed && results.iter().all(|one| one.is_open_gate()) => {
+                "; the trials do not decide it, which fails with `--strict`"
+            }
             _ if has_failed => "",
             Detail::Gate(result) if result.is_too_fine() => {
                 "; it passes for want of proof, as the run cannot show so short an outage"
@@ -367,6 +370,10 @@ impl Located<'_> {
             (FindingKind::Rejections, _) => format!(", most often with: {cause}"),
             _ => format!(": {cause}"),
         }
+    }
+
+    fn is_open_gate(&self) -> bool {
+        matches!(&self.finding.detail, Detail::Gate(result) if result.is_open())
     }
 
     /// Like `3.6 ms for kafka in steady (limit 2.0 ms)`.

@@ -108,15 +108,18 @@ impl RunFlags {
 /// Conditions on a run.
 #[derive(Debug, Args)]
 pub(crate) struct GateFlags {
-    /// A condition like `kafka.steady.p95 < 5ms`; may be given more than once. Exit code 3 when one fails
+    /// A condition like `p95 < 5ms` or `kafka.steady.p95 < 5ms`; may be given more than once. Exit code 3 when one fails
     #[arg(long = "gate", value_name = "EXPR")]
     gates: Vec<String>,
-    /// An earlier run to compare with, in the answer and in gates like `*.*.p95 <= 1.1x baseline`
+    /// An earlier run to compare with, in the answer and in gates like `p95 <= 1.1x baseline`
     #[arg(long, value_name = "RUN")]
     baseline: Option<PathBuf>,
     /// Accept a baseline with a different load, machine or durability
     #[arg(long)]
     any_baseline: bool,
+    /// Fail a gate that the trials do not decide. Without this flag, such a gate passes
+    #[arg(long)]
+    strict: bool,
 }
 
 impl GateFlags {
@@ -124,6 +127,7 @@ impl GateFlags {
         set(&mut gates.baseline, self.baseline);
         gates.gates.extend(self.gates);
         gates.any_baseline |= self.any_baseline;
+        gates.strict |= self.strict;
     }
 }
 

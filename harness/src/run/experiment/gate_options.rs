@@ -14,6 +14,7 @@ pub(crate) struct GateOptions {
     pub(crate) gates: Vec<String>,
     pub(crate) baseline: Option<PathBuf>,
     pub(crate) any_baseline: bool,
+    pub(crate) strict: bool,
 }
 
 impl GateOptions {
@@ -26,9 +27,15 @@ impl GateOptions {
         let gates = of_profile
             .iter()
             .chain(&self.gates)
-            .map(|text| text.parse::<Gate>().map(|gate| gate.with_any_baseline(self.any_baseline)))
+            .map(|text| text.parse::<Gate>())
+            .map(|gate| gate.map(|gate| gate.with_any_baseline(self.any_baseline).with_strict(self.strict)))
             .collect::<Result<Vec<_>, _>>()
             .map_err(|e| Usage::new(e.to_string()))?;
+        if self.strict && gates.is_empty() {
+            let advice = "--strict applies to the gates of this command, and it has none; add one like \
+                          --gate 'p95 <= 1.1x baseline'";
+            return Err(Usage::new(advice).into());
+        }
         let open = |path: &PathBuf| {
             if RunFolder::open(path).is_ok_and(|folder| queuebench_reports::sweep::is_sweep(&folder)) {
                 return Err(Usage::naming(|names| needs_a_point(names.baseline, path).to_string()));
@@ -47,8 +54,8 @@ impl GateOptions {
 
     /// What can be judged where the baseline is not at hand.
     pub(super) fn without_baseline(&self) -> Self {
-        let gates = self.gates.iter().filter(|gate| !needs_baseline(gate)).cloned().collect();
-        Self { gates, ..Self::default() }
+        let gates = Vec::from_iter(self.gates.iter().filter(|gate| !needs_baseline(gate)).cloned());
+        Self { strict: self.strict && !gates.is_empty(), gates, ..Self::default() }
     }
 
     /// Formats these options for the command that repeats the run.
@@ -62,6 +69,9 @@ impl GateOptions {
         }
         if self.any_baseline {
             words.push_str(" --any-baseline");
+        }
+        if self.strict {
+            words.push_str(" --strict");
         }
         words
     }

@@ -68,6 +68,14 @@ impl Gates {
         }
     }
 
+    /// The results against the baseline that more trials may decide. The run's statistics must be filled in.
+    pub(crate) fn open_results(&self, run: &Run) -> Vec<GateResult> {
+        match &self.baseline {
+            Some(baseline) => gate::open_results(&self.gates, run, &Run::decode(baseline)),
+            None => Vec::new(),
+        }
+    }
+
     /// Evaluates the gates and adds the results to the run's record. Earlier results of other gates stay, and a failed
     /// one keeps the verdict failed. Returns the results of these gates.
     ///

@@ -110,9 +110,45 @@ fn a_gate_against_a_baseline_fails_only_when_the_interval_excludes_the_bound() {
     assert!(found.to_string().starts_with("? "), "it has proved nothing: {found}");
     let found = against(&baseline, &slower(1.5, 3), NO_SLOWER);
     assert_eq!((found.outcome(), found.holds), (GateOutcome::Broken, false), "{found}");
-    assert!(found.to_string().contains("(50 % higher than the baseline, 95 % interval "), "{found}");
+    assert!(found.to_string().contains("(50 % higher than the baseline, interval "), "{found}");
     let missing = NO_SLOWER.parse::<Gate>().unwrap().evaluate(&baseline, None).unwrap_err().to_string();
     assert!(missing.ends_with("give one with --baseline RUN"), "{missing}");
+}
+
+#[test]
+fn a_strict_gate_passes_only_on_proof() {
+    let strict = |before: &Run, run: &Run| {
+        let gate = NO_SLOWER.parse::<Gate>().unwrap().with_strict(true);
+        gate.evaluate(run, Some(before)).unwrap().remove(0)
+    };
+    let baseline = slower(1.0, 3);
+    assert!(strict(&baseline, &slower(0.8, 3)).holds);
+    assert!(!strict(&baseline, &slower(1.5, 3)).to_string().contains("--strict"));
+    assert!(
+        strict(&slower(1.0, 1), &baseline)
+            .to_string()
+            .ends_with("three trials, and --strict fails it for that")
+    );
+    let mut run = slower(1.12, 3);
+    run.gates = vec![strict(&baseline, &run)];
+    assert!(
+        !run.gates[0].holds
+            && run.gates[0].to_string().ends_with("the limit, and --strict fails it for that")
+    );
+    let headline = crate::answer::answer(&run).headline;
+    assert!(headline.contains("the trials do not decide it"), "{headline}");
+}
+
+#[test]
+fn more_trials_are_wanted_only_for_a_gate_that_they_may_decide() {
+    let gates =
+        [NO_SLOWER, "gone.*.p95 <= 1.1x baseline", "p95 < 1s"].map(|text| text.parse::<Gate>().unwrap());
+    let open = |times, trials_before| {
+        let [run, before] =
+            [slower(times, 3), slower(1.0, trials_before)].map(|run| crate::run::Run::decode(&run));
+        open_results(&gates, &run, &before).len()
+    };
+    assert_eq!([open(0.8, 3), open(1.12, 3), open(1.5, 3), open(1.12, 1)], [0, 1, 0, 0]);
 }
 
 #[test]
@@ -120,7 +156,7 @@ fn the_comparison_page_says_the_same_as_the_gate() {
     let baseline = slower(1.0, 3);
     for times in [1.0, 1.1, 1.3, 1.6, 3.0] {
         let run = slower(times, 3);
-        let gate = against(&baseline, &run, "nats.steady-2k.response_p95_us <= 1.05x baseline");
+        let gate = against(&baseline, &run, "nats.steady-2k.response_p95_us <= 1.1x baseline");
         let compared = crate::statistics::compare_runs(&baseline, &run);
         let is_worse = compared.iter().any(|c| {
             let is_meant = (c.subject.as_str(), c.phase.as_str()) == ("nats", "steady-2k");

@@ -28,6 +28,7 @@ pub(crate) fn gates(run: &Concluded) -> Vec<GateRow> {
             state: match result.outcome() {
                 GateOutcome::Holds if result.is_undecided() => State::plain("?", "not decided"),
                 GateOutcome::Holds => State::good("holds"),
+                GateOutcome::Broken if result.is_open() => State::bad("not decided"),
                 GateOutcome::Broken => State::bad("broken"),
                 GateOutcome::NotEnoughData => State::plain("?", "too few trials"),
             },

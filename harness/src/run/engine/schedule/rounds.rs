@@ -9,6 +9,7 @@
 //! - In each figure of the headline, the best subject either beats each rival or is shown to be within 10 % of it.
 //! - The same is known of every other pair whose medians are far apart.
 //! - The interval of the ratio between winner and runner-up spans less than a factor of 2.
+//! - Each gate against a baseline is proven or broken.
 //! - Each subject has enough calm trials. On a busy machine, it gets at most three trials for each calm one that is wanted.
 //!
 //! A subject whose questions are settled gets no more trials. One that alone lacks calm trials gets every second round
@@ -21,11 +22,13 @@ use queuebench_model::TRIALS_MIN;
 use queuebench_reports::answer::Undecided;
 use queuebench_reports::conclusion::undecided::{far_apart, imprecise, undecided};
 use queuebench_reports::conclusion::{behind_in_calm_trials, short_of_calm_trials};
+use queuebench_reports::gate::GateResult;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
 use super::{Extent, Purpose, Schedule, Step, Turn};
 use crate::profile::Profile;
 use crate::run::engine::journal::summarized;
+use crate::run::experiment::Gates;
 use crate::run::testbed::benchmark::Benchmark;
 use crate::units::Span;
 
@@ -40,6 +43,7 @@ pub(crate) struct Rounds {
     /// `None` for `auto`, which has a single point.
     fixed: Option<u32>,
     budget: Span,
+    gates: Gates,
     /// Of each point; empty in a plain run.
     labels: Vec<String>,
     /// The rounds that have been planned.
@@ -57,10 +61,11 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    pub(crate) fn new(profile: &Profile, labels: Vec<String>) -> Self {
+    pub(crate) fn new(profile: &Profile, gates: &Gates, labels: Vec<String>) -> Self {
         Self {
             fixed: Some(profile.trials).filter(|trials| *trials != Profile::AUTO_TRIALS),
             budget: profile.budget,
+            gates: gates.clone(),
             labels,
             planned: 0,
             steps: VecDeque::new(),
@@ -85,7 +90,8 @@ impl Rounds {
             return Some((0..benchmarks.len()).collect());
         }
         let so_far = summarized(record);
-        let (mut next, mut why) = wanted(&benchmarks.first()?.profile, &so_far)?;
+        let open_gates = self.gates.open_results(&so_far);
+        let (mut next, mut why) = wanted(&benchmarks.first()?.profile, &so_far, &open_gates)?;
         let (left, (begun, trials)) = (self.budget.0.saturating_sub(elapsed), self.last);
         let each_ns = elapsed.saturating_sub(begun).as_nanos() / trials.max(1) as u128;
         // The time of one more trial is kept for stopping the servers and drawing the report.
@@ -99,7 +105,7 @@ impl Rounds {
             (why, next) = (too_few_calm(&so_far, &behind), behind);
         }
         if !fits(&next) {
-            self.left_open = listed(&undecided(&so_far));
+            self.left_open = listed(described(&open_gates).chain(named(&undecided(&so_far))));
             return None;
         }
         self.steps.push_back(Step::Say(format!("{why}; {} s left", left.as_secs())));
@@ -168,9 +174,11 @@ impl Schedule for Rounds {
 
     fn end(&self, record: &mut Run) {
         record.warnings.extend(self.left_open.as_ref().map(|names| {
+            let or_baseline =
+                if self.gates.baseline.is_some() { ", or a baseline with more trials," } else { "" };
             let text = format!(
-                "The budget of {} ran out before these comparisons were decided: {names}. A longer --budget may \
-                 decide them.",
+                "The budget of {} ran out before these comparisons were decided: {names}. A longer \
+                 --budget{or_baseline} may decide them.",
                 self.budget
             );
             Warning::new(WarningCode::BudgetSpent, None, text)
@@ -179,18 +187,20 @@ impl Schedule for Rounds {
 }
 
 /// The subjects that need another trial, and the main reason; `None` if none does.
-fn wanted(profile: &Profile, so_far: &Run) -> Option<(Vec<usize>, String)> {
+fn wanted(profile: &Profile, so_far: &Run, open_gates: &[GateResult]) -> Option<(Vec<usize>, String)> {
     let is_short = profile.planned_duration() < SHORT_TRIAL;
     let wanted = if is_short { SHORT_TRIALS_MIN } else { TRIALS_MIN };
     let mut next = short_of_calm_trials(so_far, wanted);
-    let mut why = None;
+    let has_open_gate = |at: &usize| open_gates.iter().any(|open| open.subject == so_far.subjects[*at].name);
+    next.extend((0..so_far.subjects.len()).filter(has_open_gate));
+    let mut why = listed(described(open_gates)).map(|gates| format!("not decided yet: {gates}"));
     for (state, pairs) in [
         ("not decided yet", undecided(so_far)),
         ("not decided yet", far_apart(so_far)),
         ("not yet within a factor of 2", imprecise(so_far)),
     ] {
         next.extend(pairs.iter().flat_map(|pair| pair.subjects));
-        why = why.or_else(|| Some(format!("{state}: {}", listed(&pairs)?)));
+        why = why.or_else(|| Some(format!("{state}: {}", listed(named(&pairs))?)));
     }
     next.sort_unstable();
     next.dedup();
@@ -203,7 +213,17 @@ fn too_few_calm(run: &Run, subjects: &[usize]) -> String {
     format!("too few calm trials yet: {}", names.join(", "))
 }
 
-fn listed(pairs: &[Undecided]) -> Option<String> {
-    let names: Vec<&str> = pairs.iter().map(|pair| pair.what.as_str()).collect();
-    (!names.is_empty()).then(|| names.join("; "))
+fn named(pairs: &[Undecided]) -> impl Iterator<Item = String> {
+    pairs.iter().map(|pair| pair.what.clone())
+}
+
+fn described(results: &[GateResult]) -> impl Iterator<Item = String> {
+    results
+        .iter()
+        .map(|result| format!("the gate {} for {} in {}", result.gate, result.subject, result.phase))
+}
+
+fn listed(comparisons: impl Iterator<Item = String>) -> Option<String> {
+    let all = Vec::from_iter(comparisons);
+    (!all.is_empty()).then(|| all.join("; "))
 }

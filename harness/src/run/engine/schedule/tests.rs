@@ -1,7 +1,7 @@
 use super::*;
 use crate::capacity::{Bounds, Search, Verdict};
-use crate::run::experiment::CapacityTask;
 use crate::run::experiment::probe::hold_profile;
+use crate::run::experiment::{CapacityTask, Gates};
 use crate::run::testbed::warm_up::WarmUpPlan;
 use crate::subject::SubjectRequest;
 
@@ -49,7 +49,8 @@ const BOUNDS: Bounds =
 #[test]
 fn each_round_rotates_the_subjects_and_reverses_the_points() {
     let benchmarks = benchmarks(&[0, 0, 1, 1]);
-    let turns = turns(&mut Rounds::new(&benchmarks[0].profile, vec![String::new(); 2]), &benchmarks);
+    let mut rounds = Rounds::new(&benchmarks[0].profile, &Gates::default(), vec![String::new(); 2]);
+    let turns = turns(&mut rounds, &benchmarks);
     assert_eq!(Vec::from_iter(turns.iter().map(|(turn, _)| turn.benchmark)), [0, 1, 2, 3, 3, 2, 1, 0]);
 }
 
