@@ -33,7 +33,7 @@ impl Rule {
     }
 
     /// The level of a test of ranks, as a quantile of the normal distribution. The sequential one rises with the number of
-    /// looks. Its constant makes all looks together err in about 5 % of the simulated comparisons.
+    /// looks. Its constant makes all looks together err in under 5 % of the simulated comparisons.
     fn z(self, trials: usize) -> f64 {
         match self {
             Self::Fixed => 1.96,
