@@ -35,6 +35,10 @@ const EXAMPLES_MAX: usize = 6;
 struct Tally {
     runs: usize,
     false_passes: usize,
+    /// The gates that had to fail, and those of them that passed as not decided.
+    gates: usize,
+    undecided_passes: usize,
+    runs_with_undecided_pass: usize,
     wrong_answers: usize,
     clear_cases: usize,
     undecided: usize,
@@ -64,6 +68,9 @@ impl Tally {
         let count = |kind: Mistake| checked.mistakes.iter().filter(|(found, ..)| *found == kind).count();
         self.runs += 1;
         self.false_passes += count(Mistake::FalsePass).min(1);
+        self.gates += checked.gates;
+        self.undecided_passes += checked.undecided_passes;
+        self.runs_with_undecided_pass += checked.undecided_passes.min(1);
         self.wrong_answers += count(Mistake::Wrong).min(1);
         self.clear_cases += checked.clear_cases;
         self.undecided += count(Mistake::Undecided);
@@ -90,6 +97,11 @@ impl fmt::Display for Tally {
             }
         }
         let Self { runs, false_passes, wrong_answers, clear_cases, undecided, .. } = self;
+        writeln!(
+            f,
+            "{} of {} gates that had to fail passed as not decided, in {} runs",
+            self.undecided_passes, self.gates, self.runs_with_undecided_pass
+        )?;
         write!(
             f,
             "{runs} runs: {false_passes} with a gate that passed wrongly, {wrong_answers} with a wrong verdict or figure; \

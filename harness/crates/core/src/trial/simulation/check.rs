@@ -26,6 +26,10 @@ pub(super) enum Mistake {
 pub(super) struct Checked {
     /// The verdicts that have a clear truth.
     pub(super) clear_cases: usize,
+    /// The gates that had to fail.
+    pub(super) gates: usize,
+    /// Those of them that passed as not decided.
+    pub(super) undecided_passes: usize,
     /// Each with its topic and its details.
     pub(super) mistakes: Vec<(Mistake, &'static str, String)>,
 }
@@ -75,11 +79,14 @@ impl Check<'_> {
         }
     }
 
-    /// A gate whose limit is finer than the run can show says so, and is no pass.
+    /// A gate whose limit is finer than the run can show passes as not decided. It says so, and so has a count of its own.
     fn require_failure(&mut self, topic: &'static str, gate: &str) {
         let results = results_of_all(&[gate.parse().unwrap()], self.run, None).unwrap();
-        if results[0].holds && results[0].value.is_some() {
-            self.note(Mistake::FalsePass, topic, results[0].to_string());
+        self.checked.gates += 1;
+        match (results[0].holds, results[0].value) {
+            (true, Some(_)) => self.note(Mistake::FalsePass, topic, results[0].to_string()),
+            (true, None) => self.checked.undecided_passes += 1,
+            (false, _) => {}
         }
     }
 
