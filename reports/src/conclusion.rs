@@ -62,9 +62,12 @@ pub(crate) use ranking::{
 };
 pub(crate) use replay::{Backlog, Carried, CatchUp, LoadOutcome, Replay};
 pub(crate) use service::{Movement, Service};
-pub(crate) use statistics::{FailoverFigure, LONG_S, Point as ScalingPoint, Rule, Scaling, Trends, changes};
+pub(crate) use statistics::{
+    FailoverFigure, Gain as ScalingGain, Limit as ScalingLimit, Point as ScalingPoint, Rule, Scaling, Trends,
+    changes,
+};
 pub(crate) use subject::{DeliveryState, ReadCount};
-pub(crate) use table::PhaseMetric;
+pub(crate) use table::{Lapse, PhaseMetric};
 pub(crate) use upgrade::UpgradeResult;
 
 pub use comparisons::KEY_METRICS;

@@ -48,7 +48,8 @@ impl Concluded {
 }
 
 impl Difference {
-    /// Between subjects that took turns in the same rounds. `None` if they went through different faults.
+    /// Between subjects that took turns in the same rounds. `None` if they went through different faults, or if the
+    /// figure of either did not last through its hold.
     pub(crate) fn in_rounds(
         run: &Concluded,
         pair: [&Subject; 2],
@@ -57,7 +58,8 @@ impl Difference {
     ) -> Option<Self> {
         let [from, to] = pair;
         let has_same_faults = from.row(phase).conditions.faults == to.row(phase).conditions.faults;
-        if !has_same_faults || !are_comparable(from.measured(), to.measured(), metric) {
+        let has_lapse = pair.iter().any(|subject| subject.row(phase).lapse_in_hold.is_some());
+        if !has_same_faults || has_lapse || !are_comparable(from.measured(), to.measured(), metric) {
             return None;
         }
         Self::new(pair, phase, metric, Pairing::InRounds(run.rule))

@@ -256,6 +256,11 @@ impl Concluded {
         self.run.length_s(phase)
     }
 
+    /// Whether a phase is too short to show if its figures last.
+    pub(crate) fn is_burst(&self, phase: &Phase) -> bool {
+        !statistics::drift::is_long(self.run.length_s(phase))
+    }
+
     pub(crate) fn consumes_in(&self, phase: &str) -> bool {
         self.run.consumes_in(phase)
     }

@@ -5,7 +5,7 @@ use serde::{Serialize, Serializer};
 use serde_json::json;
 
 use super::{
-    Conditions,
+    Conditions, Lapse,
     sweep::{Measure, Slice, Sweep},
 };
 use crate::{
@@ -240,7 +240,17 @@ impl Sweep {
                 let found = whole.filter_map(|(trial, phase)| rate_step(trial, phase, groups));
                 // The key may be the rate of another phase. Random arrivals miss a rate by far less than this.
                 let swept = found.filter(|step| (step.offered_per_s / offered_per_s).ln().abs() < 0.3);
-                steps.extend(swept.map(|step| RateStep { offered_per_s, ..step }));
+                match run.subject(name).and_then(|subject| subject.row(&phase).lapse_in_hold) {
+                    None => steps.extend(swept.map(|step| RateStep { offered_per_s, ..step })),
+                    // It kept up, but its p95 did not last.
+                    Some(Lapse::SlowedDown) => {}
+                    Some(Lapse::FellBehind | Lapse::Failed) => steps.extend(swept.map(|step| RateStep {
+                        offered_per_s,
+                        kept_up: false,
+                        undecided: false,
+                        ..step
+                    })),
+                }
             }
             // A promise that broke at one rate keeps the subject out of the ranking at all of them.
             let worst =

@@ -61,8 +61,12 @@ pub enum FindingKind {
     CutShort,
     /// The subject had not recovered from a fault when the load ended. The metric is its time without acknowledgements.
     NotRecovered,
-    /// The subject did not keep up with the offered rate of a phase. The metric is its throughput there.
+    /// The subject did not keep up with the offered rate of a phase. The metric is its throughput there, or its
+    /// p95 if it fell behind only in its hold.
     FellBehind,
+    /// The subject was much slower in its hold than in its short trials. The metric is its p95 there, or its throughput
+    /// under a closed load.
+    SlowedDown,
     /// A figure changed while the load stayed the same. The metric is a key of a hold's `steps`, like `rss_bytes`, and
     /// the value is the level that it reached.
     Drift,

@@ -48,6 +48,7 @@ pub(super) fn of_run(run: &Run, table: &Table, subjects: &[SubjectConclusion]) -
     }));
     all.extend(gates(run));
     all.extend(speed::fell_behind(run, table));
+    all.extend(speed::lapses_in_holds(run, table));
     all.extend(speed::drifts(run));
     all.extend(leaders(run, table));
     all

@@ -23,7 +23,7 @@ pub(crate) struct Conditions {
     pub(crate) promise: AckPromise,
     pub(super) faults: FaultSet,
     /// Whether the subject is ranked against nobody.
-    is_excluded: bool,
+    pub(super) is_excluded: bool,
 }
 
 impl Conditions {
@@ -54,7 +54,7 @@ impl Conditions {
         self.may_beat(other) && other.may_beat(self)
     }
 
-    /// False for a subject that broke its promise or is not verified.
+    /// False for a subject that broke its promise, is not verified, or did worse in its hold.
     pub(crate) fn is_ranked(&self) -> bool {
         !self.is_excluded
     }

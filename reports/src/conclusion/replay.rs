@@ -1,9 +1,12 @@
-//! What an open load shows as a whole: who carried all of it, and how far the others fell behind.
+//! What an open load shows over all its phases and its hold: who carried all of it, and how far the others fell behind.
+//!
+//! Every answer follows one rule. It names whoever did not carry the load, and then also whoever did. It claims neither of
+//! a subject that did not get the load.
 
 use queuebench_model::{BacklogPeak, KeepingUp, KeptUp};
 
 use super::{
-    Concluded, FindingKind, Subject, Table,
+    Concluded, FindingKind, Lapse, Subject, Table,
     consumers::{WorkersBacklog, workers_backlog},
     statistics::{open_load, peak_per_s, slowest_us},
 };
@@ -74,6 +77,8 @@ pub(crate) enum LoadOutcome {
     Failed {
         phase: String,
     },
+    /// It fell behind or failed only in its hold.
+    DidNotLast,
     /// Also if its delivery or its recovery from a fault is in doubt.
     NotDecided,
 }
@@ -108,6 +113,36 @@ impl Concluded {
         subjects.filter_map(|subject| self.carried_by(subject, &phases)).collect()
     }
 
+    /// The same for any load, over its open phases. An objective, a search and a curve have verdicts of their own.
+    pub(crate) fn outcomes(&self) -> Vec<Carried<'_>> {
+        let all = self.carried();
+        if !all.is_empty() || self.objective().is_some() || self.capacity.is_some() {
+            return all;
+        }
+        let mut phases = self.run.measured_phases();
+        phases.retain(|phase| self.phases_named(phase).all(|phase| phase.offered_per_s.is_some()));
+        if self.own_rate().is_none() {
+            phases.retain(|phase| !self.has_curve_for(phase));
+        }
+        self.subjects.iter().filter_map(|subject| self.carried_by(subject, &phases)).collect()
+    }
+
+    /// Whether the answer must say who carried the load and who did not.
+    ///
+    /// A broken promise and failed requests have findings of their own, and lost messages look like a backlog. So failures
+    /// count only beside a subject that kept up, and a subject that broke its promise does not count.
+    pub(crate) fn has_shortfall(&self) -> bool {
+        let all = self.outcomes();
+        let has_carrier = all.iter().any(|carried| carried.outcome == LoadOutcome::KeptUp);
+        all.iter().filter(|carried| !self.about(carried.subject).is_broken()).any(|carried| {
+            match carried.outcome {
+                LoadOutcome::FellBehind { .. } | LoadOutcome::DidNotLast => true,
+                LoadOutcome::Failed { .. } => has_carrier && carried.subject.faults().next().is_none(),
+                LoadOutcome::KeptUp | LoadOutcome::NotDecided => false,
+            }
+        })
+    }
+
     /// The backlog that any queue would have, if it explains most of that of a subject that fell behind.
     pub(crate) fn unavoidable_backlog(&self, all: &[Carried<'_>]) -> Option<WorkersBacklog> {
         let mut behind =
@@ -137,11 +172,17 @@ impl Concluded {
         let is_in_doubt = subject.measured().cut_short().is_some()
             || !self.about(subject).is_sound()
             || self.finding(subject, FindingKind::NotRecovered).is_some();
+        let hold = subject.hold.as_ref().filter(|hold| phases.contains(&hold.trend.phase));
+        let is_hold_open =
+            self.curves().is_none() && hold.is_some_and(|hold| hold.kept_up == Some(KeptUp::NotDecided));
+        let lapse = hold.and_then(|hold| subject.row(&hold.trend.phase).lapse_in_hold);
         let outcome = if let Some((phase, _)) = behind {
             LoadOutcome::FellBehind { phase: (*phase).clone() }
         } else if let Some((phase, _)) = judged.iter().find(|(_, found)| found.kept_up == KeptUp::No) {
             LoadOutcome::Failed { phase: (*phase).clone() }
-        } else if has_kept_all && !is_in_doubt {
+        } else if matches!(lapse, Some(Lapse::FellBehind | Lapse::Failed)) {
+            LoadOutcome::DidNotLast
+        } else if has_kept_all && !is_in_doubt && !is_hold_open {
             LoadOutcome::KeptUp
         } else {
             LoadOutcome::NotDecided

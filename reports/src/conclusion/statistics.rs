@@ -29,12 +29,12 @@ pub(crate) use around_fault::{drained_s, p95s, recovered_s, windows};
 pub(crate) use calm::{describe_disturbance, is_busy};
 pub(crate) use changes::changes;
 pub(crate) use comparison::{Costs, Rule, cost, interval_of, is_decided, verdict};
-pub(crate) use drift::{LONG_S, Levels, Trends, step_ranges, trends};
+pub(crate) use drift::{Levels, Trends, step_ranges, trends};
 pub(crate) use failover::{FailoverFigure, failover_median, failovers};
 pub(crate) use fault_set::{FaultSet, fault_set};
 pub(crate) use load::{is_measured, latency_metric, load_of, rate_metric, reading_groups};
 pub(crate) use peak::{open_load, peak_per_s, slowest_us};
-pub(crate) use scaling::{Point, Scaling, scalings};
+pub(crate) use scaling::{Gain, Limit, Point, Scaling, scalings};
 pub(crate) use stalls::pooled;
 pub(crate) use vote::Vote;
 

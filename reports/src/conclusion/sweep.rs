@@ -5,11 +5,14 @@
 
 use std::path::Path;
 
-use queuebench_model::{Interval, Metric};
+use queuebench_model::{Direction, Interval, Metric, TRIALS_MIN};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    conclusion::{Concluded, Conclusion, Objective, SubjectConclusion, statistics::median},
+    conclusion::{
+        Concluded, Conclusion, Difference, LoadOutcome, Objective, Shown, SubjectConclusion,
+        statistics::median,
+    },
     record::{
         self,
         folder::{FolderError, RunFolder},
@@ -119,8 +122,37 @@ impl Point {
         self.run.subject(subject)?.figure(&measure.phase, measure.metric)
     }
 
+    /// Whether a subject carried this point's load; `None` if it got none.
+    pub(crate) fn outcome(&self, name: &str) -> Option<LoadOutcome> {
+        let carried = self.run.outcomes().into_iter().find(|carried| carried.subject.name == name)?;
+        Some(carried.outcome)
+    }
+
     pub(crate) fn is_measured(&self) -> bool {
         self.run.trials().next().is_some()
+    }
+}
+
+impl<'s> Slice<'s> {
+    /// The point from which on a subject's rate stops growing: it is proven higher than at the first point, and shown to be
+    /// the same at all later ones.
+    pub(crate) fn level_from(&self, name: &str, measure: &Measure) -> Option<&'s Point> {
+        if measure.metric.better() != Direction::Higher {
+            return None;
+        }
+        let difference = |from: &Point, to: &Point| {
+            let pair = [from.run.subject(name)?, to.run.subject(name)?];
+            Difference::in_rounds(&to.run, pair, &measure.phase, measure.metric)
+        };
+        let is_level = |at: &usize| {
+            let is_same = |later| {
+                difference(&self.points[*at], later).is_some_and(|it| matches!(it.shown, Shown::Same(_)))
+            };
+            self.points[at + 1..].iter().all(is_same)
+        };
+        let point = &self.points[(1..self.points.len() - 1).find(is_level)?];
+        let growth = difference(&self.points[0], point)?;
+        (matches!(growth.shown, Shown::Change(_)) && growth.ratio > 1.0).then_some(point)
     }
 }
 
@@ -195,6 +227,22 @@ impl Sweep {
     pub(crate) fn slices(&self) -> impl Iterator<Item = Slice<'_>> {
         let slices = self.points.chunks(self.axes[0].values.len());
         slices.map(|points| Slice { label: label(&self.axes[1..], &points[0].values[1..]), points })
+    }
+
+    /// So few trials prove no lead and no change.
+    pub(crate) fn is_first_look(&self) -> bool {
+        self.each().flat_map(|run| &run.subjects).all(|subject| subject.trials.len() < TRIALS_MIN)
+    }
+
+    /// Whether the answer must say who carries the load at which points.
+    pub(crate) fn has_shortfall(&self) -> bool {
+        let has_failed = |run: &Concluded| {
+            run.outcomes().iter().any(|carried| {
+                matches!(carried.outcome, LoadOutcome::Failed { .. })
+                    && carried.subject.faults().next().is_none()
+            })
+        };
+        self.each().any(|run| run.has_shortfall() || has_failed(run))
     }
 
     pub(crate) fn objective(&self) -> Option<&Objective> {

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use queuebench_model::{KeepingUp, Metric, Shortfall, Subject, Trial};
+use queuebench_model::{KeepingUp, KeptUp, Metric, Shortfall, Subject, Trial};
 
 use super::{
     Conditions,
@@ -16,6 +16,7 @@ use crate::{run::Run, text::distinct};
 mod doubt;
 mod failed_requests;
 mod figure;
+mod hold;
 mod keeping_up;
 mod leading;
 
@@ -23,6 +24,8 @@ use doubt::Doubt;
 use failed_requests::FailedShares;
 
 pub(crate) use figure::{Compared, Figure, Omission, Pairing, Proves};
+pub(crate) use hold::Lapse;
+pub(super) use keeping_up::keeping_up_in_trial;
 pub(crate) use leading::{Leading, PhaseMetric};
 
 #[derive(Debug)]
@@ -48,6 +51,8 @@ pub(crate) struct Row {
     pub(crate) consumers_fell_behind: bool,
     /// Where a backlog still grew when the phase ended, whoever is to blame.
     pub(crate) lasting_backlog: Option<Shortfall>,
+    /// `None` if the short trials already show that it does not keep up.
+    pub(crate) lapse_in_hold: Option<Lapse>,
     /// Whom it may be ranked against.
     pub(crate) conditions: Conditions,
     pub(crate) doubt: Doubt,
@@ -97,13 +102,21 @@ impl Row {
         let outlasts_load = |metric: &Metric| {
             Vote::in_phase(subject, phase, |trial, phase| metric.outlasts_load(trial, phase)).is_half()
         };
+        let lapse_in_hold = match keeping_up {
+            Some(KeepingUp { kept_up: KeptUp::No, .. }) => None,
+            _ => Lapse::of(run, subject, phase),
+        };
+        let mut conditions = Conditions::of(subject, phase);
+        // The figures of its short trials do not last, so they beat nobody.
+        conditions.is_excluded |= lapse_in_hold.is_some();
         Self {
             keeping_up,
+            lapse_in_hold,
             consumers_fell_behind: keeping_up
                 .is_some_and(|found| found.shortfall == Some(Shortfall::Consumers))
                 || keeping_up::consumers_fell_behind_closed_loop(run, subject, phase),
             lasting_backlog: trials.lasting_backlog(),
-            conditions: Conditions::of(subject, phase),
+            conditions,
             doubt: Doubt::of(subject, phase, &trials),
             failed: FailedShares::of(subject, phase),
             unsent_share: median(&Vec::from_iter(unsent_shares)).filter(|share| *share > 0.0),

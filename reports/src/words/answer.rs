@@ -2,7 +2,8 @@
 //!
 //! The question follows from the load: an objective, a capacity, an upgrade, a fault, who keeps up, a curve, or else who is
 //! fastest. The answer states a difference only if the trials prove it, and leaves every other figure to the table. What
-//! was lost or broke a promise stands before it: a fast queue that loses messages has not won.
+//! was lost or broke a promise stands before it: a fast queue that loses messages has not won. Whoever did not carry
+//! the load is always named, even if that takes a further sentence.
 
 use queuebench_model::{Metric, Unit};
 
@@ -22,6 +23,7 @@ pub(crate) mod drift;
 mod evidence;
 mod failover;
 mod faults;
+pub(crate) mod lapses;
 mod phrases;
 mod program;
 mod ranking;
@@ -56,6 +58,8 @@ pub(crate) struct Sentences {
     pub(crate) first: Vec<Line>,
     /// The answer to the run's question.
     reply: Vec<Line>,
+    /// Who did not carry the load and who did, if the reply had no room for it. It follows the reply all the same.
+    owed: Vec<Line>,
     /// That nothing was lost, where that is proven.
     closing: Option<&'static str>,
     /// The changes between variants that are not the answer.
@@ -153,18 +157,20 @@ pub(crate) fn sentences(run: &Concluded) -> Sentences {
         all.reply.extend(worded.upgrades);
         all.add_events(run);
         all.add_speed(run);
+        all.owed.extend(lapses::in_phases(run).into_iter().chain(lapses::in_holds(run)).map(Line::from));
         all.findings.extend(findings_of_trials(run));
     } else {
         if all.reply.is_empty() {
             all.reply.push("Nothing was measured.".to_owned().into());
         }
         all.add_if_room(run.curves().into_iter().flat_map(curve::sentences));
-        all.findings.extend(unmeasured(run));
     }
     let overflow = all.reply.split_off(SENTENCES_MAX.min(all.reply.len()));
     all.findings.splice(0..0, overflow.iter().map(Line::to_string));
+    all.reply.append(&mut all.owed);
     mark_first_look(run, &mut all.reply);
 
+    all.findings.extend(unmeasured(run));
     all.findings.extend(curve::failed_above(run));
     all.findings.extend(stages::findings(run));
     all.findings.extend(evidence::findings(run));
@@ -188,15 +194,29 @@ impl Sentences {
             self.reply.extend(service::sentences(run).into_iter().map(Line::from));
             return;
         }
-        let Some(replay::KeepingUp { verdict, with_figure, shortfall }) = replay::keeping_up(run) else {
+        let Some(replay::KeepingUp { verdict, with_figure, names_carriers, shortfall }) =
+            replay::keeping_up(run)
+        else {
             return;
         };
+        let has_shortfall = run.has_shortfall();
         if self.reply.is_empty() && !is_broken(run) {
             self.reply.push(with_figure.into());
+        } else if has_shortfall && names_carriers {
+            self.add_always(verdict);
         } else {
             self.findings.push(verdict);
         }
-        self.add_if_room(shortfall.filter(|_| !is_broken(run)));
+        match shortfall {
+            Some(shortfall) if has_shortfall => self.add_always(shortfall),
+            _ if is_broken(run) => {}
+            _ => self.add_if_room(shortfall),
+        }
+    }
+
+    fn add_always(&mut self, sentence: String) {
+        let place = if self.reply.len() < SENTENCES_MAX { &mut self.reply } else { &mut self.owed };
+        place.push(sentence.into());
     }
 
     /// Who is fastest, or what a version or setting changes. A run that asked something else leaves that to its table.
@@ -257,9 +277,6 @@ fn findings_of_trials(run: &Concluded) -> Vec<String> {
         );
     }
     all.extend(clients::sentences(run));
-    if !run.kind.leads_with_lag && replay::keeping_up(run).is_none() {
-        all.extend(run.measured_phases().iter().filter_map(|phase| fell_behind(run, phase)));
-    }
     all.extend(run.headline_phase().and_then(|phase| refused(run, &phase)));
     all.extend(run.scalings().iter().map(Scaling::words));
     all
@@ -298,14 +315,6 @@ pub(super) fn settings(run: &Concluded, fold: fn(&Subject) -> Option<String>) ->
     run.subjects.iter().filter_map(sentence).collect()
 }
 
-fn fell_behind(run: &Concluded, phase: &str) -> Option<String> {
-    if run.has_curve_for(phase) {
-        return None;
-    }
-    let names = names_where(run, &|subject| subject.row(phase).producers_fell_behind())?;
-    Some(format!("{names} did not keep up {}.", run.load_of(phase)))
-}
-
 fn refused(run: &Concluded, phase: &str) -> Option<String> {
     let names = names_where(run, &|subject| subject.row(phase).failed.are_many())?;
     Some(format!(
@@ -321,8 +330,11 @@ fn names_where(run: &Concluded, condition: &dyn Fn(&Subject) -> bool) -> Option<
     (!names.is_empty()).then(|| and(&names))
 }
 
-/// Names the subjects that started but completed no trial.
+/// Names the subjects that started but completed no trial. The answer of a search names them itself.
 fn unmeasured(run: &Concluded) -> Vec<String> {
+    if run.capacity.is_some() {
+        return Vec::new();
+    }
     let without = run.subjects.iter().filter(|subject| subject.trials.is_empty());
     without.map(|subject| format!("{} completed no trial.", subject.name)).collect()
 }

@@ -59,6 +59,7 @@ fn place(kind: FindingKind) -> Place {
         | FindingKind::ObjectiveNotJudged
         | FindingKind::CutShort
         | FindingKind::FellBehind
+        | FindingKind::SlowedDown
         | FindingKind::Drift
         | FindingKind::NotRecovered
         | FindingKind::FaultCost
@@ -328,6 +329,7 @@ impl Located<'_> {
             }
             FindingKind::CutShort => format!("{name} was cut short{at}"),
             FindingKind::FellBehind => format!("{name} did not keep up{at}"),
+            FindingKind::SlowedDown => format!("{name} slowed down{place}"),
             FindingKind::Drift => format!("{name} drifts{place}"),
             FindingKind::UnreadableValue => format!("A figure of {name} is missing{at}"),
             FindingKind::Lead => {

@@ -3,7 +3,7 @@
 use queuebench_model::{Hold, Metric, Quantity, Unit};
 
 use crate::{
-    conclusion::{Concluded, LONG_S, Subject},
+    conclusion::{Concluded, Subject},
     text::{at_rate, bounds, significant, span},
     words::load::column_scale,
 };
@@ -88,7 +88,8 @@ pub(crate) fn burst_note(run: &Concluded) -> Option<String> {
         return None;
     }
     let phase = run.throughput_phase().or_else(|| run.headline_phase())?;
-    let length_s = run.length_s(run.phases_named(&phase).next()?);
+    let first = run.phases_named(&phase).next()?;
+    let length_s = run.length_s(first);
     let figures = if run.throughput_phase().is_some() { "Throughput" } else { "Latency" };
     let rest = if held(run).is_some() {
         "“held” is one long trial"
@@ -97,6 +98,6 @@ pub(crate) fn burst_note(run: &Concluded) -> Option<String> {
     } else {
         "--hold 2m shows whether they last"
     };
-    (length_s < LONG_S)
+    run.is_burst(first)
         .then(|| format!("{figures} and memory are those of short bursts ({}); {rest}.", span(length_s)))
 }

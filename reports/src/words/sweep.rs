@@ -1,11 +1,11 @@
 //! The answer of a sweep: where the winner changes, where the objective is met, and how each subject's figure moves.
 
 use indexmap::IndexMap;
-use queuebench_model::{Direction, TRIALS_MIN, Verdict};
+use queuebench_model::Verdict;
 
 use crate::{
     conclusion::{
-        DeliveryState, Lead, LoadOutcome,
+        DeliveryState, Lead,
         sweep::{Measure, Point, Slice, Sweep, label},
     },
     run::Counted,
@@ -19,16 +19,13 @@ use crate::{
 
 pub(crate) mod caveats;
 mod changes;
+mod load;
 mod summary;
-
-/// A figure within this factor of the best counts as level with it.
-const LEVEL: f64 = 1.1;
 
 /// What a sentence is about, the most important first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     Objective,
-    KeepingUp,
     Change,
     Lead,
     Tie,
@@ -46,13 +43,15 @@ impl Sweep {
 
     /// The lines at the top of every output, and the other sentences.
     pub(crate) fn sentences(&self) -> (Vec<Line>, Vec<String>) {
-        let worded = Worded::of(
+        let mut worded = Worded::of(
             &self.conclusion().findings,
             &|points| self.name_points(points),
             self.spared().as_deref(),
         );
+        worded.first.extend(self.cuts().map(Line::from));
         let mut reply = worded.upgrades;
         let overflow = reply.split_off(SENTENCES_MAX.min(reply.len()));
+        reply.extend(self.keeping_up().into_iter().chain(self.lapses_in_holds()).map(Line::from));
         let mut details = worded.details;
         details.extend(overflow.iter().chain(&self.add_speed(&mut reply)).map(Line::to_string));
         if let Some(run) = self.each().max_by_key(|run| run.trials().count()) {
@@ -91,7 +90,6 @@ impl Sweep {
             return Vec::new();
         }
         let mut all = self.objectives();
-        all.extend(self.keeping_up().map(|text| (Topic::KeepingUp, text)));
         all.extend(self.limits());
         for measure in self.ranked() {
             for slice in self.slices() {
@@ -131,21 +129,21 @@ impl Sweep {
         changes.into_iter().map(|change| change.brief).chain(others.map(|(_, text)| text.into())).collect()
     }
 
-    /// So few trials prove no lead and no change, so the answer gives the figures.
-    fn is_first_look(&self) -> bool {
-        self.each().flat_map(|run| &run.subjects).all(|subject| subject.trials.len() < TRIALS_MIN)
-    }
-
     fn objectives(&self) -> Vec<(Topic, String)> {
         let Some(objective) = self.objective() else { return Vec::new() };
         let verdict = |point: &Point, name: &str| point.about(name)?.verdict;
-        let [mut met, mut open, mut cut]: [IndexMap<_, Vec<&str>>; 3] = Default::default();
+        let [mut met, mut missed, mut open, mut cut]: [IndexMap<_, Vec<&str>>; 4] = Default::default();
         for name in self.subjects() {
             let places =
                 |wanted| self.places(|point| point.is_measured() && verdict(point, name) == Some(wanted));
-            met.entry(places(Verdict::Met).unwrap_or_else(|| "at no point".to_owned()))
-                .or_default()
-                .push(name);
+            // Only a miss at every point shows that it is met at none.
+            if self.points.iter().all(|point| verdict(point, name) == Some(Verdict::Missed)) {
+                met.entry("at no point".to_owned()).or_default().push(name);
+            } else if let Some(at) = places(Verdict::Met) {
+                met.entry(at).or_default().push(name);
+            } else if let Some(at) = places(Verdict::Missed) {
+                missed.entry(at).or_default().push(name);
+            }
             if let Some(at) = places(Verdict::NotJudged) {
                 open.entry(at).or_default().push(name);
             }
@@ -153,10 +151,12 @@ impl Sweep {
                 cut.entry(at).or_default().push(name);
             }
         }
+        let verb = if met.is_empty() { "is not shown to be met:" } else { "is met" };
+        let missed = missed.iter().map(|(at, names)| format!("{} missed it {at}", and(names)));
         let met = met.iter().map(|(at, names)| format!("by {} {at}", and(names)));
         let open = open.iter().map(|(at, names)| format!("{} could not be judged {at}", and(names)));
         let cut = cut.iter().map(|(at, names)| format!("the load of {} was cut short {at}", and(names)));
-        let mut clauses: Vec<_> = met.chain(open).chain(cut).collect();
+        let mut clauses: Vec<_> = met.chain(missed).chain(open).chain(cut).collect();
         let all = self.conclusion().points.iter().flat_map(|point| &point.subjects);
         let meeting: Vec<_> = all.filter(|subject| subject.verdict == Some(Verdict::Met)).collect();
         if !meeting.is_empty() && meeting.iter().all(|subject| subject.is_yardstick) {
@@ -164,35 +164,8 @@ impl Sweep {
         }
         vec![(
             Topic::Objective,
-            format!("{} is met {}.", capitalized(&objective.words()), clauses.join("; ")),
+            format!("{} {verb} {}.", capitalized(&objective.words()), clauses.join("; ")),
         )]
-    }
-
-    /// Where the subjects keep up, if that changes within the sweep. An objective includes it.
-    fn keeping_up(&self) -> Option<String> {
-        let mut by_places = IndexMap::<_, Vec<&str>>::new();
-        for name in self.subjects() {
-            let outcome = |point: &Point| {
-                point
-                    .run
-                    .carried()
-                    .into_iter()
-                    .find(|carried| carried.subject.name == name)
-                    .map(|carried| carried.outcome)
-            };
-            let kept = self.places(|point| outcome(point) == Some(LoadOutcome::KeptUp));
-            let behind = self.places(|point| matches!(outcome(point), Some(LoadOutcome::FellBehind { .. })));
-            if let Some(places) = kept.zip(behind) {
-                by_places.entry(places).or_default().push(name);
-            }
-        }
-        let clause = |((kept, behind), names): (&(String, String), &Vec<&str>)| {
-            let verbs = if names.len() == 1 { ["keeps", "falls"] } else { ["keep", "fall"] };
-            let behind = behind.replace(&format!("{} = ", self.axes[0].key), "");
-            format!("{} {} up {kept}, and {} behind {behind}", and(names), verbs[0], verbs[1])
-        };
-        let clauses: Vec<String> = by_places.iter().map(clause).collect();
-        (!clauses.is_empty()).then(|| format!("{}.", clauses.join("; ")))
     }
 
     /// What held each subject's consumers back, at the last point where something did.
@@ -328,13 +301,10 @@ impl Sweep {
     /// Where each subject's rate stops growing.
     fn levels(&self, measure: &Measure, slice: &Slice<'_>) -> Option<(Topic, String)> {
         let axis = &self.axes[0];
-        axis.numbers.as_ref().filter(|_| measure.metric.better() == Direction::Higher)?;
+        axis.numbers.as_ref()?;
         let clause = |name: &&str| {
-            let line = figures(slice, name, measure);
-            let best = line.iter().map(|(_, value)| *value).fold(0.0, f64::max);
-            let below = line.iter().rposition(|(_, value)| value * LEVEL < best)?;
-            (below + 2 < line.len() && !self.ignores_first_key(name))
-                .then(|| format!("{name} is level from {} = {} on", axis.key, line[below + 1].0))
+            let point = slice.level_from(name, measure).filter(|_| !self.ignores_first_key(name))?;
+            Some(format!("{name} is level from {} = {} on", axis.key, point.values[0]))
         };
         let clauses: Vec<_> = self.subjects().iter().filter_map(clause).collect();
         let text = format!("{}in {}, {}.", opening(&slice.label), self.title(measure), and(&clauses));

@@ -10,7 +10,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{Phase, Series, Timeline, Track, Trial};
 
@@ -29,7 +29,7 @@ pub use rule::is_beyond_chance;
 /// The share of the requests that may be rejected or unknown.
 pub const FAILED_SHARE_MAX: f64 = 0.01;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum KeptUp {
     Yes,
@@ -38,7 +38,7 @@ pub enum KeptUp {
 }
 
 /// Why a subject did not keep up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Shortfall {
     /// The backlog grew before the acknowledgement.

@@ -23,7 +23,7 @@ pub use timeline::{Slice, Timeline, Track, Waits};
 pub use watched::Watched;
 
 /// From this share of the cores on, threads wait for each other so often that it sets the latency.
-const FULL_SHARE: f64 = 0.8;
+pub const FULL_SHARE: f64 = 0.8;
 
 /// A stretch of a trial with one load model. [`compat::Phase`](crate::compat::Phase) explains the first fields.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -14,7 +14,7 @@ use crate::{
     conclusion::{
         consumers,
         statistics::{self, FailoverFigure, median},
-        table::{Figure, Row, Table},
+        table::{Figure, Lapse, Row, Table},
     },
     histograms::{Histograms, Kind},
     run::{AckPromise, Run, SubjectKind, Tuning},
@@ -97,6 +97,12 @@ impl Subject {
     /// The faults of all its trials.
     pub(crate) fn faults(&self) -> impl Iterator<Item = &Fault> {
         self.measured().faults()
+    }
+
+    /// Its hold, if it did worse there than in its short trials.
+    pub(crate) fn lapse_in_hold(&self) -> Option<(&Hold, Lapse)> {
+        let hold = self.hold.as_ref()?;
+        Some((hold, self.row(&hold.trend.phase).lapse_in_hold?))
     }
 
     /// Its last hold, if only that ended early or never began.

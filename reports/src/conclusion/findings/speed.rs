@@ -4,9 +4,9 @@ use queuebench_model::{Metric, Quantity, Shortfall, Stage};
 
 use crate::{
     conclusion::{
-        Table,
+        Lapse, Table,
         finding::{Detail, Finding, FindingKind},
-        statistics::trends,
+        statistics::{latency_metric, rate_metric, trends},
     },
     run::Run,
 };
@@ -34,6 +34,30 @@ pub(super) fn fell_behind(run: &Run, table: &Table) -> Vec<Finding> {
                 ..Finding::new(FindingKind::FellBehind, run, Some(subject))
             });
         }
+    }
+    all
+}
+
+/// One for each subject that fell behind or slowed down only in its hold. Failed requests have a finding of their own.
+pub(super) fn lapses_in_holds(run: &Run, table: &Table) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for subject in &run.subjects {
+        let Some(hold) = &subject.hold else { continue };
+        let phase = &hold.trend.phase;
+        let (kind, cause) = match table.row(subject, phase).lapse_in_hold {
+            Some(Lapse::FellBehind) => (FindingKind::FellBehind, Some("its backlog grew in the hold")),
+            Some(Lapse::SlowedDown) => (FindingKind::SlowedDown, None),
+            Some(Lapse::Failed) | None => continue,
+        };
+        let metric =
+            if hold.offered_per_s.is_some() { latency_metric(run, phase) } else { rate_metric(run, phase) };
+        all.push(Finding {
+            stage: Some(Stage::Holds),
+            metric: Some(metric.key().to_owned()),
+            value: hold.figure(metric),
+            cause: cause.map(str::to_owned),
+            ..Finding::new(kind, run, Some(subject))
+        });
     }
     all
 }

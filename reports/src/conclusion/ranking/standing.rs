@@ -1,6 +1,6 @@
 //! The result of a ranking: who stands where in each group of equals.
 
-use queuebench_model::Metric;
+use queuebench_model::{Metric, TRIALS_MIN};
 
 use super::{Entry, Group, Ranker};
 use crate::conclusion::{Concluded, Conditions};
@@ -13,6 +13,10 @@ pub(crate) struct Rivals<'r> {
     pub(crate) best: Vec<Entry<'r>>,
     pub(crate) beaten: Vec<Entry<'r>>,
     pub(crate) standing: Standing,
+    /// So few trials prove nothing, not even that the harness decided the ranking.
+    pub(crate) is_first_look: bool,
+    /// The one that beats all others whom the harness did not limit, if its figure is the best too.
+    pub(crate) best_of_unlimited: Option<Entry<'r>>,
     /// The subjects of other groups that the first beats, although it promises more.
     pub(crate) also_beaten: Vec<&'r str>,
 }
@@ -44,7 +48,14 @@ impl<'r> Ranker<'r> {
         let (best, beaten) = self.unbeaten_and_beaten(all);
         let weaker = groups.iter().filter(|(other, _)| other != conditions && conditions.may_beat(other));
         let also_beaten = weaker.flat_map(|(_, group)| group).filter(|other| self.beats(&all[0], other));
+        let unlimited = Vec::from_iter(all.iter().filter(|entry| !entry.is_limited).copied());
+        let best_of_unlimited = match self.unbeaten_and_beaten(&unlimited).0[..] {
+            [only] if unlimited.len() > 1 && only.index == all[0].index => Some(only),
+            _ => None,
+        };
         Rivals {
+            is_first_look: all.iter().all(|entry| (entry.interval.trials as usize) < TRIALS_MIN),
+            best_of_unlimited,
             conditions: conditions.clone(),
             all: all.clone(),
             standing: self.standing(&best),

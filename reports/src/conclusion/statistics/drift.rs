@@ -17,7 +17,7 @@ use levels::STEPS;
 pub(crate) use levels::{Levels, step_ranges};
 
 /// A shorter phase is not judged.
-pub(crate) const LONG_S: f64 = 30.0;
+const LONG_S: f64 = 30.0;
 /// The beginnings of a phase that are also judged alone.
 const BEGINNINGS_S: [f64; 4] = [120.0, 600.0, 3_600.0, 21_600.0];
 /// The running median takes at least so many steps and seconds, so that a stall of a few seconds does not move it.
@@ -38,6 +38,13 @@ fn least_change(quantity: Quantity) -> (f64, f64) {
     }
 }
 
+/// Whether a figure is so much worse than an earlier one that it matters to a user.
+pub(crate) fn has_worsened(quantity: Quantity, from: f64, to: f64) -> bool {
+    let (factor, difference) = least_change(quantity);
+    let [low, high] = if quantity == Quantity::Rate { [to, from] } else { [from, to] };
+    high > factor * low && high - low > difference
+}
+
 pub(crate) fn trend_of(run: &Run, subject: &Subject, trial: &Trial, phase: &Phase) -> Trend {
     let end_to_end =
         run.counted() == Counted::Messages && run.consumes_in(&phase.name) && phase.end_to_end_us.count > 0;
@@ -51,7 +58,7 @@ pub(crate) fn trend_of(run: &Run, subject: &Subject, trial: &Trial, phase: &Phas
         && fault_set(subject, &phase.name).is_empty();
     // A fixed heap becomes resident page by page, whatever the server needs.
     let is_judged = |it: &Quantity| *it != Quantity::Memory || subject.setup.fixed_heap_bytes.is_none();
-    let drift = (is_constant && is_long(phase) && steps.len() >= STEPS / 2).then(|| {
+    let drift = (is_constant && is_long(phase.length_s()) && steps.len() >= STEPS / 2).then(|| {
         Quantity::ALL
             .into_iter()
             .filter(is_judged)
@@ -61,8 +68,9 @@ pub(crate) fn trend_of(run: &Run, subject: &Subject, trial: &Trial, phase: &Phas
     Trend { phase: phase.name.clone(), length_s: run.length_s(phase), end_to_end, steps, drift }
 }
 
-fn is_long(phase: &Phase) -> bool {
-    phase.length_s().round() >= LONG_S
+/// Whether a phase is long enough to show if its figures last.
+pub(crate) fn is_long(length_s: f64) -> bool {
+    length_s.round() >= LONG_S
 }
 
 /// The trends of the subjects in one phase, or in the hold.
@@ -92,7 +100,7 @@ pub(crate) fn trends<'r>(run: &'r Run) -> Vec<Trends<&'r Subject>> {
 
 /// The trend of one trial, with only the drift that most trials share.
 fn typical(run: &Run, subject: &Subject, phase: &str) -> Option<Trend> {
-    let long = subject.counted(phase).filter(|(_, phase)| is_long(phase));
+    let long = subject.counted(phase).filter(|(_, phase)| is_long(phase.length_s()));
     let all: Vec<Trend> = long.map(|(trial, phase)| trend_of(run, subject, trial, phase)).collect();
     let is_shared = |drift: &Drift| {
         let is_same =

@@ -2,9 +2,12 @@
 //!
 //! A hold is a run of its own. Its parent keeps what the answer needs, so that it renders without the hold's folder.
 
-use queuebench_model::{Hold, Metric, Subject};
+use queuebench_model::{Hold, KeptUp, LoadVerdict, Metric, Subject};
 
-use crate::{conclusion::statistics::drift::trend_of, run::Run};
+use crate::{
+    conclusion::{statistics::drift::trend_of, table::keeping_up_in_trial},
+    run::Run,
+};
 
 /// Records in each subject of `run` what its last trial in `hold` measured.
 pub fn attach(run: &mut Run, hold: &Run) {
@@ -23,10 +26,15 @@ fn hold_of(hold: &Run, subject: &Subject) -> Option<Hold> {
         Some((metric.key().to_owned(), value))
     };
     let mut trend = trend_of(hold, subject, trial, phase);
-    // A part of a hold can show drift, but not that there is none. It has no figures for the tables either.
+    // A part of a hold can show drift or a backlog, but not that there is none. It has no figures for the tables either.
     let is_whole = trial.cut_short.is_none();
     trend.drift.take_if(|found| !is_whole && found.is_empty());
+    let keeping_up = keeping_up_in_trial(hold, trial, phase);
+    let proven = |kept_up| if is_whole || kept_up == KeptUp::No { kept_up } else { KeptUp::NotDecided };
     Some(Hold {
+        harness_limited: phase.load_verdict == LoadVerdict::GeneratorLimited,
+        kept_up: keeping_up.map(|found| proven(found.kept_up)),
+        shortfall: keeping_up.and_then(|found| found.shortfall),
         offered_per_s: phase.offered_per_s,
         disturbed: phase.is_disturbed(),
         figures: Metric::all().filter(|_| is_whole).filter_map(figure).collect(),

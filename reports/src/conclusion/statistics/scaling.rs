@@ -9,9 +9,11 @@
 //! `n / X(n)` is linear in the coefficients, so least squares finds them. Contention and coherency must not be
 //! negative, so the best fit that meets this constraint wins. A fit needs at least three processor counts.
 
-use queuebench_model::{Metric, Subject, Trial};
+use queuebench_model::{FULL_SHARE, Metric, Subject, Trial};
 
+use super::is_decided;
 use crate::{
+    record::{Comparison, ComparisonVerdict},
     run::{Run, Tuning, WarningCode},
     sort::sort_by,
     text::distinct,
@@ -31,6 +33,73 @@ pub(crate) struct Scaling {
     pub(crate) cores: u32,
     /// Other programs used the cores too, so our CPU usage does not reveal the bottleneck.
     pub(crate) disturbed: bool,
+    pub(crate) gain: Gain,
+}
+
+/// What the trials show of the best count of processors against the lowest.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Gain {
+    /// The lowest count is the best.
+    None,
+    Alike,
+    NotDecided,
+    /// The ratio of their throughputs. With too few trials for a verdict, it is only that of a first look.
+    Times(f64),
+}
+
+/// What holds the throughput back at the best count, with the cores that are busy there.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Limit {
+    Machine(f64),
+    Elsewhere(f64),
+    Disturbed,
+    NotSampled,
+}
+
+impl Scaling {
+    /// The point with the highest throughput.
+    pub(crate) fn best(&self) -> Option<&Point> {
+        best(&self.points)
+    }
+
+    pub(crate) fn limit(&self) -> Limit {
+        match self.best().and_then(|best| best.cores_used) {
+            Some(used) if used >= FULL_SHARE * f64::from(self.cores.max(1)) => Limit::Machine(used),
+            Some(_) if self.disturbed => Limit::Disturbed,
+            Some(used) => Limit::Elsewhere(used),
+            None => Limit::NotSampled,
+        }
+    }
+
+    /// The law, if the points could have refuted it. Its three parameters fit any three.
+    pub(crate) fn tested_law(&self) -> Option<Law> {
+        self.law.filter(|_| self.points.len() > 3)
+    }
+
+    /// The count at which that law peaks, unless it lies far beyond the measured ones.
+    pub(crate) fn peak_count(&self) -> Option<f64> {
+        let measured = f64::from(self.points.last()?.processors);
+        self.tested_law()?.best_count().filter(|count| *count <= 2.0 * measured)
+    }
+}
+
+fn best(points: &[Point]) -> Option<&Point> {
+    points.iter().max_by(|a, b| a.per_s.total_cmp(&b.per_s))
+}
+
+fn gain(comparisons: &[Comparison], phase: &str, points: &[Point]) -> Gain {
+    let Some((first, best)) = points.first().zip(best(points)).filter(|(first, best)| first != best) else {
+        return Gain::None;
+    };
+    let is_of_pair = |it: &&Comparison| {
+        let has_both = [first, best].iter().all(|point| point.subject == it.a || point.subject == it.b);
+        has_both && it.phase == phase && it.metric == Metric::Throughput.key()
+    };
+    match comparisons.iter().find(is_of_pair).filter(|it| it.verdict == ComparisonVerdict::Same) {
+        Some(same) if is_decided(same.ci95, same.verdict) => Gain::Alike,
+        Some(_) => Gain::NotDecided,
+        None => Gain::Times(best.per_s / first.per_s),
+    }
 }
 
 /// The measurement at one processor count.
@@ -73,6 +142,7 @@ pub(crate) fn scalings(run: &Run, phase: &str) -> Vec<Scaling> {
                 backend: backend.to_owned(),
                 phase: phase.to_owned(),
                 law: Law::fit(&points.iter().map(|p| (p.processors, p.per_s)).collect::<Vec<_>>()),
+                gain: gain(&run.comparisons, phase, &points),
                 points,
                 cores: run.environment.cores,
                 disturbed,
@@ -241,7 +311,7 @@ mod tests {
 
     #[test]
     fn words_fit_the_figures() {
-        let scaling = |rates: [f64; 2], disturbed| {
+        let scaling = |rates: [f64; 2], ci95, disturbed| {
             let point = |(processors, per_s)| Point {
                 subject: format!("x{processors}"),
                 processors,
@@ -249,24 +319,47 @@ mod tests {
                 p95_us: None,
                 cores_used: Some(0.9),
             };
-            let points = [1, 2].into_iter().zip(rates).map(point).collect();
+            let points: Vec<_> = [1, 2].into_iter().zip(rates).map(point).collect();
             let (backend, phase) = ("nats".to_owned(), "full".to_owned());
-            Scaling { backend, phase, points, law: None, cores: 4, disturbed }.words()
+            let comparison = Comparison {
+                metric: Metric::Throughput.key().to_owned(),
+                phase: phase.clone(),
+                a: "x2".to_owned(),
+                b: "x1".to_owned(),
+                ratio: rates[1] / rates[0],
+                ci95: Some(ci95),
+                verdict: if ci95[0] > 1.0 { ComparisonVerdict::Better } else { ComparisonVerdict::Same },
+            };
+            let gain = gain(&[comparison], &phase, &points);
+            Scaling { backend, phase, points, law: None, cores: 4, disturbed, gain }.words()
         };
-        for (rates, disturbed, wants) in [
+        for (rates, ci95, disturbed, wants) in [
             (
                 [1_700.0, 1_600.0],
+                [0.9, 1.0],
                 false,
                 "nats: throughput does not rise above that of 1 processor. The machine's 4",
             ),
-            ([1_700.0, 1_800.0], false, "nats: 2 processors carry hardly more than 1 processor."),
+            (
+                [1_700.0, 2_500.0],
+                [0.7, 3.0],
+                false,
+                "nats: the trials do not decide whether 2 processors carry more",
+            ),
+            (
+                [1_700.0, 1_800.0],
+                [0.99, 1.08],
+                false,
+                "nats: 2 processors carry hardly more than 1 processor.",
+            ),
             (
                 [1_700.0, 3_400.0],
+                [1.9, 2.1],
                 true,
                 "nats: 2 processors carry 2.0 times what 1 processor does. The bottleneck is unknown",
             ),
         ] {
-            let words = scaling(rates, disturbed);
+            let words = scaling(rates, ci95, disturbed);
             assert!(words.starts_with(wants), "wanted {wants:?}: {words}");
         }
     }

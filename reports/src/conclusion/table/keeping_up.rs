@@ -64,6 +64,15 @@ impl<'r> Trials<'r> {
     }
 }
 
+/// The verdict on one trial alone, such as a hold. `None` for a closed phase.
+pub(in crate::conclusion) fn keeping_up_in_trial(
+    run: &Run,
+    trial: &Trial,
+    phase: &Phase,
+) -> Option<KeepingUp> {
+    Some(without_our_share(model::keeping_up(trial, phase, reading_groups(run, &phase.name))?, phase))
+}
+
 #[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
 fn median_peak(trials: &[BacklogPeak]) -> Option<BacklogPeak> {
     let median_of = |figure: fn(&BacklogPeak) -> f64| median(&Vec::from_iter(trials.iter().map(figure)));

@@ -149,7 +149,7 @@ impl Sections<'_> {
                 LoadOutcome::NotDecided => {
                     carried.backlog.filter(|backlog| backlog.catch_up == CatchUp::NotYet)
                 }
-                LoadOutcome::KeptUp | LoadOutcome::Failed { .. } => None,
+                LoadOutcome::KeptUp | LoadOutcome::Failed { .. } | LoadOutcome::DidNotLast => None,
             };
             backlog.filter(|_| carried.subject.name == subject.name)
         });

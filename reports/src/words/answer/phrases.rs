@@ -41,3 +41,9 @@ pub(super) fn has(metric: Metric, counted: Counted) -> String {
         _ => format!("has a {} of", short_noun(metric, counted)),
     }
 }
+
+/// The words before a figure, like `a p95 of`.
+pub(super) fn with(metric: Metric, counted: Counted) -> String {
+    let noun = short_noun(metric, counted);
+    format!("{} {noun} of", if noun.starts_with(['a', 'e']) { "an" } else { "a" })
+}

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use queuebench_model::{Direction, Metric, TRIALS_MIN};
+use queuebench_model::{Direction, Metric};
 
 use super::{Line, faults, phrases};
 use crate::{
@@ -106,14 +106,11 @@ struct Question<'r> {
 impl Question<'_> {
     /// `apart` sets the group apart from the others, like ` with flushing`.
     fn clauses(&self, rivals: &Rivals<'_>, apart: &str) -> Vec<Clause> {
-        let Rivals { all, best, beaten, standing, .. } = rivals;
+        let Rivals { all, best, beaten, standing, is_first_look, best_of_unlimited, .. } = rivals;
         let title = phrases::best(self.metric, self.run.counted);
         let unknown = |why: &str| Clause::whole(format!("{title}{apart} is not known, as {why}"));
-        let (limited, unlimited): (Vec<Entry<'_>>, Vec<Entry<'_>>) =
-            best.iter().partition(|entry| entry.is_limited);
-        let is_first_look = all.iter().all(|entry| (entry.interval.trials as usize) < TRIALS_MIN);
         let clause = match standing {
-            _ if all.len() == 1 || is_first_look => return self.figures(all, apart),
+            _ if all.len() == 1 || *is_first_look => return self.figures(all, apart),
             Standing::TooFewTrials => return self.figures(all, apart),
             Standing::Won => self.winner(&best[0], beaten, apart),
             Standing::Level { is_open: true } => self.undecided(best, apart),
@@ -123,17 +120,15 @@ impl Question<'_> {
                 &format!("{apart} (about {})", self.figure(&best[0])),
             ),
             Standing::Unsent => unknown("a part of the load was never sent"),
-            // One that is so far behind must not hide how the others compare.
-            Standing::HarnessLimited
-                if limited.iter().all(|entry| are_far_apart(&best[0], entry))
-                    && unlimited.len() + beaten.len() > 1 =>
-            {
-                let names = and(&Vec::from_iter(limited.iter().map(Entry::name)));
-                let leaders = match &unlimited[..] {
-                    [only] => self.winner(only, beaten, apart),
-                    several => self.undecided(several, apart),
-                };
-                return vec![leaders, Clause::whole(format!("the harness was the limit of {names}"))];
+            // It must not hide how the others compare.
+            Standing::HarnessLimited if let Some(leader) = best_of_unlimited => {
+                let limited = Vec::from_iter(all.iter().filter(|entry| entry.is_limited).map(Entry::name));
+                unknown(&format!(
+                    "the harness was the limit of {}; {} leads the others with {}",
+                    and(&limited),
+                    leader.name(),
+                    self.figure(leader)
+                ))
             }
             Standing::HarnessLimited => unknown("the harness was the limit"),
         };
@@ -191,9 +186,4 @@ impl Question<'_> {
             (true, Direction::Higher) => format!("at least {figure}"),
         }
     }
-}
-
-/// Whether one figure is ten times the other.
-fn are_far_apart(a: &Entry<'_>, b: &Entry<'_>) -> bool {
-    (a.interval.median / b.interval.median).log10().abs() >= 1.0
 }

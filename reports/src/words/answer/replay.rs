@@ -15,6 +15,8 @@ pub(super) struct KeepingUp {
     pub(super) verdict: String,
     /// The same with their p95, or with their backlog in a fault.
     pub(super) with_figure: String,
+    /// Whether the verdict names anybody who keeps up.
+    pub(super) names_carriers: bool,
     /// What became of the others.
     pub(super) shortfall: Option<String>,
 }
@@ -31,18 +33,24 @@ pub(super) fn keeping_up(run: &Concluded) -> Option<KeepingUp> {
     let all = run.carried();
     let kept: Vec<&Carried<'_>> =
         all.iter().filter(|carried| carried.outcome == LoadOutcome::KeptUp).collect();
-    let has_behind = all.iter().any(|carried| matches!(carried.outcome, LoadOutcome::FellBehind { .. }));
-    if !has_behind && (run.replay.is_none() || kept.is_empty()) {
+    let has_behind = run.has_shortfall()
+        || all.iter().any(|carried| matches!(carried.outcome, LoadOutcome::FellBehind { .. }));
+    if all.is_empty() || !has_behind && (run.replay.is_none() || kept.is_empty()) {
         return None;
     }
-    let is_decided = all.iter().all(|carried| carried.outcome != LoadOutcome::NotDecided);
+    // A subject without a trial may keep up too.
+    let is_decided = all.len() == run.subjects.len()
+        && all.iter().all(|carried| carried.outcome != LoadOutcome::NotDecided);
     let load = load_words(run);
     let names = names(&kept);
     let verdict = match (&names[..], all.len()) {
+        ([], 1) if all[0].outcome == LoadOutcome::DidNotLast => {
+            format!("{} does not keep up with {load} for long", all[0].subject.name)
+        }
         ([], 1) => format!("{} does not keep up with {load}", all[0].subject.name),
         ([], _) if is_decided => format!("None keeps up with {load}"),
         ([], _) => format!("None is shown to keep up with {load}"),
-        (_, subjects) if names.len() == subjects && subjects > NAMED_MAX => {
+        (_, subjects) if is_decided && names.len() == subjects && subjects > NAMED_MAX => {
             format!("All keep up with {load}")
         }
         (_, subjects) if is_decided && names.len() < subjects => {
@@ -59,6 +67,7 @@ pub(super) fn keeping_up(run: &Concluded) -> Option<KeepingUp> {
     Some(KeepingUp {
         with_figure: format!("{verdict}{price}."),
         verdict: format!("{verdict}."),
+        names_carriers: !kept.is_empty(),
         shortfall: shortfall(run, &all),
     })
 }
@@ -101,8 +110,12 @@ fn shortfall(run: &Concluded, all: &[Carried<'_>]) -> Option<String> {
     let is_alone = all.iter().filter(|carried| carried.outcome != LoadOutcome::KeptUp).count() == 1;
     let mut clauses: Vec<Clause> = all.iter().filter_map(|carried| clause(run, carried, is_alone)).collect();
     if clauses.len() > NAMED_MAX {
-        let more = clauses.split_off(NAMED_MAX - 1).len();
-        clauses.push(Clause::whole(format!("the table has the other {more}")));
+        let rest = all.iter().filter(|carried| clause(run, carried, is_alone).is_some()).skip(NAMED_MAX - 1);
+        clauses.truncate(NAMED_MAX - 1);
+        clauses.push(Clause::whole(format!(
+            "the table has the figures of {}",
+            and(&names(&Vec::from_iter(rest)))
+        )));
     }
     let is_open = |carried: &&Carried<'_>| {
         carried.outcome == LoadOutcome::NotDecided && excused_backlog(run, carried).is_none()

@@ -56,6 +56,7 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
         LoadOutcome::Failed { phase } => {
             format!("The broker of {name} does not accept all messages{}.", place(phase))
         }
+        LoadOutcome::DidNotLast => format!("{name} keeps up with {} only in short trials.", load_words(run)),
         LoadOutcome::NotDecided => match length_needed_s {
             Some(seconds) if !hides_work && run.about(subject).is_sound() => format!(
                 "The run does not decide whether {name} keeps up: that takes a load of at least {}.",

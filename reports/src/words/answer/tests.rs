@@ -326,10 +326,7 @@ fn harness_limited_subjects_are_not_beaten_and_lagging_ones_are_named() {
         "{}",
         result.headline
     );
-    assert!(
-        result.details.contains(&"composite did not keep up at 10,000 messages/s.".to_owned()),
-        "{result:?}"
-    );
+    assert!(result.headline.contains("composite did not keep up at 10,000 messages/s; "), "{result:?}");
 }
 
 #[test]
@@ -478,3 +475,15 @@ fn a_certain_winner_needs_more_trials_while_its_ratio_is_imprecise() {
 }
 
 mod fairness;
+
+#[test]
+fn a_subject_that_the_harness_limited_does_not_hide_who_leads_the_others() {
+    let mut run = with_p95(&[(1, [1_000.0; 3]), (2, [4_000.0; 3]), (3, [9_000.0; 3])]);
+    for phase in run.subjects[3].trials.iter_mut().flat_map(|trial| &mut trial.phases) {
+        phase.load_verdict = LoadVerdict::GeneratorLimited;
+    }
+    let headline = headline_of(run);
+    let wanted =
+        "the lowest p95 is not known, as the harness was the limit of composite; nats leads the others with";
+    assert!(headline.contains(wanted), "{headline}");
+}

@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use crate::{Metric, Unit};
+use crate::{KeptUp, Metric, Shortfall, Unit};
 
 /// The figures of one long trial after the rounds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -12,6 +12,14 @@ pub struct Hold {
     pub offered_per_s: Option<f64>,
     #[serde(default)]
     pub disturbed: bool,
+    #[serde(default)]
+    pub harness_limited: bool,
+    /// `None` in a closed phase, and in a record of an earlier release.
+    #[serde(default)]
+    pub kept_up: Option<KeptUp>,
+    /// Present if it did not keep up.
+    #[serde(default)]
+    pub shortfall: Option<Shortfall>,
     /// By the key of their metric. Empty if the hold was cut short.
     pub figures: IndexMap<String, f64>,
     #[serde(flatten)]

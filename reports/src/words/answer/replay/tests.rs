@@ -415,3 +415,84 @@ fn a_sweep_says_where_its_subjects_keep_up() {
         "{headline}"
     );
 }
+
+/// A sweep of the rate over 1,000 and 4,000/s. `change` gets the run of each point with its rate.
+fn sweep_of_rates(queues: &[(f64, f64)], change: impl Fn(&mut Run, f64)) -> String {
+    use crate::conclusion::sweep::{Axis, Sweep};
+    let rates = [1e3, 4e3];
+    let points = rates.map(|per_s| {
+        let mut run = replayed(&[("steady", per_s, 5.0)], queues);
+        change(&mut run, per_s);
+        (run, String::new())
+    });
+    let values = ["1k/s", "4k/s"].map(str::to_owned).into();
+    let axis = Axis { key: "rate".to_owned(), values, numbers: Some(rates.into()) };
+    let whole = Run { subjects: Vec::new(), ..points[0].0.clone() };
+    Sweep::of(whole, vec![axis], points.into()).answer().headline
+}
+
+#[test]
+fn a_sweep_names_who_carries_every_point_and_who_carries_none() {
+    let headline = sweep_of_rates(&[(2e3, 5.0), (1e4, 80.0), (500.0, 5.0)], |_, _| {});
+    let wanted = "kafka keeps up at every point; nats keeps up at rate = 1k/s, and falls behind at 4k/s; composite falls \
+                  behind at every point.";
+    assert!(headline.starts_with(wanted), "{headline}");
+}
+
+#[test]
+fn a_sweep_names_the_point_whose_hold_fails() {
+    let headline = sweep_of_rates(&[(1e4, 5.0), (1e4, 80.0)], |run, per_s| {
+        sample::attach(run, &replayed(&[("steady", per_s, 15.0)], &[(2e3, 5.0), (1e4, 80.0)]));
+    });
+    let wanted = "nats keeps up at rate = 1k/s; kafka keeps up at every point. nats falls behind in its hold at rate = \
+                  4k/s, with a p95 of 15";
+    assert!(headline.starts_with(wanted), "{headline}");
+}
+
+/// nats beats kafka in the short trials. `held` has its capacity and its usual p95 in the hold.
+fn with_hold(held: (f64, f64)) -> Run {
+    let mut run = replayed(&[("steady", 1e3, 5.0)], &[(1e4, 5.0), (1e4, 80.0)]);
+    sample::attach(&mut run, &replayed(&[("steady", 1e3, 15.0)], &[held, (1e4, 80.0)]));
+    run
+}
+
+#[test]
+fn a_subject_that_does_worse_in_its_hold_is_named_and_beats_nobody() {
+    for (held, kind, wanted) in [
+        (
+            (1e4, 9.0),
+            FindingKind::Lead,
+            "At 1,000/s, nats has the lowest p95: 5.00 ms, against 80.0 ms for kafka.",
+        ),
+        (
+            (1e4, 400.0),
+            FindingKind::SlowedDown,
+            "At 1,000/s, kafka has a p95 of 80.0 ms. nats slows down in its hold, with a p95 of 400 ms against 5.00 ms in \
+             short trials.",
+        ),
+        (
+            (650.0, 5.0),
+            FindingKind::FellBehind,
+            "Only kafka keeps up with 1,000 messages/s, with a p95 of 80.0 ms. nats falls behind in its hold, with a p95 \
+             of 8.08 s against 5.00 ms in short trials.",
+        ),
+    ] {
+        let run = with_hold(held);
+        assert_eq!(answer(&run).headline, format!("{wanted} No message was lost."));
+        let findings = Conclusion::of(&run, &[]).findings;
+        assert_eq!(
+            Vec::from_iter(findings.iter().map(|it| (it.kind(), it.subject()))),
+            [(kind, Some("nats"))]
+        );
+    }
+}
+
+#[test]
+fn nobody_is_the_only_one_beside_a_subject_without_a_trial() {
+    let mut run = shop();
+    run.subjects[2].trials.clear();
+    summarize(&mut run);
+    let said = answer(&run);
+    assert!(said.headline.starts_with("A first look: kafka keeps up with the whole"), "{said:?}");
+    assert!(said.details.contains(&"composite completed no trial.".to_owned()), "{said:?}");
+}
