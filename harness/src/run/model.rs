@@ -3,6 +3,7 @@
 //! A seed draws a [`Case`]: a command line, what each subject can really do, and up to three mishaps. The real code
 //! resolves and runs the command on a simulated testbed, whose trials return at once. [`expect`] derives the right answer
 //! from the truth, [`outputs`] holds every output against the conclusion, and [`numbers`] reads the counts back from them.
+//! [`answers`] holds the words at the top against the truth, also in further cases with several rivals.
 //!
 //! `QUEUEBENCH_MODEL_SEEDS=17..18 cargo test --workspace --lib model` repeats one experiment.
 
@@ -25,6 +26,7 @@ use super::experiment::{Experiment, Remarks, secrets};
 use super::{RunReport, begin_parts, finish, measure};
 use crate::cli::flags::Command;
 
+mod answers;
 mod case;
 mod curve;
 mod expect;
@@ -42,6 +44,8 @@ use testbed::{SimulatedTestbed, Tried};
 /// Each seed takes about a fifth of a second of CPU.
 const SEEDS: Range<u64> = 0..100;
 const FURTHER_SEEDS: Range<u64> = 100..1_000;
+const RIVAL_SEEDS: Range<u64> = 0..40;
+const FURTHER_RIVAL_SEEDS: Range<u64> = 40..600;
 /// Drawing pages takes far longer than the rest, so only one experiment in so many does it.
 const DRAWN_EVERY: u64 = 50;
 
@@ -121,24 +125,48 @@ fn findings(seed: u64) -> Findings {
     expect::check(&case, &played, &mut found);
     outputs::check(&played, &mut found);
     numbers::check(&case, &played, &mut found);
+    answers::check(&case, &played, &mut found);
     found
+}
+
+fn findings_of_rivals(seed: u64) -> Findings {
+    let case = Case::draw_rivals(seed);
+    let mut found = Findings::default();
+    answers::check(&case, &Played::of(&case, false), &mut found);
+    found
+}
+
+fn chosen_seeds(usual: Range<u64>) -> Range<u64> {
+    std::env::var("QUEUEBENCH_MODEL_SEEDS").map_or(usual, |text| {
+        let (from, to) = text.split_once("..").expect("a range like 0..100");
+        from.parse().unwrap()..to.parse().unwrap()
+    })
 }
 
 #[test]
 fn every_conclusion_agrees_with_the_truth_and_every_output_with_the_conclusion() {
-    check(std::env::var("QUEUEBENCH_MODEL_SEEDS").map_or(SEEDS, |text| {
-        let (from, to) = text.split_once("..").expect("a range like 0..100");
-        from.parse().unwrap()..to.parse().unwrap()
-    }));
+    check(chosen_seeds(SEEDS), Case::draw, findings);
+}
+
+#[test]
+fn every_answer_names_who_fails_and_who_carries_the_load() {
+    check(chosen_seeds(RIVAL_SEEDS), Case::draw_rivals, findings_of_rivals);
 }
 
 #[test]
 #[ignore = "needs minutes"]
 fn long_check_the_same_holds_for_further_seeds() {
-    check(FURTHER_SEEDS);
+    check(FURTHER_SEEDS, Case::draw, findings);
 }
 
-fn check(seeds: Range<u64>) {
+#[test]
+#[ignore = "needs a minute"]
+fn long_check_the_same_holds_for_further_rivals() {
+    check(FURTHER_RIVAL_SEEDS, Case::draw_rivals, findings_of_rivals);
+}
+
+/// Fails with all faults by their kind. `draw` gives the case of a seed, to show it.
+fn check(seeds: Range<u64>, draw: fn(u64) -> Case, findings: fn(u64) -> Findings) {
     let (seeds, by_kind) =
         (parking_lot::Mutex::new(seeds), parking_lot::Mutex::new(BTreeMap::<_, Vec<_>>::new()));
     let work = || {
@@ -158,7 +186,7 @@ fn check(seeds: Range<u64>) {
     for (kind, all) in by_kind.into_inner() {
         told += &format!("\n{kind}, {} times:\n", all.len());
         for (seed, details) in all.iter().take(5) {
-            told += &format!("  seed {seed}: {details}\n    {:?}\n", Case::draw(*seed));
+            told += &format!("  seed {seed}: {details}\n    {:?}\n", draw(*seed));
         }
     }
     assert!(told.is_empty(), "{told}");

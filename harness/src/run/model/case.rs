@@ -78,6 +78,8 @@ pub(super) struct Truth {
     pub(super) lasting_share: f64,
     pub(super) fresh_s: u64,
     pub(super) round_trip_ms: f64,
+    /// In its hold, the round trip takes so many times as long from the start.
+    pub(super) slowdown_in_hold: f64,
     pub(super) outage_s: usize,
     /// Under a closed load it slows down to half within each minute, as a table does between vacuums.
     pub(super) has_cycle: bool,
@@ -94,6 +96,7 @@ pub(super) const SOUND: Truth = Truth {
     lasting_share: 1.0,
     fresh_s: 20,
     round_trip_ms: 1.0,
+    slowdown_in_hold: 1.0,
     outage_s: 1,
     has_cycle: false,
     refuses: false,
@@ -160,6 +163,7 @@ impl Truth {
             lasting_share: pick(dice, &[1.0, 1.0, 1.0, 0.4, 0.1]),
             fresh_s: SOUND.fresh_s,
             round_trip_ms: pick(dice, &[0.5, 1.0, 2.0, 5.0, 40.0, 150.0]),
+            slowdown_in_hold: SOUND.slowdown_in_hold,
             outage_s: pick(dice, &[1, 1, 1, 4, FOR_EVER]),
             has_cycle: dice.random_bool(0.4),
             refuses: load != Load::Steps && dice.random_bool(0.3),
@@ -225,6 +229,41 @@ impl Case {
             }
         }
         case
+    }
+
+    /// A case of two or three rivals, for what the answer says of each. One mishap may strike any of them.
+    pub(super) fn draw_rivals(seed: u64) -> Self {
+        use Harm::{Crash, CtrlC, Loss};
+        let dice = &mut Pcg64::seed_from_u64(seed);
+        let mode =
+            pick(dice, &[Mode::Comparison, Mode::Comparison, Mode::Sweep, Mode::Sweep, Mode::SweptObjective]);
+        let load = match mode {
+            Mode::Comparison => pick(dice, &[Load::Steady, Load::Steady, Load::Outage, Load::Closed]),
+            _ => Load::Steady,
+        };
+        let names = &["redis", "rabbitmq", "nats"][..pick(dice, &[2, 2, 3])];
+        let rival = |name: &&'static str| Truth {
+            slowdown_in_hold: pick(dice, &[1.0, 1.0, 1.0, 20.0]),
+            outage_s: 1,
+            has_cycle: false,
+            ..Truth::draw(dice, name, load)
+        };
+        let subjects = Vec::from_iter(names.iter().map(rival));
+        let hold = pick(dice, &["0s", "45s", "45s"]);
+        let trials = pick(dice, &["1", "3", "3"]);
+        let stage = if hold == "0s" { Stage::Rounds } else { pick(dice, &[Stage::Rounds, Stage::Holds]) };
+        let mishap =
+            pick(dice, &[None, None, None, Some(CtrlC), Some(CtrlC), Some(Crash), Some(Loss)]).map(|harm| {
+                Mishap {
+                    harm,
+                    stage,
+                    spared: if stage == Stage::Rounds { pick(dice, &[0, 0, 1]) } else { 0 },
+                    subject: dice.random_range(0..subjects.len()),
+                    point: if mode == Mode::Comparison { None } else { pick(dice, &[None, Some(1)]) },
+                }
+            });
+        let mishaps = Vec::from_iter(mishap);
+        Self { mode, load, trials, hold: Some(hold), limits_memory: false, gate: None, subjects, mishaps }
     }
 
     /// Whether the right answer to two mishaps is beyond dispute. It is not for a miss in a trial that proves nothing.

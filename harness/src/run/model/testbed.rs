@@ -145,7 +145,9 @@ impl AnyTestbed for SimulatedTestbed<'_> {
         } else if harms.contains(&Harm::Unreadable) {
             harms.retain(|harm| *harm != Harm::Loss);
         }
-        let mut trial = simulate(truth, profile, &harms);
+        let slowdown = if stage == Stage::Holds { truth.slowdown_in_hold } else { 1.0 };
+        let mut trial =
+            simulate(&Truth { round_trip_ms: truth.round_trip_ms * slowdown, ..*truth }, profile, &harms);
         (trial.index, trial.position) = (params.index, params.position);
         let peak = self.peaks_per_s.entry(subject).or_default();
         *peak = trial.series.windows.iter().map(|it| it.sent).fold(*peak, u64::max);
