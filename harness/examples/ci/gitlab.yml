@@ -1,20 +1,25 @@
-# GitLab CI: a job of .gitlab-ci.yml
+# GitLab CI: a job of .gitlab-ci.yml. It measures both the base and the change, since two hosted runners differ.
 slow-down:
   image: rust:1-trixie
+  timeout: 45m
+  services: [redis:8]
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "merge_request_event"
   variables:
-    # The servers are installed once, into the job's cache.
-    XDG_CACHE_HOME: $CI_PROJECT_DIR/.cache
-    # Lets Debian's Go fetch the newer one that NATS asks for.
-    GOTOOLCHAIN: auto
-  cache:
-    key: kept-runs
-    paths: [kept-runs/, .cache/queuebench/]
+    # The job checks out the base too.
+    GIT_DEPTH: "0"
   before_script:
-    # The job has no container engine, so the servers are child processes: NATS needs Go, and Kafka Maven and Java.
-    - apt-get update && apt-get install -y --no-install-recommends golang-go maven default-jre-headless
+    - apt-get update && apt-get install -y --no-install-recommends python3-venv
+    - python3 -m venv /tmp/venv && . /tmp/venv/bin/activate
+    - pip install -r harness/examples/service/requirements.txt
+    # In your own repository: cargo install --git URL --locked queuebench
+    - cargo install --path harness --locked
   script:
-    - cargo build --release -p queuebench
-    - QUEUEBENCH=target/release/queuebench harness/examples/ci/slow-down.sh kept-runs --backends nats,kafka --via native --require all
+    - harness/examples/ci/slow-down.sh "$CI_MERGE_REQUEST_DIFF_BASE_SHA" harness/examples/ci/billing.sh redis=redis:6379
   artifacts:
     when: always
-    paths: [reports/runs/]
+    # The merge request links to the summary and the pages of both runs.
+    expose_as: slow-down
+    paths: [reports/runs/slow-down/]
+    reports:
+      junit: reports/runs/slow-down/junit.xml

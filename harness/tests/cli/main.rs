@@ -1,6 +1,7 @@
 //! The program as a user runs it: exit codes, refusals, an interrupted run, a killed one.
 
 mod backends;
+mod ci_job;
 mod cluster;
 mod comparison;
 mod consumers;

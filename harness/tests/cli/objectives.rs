@@ -34,45 +34,6 @@ fn a_run_is_checked_against_its_gates_and_a_baseline() {
     assert_exit(&run(&[&against[..], &["--any-baseline"]].concat()), 0);
 }
 
-/// The recipe for continuous integration, on a queue that needs no server.
-#[test]
-#[ignore = "needs more than ten seconds"]
-fn the_recipe_keeps_a_run_and_fails_on_a_slow_down() {
-    let dir = with_profile(QUICK);
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/ci/slow-down.sh");
-    let job = || {
-        std::process::Command::new(&script)
-            .args(["kept", "--backends", "memory", "--profile", "quick.toml"])
-            .current_dir(dir.path())
-            .env("QUEUEBENCH", super::PROGRAM)
-            .env_remove("QUEUEBENCH_REQUIRE")
-            .output()
-            .expect("there is a shell")
-    };
-    assert_exit(&job(), 0);
-    let machines = std::fs::read_dir(dir.path().join("kept")).expect("a run was kept");
-    let kept = machines.flatten().next().expect("for this machine").path().join("result.json");
-    // Last week everything was a thousand times as fast.
-    let mut record: serde_json::Value =
-        serde_json::from_slice(&std::fs::read(&kept).expect("a record")).expect("JSON");
-    for trial in record["subjects"][0]["trials"].as_array_mut().expect("trials") {
-        for phase in trial["phases"].as_array_mut().expect("phases") {
-            for latency in ["response_us", "end_to_end_us"] {
-                let p95 = phase[latency]["p95"].as_f64().expect("a figure");
-                phase[latency]["p95"] = (p95 / 1_000.0).into();
-            }
-        }
-    }
-    std::fs::write(&kept, record.to_string()).expect("the file is written");
-    let slower = job();
-    assert_fails(&slower, 3, "✗ *.*.response_p95_us");
-    assert_fails(&slower, 3, "✗ *.*.end_to_end_p95_us");
-    // A baseline with a different load is not comparable.
-    record["profile"]["workload"]["payload"] = "1KiB".into();
-    std::fs::write(&kept, record.to_string()).expect("the file is written");
-    assert_fails(&job(), 2, "its load is another one, and differs in `workload.payload`");
-}
-
 #[test]
 fn a_gate_that_could_never_match_is_refused_before_the_load() {
     let dir = with_profile(QUICK);
