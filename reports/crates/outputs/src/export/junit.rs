@@ -54,8 +54,8 @@ pub fn document(suites: &[TestSuite]) -> String {
 
 fn push_case(out: &mut String, case: &TestCase) {
     let message = escape(&case.message);
-    // Some servers show only the attribute, and others only the text.
-    let element = |tag: &str| format!(r#"<{tag} message="{message}">{message}</{tag}>"#);
+    // Some servers show only the attribute, and others only the text. Surefire takes a failure without a type for a success.
+    let element = |tag: &str| format!(r#"<{tag} type="{tag}" message="{message}">{message}</{tag}>"#);
     let result = match case.status {
         Status::Passed => format!("<system-out>{message}</system-out>"),
         Status::Failure => element("failure"),
@@ -114,13 +114,13 @@ mod tests {
       <system-out>&amp;</system-out>
     </testcase>
     <testcase classname="a.b" name="&lt;" time="0">
-      <failure message="&amp;">&amp;</failure>
+      <failure type="failure" message="&amp;">&amp;</failure>
     </testcase>
     <testcase classname="a.b" name="&lt;" time="0">
-      <skipped message="&amp;">&amp;</skipped>
+      <skipped type="skipped" message="&amp;">&amp;</skipped>
     </testcase>
     <testcase classname="a.b" name="&lt;" time="0">
-      <skipped message="&amp;">&amp;</skipped>
+      <skipped type="skipped" message="&amp;">&amp;</skipped>
     </testcase>
     <system-out>&gt;</system-out>
   </testsuite>
