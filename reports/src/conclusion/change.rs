@@ -1,6 +1,6 @@
 //! How a figure changed from one subject to another under the same load, and how far the trials show that.
 
-use queuebench_model::Metric;
+use queuebench_model::{Metric, TRIALS_MIN};
 
 use super::{
     Concluded, Subject,
@@ -48,8 +48,8 @@ impl Concluded {
 }
 
 impl Difference {
-    /// Between subjects that took turns in the same rounds. `None` if they went through different faults, or if the
-    /// figure of either did not last through its hold.
+    /// Between subjects that took turns in the same rounds. `None` in a first look, if they went through different faults,
+    /// or if the figure of either did not last through its hold.
     pub(crate) fn in_rounds(
         run: &Concluded,
         pair: [&Subject; 2],
@@ -59,7 +59,12 @@ impl Difference {
         let [from, to] = pair;
         let has_same_faults = from.row(phase).conditions.faults == to.row(phase).conditions.faults;
         let has_lapse = pair.iter().any(|subject| subject.row(phase).lapse_in_hold.is_some());
-        if !has_same_faults || has_lapse || !are_comparable(from.measured(), to.measured(), metric) {
+        let is_first_look = from.trials.len().min(to.trials.len()) < TRIALS_MIN;
+        if is_first_look
+            || !has_same_faults
+            || has_lapse
+            || !are_comparable(from.measured(), to.measured(), metric)
+        {
             return None;
         }
         Self::new(pair, phase, metric, Pairing::InRounds(run.rule))

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use queuebench_model::{Direction, Metric, TRIALS_MIN};
+use queuebench_model::{Direction, Metric};
 
 use crate::{
     conclusion::{Concluded, Difference, Shown, Subject},
@@ -81,9 +81,6 @@ impl Pair<'_> {
     /// first look.
     pub(crate) fn line(&self, question: &str, phase: &str, metric: Metric) -> Option<ChangeLine> {
         let Self { run, from, to, .. } = *self;
-        if from.trials.len().min(to.trials.len()) < TRIALS_MIN {
-            return None;
-        }
         let difference = Difference::in_rounds(run, [from, to], phase, metric)?;
         let mut words = self.change(phase, metric, difference)?.words;
         for line in [&mut words.with_figures, &mut words.brief] {

@@ -97,11 +97,14 @@ fn as_if_calm(point: &CurvePoint) -> Option<CurvePoint> {
 
 #[cfg(test)]
 mod tests {
+    use queuebench_model::Disturbance;
+
     use super::*;
     use crate::{
-        conclusion::statistics::Curve,
+        conclusion::{statistics::Curve, sweep::Axis},
         run::{Counted, Run},
         sample,
+        statistics::summarize,
     };
 
     /// It keeps up with 10 to 50 messages a second, and falls behind at 60. At the rates in `disturbed`, the first
@@ -155,5 +158,42 @@ mod tests {
     fn a_tie_on_a_machine_that_was_never_calm_is_doubted() {
         let always = |name| subject(name, 1e3, &[10, 20, 30, 40, 50], 3);
         assert_eq!(doubted(vec![always("a"), always("b")]), "a b");
+    }
+
+    /// The titles of the caveats and of the notes of a sweep over four rates, of which one was disturbed.
+    fn placed_in_sweep(disturbed: usize) -> [Vec<String>; 2] {
+        let rates = [1e3, 2e3, 3e3, 4e3];
+        let point = |(index, per_s): (usize, f64)| {
+            let (mut run, _) = sample::raw(3);
+            run.subjects.retain(|subject| subject.name == "nats");
+            for trial in &mut run.subjects[0].trials {
+                trial.phases.retain(|phase| phase.name == "steady-2k");
+                let foreign_share = Some(if index == disturbed { 0.6 } else { 0.0 });
+                let machine = Disturbance { foreign_share, ..Disturbance::default() };
+                trial.phases[0].edit(|phase| {
+                    phase.offered_per_s = Some(per_s);
+                    phase.achieved_per_s = per_s;
+                    phase.received_per_s = per_s;
+                    phase.disturbance = Some(sample::metered(machine, index == disturbed, &[]));
+                });
+                trial.series.windows.clear();
+            }
+            summarize(&mut run);
+            (run, String::new())
+        };
+        let values = rates.iter().map(f64::to_string).collect();
+        let axis = Axis { key: "rate".to_owned(), values, numbers: Some(rates.into()) };
+        let mut whole = sample::raw(3).0;
+        whole.subjects.clear();
+        let sweep = Sweep::of(whole, vec![axis], rates.into_iter().enumerate().map(point).collect());
+        assert!(sweep.is_told_by_curves());
+        [sweep.caveats(&[]), sweep.notes()].map(|all| all.into_iter().map(|caveat| caveat.title).collect())
+    }
+
+    #[test]
+    fn a_sweep_only_notes_a_disturbed_rate_that_its_answer_does_not_rest_on() {
+        let is_busy = |titles: Vec<String>| titles.iter().any(|title| title.starts_with("Busy machine"));
+        assert_eq!(placed_in_sweep(1).map(is_busy), [false, true]);
+        assert_eq!(placed_in_sweep(0).map(is_busy), [true, true]);
     }
 }

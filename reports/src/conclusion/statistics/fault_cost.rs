@@ -55,7 +55,7 @@ pub fn measure_faults(trial: &mut Trial) {
             effect.judge_recovery(trial, &mut cost, before.is_some());
         }
         if episode.faults.iter().all(|index| trial.faults[*index].only_slows()) {
-            cost.latency = effect.latency(&times, before.is_some());
+            cost.latency = effect.latency(&times);
         }
         let is_last_of = |phase: &&Phase| {
             (phase.start_s..phase.end_s).contains(&episode.start_s) && episode.next_s >= phase.end_s

@@ -13,7 +13,7 @@ const GAIN_LOAD_S: f64 = 0.25;
 
 impl Effect<'_> {
     /// `None` if the fault was too short to tell, or if none of its messages was served.
-    pub(super) fn latency(&self, times: &MessageTimes, had_calm_time: bool) -> Option<SlowedLatency> {
+    pub(super) fn latency(&self, times: &MessageTimes) -> Option<SlowedLatency> {
         let load_end_s = self.load.bins.last()?.last_s;
         let end_s = if self.episode.has_ended { self.episode.end_s.min(load_end_s) } else { load_end_s };
         let fault = [self.episode.start_s, end_s];
@@ -28,7 +28,7 @@ impl Effect<'_> {
         Some(SlowedLatency {
             p50_us: slowed.percentile_us(50)?,
             p95_us: slowed.percentile_us(95)?,
-            usual_p95_us: if had_calm_time { within(self.usual.calm).percentile_us(95) } else { None },
+            usual_p95_us: self.usual.unbroken_calm.and_then(|calm| within(calm).percentile_us(95)),
             longest_gap_s: self.load.gaps.longest_s([fault[0], self.felt_until_s.min(self.episode.next_s)]),
             fell_behind: self.fell_behind(fault),
         })

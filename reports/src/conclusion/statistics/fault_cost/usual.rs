@@ -3,6 +3,8 @@
 //! A slow start must not set the standard. So the load is cut into slices, and only the *calm* ones count: those that
 //! are nearly as fast as the best slice of the load around the fault.
 
+use std::collections::BTreeSet;
+
 use queuebench_model::{Delays, MessageTimes};
 
 use super::{Bin, Period, Side, seconds};
@@ -26,6 +28,8 @@ pub(super) struct Usual {
     pub(super) hit_share: f64,
     /// From the first calm message to the last.
     pub(super) calm: Period,
+    /// The longest part of that time in which every slice was calm. `None` if no calm time came before the fault.
+    pub(super) unbroken_calm: Option<Period>,
     groups: u16,
 }
 
@@ -41,7 +45,14 @@ impl Usual {
         let usual = Self::of(&calm, groups);
         let hit: u64 = calm.iter().map(|bin| usual.not_served(bin)).sum();
         let sent: u64 = calm.iter().map(|bin| bin.counts.sent).sum();
-        Some(Self { hit_share: hit as f64 / sent.max(1) as f64, ..usual })
+        let calm_dues = BTreeSet::from_iter(calm.iter().map(|bin| bin.counts.first_due));
+        let stretches = undisturbed.split(|bin| !calm_dues.contains(&bin.counts.first_due));
+        let longest = stretches.max_by_key(|stretch| stretch.len())?;
+        Some(Self {
+            hit_share: hit as f64 / sent.max(1) as f64,
+            unbroken_calm: Some([longest.first()?.first_s, longest.last()?.last_s]),
+            ..usual
+        })
     }
 
     /// From the calm time after a fault that had none before it. That shows an outage, but no return to an earlier state.
@@ -54,6 +65,7 @@ impl Usual {
         let (first_s, last_s) = bounds(bins.iter().map(|bin| bin.first_s));
         Self {
             calm: [first_s, last_s],
+            unbroken_calm: None,
             response_limit_ns: Delays::limit_from(2 * response_ns),
             delivery_limit_ns: Delays::limit_from(2 * delivery_ns.max(response_ns)),
             hit_share: 0.0,

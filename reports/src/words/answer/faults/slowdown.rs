@@ -90,7 +90,7 @@ fn strains(run: &Concluded) -> Vec<String> {
             all.push(format!("{name} rejected or did not answer {} {things}", count(failed)));
         }
         if let Some(seconds) = slowdowns.iter().filter_map(|slowdown| slowdown.lingered_s).reduce(f64::max) {
-            all.push(format!("{name} recovered only {} after the fault's end", time(seconds)));
+            all.push(format!("{name} needed {} after the fault to recover", time(seconds)));
         }
     }
     if !behind.is_empty() {

@@ -95,6 +95,14 @@ fn the_answer_and_the_table_have_both_latencies_and_the_released_gates_still_jud
 }
 
 #[test]
+fn a_stall_before_the_fault_is_not_the_usual_latency() {
+    let slow = slowed(|due| due + 199);
+    let headline =
+        headline("slow-link", &|due| if (11_000..11_600).contains(&due) { at(11_600) } else { slow(due) });
+    assert!(headline.contains("a p95 of 203 ms (usually 2.00 ms)."), "{headline}");
+}
+
+#[test]
 fn a_server_that_stops_under_a_slow_fault_is_unavailable() {
     for (from, to, wanted) in [(13_000, 14_500, "1.5 s"), (13_000, 16_000, "3 s"), (14_000, 18_000, "3.9")] {
         let slow = slowed(|due| due + 50);
@@ -134,7 +142,7 @@ fn a_subject_that_falls_behind_is_named_even_if_it_catches_up_at_once() {
         _ => at(due + USUAL_MS),
     };
     let slowly = headline("slow-disk", &server);
-    assert!(slowly.contains("; it fell behind; it recovered only 1.4"), "{slowly}");
+    assert!(slowly.contains("; it fell behind; it needed 1.4"), "{slowly}");
     assert!(!(at_once + &slowly).contains("unavailable"));
 }
 
