@@ -74,6 +74,8 @@ fn a_slow_link_between_replicas_delays_every_message_that_is_sent_meanwhile() {
     // Three quarters of the messages meet the fault. A busy machine only adds to their times, whenever they end.
     let response = &record["subjects"][0]["trials"][0]["phases"][0]["response_us"];
     assert!(response["p50"].as_f64() >= Some(200e3), "there and back: {response}");
+    let in_fault_us = &record["subjects"][0]["summary"]["steady"]["fault_p95_us"]["median"];
+    assert!(in_fault_us.as_f64() >= Some(200e3), "{in_fault_us}");
 }
 
 #[test]

@@ -116,6 +116,40 @@ fn the_steps_after_the_conclusion_take_no_run() {
     assert!(takers.is_empty(), "{takers:#?}");
 }
 
+/// A threshold in the words could contradict the table. Whole numbers may limit a layout, such as the names in a sentence.
+#[test]
+fn the_words_have_no_thresholds() {
+    assert_eq!(thresholds("const LEVEL: f64 = 1.1; if a > 1.5 * b && c <= 0.0 {}"), [": f64 =", "1.5"]);
+    let mut found = Vec::new();
+    for (file, code) in sources(&root().join("src/words")) {
+        found.extend(
+            thresholds(&code)
+                .iter()
+                .map(|sign| format!("{} has `{sign}`: let the conclusion judge", file.display())),
+        );
+    }
+    assert!(found.is_empty(), "{found:#?}");
+}
+
+/// The constants of some code that are fractions, the thresholds that it borrows, and the fractions that it compares with.
+fn thresholds(code: &str) -> Vec<&str> {
+    let is_fraction =
+        |statement: &str| names(statement).any(|name| name == "const") && statement.contains(": f64 =");
+    let mut found =
+        Vec::from_iter(code.split(';').filter(|statement| is_fraction(statement)).map(|_| ": f64 ="));
+    found.extend(names(code).filter(|name| ["NOISE_THRESHOLD", "TRIALS_MIN", "LONG_S"].contains(name)));
+    let tokens = Vec::from_iter(code.split('"').step_by(2).flat_map(str::split_whitespace));
+    for pair in tokens.windows(2).filter(|pair| ["<", "<=", ">", ">="].contains(&pair[0])) {
+        let number = pair[1].trim_end_matches([')', ',', ';']);
+        // These three mean nothing, the whole, and one more digit.
+        if number.contains('.') && number.parse::<f64>().is_ok() && !["0.0", "1.0", "10.0"].contains(&number)
+        {
+            found.push(number);
+        }
+    }
+    found
+}
+
 /// The names in some code, without those in its strings.
 fn names(code: &str) -> impl Iterator<Item = &str> {
     code.split('"').step_by(2).flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && c != '_'))
