@@ -36,8 +36,9 @@ fn a_slower_change_fails_the_job_and_still_gets_its_reports() {
     let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).expect("the job wrote it");
     let commit = "git init -q -b main && git add . && git -c user.name=test -c user.email= commit -qm base";
     assert_exit(&shell(commit), 0);
-    // The base lacks this command. The slow-down is in the profile, so the baseline has another load.
-    let measure = "#!/bin/sh\nexec queuebench run quick.toml --any-baseline \"$@\"\n";
+    // The base lacks this command. The slow-down is in the profile, so the baseline has another load. Without the
+    // budget, a busy machine would get further trials.
+    let measure = "#!/bin/sh\nexec queuebench run quick.toml --any-baseline --budget 1s \"$@\"\n";
     std::fs::write(dir.path().join("measure"), measure).expect("the file is written");
     assert_exit(&shell("chmod +x measure && sed -i s/1ms/1s/ quick.toml"), 0);
 
