@@ -4,7 +4,9 @@
 #   slow-down.sh BASE COMMAND [ARGUMENT]...
 #
 # COMMAND runs once in each checkout. It starts the code that it finds there, and passes all further arguments to a
-# measuring command of queuebench, as billing.sh does. The variable GATE replaces the gate.
+# measuring command of queuebench, as billing.sh does. The variable GATE replaces the gate, and STRICT=1 fails a gate that
+# is not decided.
+#
 # The runs, summary.md and junit.xml go to reports/runs/slow-down, also if the job fails.
 set -euo pipefail
 if (($# < 2)) || ! git rev-parse --quiet --verify "$1^{commit}" >/dev/null; then
@@ -34,7 +36,7 @@ if [[ $status == [034] && -e $out/base/latest ]]; then
     last=change
     against=(--baseline "$out/base/latest")
     "${measure[@]}" --name new --trials auto --out "$out/change" \
-        "${against[@]}" --gate "${GATE:-p95 <= 1.2x baseline}" || status=$?
+        "${against[@]}" --gate "${GATE:-p95 <= 1.2x baseline}" ${STRICT:+--strict} || status=$?
 fi
 
 if [ -e "$out/$last/latest" ]; then
