@@ -35,7 +35,7 @@ pub(super) fn in_phases(run: &Concluded) -> Option<String> {
 }
 
 /// Like `nats falls behind in its hold, with a p95 of 8.63 s against 18.0 ms in short trials.`
-pub(super) fn in_holds(run: &Concluded) -> Option<String> {
+pub(crate) fn in_holds(run: &Concluded) -> Option<String> {
     let clause = |subject: &Subject| {
         let (hold, lapse) = subject.lapse_in_hold()?;
         Some(format!("{} {}{}{}", subject.name, verb(lapse), figures(run, subject, hold), doubt(hold)))

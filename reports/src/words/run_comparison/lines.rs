@@ -12,7 +12,7 @@ use super::{
 use crate::{
     conclusion::{Concluded, FindingKind, MainChange, Outcome, RunChanges, SubjectChanges},
     text::{and, distinct},
-    words::answer::{none_lost, short_noun},
+    words::answer::{lapses, none_lost, short_noun},
 };
 
 /// Up to so many subjects that changed in one way have a line each. More share one.
@@ -73,10 +73,13 @@ fn about(one: &Named<'_>, line: Line, is_failure: bool) -> Line {
 fn what_went_wrong(one: &Named<'_>, is_failure: bool) -> Vec<Line> {
     let (mut lines, _) = own_lines(one.run);
     for finding in &one.run.conclusion().findings {
-        if matches!(finding.kind, FindingKind::CutShort | FindingKind::NotRecovered) {
+        // A capacity search has no objective of its own that would say so below.
+        let found_no_rate = finding.kind == FindingKind::ObjectiveMissed && one.run.objective().is_none();
+        if found_no_rate || matches!(finding.kind, FindingKind::CutShort | FindingKind::NotRecovered) {
             lines.push(finding.to_string().into());
         }
     }
+    lines.extend(lapses::in_holds(one.run).map(Line::from));
     if one.run.partial && !one.run.conclusion().has(FindingKind::CutShort) {
         lines.push("the run is incomplete.".to_owned().into());
     }

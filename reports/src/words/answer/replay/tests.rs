@@ -457,6 +457,12 @@ fn with_hold(held: (f64, f64)) -> Run {
 }
 
 #[test]
+fn a_comparison_of_runs_leads_with_a_hold_that_failed() {
+    let said = crate::comparison::terminal(&[&with_hold((1e4, 5.0)), &with_hold((650.0, 5.0))], 200);
+    assert!(said.starts_with("In the new run: nats falls behind in its hold"), "{said}");
+}
+
+#[test]
 fn a_subject_that_does_worse_in_its_hold_is_named_and_beats_nobody() {
     for (held, kind, wanted) in [
         (
