@@ -4,8 +4,11 @@
 use queuebench_model::{Interval, KeptUp, Metric, Model};
 
 use super::{
-    Concluded, DeliveryState, Subject, gate::differences_between, run_comparison::compare_across,
+    Concluded, DeliveryState, Subject,
+    gate::differences_between,
+    run_comparison::compare_across,
     statistics::is_decided,
+    table::{Pairing, Proves},
 };
 use crate::{record::ComparisonVerdict, run::WarningCode};
 
@@ -63,6 +66,8 @@ pub(crate) enum Outcome {
     /// Only the baseline has the figure.
     Missing,
     Worse,
+    /// The trials are clearly worse, but the harness was the limit, so the subject may not be to blame.
+    SeemsWorse,
     /// It falls behind in both runs. Such a latency grows with the length of the load, so it has no ratio.
     StillBehind,
     /// It seems no worse, but the subject lost messages or is not verified.
@@ -228,7 +233,7 @@ impl<'r> SubjectChanges<'r> {
     pub(crate) fn leads(&self) -> Vec<&MainChange> {
         let behind = self.gravest(Outcome::is_behind);
         let missing = self.gravest(|outcome| outcome == Outcome::Missing);
-        let worse = self.gravest(|outcome| outcome == Outcome::Worse);
+        let worse = self.gravest(|outcome| matches!(outcome, Outcome::Worse | Outcome::SeemsWorse));
         let mut leads: Vec<_> = [behind, missing, worse].into_iter().flatten().collect();
         if leads.is_empty() {
             leads.extend(self.gravest(|outcome| outcome != Outcome::New));
@@ -276,6 +281,7 @@ impl MainChange {
             }
             (_, [true, false], _) => Outcome::OnlyABound,
             (.., Some(found)) => match Outcome::of(found.verdict, found.ci95) {
+                Outcome::OnlyABound if seems_worse(sides, phase, metric) => Outcome::SeemsWorse,
                 Outcome::Alike | Outcome::NotDecided | Outcome::OnlyABound if is_limited => {
                     Outcome::HarnessLimited
                 }
@@ -308,6 +314,18 @@ impl MainChange {
     pub(crate) fn distance(&self) -> f64 {
         self.ratio.map_or(0.0, |ratio| ratio.ln().abs())
     }
+}
+
+/// Whether the later figure would lose, had the harness not been its limit.
+fn seems_worse(sides: [Option<&Subject>; 2], phase: &str, metric: Metric) -> bool {
+    let [Some(before), Some(mut after)] = sides.map(|side| Some(side?.judged(phase, metric))) else {
+        return false;
+    };
+    after.proves = match after.proves {
+        Proves::Value | Proves::AtLeastAsGood => Proves::Value,
+        Proves::AtMostAsGood | Proves::Nothing => Proves::AtMostAsGood,
+    };
+    after.compare(&before, Pairing::AcrossRuns).is_some_and(|found| found.verdict == ComparisonVerdict::Worse)
 }
 
 /// Whether that is proven for the whole load.

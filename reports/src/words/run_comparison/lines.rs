@@ -174,6 +174,9 @@ impl<'c> Pair<'c> {
             Outcome::FallsBehind => format!("{who} fall{s} behind"),
             Outcome::Missing => format!("{who} lack{s} a figure of {baseline}"),
             Outcome::Worse => format!("{who} {is} slower than in {baseline}"),
+            Outcome::SeemsWorse => {
+                format!("{who} seem{s} slower than in {baseline}, but the harness was the limit")
+            }
             Outcome::StillBehind => format!("{who} fall{s} behind, as in {baseline}"),
             Outcome::DeliveryInDoubt => {
                 format!("{who} {is} not compared with {baseline}, as the figures may leave out what was lost")

@@ -126,6 +126,7 @@ fn change(figure: &MainChange) -> (State, String) {
         Outcome::FallsBehind => State::bad("falls behind"),
         Outcome::Missing => State::plain("–", "not measured"),
         Outcome::Worse => State::bad(with_amount("worse")),
+        Outcome::SeemsWorse => State::plain("△", with_amount("seems worse")),
         Outcome::StillBehind => State::plain("△", "falls behind in both"),
         Outcome::DeliveryInDoubt => State::plain("?", "delivery in doubt"),
         Outcome::NoLongerBehind => State::good("no longer falls behind"),
@@ -138,8 +139,10 @@ fn change(figure: &MainChange) -> (State, String) {
         Outcome::Alike => State::plain("≈", "alike"),
         Outcome::New => State::plain("–", "new"),
     };
-    let is_judged =
-        matches!(figure.outcome, Outcome::Worse | Outcome::Better | Outcome::NotDecided | Outcome::Alike);
+    let is_judged = matches!(
+        figure.outcome,
+        Outcome::Worse | Outcome::SeemsWorse | Outcome::Better | Outcome::NotDecided | Outcome::Alike
+    );
     (state, if is_judged { interval } else { String::new() })
 }
 

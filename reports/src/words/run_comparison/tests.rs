@@ -205,16 +205,17 @@ fn a_closed_phase_is_judged_by_its_throughput_and_a_gain_elsewhere_does_not_hide
 }
 
 #[test]
-fn a_figure_that_the_harness_held_back_is_a_bound_and_cannot_lose() {
-    let held_back =
-        each_phase(billing("pr-12", &SLOW), |phase| phase.load_verdict = LoadVerdict::GeneratorLimited);
-    let runs = [&billing("main", &STEADY), &held_back];
-    let said = answer(&runs);
-    assert!(
-        said.contains("as the harness was the limit: a p95 of at most 708 ms, against 110 ms."),
-        "{said}"
+fn a_figure_that_the_harness_held_back_is_a_bound_and_only_seems_worse() {
+    let main = billing("main", &STEADY);
+    let held_back = |p95_ms| {
+        each_phase(billing("pr-12", p95_ms), |phase| phase.load_verdict = LoadVerdict::GeneratorLimited)
+    };
+    assert_eq!(
+        answer(&[&main, &held_back(&SLOW)]),
+        "billing seems slower than in main, but the harness was the limit: a p95 of at most 708 ms, against 110 ms. No \
+         message was lost."
     );
-    assert!(terminal(&runs, 100).contains("≤708 ms  ? harness was the limit"));
+    assert!(terminal(&[&main, &held_back(&STEADY)], 100).contains("≤110 ms  ? harness was the limit"));
 }
 
 #[test]
