@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures a git revision and then the working tree. Exits with 3 if the working tree is slower.
 #
-#   slow-down.sh BASE COMMAND [ARGUMENT]...
+#   base-and-change.sh BASE COMMAND [ARGUMENT]...
 #
 # COMMAND runs once in each checkout. It starts the code that it finds there, and passes all further arguments to a
 # measuring command of queuebench, as billing.sh does. The variable GATE replaces the gate, and STRICT=1 fails a gate that
@@ -10,7 +10,7 @@
 # The runs, summary.md and junit.xml go to reports/runs/slow-down, also if the job fails.
 set -euo pipefail
 if (($# < 2)) || ! git rev-parse --quiet --verify "$1^{commit}" >/dev/null; then
-    echo "error: want slow-down.sh BASE COMMAND [ARGUMENT]..., where BASE is a commit that this clone has" >&2
+    echo "error: want base-and-change.sh BASE COMMAND [ARGUMENT]..., where BASE is a commit that this clone has" >&2
     exit 2
 fi
 base=$1

@@ -24,7 +24,7 @@ jobs:
       # In your own repository: cargo install --git URL --locked queuebench
       - run: cargo install --path harness --locked
       # The script also writes the job's summary.
-      - run: harness/examples/ci/slow-down.sh "origin/$GITHUB_BASE_REF" harness/examples/ci/billing.sh redis=127.0.0.1:6379
+      - run: harness/examples/ci/base-and-change.sh "origin/$GITHUB_BASE_REF" harness/examples/ci/billing.sh redis=127.0.0.1:6379
       # It has junit.xml, and the pages of both runs.
       - uses: actions/upload-artifact@v7
         if: always()

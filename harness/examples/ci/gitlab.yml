@@ -15,7 +15,7 @@ slow-down:
     # In your own repository: cargo install --git URL --locked queuebench
     - cargo install --path harness --locked
   script:
-    - harness/examples/ci/slow-down.sh "$CI_MERGE_REQUEST_DIFF_BASE_SHA" harness/examples/ci/billing.sh redis=redis:6379
+    - harness/examples/ci/base-and-change.sh "$CI_MERGE_REQUEST_DIFF_BASE_SHA" harness/examples/ci/billing.sh redis=redis:6379
   artifacts:
     when: always
     # The merge request links to the summary and the pages of both runs.

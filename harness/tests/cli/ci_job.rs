@@ -1,9 +1,9 @@
-//! The example job for a CI, in a repository of its own and on a queue that needs no server.
+//! The example jobs for a CI, on a queue that needs no server.
 
 use std::path::Path;
 use std::process::{Command, Output};
 
-use super::{PROGRAM, assert_exit, assert_fails, with_profile};
+use super::{PROGRAM, QUICK, assert_exit, assert_fails, with_profile};
 
 const PROFILE: &str = r#"
 name = "quick"
@@ -42,15 +42,53 @@ fn a_slower_change_fails_the_job_and_still_gets_its_reports() {
     std::fs::write(dir.path().join("measure"), measure).expect("the file is written");
     assert_exit(&shell("chmod +x measure && sed -i s/1ms/1s/ quick.toml"), 0);
 
-    assert_fails(&shell("slow-down.sh main ./measure"), 3, "✗ p95 <= 1.2x baseline");
+    assert_fails(&shell("base-and-change.sh main ./measure"), 3, "✗ p95 <= 1.2x baseline");
     let junit = read("reports/runs/slow-down/junit.xml");
     assert!(junit.contains("<failure type=\"failure\" message=\"✗ p95 &lt;= 1.2x baseline"), "{junit}");
     let summary = read("job-summary.md");
     assert!(summary.contains("Gate failed") && summary.contains("in main"), "{summary}");
 
     // A command that measures nothing must not pass, nor leave the reports of the last job.
-    assert_fails(&shell("slow-down.sh main true"), 1, "The base could not be measured");
+    assert_fails(&shell("base-and-change.sh main true"), 1, "The base could not be measured");
     assert!(read("reports/runs/slow-down/junit.xml").contains("<error "));
-    assert_fails(&shell("slow-down.sh nowhere ./measure"), 2, "BASE is a commit");
+    assert_fails(&shell("base-and-change.sh nowhere ./measure"), 2, "BASE is a commit");
     assert_exit(&shell("test $(git worktree list | wc -l) = 1"), 0);
+}
+
+#[test]
+#[ignore = "needs more than ten seconds"]
+fn long_check_the_job_that_keeps_its_baseline_fails_on_a_slow_down() {
+    let dir = with_profile(QUICK);
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/ci/slow-down.sh");
+    let job = || {
+        std::process::Command::new(&script)
+            .args(["kept", "--backends", "memory", "--profile", "quick.toml"])
+            .current_dir(dir.path())
+            .env("QUEUEBENCH", PROGRAM)
+            .env_remove("QUEUEBENCH_REQUIRE")
+            .output()
+            .expect("there is a shell")
+    };
+    assert_exit(&job(), 0);
+    let machines = std::fs::read_dir(dir.path().join("kept")).expect("a run was kept");
+    let kept = machines.flatten().next().expect("for this machine").path().join("result.json");
+    // Last week everything was a thousand times as fast.
+    let mut record: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(&kept).expect("a record")).expect("JSON");
+    for trial in record["subjects"][0]["trials"].as_array_mut().expect("trials") {
+        for phase in trial["phases"].as_array_mut().expect("phases") {
+            for latency in ["response_us", "end_to_end_us"] {
+                let p95 = phase[latency]["p95"].as_f64().expect("a figure");
+                phase[latency]["p95"] = (p95 / 1_000.0).into();
+            }
+        }
+    }
+    std::fs::write(&kept, record.to_string()).expect("the file is written");
+    let slower = job();
+    assert_fails(&slower, 3, "✗ *.*.response_p95_us");
+    assert_fails(&slower, 3, "✗ *.*.end_to_end_p95_us");
+    // A baseline with a different load is not comparable.
+    record["profile"]["workload"]["payload"] = "1KiB".into();
+    std::fs::write(&kept, record.to_string()).expect("the file is written");
+    assert_fails(&job(), 2, "its load is another one, and differs in `workload.payload`");
 }
