@@ -132,10 +132,12 @@ impl Expected<'_> {
     fn verdict(&self) -> Option<Verdict> {
         let has_result = self.tried.iter().any(|it| !it.had(Harm::Crash));
         let was_held = self.tried.iter().any(|it| it.stage == Stage::Holds && !it.had(Harm::Crash));
+        // No neighbour excuses a limit below the fastest message.
+        let is_too_far = self.truth.round_trip_ms > 100.0 && self.case.load != Load::Steps;
         self.case.is_judged().then(|| match () {
             _ if self.suffered(Harm::Loss) || self.suffered(Harm::Rejections) => Verdict::Missed,
             _ if self.suffered(Harm::FullMachine) => Verdict::CutShort,
-            _ if self.suffered(Harm::Neighbour) => Verdict::NotJudged,
+            _ if self.suffered(Harm::Neighbour) && !is_too_far => Verdict::NotJudged,
             _ if has_result && !self.meets_briefly() => Verdict::Missed,
             _ if was_held && !self.lasts() => Verdict::Missed,
             _ if self.is_unverified() => Verdict::NotJudged,
