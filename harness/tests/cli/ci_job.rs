@@ -61,7 +61,7 @@ fn long_check_the_job_that_keeps_its_baseline_fails_on_a_slow_down() {
     let dir = with_profile(QUICK);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/ci/slow-down.sh");
     let job = || {
-        std::process::Command::new(&script)
+        Command::new(&script)
             .args(["kept", "--backends", "memory", "--profile", "quick.toml"])
             .current_dir(dir.path())
             .env("QUEUEBENCH", PROGRAM)
