@@ -28,6 +28,8 @@ git worktree add --quiet --detach "$checkout" "$base"
 status=0
 last=base
 against=()
+gate=(--gate "${GATE:-p95 <= 1.2x baseline}")
+[ "${STRICT:-0}" = 0 ] || gate+=(--strict)
 (cd "$checkout/$(git rev-parse --show-prefix)" &&
     "${measure[@]}" --name "${base:0:80}" --trials 5 --out "$out/base") || status=$?
 # A base that fails a gate or loses messages does not stop the job, since the change may be its fix.
@@ -35,8 +37,7 @@ if [[ $status == [034] && -e $out/base/latest ]]; then
     status=0
     last=change
     against=(--baseline "$out/base/latest")
-    "${measure[@]}" --name new --trials auto --out "$out/change" \
-        "${against[@]}" --gate "${GATE:-p95 <= 1.2x baseline}" ${STRICT:+--strict} || status=$?
+    "${measure[@]}" --name new --trials auto --out "$out/change" "${against[@]}" "${gate[@]}" || status=$?
 fi
 
 if [ -e "$out/$last/latest" ]; then
