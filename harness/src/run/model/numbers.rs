@@ -62,7 +62,7 @@ pub(super) fn check(case: &Case, played: &Played, found: &mut Findings) {
             reader.check_table(found);
             reader.check_latency(found);
         }
-        check_order(&output, found);
+        check_order(case, &output, found);
         if output.name == "Markdown" && played.sweep.is_some() {
             check_points(case, played, &output.whole, found);
         }
@@ -266,9 +266,12 @@ fn check_points(case: &Case, played: &Played, markdown: &str, found: &mut Findin
     }
 }
 
-/// The graver finding comes first.
-fn check_order(output: &Output, found: &mut Findings) {
-    let signs = ["broke its", "not verified", "as allowed", " rejected ", "Gate failed", " p95 of "];
+/// The graver finding comes first. The page of a run with a baseline gives a p95 that got worse before any gate.
+fn check_order(case: &Case, output: &Output, found: &mut Findings) {
+    let mut signs = vec!["broke its", "not verified", "as allowed", " rejected ", "Gate failed"];
+    if output.name != "the page" || case.baseline().is_none() {
+        signs.push(" p95 of ");
+    }
     // The sentence on the objective gives a broken promise as its reason.
     let top = output.top.replace("(it broke its", "");
     let places: Vec<usize> = signs.iter().filter_map(|sign| top.find(sign)).collect();
