@@ -17,6 +17,9 @@ use crate::{
 const FAULT: [u64; 2] = [13_000, 16_000];
 const USUAL_MS: u64 = 2;
 
+/// What becomes of the message that is due at so many ms.
+type Server<'s> = &'s dyn Fn(u64) -> Fate;
+
 fn at(done: u64) -> Fate {
     Fate::Served { acknowledged: done, delivered: done }
 }
@@ -27,7 +30,7 @@ fn slowed(done: impl Fn(u64) -> u64) -> impl Fn(u64) -> Fate {
 }
 
 /// A run of 500 messages a second against nats, or against nats and kafka.
-fn run_of(kind: &str, trials: u32, servers: &[&dyn Fn(u64) -> Fate]) -> Run {
+fn run_of(kind: &str, trials: u32, servers: &[Server<'_>]) -> Run {
     let (mut run, _) = sample::raw(trials);
     run.subjects.retain(|subject| ["nats", "kafka"][..servers.len()].contains(&subject.name.as_str()));
     run.skipped.clear();
@@ -40,7 +43,7 @@ fn run_of(kind: &str, trials: u32, servers: &[&dyn Fn(u64) -> Fate]) -> Run {
     run
 }
 
-fn headline(kind: &str, server: &dyn Fn(u64) -> Fate) -> String {
+fn headline(kind: &str, server: Server<'_>) -> String {
     answer(&run_of(kind, 1, &[server])).headline
 }
 
@@ -49,7 +52,7 @@ fn the_p95_in_the_fault_is_the_usual_one_plus_the_delay() {
     // A distant member adds its round trip to each message. A flush makes each wait for one period, and up to one more.
     let distant = |round_trip: u64| slowed(move |due| due + round_trip);
     let flushing = |period: u64| slowed(move |due| due.next_multiple_of(period) + period);
-    let cases: [(&str, &dyn Fn(u64) -> Fate, f64); 5] = [
+    let cases: [(&str, Server<'_>, f64); 5] = [
         ("slow-link", &distant(0), 0.0),
         ("slow-link", &distant(100), 100.0),
         ("slow-link", &distant(800), 800.0),
