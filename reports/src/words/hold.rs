@@ -4,7 +4,7 @@ use queuebench_model::{Hold, Metric, Quantity, Unit};
 
 use crate::{
     conclusion::{Concluded, Subject},
-    text::{at_rate, bounds, significant, span},
+    text::{Scale, at_rate, bounds, significant, span},
     words::load::column_scale,
 };
 
@@ -60,7 +60,14 @@ pub(crate) fn cell(
     let drift = drift.map(|drift| if drift.to < drift.from { "↘ falls" } else { "↗ rises" });
     let word = drift.or((hold.disturbed && quantity.is_speed()).then_some("△ disturbed"));
     let rate = if shared_rate(run).is_some() { String::new() } else { at_rate(hold.offered_per_s) };
-    Some((value + &rate, word))
+    let bound = if hold.is_lower_bound(metric) { "≥" } else { "" };
+    Some((format!("{bound}{value}{rate}"), word))
+}
+
+/// Like `8.63 s`, or `at least 101 ms`.
+pub(crate) fn figure(hold: &Hold, metric: Metric) -> Option<String> {
+    let bound = if hold.is_lower_bound(metric) { "at least " } else { "" };
+    Some(format!("{bound}{}", Scale::alone(metric.unit(), hold.figure(metric)?)))
 }
 
 /// Says that a comparison's throughput and memory are those of short bursts, if they are, or how long the steps of

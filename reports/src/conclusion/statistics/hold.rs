@@ -33,6 +33,7 @@ fn hold_of(hold: &Run, subject: &Subject) -> Option<Hold> {
     let proven = |kept_up| if is_whole || kept_up == KeptUp::No { kept_up } else { KeptUp::NotDecided };
     Some(Hold {
         harness_limited: phase.load_verdict == LoadVerdict::GeneratorLimited,
+        lacks_messages: trial.lacks_messages(),
         kept_up: keeping_up.map(|found| proven(found.kept_up)),
         shortfall: keeping_up.and_then(|found| found.shortfall),
         offered_per_s: phase.offered_per_s,

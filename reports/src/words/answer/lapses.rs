@@ -8,6 +8,7 @@ use super::phrases;
 use crate::{
     conclusion::{Concluded, Lapse, LoadOutcome, Subject},
     text::{Scale, and},
+    words::hold::figure,
 };
 
 /// Like `composite did not keep up at 10,000 messages/s; nats and kafka kept up.`
@@ -70,10 +71,8 @@ fn figures(run: &Concluded, subject: &Subject, hold: &Hold) -> String {
     if hold.offered_per_s.is_none() {
         metrics.push(run.rate_metric(phase));
     }
-    let held = |metric: &Metric| {
-        let figure = Scale::alone(metric.unit(), hold.figure(*metric)?);
-        Some(format!("{} {figure}", phrases::with(*metric, run.counted)))
-    };
+    let held =
+        |metric: &Metric| Some(format!("{} {}", phrases::with(*metric, run.counted), figure(hold, *metric)?));
     let held = Vec::from_iter(metrics.iter().filter_map(held));
     let short =
         metrics.last().and_then(|last| Some(Scale::alone(last.unit(), subject.median(phase, *last)?)));

@@ -22,7 +22,7 @@ fn plain(text: String) -> Cell {
 }
 
 fn when_held(subject: &Subject, metric: Metric) -> Option<String> {
-    Some(Scale::alone(metric.unit(), subject.hold.as_ref()?.figure(metric)?))
+    hold::figure(subject.hold.as_ref()?, metric)
 }
 
 impl Objective {

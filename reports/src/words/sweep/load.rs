@@ -71,17 +71,24 @@ impl Sweep {
     fn lapse_in_holds(&self, name: &str, lapse: Lapse) -> Option<String> {
         let mut points = Vec::new();
         let mut p95s_us = Vec::new();
+        let mut is_lower_bound = false;
         let mut doubts = Vec::new();
         for Point { run, index, .. } in &self.points {
             let found = run.subject(name).and_then(|subject| subject.lapse_in_hold());
             let Some((hold, _)) = found.filter(|(_, found)| *found == lapse) else { continue };
             points.push(*index);
-            p95s_us.extend(hold.figure(run.latency_metric(&hold.trend.phase)));
+            let metric = run.latency_metric(&hold.trend.phase);
+            p95s_us.extend(hold.figure(metric));
+            is_lower_bound |= hold.is_lower_bound(metric);
             doubts.push(lapses::doubt(hold));
         }
         // One calm hold is enough to blame the subject.
         let doubt = doubts.into_iter().min_by_key(|doubt| doubt.len())?;
-        let bound = if p95s_us.len() > 1 { "up to " } else { "" };
+        let bound = match p95s_us.len() {
+            _ if is_lower_bound => "at least ",
+            2.. => "up to ",
+            _ => "",
+        };
         let figure = p95s_us.into_iter().reduce(f64::max).map_or_else(String::new, |highest_us| {
             format!(", with a p95 of {bound}{}", Scale::alone(Unit::Microseconds, highest_us))
         });

@@ -14,6 +14,9 @@ pub struct Hold {
     pub disturbed: bool,
     #[serde(default)]
     pub harness_limited: bool,
+    /// Whether acknowledged messages did not arrive and are not proven lost.
+    #[serde(default)]
+    pub lacks_messages: bool,
     /// `None` in a closed phase, and in a record of an earlier release.
     #[serde(default)]
     pub kept_up: Option<KeptUp>,
@@ -86,6 +89,11 @@ pub struct Drift {
 impl Hold {
     pub fn figure(&self, metric: Metric) -> Option<f64> {
         self.figures.get(metric.key()).copied()
+    }
+
+    /// Whether that figure leaves out the slowest messages.
+    pub fn is_lower_bound(&self, metric: Metric) -> bool {
+        self.lacks_messages && metric.is_end_to_end()
     }
 }
 
