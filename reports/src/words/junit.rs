@@ -114,8 +114,8 @@ fn promise(run: &Concluded, subject: &Subject) -> TestCase {
         _ if findings.iter().any(|finding| finding.is_of_forbidden_errors()) => Status::Failure,
         // A search that finds no rate has no trials beside its probes.
         DeliveryState::NotMeasured if concluded.outcome == Some(Outcome::Kept) => Status::Skipped,
-        DeliveryState::NotMeasured => Status::Error,
-        DeliveryState::NotVerified | DeliveryState::Undecided | DeliveryState::Passed => Status::Skipped,
+        DeliveryState::NotMeasured | DeliveryState::NotVerified => Status::Error,
+        DeliveryState::Undecided | DeliveryState::Passed => Status::Skipped,
         DeliveryState::NoneLost | DeliveryState::Missing => Status::Passed,
     };
     let mut sentences = Vec::from_iter(findings.iter().map(ToString::to_string));

@@ -111,7 +111,7 @@ fn each_subject_meets_the_objective_or_misses_it() {
 }
 
 #[test]
-fn a_broken_promise_fails_and_an_unproven_one_is_skipped() {
+fn a_broken_promise_fails_and_an_unproven_one_is_an_error() {
     let broken = run(|run| {
         let delivery = &mut run.subjects[0].trials[0].delivery;
         delivery.lost = 5;
@@ -119,7 +119,7 @@ fn a_broken_promise_fails_and_an_unproven_one_is_skipped() {
     });
     assert_only(&broken, Status::Failure, "nats: delivery promise", "nats lost 5 of ");
     let unproven = run(|run| run.subjects[0].trials[0].set_not_verified("it hung"));
-    assert_only(&unproven, Status::Skipped, "nats: delivery promise", "nats is not verified: it hung.");
+    assert_only(&unproven, Status::Error, "nats: delivery promise", "nats is not verified: it hung.");
 }
 
 #[test]
