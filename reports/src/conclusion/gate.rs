@@ -25,7 +25,7 @@ use crate::{
     conclusion::table::{Compared, Pairing, Table},
     record,
     run::{Run, SubjectKind},
-    text::{Scale, ratio, significant, whole},
+    text::{Scale, distinct, ratio, significant, whole},
 };
 use reading::Reading;
 
@@ -478,6 +478,22 @@ pub fn open_results(gates: &[Gate], run: &Run, baseline: &Run) -> Vec<GateResult
     results
         .filter(|result| result.is_open() && result.baseline.as_ref().is_some_and(|it| it.decided))
         .collect()
+}
+
+/// The stored gates of a run whose limits come from another baseline than this one. A record does not name its baseline.
+pub(crate) fn of_other_baseline<'r>(run: &'r Run, baseline: &Run) -> Vec<&'r str> {
+    let table = Table::of(run);
+    let baseline = (baseline, Table::of(baseline));
+    let has_other_limit = |stored: &&GateResult| {
+        let Some(gate) = stored.gate.parse().ok().filter(Gate::needs_baseline) else { return false };
+        let results = gate.results(run, &table, Some(&baseline)).unwrap_or_default();
+        let again =
+            results.iter().find(|result| result.subject == stored.subject && result.phase == stored.phase);
+        // JSON may change the last digits of a number.
+        let rounded = |result: &GateResult| result.limit.map(|limit| significant(limit, 6));
+        again.is_none_or(|again| rounded(again) != rounded(stored))
+    };
+    distinct(run.gates.iter().filter(has_other_limit).map(|stored| &stored.gate))
 }
 
 #[doc(hidden)]

@@ -5,7 +5,7 @@ use queuebench_model::{Interval, KeptUp, Metric, Model};
 
 use super::{
     Concluded, DeliveryState, Subject,
-    gate::differences_between,
+    gate::{differences_between, of_other_baseline},
     run_comparison::compare_across,
     statistics::is_decided,
     table::{Pairing, Proves},
@@ -24,6 +24,8 @@ pub(crate) struct RunChanges<'r> {
     pub(crate) differences: Vec<String>,
     /// How the two were paced, if they differ and the run has no warning of that.
     pub(crate) other_pacing: Option<String>,
+    /// The run's stored gates that were judged against another baseline.
+    pub(crate) gates_of_other_baseline: Vec<&'r str>,
 }
 
 pub(crate) struct SubjectChanges<'r> {
@@ -144,6 +146,7 @@ impl<'r> RunChanges<'r> {
             unmatched_phases: [only_in(baseline, run), only_in(run, baseline)],
             differences: differences_between(&run.run, &baseline.run),
             other_pacing: if is_warned { None } else { run.run.pacing_difference(&baseline.run) },
+            gates_of_other_baseline: of_other_baseline(&run.run, &baseline.run),
         }
     }
 }
@@ -211,9 +214,11 @@ impl<'r> SubjectChanges<'r> {
             let is_in_doubt =
                 !matches!(runs[1].about(after).state, DeliveryState::NoneLost | DeliveryState::Passed);
             for figure in &mut figures {
-                let is_praise =
-                    matches!(figure.outcome, Outcome::NoLongerBehind | Outcome::Better | Outcome::Alike);
-                if is_in_doubt && is_praise {
+                let seems_no_worse = matches!(
+                    figure.outcome,
+                    Outcome::NoLongerBehind | Outcome::Better | Outcome::Alike | Outcome::NotDecided
+                );
+                if is_in_doubt && seems_no_worse {
                     figure.outcome = Outcome::DeliveryInDoubt;
                 }
             }
@@ -308,6 +313,12 @@ impl MainChange {
             outcome,
             is_ranked: ranked.first().is_some_and(|first| first.0 == metric && first.1 == phase),
         })
+    }
+
+    /// The index of the run whose trials vary more.
+    pub(crate) fn noisier_run(&self) -> Option<usize> {
+        let [before, after] = self.values.map(|value| value?.interval.ci95.map(|[low, high]| high / low));
+        Some(usize::from(after? > before?))
     }
 
     /// How far it moved, in either direction.

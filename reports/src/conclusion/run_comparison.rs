@@ -38,15 +38,18 @@ pub(super) fn comparisons_across(first: &Concluded, second: &Concluded) -> Vec<R
     for phase in shared_phases([first, second]) {
         for a in &first.subjects {
             let Some(b) = second.subject(&a.name) else { continue };
-            found.extend(in_phase([first, second], [a, b], &phase));
+            found.extend(in_phase([first, second], [a, b], &phase, &KEY_METRICS));
         }
     }
     found
 }
 
-/// The same for one subject, which may have another name in each run.
+/// The same for one subject, which may have another name in each run, and with its tail.
 pub(super) fn of_subject(runs: [&Concluded; 2], sides: [&Subject; 2]) -> Vec<RunComparison> {
-    shared_phases(runs).iter().flat_map(|phase| in_phase(runs, sides, phase)).collect()
+    let mut metrics = [&[Metric::EndToEndP99][..], &KEY_METRICS].concat();
+    // The response time of a service is that of its broker.
+    metrics.retain(|metric| !(sides[1].kind.is_behind_broker && metric.is_response_time()));
+    shared_phases(runs).iter().flat_map(|phase| in_phase(runs, sides, phase, &metrics)).collect()
 }
 
 fn shared_phases(runs: [&Concluded; 2]) -> Vec<String> {
@@ -55,10 +58,15 @@ fn shared_phases(runs: [&Concluded; 2]) -> Vec<String> {
     phases
 }
 
-fn in_phase(runs: [&Concluded; 2], [a, b]: [&Subject; 2], phase: &str) -> Vec<RunComparison> {
+fn in_phase(
+    runs: [&Concluded; 2],
+    [a, b]: [&Subject; 2],
+    phase: &str,
+    metrics: &[Metric],
+) -> Vec<RunComparison> {
     // After a capacity search each run was measured at its own rate, so only throughput is comparable.
     let searched = runs.iter().any(|run| run.capacity.is_some());
-    let metrics = if searched { &[Metric::Throughput][..] } else { &KEY_METRICS };
+    let metrics = if searched { &[Metric::Throughput] } else { metrics };
     metrics.iter().filter_map(|metric| compare_across(runs[0].seed, a, b, phase, *metric)).collect()
 }
 

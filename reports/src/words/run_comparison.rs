@@ -9,7 +9,7 @@ use super::{
     title::subject_names,
 };
 use crate::{
-    conclusion::{Caveat, Concluded, Outcome, RunChanges, place},
+    conclusion::{Caveat, Concluded, Outcome, RunChanges, SubjectChanges, place},
     run::WarningCode,
     text::{and, capitalized, when},
 };
@@ -75,7 +75,8 @@ impl Comparison {
         let (lines, findings) = lines::all(baseline, &changes);
         let (of_runs, notes) = caveats_and_notes(runs);
         let caveats =
-            [differences(baseline, &changes), of_runs, Vec::from_iter(not_decided(&changes))].concat();
+            [differences(baseline, &changes), of_runs, Vec::from_iter(not_decided(baseline, &changes))]
+                .concat();
         let summary = Summary {
             title: title(baseline, later),
             lines,
@@ -114,6 +115,9 @@ fn named<'r>(runs: &[&'r Concluded], second: &str) -> Vec<Named<'r>> {
     };
     if all.iter().enumerate().any(is_repeated) {
         for (one, letter) in all.iter_mut().zip(LETTERS) {
+            if one.label == format!("run {letter}") {
+                continue;
+            }
             one.label = format!("{} ({letter})", one.label);
             one.heading = format!("{} ({letter})", one.heading);
         }
@@ -172,16 +176,39 @@ fn differences(baseline: &Named<'_>, changes: &[(&Named<'_>, RunChanges<'_>)]) -
             let title = format!("{} in {}", WarningCode::PacedOtherwise.title(), one.label);
             all.push(Caveat::new(&title, text.clone()));
         }
+        if !found.gates_of_other_baseline.is_empty() {
+            let gates = Vec::from_iter(found.gates_of_other_baseline.iter().map(|gate| format!("`{gate}`")));
+            let verb = if gates.len() == 1 { "was" } else { "were" };
+            let text = format!(
+                "In {}, {} {verb} not judged against {}. `report --baseline` judges a gate again if `--gate` gives it.",
+                one.label,
+                and(&gates),
+                baseline.label
+            );
+            all.push(Caveat::new("Another baseline", text));
+        }
     }
     all
 }
 
-fn not_decided(changes: &[(&Named<'_>, RunChanges<'_>)]) -> Option<Caveat> {
-    let mut subjects = changes.iter().flat_map(|(_, found)| &found.subjects);
-    let is_open =
-        subjects.any(|subject| subject.leads().iter().any(|figure| figure.outcome == Outcome::NotDecided));
-    let text = "The trials vary too much to prove a change or to rule it out. Raise `--trials` in both runs.";
-    is_open.then(|| Caveat::new(WarningCode::NotDecided.title(), text.to_owned()))
+fn not_decided(baseline: &Named<'_>, changes: &[(&Named<'_>, RunChanges<'_>)]) -> Option<Caveat> {
+    let mut noisier = Vec::new();
+    for (one, found) in changes {
+        let leads = found.subjects.iter().flat_map(SubjectChanges::leads);
+        for figure in leads.filter(|figure| figure.outcome == Outcome::NotDecided) {
+            noisier.push(figure.noisier_run().map(|index| &[baseline, one][index].label));
+        }
+    }
+    noisier.dedup();
+    let which = match noisier[..] {
+        [] => return None,
+        [Some(label)] => format!(" Those of {label} vary most."),
+        _ => String::new(),
+    };
+    let text = format!(
+        "The trials vary too much to prove a change or to rule it out.{which} Use a quieter machine, or more `--trials`."
+    );
+    Some(Caveat::new(WarningCode::NotDecided.title(), text))
 }
 
 /// Those of every run, with the baseline's last. What several runs share is said once.

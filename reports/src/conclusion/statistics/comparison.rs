@@ -5,7 +5,7 @@
 //! order of the trials. None of them falls when a trial of the slower side gets slower. See `docs/method/trials.md`.
 
 use queuebench_model::{Direction, NOISE_THRESHOLD};
-use queuebench_numerics::{bootstrap::median, ranks};
+use queuebench_numerics::ranks;
 
 use crate::{record::ComparisonVerdict, run::Run};
 
@@ -77,7 +77,8 @@ pub(crate) struct Costs {
 impl Costs {
     /// The least by which the slower side is slower. It is negative if that side may be the faster one.
     pub(crate) fn gap_at_least(&self, rule: Rule) -> f64 {
-        let bounds = [self.by_ranks(rule), self.by_best_trial(rule), self.by_rounds(rule)];
+        let bounds =
+            [self.by_ranks(rule), self.by_best_trial(rule), self.by_most_trials(rule), self.by_rounds(rule)];
         bounds.into_iter().flatten().fold(f64::NEG_INFINITY, f64::max)
     }
 
@@ -90,9 +91,15 @@ impl Costs {
     }
 
     /// The best of the slower side against the median of the faster one. It still shows a large gap if a trial of the faster
-    /// side was disturbed.
+    /// side was disturbed. Of two middle trials it takes the worse, so that most of that side must be faster.
     fn by_best_trial(&self, rule: Rule) -> Option<f64> {
-        Some(lowest(&self.slower)? - median(&self.faster)? - ALLOWANCE.ln() - rule.patience())
+        Some(lowest(&self.slower)? - ranks::upper_median(&self.faster)? - ALLOWANCE.ln() - rule.patience())
+    }
+
+    /// Most of the slower side against the worst of the faster one. It still shows a large gap if a few trials of the slower
+    /// side were fast, as the first ones of a service with a leak are.
+    fn by_most_trials(&self, rule: Rule) -> Option<f64> {
+        Some(ranks::most_exceed_by(&self.slower, &self.faster)? - ALLOWANCE.ln() - rule.patience())
     }
 
     /// It shows a gap that a drift of the machine hides from the others. With too few rounds for the test, it is the round with

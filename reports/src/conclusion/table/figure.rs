@@ -17,6 +17,8 @@ use crate::{
 
 /// Stands in for a ratio whose denominator is zero.
 const RATIO_TO_ZERO: f64 = 1_000.0;
+/// Stands in for the latency of a trial whose messages did not arrive. It is a day.
+const NEVER_US: f64 = 86_400e6;
 
 /// What a figure says about the true one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +69,9 @@ pub(crate) struct Figure {
     by_round: BTreeMap<u32, f64>,
     /// The disturbed rounds. They are in no median, but may still prove a difference.
     left_out: BTreeMap<u32, f64>,
+    /// The rounds whose latency leaves out the slowest messages, or is missing because none arrived. An interval takes them
+    /// as the slowest rounds, or a trial that never ends would help.
+    unfinished: Vec<u32>,
     pub(crate) proves: Proves,
     /// See [`Row::range`].
     range: Option<[f64; 2]>,
@@ -143,12 +148,23 @@ impl Row {
 
 impl Table {
     pub(crate) fn figure(&self, subject: &Subject, phase: &str, metric: Metric) -> Figure {
+        let row = self.row(subject, phase);
+        let mut unfinished = Vec::new();
+        // If half of the trials lack messages, the whole figure is only a bound.
+        if metric.is_end_to_end() && !row.lacks_messages {
+            for (trial, phase) in subject.counted(phase) {
+                if phase.lacks_own() && (trial.lacks_messages() || phase.end_to_end_us.count == 0) {
+                    unfinished.push(trial.index);
+                }
+            }
+        }
         Figure {
             metric,
             by_round: by_round(subject, phase, metric),
             left_out: left_out_by_round(subject, phase, metric),
-            proves: self.row(subject, phase).proves(metric),
-            range: self.row(subject, phase).range(metric),
+            unfinished,
+            proves: row.proves(metric),
+            range: row.range(metric),
             is_open_rate: metric.unit() == Unit::PerSecond
                 && measured_as(subject, phase).all(|(_, phase)| phase.model == Model::Open),
         }
@@ -158,13 +174,26 @@ impl Table {
 impl Figure {
     /// From trials that carried their whole load, such as those of a kept step of a curve.
     pub(crate) fn of_values(metric: Metric, values: impl Iterator<Item = f64>) -> Self {
-        let by_round = (0..).zip(values).collect();
-        let left_out = BTreeMap::new();
-        Self { metric, by_round, left_out, proves: Proves::Value, range: None, is_open_rate: false }
+        Self {
+            metric,
+            by_round: (0..).zip(values).collect(),
+            left_out: BTreeMap::new(),
+            unfinished: Vec::new(),
+            proves: Proves::Value,
+            range: None,
+            is_open_rate: false,
+        }
     }
 
     pub(crate) fn values(&self) -> Vec<f64> {
         self.by_round.values().copied().collect()
+    }
+
+    /// The value of each round that counts for an interval.
+    fn ranked_rounds(&self) -> BTreeMap<u32, f64> {
+        let mut all = self.by_round.clone();
+        all.extend(self.unfinished.iter().map(|round| (*round, NEVER_US)));
+        all
     }
 
     /// This figure against another. `None` if they have no ratio.
@@ -174,7 +203,7 @@ impl Figure {
         let ci95 = (trials >= TRIALS_MIN).then(|| {
             interval_of(ratio, [self.gap_at_least(other, pairing), other.gap_at_least(self, pairing)], better)
         });
-        let all_trials = [self, other].map(|figure| figure.by_round.len() + figure.left_out.len());
+        let all_trials = [self, other].map(|figure| figure.ranked_rounds().len() + figure.left_out.len());
         let mut threshold = pairing.rule().threshold(all_trials);
         if self.is_open_rate {
             threshold = threshold.max(NOISE_THRESHOLD);
@@ -202,7 +231,8 @@ impl Figure {
             return Some((median(&log_ratios)?.exp(), log_ratios.len()));
         }
         let positive = |figure: &Self| median(&figure.values()).filter(|median| *median > 0.0);
-        Some((positive(self)? / positive(other)?, self.by_round.len().min(other.by_round.len())))
+        let trials = self.ranked_rounds().len().min(other.ranked_rounds().len());
+        Some((positive(self)? / positive(other)?, trials))
     }
 
     /// Skips rounds in which either value is missing or zero. The exception is zero throughput against non-zero throughput:
@@ -242,7 +272,7 @@ impl Figure {
         let costs = |values: &BTreeMap<u32, f64>| -> BTreeMap<u32, f64> {
             values.iter().map(|(round, value)| (*round, cost(*value, self.metric.better()))).collect()
         };
-        let [mut of_own, mut of_other] = [self, other].map(|figure| costs(&figure.by_round));
+        let [mut of_own, mut of_other] = [self, other].map(|figure| costs(&figure.ranked_rounds()));
         let of_calm = gap(&of_own, &of_other, has_left_out);
         if !has_left_out {
             return of_calm;

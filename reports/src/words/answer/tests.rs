@@ -369,6 +369,17 @@ struct GeneratedSubject {
     durability: Durability,
 }
 
+impl GeneratedSubject {
+    /// In three rounds, or in two of its trials against all of the other's. The figures may leave out a limited trial.
+    fn is_faster_than(&self, other: &Self) -> bool {
+        let unlimited = |at: &usize| !other.limited[*at];
+        let beats_all =
+            |own: &usize| (0..other.trials).filter(unlimited).all(|at| self.p95_us[*own] < other.p95_us[at]);
+        (0..4).filter(|at| self.p95_us[*at] < other.p95_us[*at]).count() >= 3
+            || (0..self.trials).filter(beats_all).count() >= 2
+    }
+}
+
 fn generated() -> impl Strategy<Value = GeneratedSubject> {
     let sometimes = || prop::bool::weighted(0.2);
     let durability = prop::sample::select(vec![Durability::ProcessCrash, Durability::PowerLoss]);
@@ -446,7 +457,7 @@ proptest! {
                     let b = &subjects[b];
                     let is_beaten = candidates.iter().map(|a| &subjects[*a]).any(|a| match metric {
                         Metric::Received => a.per_s > b.per_s,
-                        _ => !a.refuses && (0..4).filter(|at| a.p95_us[*at] < b.p95_us[*at]).count() >= 3,
+                        _ => !a.refuses && a.is_faster_than(b),
                     });
                     prop_assert!(is_beaten, "a loser has worse figures than another: {text}");
                 }

@@ -149,6 +149,50 @@ fn a_run_that_lost_messages_is_never_faster() {
 }
 
 #[test]
+fn a_trial_whose_messages_do_not_arrive_helps_no_gate() {
+    let main = billing("main", &STEADY);
+    let gate: crate::gate::Gate = "p95 <= 1.2x baseline".parse().unwrap();
+    // The few messages that did arrive were fast.
+    for arrived in [0, 3] {
+        let later = changed(billing("pr-12", &[312.0, 314.0, 100.0]), |run| {
+            let trial = &mut run.subjects[0].trials[2];
+            trial.phases[1].end_to_end_us.count = arrived;
+            trial.edit(|trial| trial.not_received = 37);
+        });
+        assert!(!gate.evaluate(&later, Some(&main)).unwrap()[0].holds, "{arrived}");
+    }
+}
+
+#[test]
+fn a_gate_against_another_baseline_is_told_from_the_comparison() {
+    let main = billing("main", &STEADY);
+    let mut later = billing("pr-12", &SLOW);
+    let gates = ["p95 <= 1.1x baseline", "p95 < 1s"].map(|gate| gate.parse().unwrap());
+    later.gates = crate::gate::evaluate_all(&gates, &later, Some(&main)).unwrap().0;
+    assert_eq!(caveat_titles(&[&main, &later]), [""; 0]);
+    let caveats = summary(&[&billing("old", &SLOW), &later]).caveats;
+    assert_eq!(caveats[0].title, "Another baseline");
+    assert!(caveats[0].text.starts_with("In pr-12, `p95 <= 1.1x baseline` was not judged against old."));
+}
+
+#[test]
+fn a_worse_tail_is_named_below_the_table() {
+    let later = each_phase(billing("pr-12", &STEADY), |phase| phase.end_to_end_us.p99 *= 13.0);
+    let findings = summary(&[&billing("main", &STEADY), &later]).findings;
+    assert_eq!(findings, ["In pr-12, billing has a worse end to end p99 in steady-2k than in main."]);
+}
+
+#[test]
+fn an_open_comparison_names_the_run_that_varies() {
+    let steady = billing("steady", &STEADY);
+    let noisy = billing("noisy", &[47.0, 77.0, 134.0]);
+    for runs in [[&steady, &noisy], [&noisy, &steady]] {
+        let caveats = summary(&runs).caveats;
+        assert!(caveats.last().unwrap().text.contains("Those of noisy vary most."), "{caveats:?}");
+    }
+}
+
+#[test]
 fn falling_behind_leads_and_has_no_ratio() {
     let main = billing("main", &STEADY);
     let behind = each_phase(billing("pr-12", &SLOW), fall_behind);

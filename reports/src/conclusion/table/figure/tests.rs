@@ -30,6 +30,21 @@ fn one_very_slow_trial_on_either_side_hides_no_difference() {
 }
 
 #[test]
+fn a_few_fast_trials_hide_no_slow_down_of_most() {
+    let before = p95(&[61.0, 70.0, 76.0, 90.0, 115.0]);
+    for after in [vec![59.0, 528.0, 590.0, 567.0, 520.0], [[30.0; 6].as_slice(), &[900.0; 10]].concat()] {
+        let [low, _] = p95(&after).compare(&before, Pairing::AcrossRuns).unwrap().ci95.unwrap();
+        assert!(low > 3.0, "{after:?}: {low}");
+    }
+}
+
+#[test]
+fn half_of_the_trials_win_nothing() {
+    let found = p95(&[877.0, 5.0, 5.0, 662.0]).compare(&p95(&[548.0, 704.0, 218.0, 562.0]), PAIRINGS[1]);
+    assert_eq!(found.unwrap().verdict, ComparisonVerdict::Same);
+}
+
+#[test]
 fn rounds_show_a_difference_that_a_drift_hides() {
     let before = [10.0, 14.0, 20.0, 28.0, 40.0, 56.0];
     let after = p95(&before.map(|value| value * 1.2));
@@ -59,8 +74,6 @@ fn pairing() -> impl Strategy<Value = Pairing> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
     /// A gate fails by the lower end, and a strict one by the upper end. So neither ever turns into a pass.
     #[test]
     fn a_slower_trial_lowers_neither_end_of_the_interval(
