@@ -59,11 +59,11 @@ impl Report {
             .map_err(|e| Usage::new(e.to_string()))?;
         let mut options = GateOptions::default();
         self.gates.fill(&mut options);
-        let gates = options.read(&[])?;
-        let folders = self.runs.iter().map(|path| RunFolder::open(path)).collect::<Result<Vec<_>, _>>()?;
-        if !gates.is_empty() && folders.len() > 1 {
+        if !options.gates.is_empty() && self.runs.len() > 1 {
             return Err(Usage::new("--gate takes one run; give the other as --baseline").into());
         }
+        let gates = options.read(&[])?;
+        let folders = self.runs.iter().map(|path| RunFolder::open(path)).collect::<Result<Vec<_>, _>>()?;
         if !self.forget_gate.is_empty() && folders.len() > 1 {
             return Err(Usage::new("--forget-gate takes one run").into());
         }

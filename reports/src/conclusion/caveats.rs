@@ -257,7 +257,7 @@ impl<'r> Question<'r> {
             WarningCode::ShardSettingsDiffer => "Give every shard the same profile.",
             WarningCode::ClockToleranceExceeded => "Run the shards on machines that are closer to this one.",
             WarningCode::FaultNotApplied if !subject?.is_embedded() => {
-                "Let the run start its server, and check the fault's target."
+                "A fault needs a server that the run starts and that its target names; a link fault needs replicas."
             }
             _ => return None,
         };

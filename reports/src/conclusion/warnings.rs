@@ -139,7 +139,7 @@ impl Warnings {
             && share > STOLEN_SHARE
         {
             let text = format!(
-                "This virtual machine was refused {:.0} % of the CPU time it wanted: figures are lower, and differ \
+                "This virtual machine was refused {:.0} % of the CPU time it wanted: figures are worse, and differ \
                  more, than on a machine of its own.",
                 share * 100.0
             );
@@ -150,7 +150,7 @@ impl Warnings {
     fn about_differences(&mut self, run: &Run) {
         let mut by_durability: BTreeMap<AckPromise, Vec<&str>> = BTreeMap::new();
         let mut by_provisioner: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for subject in &run.subjects {
+        for subject in run.subjects.iter().filter(|subject| !subject.trials.is_empty()) {
             by_durability.entry(AckPromise::of(subject)).or_default().push(&subject.name);
             // An embedded queue is a different system, not another way to start the same one. A test starts its store itself.
             if !subject.is_embedded() && !SubjectKind::of(subject).is_test_code {

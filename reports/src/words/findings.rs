@@ -79,6 +79,8 @@ pub(crate) struct Worded {
 struct Located<'f> {
     finding: &'f Finding,
     at: String,
+    /// Whether its counts are those of several points together.
+    is_sum: bool,
 }
 
 impl Worded {
@@ -97,7 +99,11 @@ impl Worded {
             let kind = alike[0].finding.kind;
             let all: Vec<_> = alike
                 .iter()
-                .map(|one| Located { finding: &one.finding, at: name_points(&one.points) })
+                .map(|one| Located {
+                    finding: &one.finding,
+                    at: name_points(&one.points),
+                    is_sum: one.points.len() > 1,
+                })
                 .collect();
             let is_loss = matches!(kind, FindingKind::AllowedLoss | FindingKind::AllowedWitnessLoss);
             match place(kind) {
@@ -226,7 +232,7 @@ impl Located<'_> {
 
     /// Gives the cause of a finding whose counts another sentence has.
     fn explanation(&self) -> String {
-        let Self { finding, at } = self;
+        let Self { finding, at, .. } = self;
         let name = self.name();
         let what = match finding.kind {
             FindingKind::PromiseBroken => format!("{name} broke its {}", finding.counted.promise()),
@@ -242,15 +248,16 @@ impl Located<'_> {
 
     /// What happened, without its cause.
     fn clause(&self) -> String {
-        let Self { finding, at } = self;
+        let Self { finding, at, .. } = self;
         let name = self.name();
         let things = finding.counted.many();
         let cause = finding.cause().unwrap_or_default();
         let number = count(finding.count.unwrap_or(0));
         let share = format!("{number} of {}", count(finding.out_of.unwrap_or(0)));
         let place = format!("{}{at}", stages(finding));
+        let after_count = if self.is_sum { format!(" in all,{place}") } else { place.clone() };
         let verb = finding.subject_kind.terms.lost_verb;
-        let loss = format!("{name} {verb} {}{place}", lost_messages(finding));
+        let loss = format!("{name} {verb} {}{after_count}", lost_messages(finding));
         let broke = format!("broke its {}", finding.counted.promise());
         match finding.kind {
             FindingKind::PromiseBroken if finding.count.is_none() => format!("{name} {broke}{at}"),
@@ -265,7 +272,7 @@ impl Located<'_> {
             FindingKind::Upgrade => {
                 finding.upgrade.as_ref().map(|result| upgrade::clause(name, result, at)).unwrap_or_default()
             }
-            FindingKind::CallsFailed => format!("{name} failed in {share} calls{place}"),
+            FindingKind::CallsFailed => format!("{name} failed in {share} calls{after_count}"),
             FindingKind::FaultCost => finding
                 .fault
                 .as_ref()
@@ -309,17 +316,17 @@ impl Located<'_> {
                 format!("Each child of {name} holds all {number} {things}{part}{at}")
             }
             FindingKind::Undelivered => {
-                format!("{name} had not yet delivered {share} acknowledged {things}{place}")
+                format!("{name} had not yet delivered {share} acknowledged {things}{after_count}")
             }
             FindingKind::ServerLimit => format!("{name} reached {cause}{place}"),
             FindingKind::Rejections if finding.subject_kind.is_behind_broker => {
-                format!("The broker of {name} rejected {share} {things}{place}")
+                format!("The broker of {name} rejected {share} {things}{after_count}")
             }
-            FindingKind::Rejections => format!("{name} rejected {share} {things}{place}"),
+            FindingKind::Rejections => format!("{name} rejected {share} {things}{after_count}"),
             FindingKind::ConsumerRestarts => {
                 let times =
                     if finding.count == Some(1) { "once".to_owned() } else { format!("{number} times") };
-                format!("A consumer of {name} ended {times}{place} and was started again")
+                format!("A consumer of {name} ended {times}{after_count} and was started again")
             }
             FindingKind::ObjectiveMissed => format!("{name} misses the objective{at}"),
             FindingKind::ObjectiveNotJudged => format!("{name} could not be judged{at}"),
@@ -435,6 +442,6 @@ fn stages(finding: &Finding) -> String {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&Located { finding: self, at: String::new() }.sentence())
+        f.write_str(&Located { finding: self, at: String::new(), is_sum: false }.sentence())
     }
 }

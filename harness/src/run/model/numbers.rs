@@ -171,6 +171,11 @@ impl Reader<'_> {
             [point] => format!("at rate = {}/s", RATE * (point + 1) as f64),
             _ => "at every point".to_owned(),
         };
+        found.require(
+            rest.contains(" in all,") == (lossy.len() > 1),
+            "the top hides a sum",
+            self.details(real),
+        );
         let first_place = rest.find(" at ").map(|at| rest[at..].trim_start());
         found.require(
             first_place.is_some_and(|text| text.starts_with(&place)),

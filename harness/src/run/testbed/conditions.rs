@@ -27,7 +27,7 @@ fn other_processes(shares: &[f64]) -> Option<Warning> {
         WarningCode::OtherProcesses,
         None,
         format!(
-            "Other processes used up to {:.0} % of the CPU during {} of {} trials: figures are lower, and differ \
+            "Other processes used up to {:.0} % of the CPU during {} of {} trials: figures are worse, and differ \
              more, than on an idle machine.",
             most * 100.0,
             disturbed.len(),
@@ -108,7 +108,7 @@ fn faults_left_out(servers: &Servers, Benchmark { request, profile, .. }: &Bench
     (left_out > 0).then(|| {
         let (name, all) = (&request.name, profile.timeline().len());
         let text = format!(
-            "{name} ran its trials without {left_out} of {all} faults: this run started no server that they target."
+            "{name} ran its trials without {left_out} of {all} faults: they can hit no server that this run started for it."
         );
         Warning::new(WarningCode::FaultNotApplied, Some(name), text)
     })

@@ -383,7 +383,8 @@ impl<'a> Timeline<'a> {
         let end_s = since_s(origin);
         let fault = &mut self.done.lock()[place];
         fault.end_s = Some(end_s);
-        bar.announce(&format!("{} answers again at {end_s:.1} s", fault.victim));
+        let what = if fault.only_slows() { "is no longer slowed" } else { "answers again" };
+        bar.announce(&format!("{} {what} at {end_s:.1} s", fault.victim));
     }
 }
 

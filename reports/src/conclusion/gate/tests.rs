@@ -265,6 +265,7 @@ fn an_error_names_the_column_and_the_valid_values() {
     let (column, _) = parse_error("kafka.steady.response_p95_us < fast");
     assert_eq!(column, 32);
     assert_eq!(parse_error("a.b.errors <= 1.1x best"), (18, "expected x baseline after the factor".into()));
+    assert_eq!(parse_error("p95 <= 110% baseline").1, "expected a factor with an x, like 1.1x baseline");
     assert_eq!(
         parse_error(".steady.errors == 0"),
         (1, "expected the name of a subject, or * for all".into())

@@ -4,7 +4,7 @@ use queuebench_model::{GroupFigures, Metric, ResultFigures};
 
 use super::replay::{load_words, with_p95};
 use crate::{
-    conclusion::{Carried, Caveat, Concluded, LoadOutcome, Movement, Service, Subject},
+    conclusion::{Carried, Caveat, Concluded, DeliveryState, LoadOutcome, Movement, Service, Subject},
     record::GateResult,
     run::Proof,
     text::{Clause, and, capitalized, count, rate, span},
@@ -94,7 +94,15 @@ fn verdict_and_lag(run: &Concluded, carried: &Carried<'_>) -> Option<(String, St
         }
         None => clauses.push(end),
     }
-    Some((verdict, Clause::join(&Vec::from_iter(clauses.into_iter().map(Clause::whole)))))
+    let mut lag = Clause::join(&Vec::from_iter(clauses.into_iter().map(Clause::whole)));
+    // These are medians, which hide a single trial that never caught up.
+    if run.about(subject).state == DeliveryState::NotVerified
+        && figures.catch_up_s.is_some()
+        && subject.trials.len() > 1
+    {
+        lag.insert_str(0, "in a typical trial, ");
+    }
+    Some((verdict, lag))
 }
 
 fn messages(number: u64) -> String {

@@ -163,6 +163,9 @@ fn limit(text: &str, unit: Unit) -> Result<Limit, SyntaxError> {
             _ => Err((word_at, "expected x baseline after the factor".to_owned())),
         };
     }
+    if word.ends_with("baseline") {
+        return Err((word_at, "expected a factor with an x, like 1.1x baseline".to_owned()));
+    }
     let factor = unit_factor(unit, word).ok_or_else(|| {
         (word_at, format!("\"{word}\" is no unit of this metric; expected {}", unit_words(unit)))
     })?;
