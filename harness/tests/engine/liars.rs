@@ -25,7 +25,8 @@ duration = "1s"
 "#;
 
 fn caught(lie: Lie) -> (Delivery, u64) {
-    let (outcome, told) = trial(lie, PROFILE);
+    // A phase gives up 2 s after its end, and a debug build beside other tests may need over 3 s for these messages.
+    let (outcome, told) = trial(lie, &PROFILE.replace("20k/s", "4k/s").replace("\"1s\"", "\"5s\""));
     let delivery = outcome.trial.delivery;
     assert_eq!(delivery.attempted, 20_000, "the whole plan was sent");
     (delivery, told)
