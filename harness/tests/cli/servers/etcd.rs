@@ -111,7 +111,9 @@ fn a_run_logs_in_over_tls_renews_its_token_and_says_what_it_lacks() {
     certificates::certificates(dir.path());
     add_client_of_version_1(&dir);
     let secure = format!("127.0.0.1:{}", free_port());
+    // etcd's HTTP gateway calls one of the two ports at random, so it needs a certificate that the secure one trusts.
     let flags = "--cert-file node.pem --key-file node.key --trusted-ca-file old.pem --client-cert-auth \
+                 --client-cert-file old.pem --client-key-file old.key \
                  --bcrypt-cost 4 --auth-token jwt,priv-key=node.key,sign-method=HS256,ttl=2s";
     let etcd = Etcd::alone(&dir, &format!(",https://{secure}"), flags);
     // `qb-` and `qb.` in Base64.
