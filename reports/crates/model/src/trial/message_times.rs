@@ -24,7 +24,7 @@ pub struct MessageTimes {
     pub bin_ns: u64,
     /// By due time, divided by `bin_ns`.
     pub bins: BTreeMap<u64, DueBin>,
-    /// By the start of their slice, which is as long as [`Self::BINS_PER_SLICE`] bins.
+    /// By the start of their slice, which is as long as `BINS_PER_SLICE` bins.
     #[serde(default)]
     pub latencies: BTreeMap<u64, DueLatencies>,
     #[serde(default)]
