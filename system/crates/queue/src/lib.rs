@@ -285,6 +285,36 @@ pub trait Publisher: Clone + Send + Sync + 'static {
         token: Token,
     ) -> impl Future<Output = Result<Submitted, PublishError>> + Send;
 
+    /// As [`publish`](Self::publish), but a queue in this process may let its consumers sleep until
+    /// [`wake_consumers`](Self::wake_consumers). A wake-up costs many times what a message does. The queue wakes them by
+    /// itself before it waits for room.
+    #[doc(hidden)]
+    #[inline]
+    fn publish_quietly(
+        &self,
+        message: Message,
+        token: Token,
+    ) -> impl Future<Output = Result<Submitted, PublishError>> + Send {
+        self.publish(message, token)
+    }
+
+    /// Whether [`store_group`](Self::store_group) can store anything.
+    #[doc(hidden)]
+    fn stores_groups(&self) -> bool {
+        false
+    }
+
+    /// Publishes messages quietly, in order and under one lock, until one would have to wait or be refused. Returns how
+    /// many it stored, which are acknowledged. It may have taken one more from `group`, which counts nowhere.
+    #[doc(hidden)]
+    fn store_group(&self, _group: impl Iterator<Item = Message>) -> usize {
+        0
+    }
+
+    /// Wakes consumers for the messages that were published quietly. Call it before you wait for anything else.
+    #[doc(hidden)]
+    fn wake_consumers(&self) {}
+
     /// Publishes messages from the front of `batch`, in order, until the client refuses one. The rest stay in `batch`.
     /// Each message succeeds or fails on its own, and the sink gets every outcome, even one that is known at once.
     /// Returns the number accepted, which is at least one unless `batch` is empty. Dropping the future loses no message

@@ -37,6 +37,8 @@ mod state;
 mod subscriber;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod wake_up_tests;
 
 pub use delivery::MemoryDelivery;
 pub use publisher::{MemoryPublisher, Publish};

@@ -74,7 +74,7 @@ impl<T: Clone> MemoryDelivery<T> {
 
     #[inline(always)]
     fn finish(&self, envelope: Box<Envelope<T>>) {
-        self.subscription.shared.finish(self.subscription.place, envelope);
+        self.subscription.shared.finish(self.subscription.place, [envelope]);
     }
 
     /// Returns the item for redelivery after `delay`. False: the queue is closed and dropped the item.
@@ -127,6 +127,18 @@ impl Delivery for MemoryDelivery<Message> {
     async fn ack(self) -> Result<(), AckError> {
         self.accept();
         Ok(())
+    }
+
+    async fn ack_all(deliveries: &mut Vec<Self>) -> usize {
+        for run in deliveries.chunk_by_mut(|one, next| Arc::ptr_eq(&one.subscription, &next.subscription)) {
+            // As in `discard`, the items are dropped outside the lock.
+            run.iter_mut().flat_map(|delivery| &mut delivery.envelope).for_each(|it| it.item = None);
+            let subscription = Arc::clone(&run[0].subscription);
+            let envelopes = run.iter_mut().filter_map(|delivery| delivery.envelope.take());
+            subscription.shared.finish(subscription.place, envelopes);
+        }
+        deliveries.clear();
+        0
     }
 
     async fn nack(self, delay: Duration) -> Result<(), AckError> {

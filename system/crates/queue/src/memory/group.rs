@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::PREALLOCATED;
 use super::counters::Counters;
 use super::envelope::Envelope;
+use super::state::{Receiver, Wake, Wakes};
 
 /// Orders a heap by its smallest key first.
 #[derive(Debug)]
@@ -43,6 +44,8 @@ pub(super) struct SubscriberSlot {
     /// Set while a receive waits, either for a message (then the slot is in `idle`) or at its prefetch limit.
     pub(super) waker: Option<Waker>,
     pub(super) idle: bool,
+    /// How many messages the waiting receive takes.
+    wanted: usize,
 }
 
 #[derive(Debug)]
@@ -80,9 +83,12 @@ impl<T> Group<T> {
     }
 
     #[inline]
-    pub(super) fn push(&mut self, envelope: Box<Envelope<T>>) {
+    pub(super) fn push(&mut self, envelope: Box<Envelope<T>>, wake: Wake, wakes: &mut Wakes) {
         self.backlog += 1;
         self.ready.push_back(envelope);
+        if wake == Wake::Now {
+            wakes.add(self.next_idle());
+        }
     }
 
     /// Moves all of `fresh` into the group.
@@ -175,6 +181,17 @@ impl<T> Group<T> {
         if self.idle.is_empty() { None } else { self.pop_idle() }
     }
 
+    /// Wakes as many subscribers as it takes to receive all waiting messages.
+    pub(super) fn wake_enough(&mut self, wakes: &mut Wakes) {
+        let mut left = self.waiting();
+        while left > 0
+            && let Some(next) = self.idle.front().map(|index| &self.subscribers[*index])
+        {
+            left = left.saturating_sub(next.wanted.min(next.prefetch - next.unacked));
+            wakes.add(self.pop_idle());
+        }
+    }
+
     #[inline(never)]
     fn pop_idle(&mut self) -> Option<Waker> {
         let subscriber = &mut self.subscribers[self.idle.pop_front()?];
@@ -184,8 +201,10 @@ impl<T> Group<T> {
 
     /// Registers the subscriber at `index` as waiting for a message (`idle`) or at its prefetch limit. Returns a waker
     /// to drop.
-    pub(super) fn wait(&mut self, index: usize, waker: &Waker, idle: bool) -> Option<Waker> {
+    pub(super) fn wait(&mut self, index: usize, receiver: Receiver<'_>, idle: bool) -> Option<Waker> {
+        let Receiver { waker, wanted } = receiver;
         let subscriber = &mut self.subscribers[index];
+        subscriber.wanted = wanted;
         if idle && !subscriber.idle {
             subscriber.idle = true;
             self.idle.push_back(index);

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use super::shared::Shared;
-use super::state::Refusal;
+use super::state::{Refusal, Wake};
 use crate::message::Message;
 use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
 
@@ -52,7 +52,7 @@ impl<T: Clone> MemoryPublisher<T> {
     /// The queue is full or closed.
     #[inline(always)]
     pub fn try_send(&self, item: &mut Option<T>) -> Result<(), PublishError> {
-        let Err(refusal) = self.shared.offer(item) else { return Ok(()) };
+        let Err(refusal) = self.shared.offer(item, Wake::Now) else { return Ok(()) };
         // Under the wait policy, a full queue does not count as a refusal.
         if refusal == Refusal::Closed || !self.shared.waits_when_full() {
             self.shared.refuse();
@@ -98,7 +98,7 @@ impl<T: Clone> MemoryPublisher<T> {
             for (sent, sent_token) in tokens.iter_mut().enumerate() {
                 let Some((item, token)) = batch.pop_front() else { return Poll::Ready((sent, None)) };
                 let mut slot = Some(item);
-                let offered = state.offer(&mut slot, counters, wakes);
+                let offered = state.offer(&mut slot, Wake::Now, counters, wakes);
                 if let Some(item) = slot {
                     batch.push_front((item, token));
                 }
@@ -158,10 +158,10 @@ impl<T: Clone> Future for Publish<'_, T> {
     #[inline]
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { shared, item, waiter_id } = &mut *self;
-        let mut offered = shared.offer(item);
+        let mut offered = shared.offer(item, Wake::Now);
         if offered == Err(Refusal::Full) && shared.waits_when_full() {
             offered = shared.step(|state, counters, wakes| {
-                let offered = state.offer(item, counters, wakes);
+                let offered = state.offer(item, Wake::Now, counters, wakes);
                 if offered == Err(Refusal::Full) {
                     state.wait_for_room(waiter_id, context.waker(), wakes);
                 }
@@ -207,6 +207,34 @@ impl Publisher for MemoryPublisher<Message> {
     async fn publish(&self, message: Message, _: Token) -> Result<Submitted, PublishError> {
         self.check(&message)?;
         self.send(message).await.map(|()| Submitted::Acknowledged)
+    }
+
+    #[inline]
+    async fn publish_quietly(&self, message: Message, _: Token) -> Result<Submitted, PublishError> {
+        self.check(&message)?;
+        let mut publish = self.send(message);
+        if self.shared.offer(&mut publish.item, Wake::Later).is_err() {
+            self.wake_consumers();
+            publish.await?;
+        }
+        Ok(Submitted::Acknowledged)
+    }
+
+    fn stores_groups(&self) -> bool {
+        true
+    }
+
+    #[inline]
+    fn store_group(&self, group: impl Iterator<Item = Message>) -> usize {
+        let limit = self.shared.config().max_payload_bytes.unwrap_or(usize::MAX);
+        self.shared.step(|state, counters, wakes| {
+            let fitting = group.take_while(|message| message.payload.len() <= limit);
+            fitting.map_while(|it| state.offer(&mut Some(it), Wake::Later, counters, wakes).ok()).count()
+        })
+    }
+
+    fn wake_consumers(&self) {
+        self.shared.step(|state, _, wakes| state.wake_consumers(wakes));
     }
 
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {

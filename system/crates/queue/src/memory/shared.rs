@@ -1,7 +1,6 @@
 //! What all handles of a queue share: the two locks, the counters, and shutdown.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Context;
 use std::time::Duration;
 
 use crossbeam_utils::CachePadded;
@@ -13,7 +12,7 @@ use super::envelope::Envelope;
 use super::group::Group;
 use super::lock::Lock;
 use super::publisher_buffer::PublisherBuffer;
-use super::state::{Phase, ReceiveResult, Refusal, State, SubscriberKey, Wakes};
+use super::state::{Phase, ReceiveResult, Receiver, Refusal, State, SubscriberKey, Wake, Wakes};
 use super::{BACKEND, FullPolicy, MemoryConfig};
 use crate::error::close_result;
 use crate::{Acknowledge, Depth, QueueError, Statistics, SubscribeOptions};
@@ -110,7 +109,7 @@ impl<T: Clone> Shared<T> {
     /// Takes the item out of `slot` if there is room. This function, [`take`](Self::take) and their per-message callees
     /// are always inlined, so that a newly built item moves into the queue once instead of twice.
     #[inline(always)]
-    pub(super) fn offer(&self, slot: &mut Option<T>) -> Result<(), Refusal> {
+    pub(super) fn offer(&self, slot: &mut Option<T>, wake: Wake) -> Result<(), Refusal> {
         if self.buffer_open.load(Ordering::Relaxed) {
             if self.buffer.lock().offer(slot, &self.counters) {
                 return Ok(());
@@ -119,11 +118,11 @@ impl<T: Clone> Shared<T> {
             && !self.buffer_open.load(Ordering::Relaxed)
         {
             let mut locked = self.locked(state);
-            let offered = locked.state.offer(slot, locked.counters, &mut locked.wakes);
+            let offered = locked.state.offer(slot, wake, locked.counters, &mut locked.wakes);
             self.end(locked);
             return offered;
         }
-        let (left, offered) = self.offer_contended(slot.take());
+        let (left, offered) = self.offer_contended(slot.take(), wake);
         *slot = left;
         offered
     }
@@ -131,9 +130,10 @@ impl<T: Clone> Shared<T> {
     /// The slow path, for a contended lock or a buffer without room. Takes the item by value: passing its address would
     /// make the fast path move it twice.
     #[inline(never)]
-    fn offer_contended(&self, mut slot: Option<T>) -> (Option<T>, Result<(), Refusal>) {
-        let offered = self
-            .step_in(self.begin(), true, |state, counters, wakes| state.offer(&mut slot, counters, wakes));
+    fn offer_contended(&self, mut slot: Option<T>, wake: Wake) -> (Option<T>, Result<(), Refusal>) {
+        let offered = self.step_in(self.begin(), true, |state, counters, wakes| {
+            state.offer(&mut slot, wake, counters, wakes)
+        });
         (slot, offered)
     }
 
@@ -142,16 +142,16 @@ impl<T: Clone> Shared<T> {
         self.counters.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The next message for `place`. If there is none, registers the waker of `context`, if given.
+    /// The next message for `place`. If there is none, registers `receiver`, if given.
     #[inline(always)]
-    pub(super) fn take(&self, place: SubscriberKey, context: Option<&Context<'_>>) -> ReceiveResult<T> {
+    pub(super) fn take(&self, place: SubscriberKey, receiver: Option<Receiver<'_>>) -> ReceiveResult<T> {
         let mut locked = self.begin();
         match locked.state.take(place, locked.counters, &mut locked.wakes) {
             Some(envelope) => {
                 self.end(locked);
                 ReceiveResult::Message(envelope)
             }
-            None => self.take_slow(locked, place, context),
+            None => self.take_slow(locked, place, receiver),
         }
     }
 
@@ -160,22 +160,24 @@ impl<T: Clone> Shared<T> {
         &self,
         locked: Locked<'_, T>,
         place: SubscriberKey,
-        context: Option<&Context<'_>>,
+        receiver: Option<Receiver<'_>>,
     ) -> ReceiveResult<T> {
         self.step_in(locked, false, |state, counters, wakes| match state.take(place, counters, wakes) {
             Some(envelope) => ReceiveResult::Message(envelope),
-            None => state.on_empty(place, context, wakes),
+            None => state.on_empty(place, receiver, wakes),
         })
     }
 
-    /// Takes the envelope of a processed message back.
+    /// Takes the envelopes of processed messages back, under one lock.
     #[inline(always)]
-    pub(super) fn finish(&self, place: SubscriberKey, envelope: Box<Envelope<T>>) {
+    pub(super) fn finish(&self, place: SubscriberKey, envelopes: impl IntoIterator<Item = Box<Envelope<T>>>) {
         let mut locked = self.begin();
-        if place.on_receive {
-            locked.state.keep(envelope);
-        } else {
-            locked.state.ack(place, envelope, locked.counters, &mut locked.wakes);
+        for envelope in envelopes {
+            if place.on_receive {
+                locked.state.keep(envelope);
+            } else {
+                locked.state.ack(place, envelope, locked.counters, &mut locked.wakes);
+            }
         }
         self.end(locked);
     }

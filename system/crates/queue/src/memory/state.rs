@@ -2,7 +2,7 @@
 //! after it releases the lock.
 
 use std::collections::VecDeque;
-use std::task::{Context, Waker};
+use std::task::Waker;
 
 use tokio::time::Instant;
 
@@ -71,6 +71,22 @@ impl Wakes {
             rest.more.into_iter().for_each(Waker::wake);
         }
     }
+}
+
+/// When a waiting consumer is woken for a new message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wake {
+    Now,
+    /// The publisher sees to it, with [`State::wake_consumers`].
+    Later,
+}
+
+/// A receive that waits if there is no message.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Receiver<'a> {
+    pub(super) waker: &'a Waker,
+    /// How many messages it takes once it is woken.
+    pub(super) wanted: usize,
 }
 
 /// Why an offered item was not taken.
@@ -182,6 +198,7 @@ impl<T: Clone> State<T> {
     pub(super) fn offer(
         &mut self,
         slot: &mut Option<T>,
+        wake: Wake,
         counters: &Counters,
         wakes: &mut Wakes,
     ) -> Result<(), Refusal> {
@@ -198,28 +215,29 @@ impl<T: Clone> State<T> {
         let sequence = counters.accepted.add(1);
         envelope.fill(slot.take(), sequence);
         if let [only] = &mut self.groups[..] {
-            only.push(envelope);
-            wakes.add(only.next_idle());
+            only.push(envelope, wake, wakes);
         } else {
-            self.push_to_each(envelope, wakes);
+            self.push_to_each(envelope, wake, wakes);
         }
         Ok(())
     }
 
     #[inline(never)]
-    fn push_to_each(&mut self, envelope: Box<Envelope<T>>, wakes: &mut Wakes) {
+    fn push_to_each(&mut self, envelope: Box<Envelope<T>>, wake: Wake, wakes: &mut Wakes) {
         let mut groups = self.groups.iter_mut().filter(|group| group.active);
         let last = groups.next_back();
         for group in groups {
             let mut copy = self.spare.pop_front().unwrap_or_default();
             copy.fill(envelope.item.clone(), envelope.sequence);
-            group.push(copy);
-            wakes.add(group.next_idle());
+            group.push(copy, wake, wakes);
         }
         if let Some(group) = last {
-            group.push(envelope);
-            wakes.add(group.next_idle());
+            group.push(envelope, wake, wakes);
         }
+    }
+
+    pub(super) fn wake_consumers(&mut self, wakes: &mut Wakes) {
+        self.groups.iter_mut().for_each(|group| group.wake_enough(wakes));
     }
 
     /// Registers a publisher that waits for room, and assigns its `waiter_id` if it has none.
@@ -297,7 +315,7 @@ impl<T: Clone> State<T> {
     pub(super) fn on_empty(
         &mut self,
         place: SubscriberKey,
-        context: Option<&Context<'_>>,
+        receiver: Option<Receiver<'_>>,
         wakes: &mut Wakes,
     ) -> ReceiveResult<T> {
         let group = &mut self.groups[place.group];
@@ -307,8 +325,8 @@ impl<T: Clone> State<T> {
             return ReceiveResult::Closed;
         }
         let wants_message = subscriber.unacked < subscriber.prefetch;
-        if let Some(context) = context {
-            wakes.discard(group.wait(place.subscriber, context.waker(), wants_message));
+        if let Some(receiver) = receiver {
+            wakes.discard(group.wait(place.subscriber, receiver, wants_message));
         }
         ReceiveResult::Wait(if wants_message { group.next_due() } else { None })
     }
@@ -388,13 +406,11 @@ impl<T: Clone> State<T> {
         }
     }
 
-    /// Cancels a receive that was dropped while it waited, and passes its wake-up on to another subscriber.
+    /// Cancels a receive that was dropped while it waited, and passes its wake-up on to other subscribers.
     pub(super) fn stop_waiting(&mut self, place: SubscriberKey, wakes: &mut Wakes) {
         let group = &mut self.groups[place.group];
         wakes.discard(group.stop_waiting(place.subscriber));
-        if group.waiting() > 0 {
-            wakes.add(group.next_idle());
-        }
+        group.wake_enough(wakes);
     }
 
     /// Starts draining: refuses new messages and wakes all waiters.

@@ -10,7 +10,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::delivery::MemoryDelivery;
 use super::shared::Shared;
-use super::state::{ReceiveResult, SubscriberKey};
+use super::state::{ReceiveResult, Receiver, SubscriberKey};
 use crate::message::Message;
 use crate::{SubscribeError, SubscribeOptions, Subscriber};
 
@@ -42,7 +42,7 @@ impl<T: Clone> MemorySubscriber<T> {
 
     /// The next message; waits for one. Dropping the future loses nothing.
     pub fn receive(&mut self) -> Recv<'_, T> {
-        Recv { subscriber: self, registered: false }
+        Recv { subscriber: self, wanted: 1, registered: false }
     }
 
     /// The next message, if there is one now.
@@ -59,14 +59,18 @@ impl<T: Clone> MemorySubscriber<T> {
     }
 
     #[inline(always)]
-    fn look(&self, context: Option<&Context<'_>>) -> ReceiveResult<T> {
-        self.subscription.shared.take(self.subscription.place, context)
+    fn look(&self, receiver: Option<Receiver<'_>>) -> ReceiveResult<T> {
+        self.subscription.shared.take(self.subscription.place, receiver)
     }
 
     #[inline]
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<MemoryDelivery<T>, SubscribeError>> {
+    fn poll_next(
+        &mut self,
+        wanted: usize,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<MemoryDelivery<T>, SubscribeError>> {
         loop {
-            match self.look(Some(context)) {
+            match self.look(Some(Receiver { waker: context.waker(), wanted })) {
                 ReceiveResult::Message(envelope) => {
                     return Poll::Ready(Ok(MemoryDelivery::new(&self.subscription, envelope)));
                 }
@@ -111,6 +115,8 @@ impl<T: Clone> Drop for MemorySubscriber<T> {
 #[must_use = "nothing is received until this is awaited"]
 pub struct Recv<'a, T: Clone> {
     subscriber: &'a mut MemorySubscriber<T>,
+    /// How many messages its caller takes in all.
+    wanted: usize,
     registered: bool,
 }
 
@@ -125,7 +131,8 @@ impl<T: Clone> Future for Recv<'_, T> {
 
     #[inline]
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let polled = self.subscriber.poll_next(context);
+        let wanted = self.wanted;
+        let polled = self.subscriber.poll_next(wanted, context);
         self.registered = polled.is_pending();
         polled
     }
@@ -157,7 +164,7 @@ impl Subscriber for MemorySubscriber<Message> {
         if max == 0 {
             return Ok(0);
         }
-        into.push(self.receive().await?);
+        into.push(Recv { subscriber: self, wanted: max, registered: false }.await?);
         Ok(1 + self.take_ready(max - 1, into))
     }
 }

@@ -8,7 +8,7 @@ use std::task::{Context, Waker};
 use futures_util::FutureExt;
 
 use super::super::{FullPolicy, Memory, MemoryConfig, MemorySubscriber};
-use super::Refusal;
+use super::{Refusal, Wake};
 use crate::{Acknowledge, SubscribeOptions};
 
 const CAPACITY: usize = 4;
@@ -17,7 +17,7 @@ const CAPACITY: usize = 4;
 fn with_open_buffer() -> Memory<u32> {
     let config = MemoryConfig { capacity: CAPACITY, full: FullPolicy::Reject, max_payload_bytes: None };
     let queue = Memory::open(config).unwrap();
-    assert_eq!(queue.shared.offer_contended(Some(1)), (None, Ok(())));
+    assert_eq!(queue.shared.offer_contended(Some(1), Wake::Now), (None, Ok(())));
     assert!(is_open(&queue));
     queue
 }
@@ -27,7 +27,7 @@ fn is_open(queue: &Memory<u32>) -> bool {
 }
 
 fn send(queue: &Memory<u32>, item: u32) -> Result<(), Refusal> {
-    queue.shared.offer(&mut Some(item))
+    queue.shared.offer(&mut Some(item), Wake::Now)
 }
 
 fn subscribe<T: Clone>(queue: &Memory<T>, group: &str) -> MemorySubscriber<T> {
@@ -74,7 +74,7 @@ fn a_waiting_consumer_or_a_second_group_closes_the_buffer() {
         assert!(receive.as_mut().poll(&mut context).is_ready());
     }
     assert_eq!(take(&mut first), Some(2), "the delivery was dropped");
-    assert_eq!(queue.shared.offer_contended(Some(3)), (None, Ok(())));
+    assert_eq!(queue.shared.offer_contended(Some(3), Wake::Now), (None, Ok(())));
     assert_eq!(send(&queue, 4), Ok(()));
     assert!(is_open(&queue));
     let mut second = subscribe(&queue, "second");
@@ -84,7 +84,7 @@ fn a_waiting_consumer_or_a_second_group_closes_the_buffer() {
     assert_eq!([(); 2].map(|()| take(&mut second)), [Some(5), None], "it came after the others");
     drop(second);
     assert!(queue.forget_group("second"));
-    assert_eq!(queue.shared.offer_contended(Some(6)), (None, Ok(())));
+    assert_eq!(queue.shared.offer_contended(Some(6), Wake::Now), (None, Ok(())));
     assert!(is_open(&queue), "there is one group again");
 }
 
@@ -113,7 +113,7 @@ fn spare_envelopes_are_neither_lost_nor_accumulated() {
         (0..4).for_each(|item| send(&queue, item).unwrap());
         (0..4).for_each(|item| assert_eq!(take(&mut subscriber), Some(item)));
         assert_eq!(queue.shared.state.lock().spares(), CAPACITY, "round {round}");
-        assert_eq!(queue.shared.offer_contended(Some(1)), (None, Ok(())));
+        assert_eq!(queue.shared.offer_contended(Some(1), Wake::Now), (None, Ok(())));
         assert_eq!(take(&mut subscriber), Some(1));
     }
 }
