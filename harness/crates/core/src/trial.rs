@@ -38,6 +38,7 @@ mod receivers;
 mod resubscribe;
 mod sender;
 mod service;
+mod settlement;
 mod timeline;
 mod topic;
 mod upgrade;

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crossbeam_utils::CachePadded;
@@ -24,17 +24,6 @@ mod inbox;
 
 use inbox::{CAPACITY, Inbox, Offered};
 
-/// After a batch this large the consumer spins instead of sleeping. Messages then arrive faster than it could be woken,
-/// and a wake-up would cost the publisher more than the message.
-const EAGER_BATCH: usize = 16;
-
-/// How many times a spinning consumer polls for a full chunk before it takes a partial one. Without this wait it would
-/// contend with the publisher for the lock every few messages, which halves the rate.
-const SPIN_POLLS: u32 = 64;
-
-/// CPU pause instructions between two polls. They let the publisher run if both threads share a core.
-const PAUSES: u32 = 16;
-
 /// The group name that holds messages until the first group subscribes.
 const UNCLAIMED_GROUP: &str = "";
 
@@ -48,8 +37,7 @@ pub struct Null {
 #[derive(Debug, Default)]
 struct Group {
     inbox: CachePadded<Mutex<Inbox>>,
-    /// Whether a full chunk is ready. Consumers poll this instead of taking the publisher's lock.
-    has_full_chunk: CachePadded<AtomicBool>,
+    /// Wakes one consumer at a time. One that leaves messages behind wakes the next.
     filled: Notify,
     emptied: Notify,
     delivered: AtomicU64,
@@ -74,8 +62,6 @@ impl std::fmt::Debug for NullPublisher {
 #[derive(Debug)]
 pub struct NullSubscriber {
     group: Arc<Group>,
-    /// Remaining polls for a full chunk before it takes a partial one.
-    polls_left: u32,
 }
 
 /// A message of the null subject.
@@ -115,7 +101,7 @@ impl Queue for Null {
         let mut groups = self.groups.write();
         let waiting = groups.remove(UNCLAIMED_GROUP);
         let group = groups.entry(options.group).or_insert_with(|| waiting.unwrap_or_default());
-        Ok(NullSubscriber { group: Arc::clone(group), polls_left: 0 })
+        Ok(NullSubscriber { group: Arc::clone(group) })
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
@@ -154,6 +140,7 @@ impl Group {
                 Ok(None) => return Ok(()),
                 Ok(Some((back, room))) => {
                     message = back;
+                    self.filled.notify_one();
                     room.await;
                 }
                 Err(error) => return Err(error),
@@ -165,16 +152,7 @@ impl Group {
     fn offer(&self, message: Message) -> Result<Option<(Message, Notified<'_>)>, PublishError> {
         let mut inbox = self.inbox.lock();
         match inbox.offer(NullDelivery(message)) {
-            Offered::Taken { should_wake, filled_chunk } => {
-                if filled_chunk {
-                    self.has_full_chunk.store(true, Ordering::Relaxed);
-                }
-                drop(inbox);
-                if should_wake {
-                    self.filled.notify_waiters();
-                }
-                Ok(None)
-            }
+            Offered::Taken => Ok(None),
             // Create the future under the lock, so that no consumer's notification is missed.
             Offered::Full(NullDelivery(message)) => Ok(Some((message, self.emptied.notified()))),
             Offered::Closed => Err(PublishError::Closed),
@@ -187,12 +165,7 @@ impl Group {
         let mut emptied = None;
         loop {
             let room = max - (into.len() - before);
-            let (chunk, should_wake) = {
-                let mut inbox = self.inbox.lock();
-                let taken = inbox.take(room, emptied.take());
-                self.has_full_chunk.store(inbox.has_full_chunk(), Ordering::Relaxed);
-                taken
-            };
+            let (chunk, should_wake) = self.inbox.lock().take(room, emptied.take());
             if should_wake {
                 self.emptied.notify_waiters();
             }
@@ -204,13 +177,16 @@ impl Group {
         if taken > 0 {
             self.delivered.fetch_add(taken as u64, Ordering::Relaxed);
         }
+        if taken == max {
+            self.filled.notify_one();
+        }
         taken
     }
 
     /// If the inbox is empty, returns a future that resolves when a message arrives.
     fn wait(&self) -> Result<Option<Notified<'_>>, SubscribeError> {
-        let mut inbox = self.inbox.lock();
-        match inbox.wait() {
+        let inbox = self.inbox.lock();
+        match inbox.must_wait() {
             Ok(true) => Ok(Some(self.filled.notified())),
             Ok(false) => Ok(None),
             Err(inbox::Closed) => Err(SubscribeError::Closed),
@@ -219,7 +195,13 @@ impl Group {
 }
 
 impl Publisher for NullPublisher {
-    async fn publish(&self, message: Message, _token: Token) -> Result<Submitted, PublishError> {
+    async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
+        let submitted = self.publish_quietly(message, token).await;
+        self.wake_consumers();
+        submitted
+    }
+
+    async fn publish_quietly(&self, message: Message, _token: Token) -> Result<Submitted, PublishError> {
         if let [group] = &*self.groups {
             group.push(message).await?;
         } else {
@@ -229,6 +211,24 @@ impl Publisher for NullPublisher {
         }
         self.accepted.fetch_add(1, Ordering::Relaxed);
         Ok(Submitted::Acknowledged)
+    }
+
+    /// With several consumer groups, a message would have to fit into all or none.
+    fn stores_groups(&self) -> bool {
+        self.groups.len() == 1
+    }
+
+    fn store_group(&self, group: impl Iterator<Item = Message>) -> usize {
+        let [only] = &*self.groups else { return 0 };
+        let mut inbox = only.inbox.lock();
+        let offers = group.map(|message| inbox.offer(NullDelivery(message)));
+        let stored = offers.take_while(|offered| matches!(offered, Offered::Taken)).count();
+        self.accepted.fetch_add(stored as u64, Ordering::Relaxed);
+        stored
+    }
+
+    fn wake_consumers(&self) {
+        self.groups.iter().for_each(|group| group.filled.notify_one());
     }
 
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
@@ -255,13 +255,8 @@ impl Subscriber for NullSubscriber {
         into: &mut Vec<NullDelivery>,
     ) -> Result<usize, SubscribeError> {
         loop {
-            while self.polls_left > 0 && !self.group.has_full_chunk.load(Ordering::Relaxed) {
-                self.polls_left -= 1;
-                (0..PAUSES).for_each(|_| std::hint::spin_loop());
-            }
             let taken = self.group.take(max, into);
             if taken > 0 {
-                self.polls_left = if taken >= EAGER_BATCH { SPIN_POLLS } else { 0 };
                 return Ok(taken);
             }
             if let Some(filled) = self.group.wait()? {

@@ -48,6 +48,10 @@ impl Piece {
     /// When the `nth` message of the piece is due, in seconds from the piece's start: the root of
     /// `from·t + (to − from)·t²/(2·length) = n`, in the form that does not cancel where the ramp is flat.
     fn due_s(&self, nth: f64) -> f64 {
+        if self.from == self.to {
+            // The same result, without a root and a second division for each message.
+            return (nth / self.from).min(self.length_s);
+        }
         let slope = (self.to - self.from) / self.length_s;
         let root = (self.from * self.from + 2.0 * slope * nth).max(0.0).sqrt();
         (2.0 * nth / (self.from + root)).min(self.length_s)
@@ -158,7 +162,8 @@ impl Schedule {
                     clippy::cast_sign_loss,
                     reason = "positive, and a week in nanoseconds is below 2^50"
                 )]
-                let due_ns = (due_s * 1e9).round() as u64;
+                // `round` would be a call into the C library.
+                let due_ns = (due_s * 1e9 + 0.5) as u64;
                 due_ns
             }
         }

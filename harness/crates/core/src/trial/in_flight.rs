@@ -18,6 +18,9 @@ use parking_lot::Mutex;
 
 use crate::clock::Nanos;
 
+/// The most slots that a producer takes ahead.
+const SPARE_MAX: usize = 64;
+
 /// The data kept for a message until its outcome is known.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
@@ -172,6 +175,45 @@ impl InFlight {
     fn taken(&self) -> usize {
         let head = self.head.load(Ordering::Acquire);
         self.slots.len().saturating_sub(self.tail.load(Ordering::Acquire).wrapping_sub(head))
+    }
+}
+
+/// Slots that a producer has taken ahead, so that it touches the table once for many messages. It gives them back when
+/// it is dropped.
+pub(super) struct SpareSlots<'a> {
+    table: &'a InFlight,
+    slots: [u32; SPARE_MAX],
+    count: usize,
+}
+
+impl<'a> SpareSlots<'a> {
+    pub(super) fn of(table: &'a InFlight) -> Self {
+        Self { table, slots: [0; SPARE_MAX], count: 0 }
+    }
+
+    /// `None` at the bound.
+    #[inline]
+    pub(super) fn try_take(&mut self) -> Option<u32> {
+        if self.count == 0 {
+            self.count = self.table.try_take_many(&mut self.slots);
+        }
+        self.count = self.count.checked_sub(1)?;
+        Some(self.slots[self.count])
+    }
+
+    /// Keeps the slot of the last message for the next one, if its outcome was known at once.
+    #[inline]
+    pub(super) fn keep(&mut self, unused: Option<u32>) {
+        if let Some(slot) = unused {
+            self.slots[self.count] = slot;
+            self.count += 1;
+        }
+    }
+}
+
+impl Drop for SpareSlots<'_> {
+    fn drop(&mut self) {
+        self.table.free_all(self.slots[..self.count].iter().copied());
     }
 }
 

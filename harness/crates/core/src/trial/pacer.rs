@@ -14,7 +14,7 @@ use crate::clock::{self, Nanos, PreciseTimer};
 use crate::plan::Schedule;
 
 /// The most slots in a group, so that all producers get a part of a burst.
-const GROUP_MAX: u64 = 64;
+pub(super) const GROUP_MAX: usize = 64;
 /// The rate is judged over so many slots. Two random arrivals that are close by chance do not make it high.
 const LOOK_AHEAD: u64 = 32;
 /// A pacer that is behind sends for this long. Then it lets its client write, and read the responses.
@@ -52,10 +52,8 @@ impl<'a> Pacer<'a> {
     pub(crate) async fn next(&mut self) -> io::Result<Option<DueSlot>> {
         let order = self.order;
         let mut now = clock::now();
-        if self.group.is_empty() {
-            let Some(group) = self.take_group() else { return Ok(None) };
-            self.release = self.due(group.end - 1);
-            self.group = group;
+        if !self.has_group() {
+            return Ok(None);
         }
         if now < self.release {
             now = self.timer.until(self.release, || order.halt.is_triggered()).await?;
@@ -66,10 +64,33 @@ impl<'a> Pacer<'a> {
             now = clock::now();
             self.sending_since = now;
         }
-        if order.halt.is_triggered() || now >= order.end {
-            return Ok(None);
+        Ok(self.take_slot(now))
+    }
+
+    /// The next slot, if [`next`](Self::next) would return it at `now` without a wait. `now` must not lie in the future.
+    #[inline]
+    pub(crate) fn next_at_once(&mut self, now: Nanos) -> Option<DueSlot> {
+        let may_go = self.has_group() && (self.release..=self.sending_since + SENDING_MAX_NS).contains(&now);
+        if may_go { self.take_slot(now) } else { None }
+    }
+
+    /// Takes the next group, if the current one is empty.
+    #[inline]
+    fn has_group(&mut self) -> bool {
+        if self.group.is_empty() {
+            let Some(group) = self.take_group() else { return false };
+            self.release = self.due(group.end - 1);
+            self.group = group;
         }
-        Ok(self.group.next().map(|number| DueSlot { number, due: self.due(number) }))
+        true
+    }
+
+    #[inline]
+    fn take_slot(&mut self, now: Nanos) -> Option<DueSlot> {
+        if self.order.is_over(now) {
+            return None;
+        }
+        self.group.next().map(|number| DueSlot { number, due: self.due(number) })
     }
 
     /// Takes the slot that [`next`](Self::next) was waiting for, if `is_wanted` accepts its number and its phase has begun.
@@ -110,7 +131,10 @@ fn group_end(schedule: &Schedule, first: u64, slack_ns: Nanos) -> u64 {
     if !is_rate_high {
         return first + 1;
     }
-    let limit = schedule.slots().min(first + GROUP_MAX);
+    let limit = schedule.slots().min(first + GROUP_MAX as u64);
+    if after_first(limit - 1) < slack_ns {
+        return limit;
+    }
     (first + 1..limit).find(|slot| after_first(*slot) >= slack_ns).unwrap_or(limit)
 }
 
@@ -165,6 +189,30 @@ mod tests {
             let schedule = schedule(&constant(per_s), poisson);
             assert_eq!(groups(&schedule, slack_ns).len() as u64, schedule.slots(), "{per_s}/s");
         }
+    }
+
+    #[tokio::test]
+    async fn no_slot_goes_out_before_the_last_of_its_group_is_due() {
+        let schedule = schedule(&constant(1e5), None);
+        let start = clock::now();
+        let order = PhaseOrder {
+            index: 0,
+            start,
+            planned_end: Nanos::MAX,
+            end: Nanos::MAX,
+            next_slot: Default::default(),
+            in_flight: 1,
+            pacing: clock::Pacing::Sleep,
+            slack_ns: 100_000,
+            halt: Default::default(),
+        };
+        let mut pacer = Pacer::new(&schedule, &order).unwrap();
+        let mut dues_at =
+            |ns| Vec::from_iter(std::iter::from_fn(|| pacer.next_at_once(start + ns)).map(|it| it.due));
+        assert_eq!(dues_at(89_999), []);
+        assert_eq!(dues_at(189_999), Vec::from_iter((0..10).map(|slot| start + slot * 10_000)));
+        assert_eq!(dues_at(190_000).len(), 10);
+        assert_eq!(dues_at(60_000_000_000), [], "the other tasks of its thread get their turn");
     }
 
     #[test]

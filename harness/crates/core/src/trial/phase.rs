@@ -132,6 +132,12 @@ impl SegmentOrder {
 }
 
 impl PhaseOrder {
+    /// Whether no further message may be sent at `now`.
+    #[inline]
+    pub(crate) fn is_over(&self, now: Nanos) -> bool {
+        now >= self.end || self.halt.is_triggered()
+    }
+
     /// Waits until the phase ends or gives up, or until a halt.
     pub(crate) async fn until_over(&self) {
         self.until(self.end, HALT_CHECK).await;

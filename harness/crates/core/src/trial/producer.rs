@@ -1,6 +1,7 @@
 //! A producer: a thread that paces its part of the load and runs its client.
 
 use std::future::poll_fn;
+use std::iter::{from_fn, once};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -9,14 +10,16 @@ use queuebench_model::Route;
 use queuebench_queue::{Publisher, Queue};
 use tokio::sync::mpsc;
 
-use super::pacer::Pacer;
+use super::in_flight::SpareSlots;
+use super::pacer::{GROUP_MAX, Pacer};
 use super::phase::{Inbox, Orders, PhaseOrder, ReplySender};
-use super::sender::{BATCH_MAX, ScheduledSend, Sender, Settlement};
+use super::sender::{BATCH_MAX, ScheduledSend, Sender};
+use super::settlement::Settlement;
 use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError, users};
 use crate::ledger::ProducerLedger;
 use crate::plan::{Plan, Schedule};
 use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
-use crate::{clock, runtime};
+use crate::runtime;
 
 /// A producer's results.
 #[derive(Debug)]
@@ -157,41 +160,36 @@ async fn closed_phase<P: Publisher>(
     let settlement = Arc::clone(&sender.settlement);
     // Use one timer for the whole phase: a timer for each wait would cost too much.
     let mut over = pin!(order.until_over());
+    let mut places = SpareSlots::of(&settlement.in_flight);
     let mut slot = u64::from(spec.index);
-    let mut since_pause = 0_u32;
-    // In-flight slots are taken in batches. If a message's outcome is known at once, the next message reuses its slot.
-    let (mut places, mut spare) = ([0; BATCH_MAX as usize], 0);
-    loop {
-        // The sender reads the clock for every message already, so the loop checks it only for every 16th.
-        if since_pause.is_multiple_of(16) && (clock::now() >= order.end || order.halt.is_triggered()) {
-            break;
-        }
-        if spare == 0 {
-            spare = settlement.in_flight.try_take_many(&mut places);
-        }
-        if spare == 0 {
-            since_pause = 0;
-            sender.pause();
-            tokio::select! {
-                biased;
-                place = settlement.in_flight.take() => (places[0], spare) = (place, 1),
-                () = &mut over => break,
+    let (mut since_pause, mut since_wake_up) = (0_u32, 0_u32);
+    while !order.is_over(sender.now()) {
+        let place = match places.try_take() {
+            Some(place) => place,
+            None => {
+                since_pause = 0;
+                let Some(place) = wait_for_place(sender, &settlement, over.as_mut()).await else { break };
+                place
             }
-        }
-        let due = ScheduledSend { phase: order.index, slot, at: None, place: places[spare - 1] };
-        let unused = sender.send(due).await.map_err(|e| publish_error(sender.id, &e))?;
-        spare -= usize::from(unused.is_none());
+        };
+        let due = ScheduledSend { phase: order.index, slot, at: None, place };
+        places.keep(sender.send(due).await.map_err(|e| publish_error(sender.id, &e))?);
         slot += u64::from(spec.of);
+        since_wake_up += 1;
+        if since_wake_up >= order.in_flight {
+            // No more messages than are in flight wait for each other.
+            since_wake_up = 0;
+            sender.wake_consumers();
+        }
         since_pause += 1;
         if since_pause >= BATCH_MAX {
             // The client's own tasks live on this thread; a loop that never waits would starve them.
             since_pause = 0;
-            sender.pause();
+            sender.record_buffered();
             tokio::task::yield_now().await;
         }
     }
     sender.pause();
-    settlement.in_flight.free_all(places[..spare].iter().copied());
     Ok(())
 }
 
@@ -204,28 +202,59 @@ async fn open_phase<P: Publisher>(
     let settlement = Arc::clone(&sender.settlement);
     let mut pacer = Pacer::new(schedule, order)?;
     let mut over = pin!(order.until_over());
-    while let Some(slot) = pacer.next().await? {
-        let free_place = settlement.in_flight.try_take();
-        let place = match free_place {
-            Some(place) => place,
-            None => tokio::select! {
-                biased;
-                place = settlement.in_flight.take() => place,
-                () = &mut over => break,
-            },
-        };
-        sender.sends.take_slot(slot.number);
-        let due = ScheduledSend { phase: order.index, slot: slot.number, at: Some(slot.due), place };
-        // A client applies back-pressure while its connections or its server's queue are full.
-        let (sent, was_held) = note_waiting(pin!(sender.send(due))).await;
-        if free_place.is_none() || was_held {
-            sender.recorder.blocked[usize::from(order.index)] += 1;
+    let mut places = SpareSlots::of(&settlement.in_flight);
+    let group_max = if sender.can_send_groups() { GROUP_MAX } else { 1 };
+    let mut slots = Vec::with_capacity(group_max);
+    'slots: loop {
+        slots.clear();
+        let now = sender.now();
+        slots.extend(from_fn(|| pacer.next_at_once(now)).take(group_max));
+        if slots.is_empty() {
+            sender.pause();
+            let Some(slot) = pacer.next().await? else { break };
+            let now = sender.now();
+            slots.extend(once(slot).chain(from_fn(|| pacer.next_at_once(now))).take(group_max));
         }
-        if let Some(unused) = sent.map_err(|error| publish_error(sender.id, &error))? {
-            settlement.in_flight.free(unused);
+        let stored = if slots.len() > 1 { sender.send_group(order.index, &slots) } else { 0 };
+        for slot in &slots[stored..] {
+            // A full queue may have held up the slot before this one for long.
+            if order.is_over(sender.now()) {
+                break 'slots;
+            }
+            let free_place = places.try_take();
+            let place = match free_place {
+                Some(place) => place,
+                None => match wait_for_place(sender, &settlement, over.as_mut()).await {
+                    Some(place) => place,
+                    None => break 'slots,
+                },
+            };
+            sender.sends.take_slot(slot.number);
+            let due = ScheduledSend { phase: order.index, slot: slot.number, at: Some(slot.due), place };
+            // A client applies back-pressure while its connections or its server's queue are full.
+            let (sent, was_held) = note_waiting(pin!(sender.send(due))).await;
+            if free_place.is_none() || was_held {
+                sender.recorder.blocked[usize::from(order.index)] += 1;
+            }
+            places.keep(sent.map_err(|error| publish_error(sender.id, &error))?);
         }
     }
+    sender.pause();
     Ok(())
+}
+
+/// Waits at the bound on messages in flight. `None` if the phase is `over` first.
+async fn wait_for_place<P: Publisher>(
+    sender: &mut Sender<P>,
+    settlement: &Settlement,
+    over: Pin<&mut impl Future<Output = ()>>,
+) -> Option<u32> {
+    sender.pause();
+    tokio::select! {
+        biased;
+        place = settlement.in_flight.take() => Some(place),
+        () = over => None,
+    }
 }
 
 /// Returns the output of `future`, and whether it had to wait.

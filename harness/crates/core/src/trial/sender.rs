@@ -1,172 +1,22 @@
-//! Sends one slot of the plan, in open and closed phases alike: builds the message, tracks it as in flight and
-//! publishes it. Also records the outcome when it arrives.
+//! Sends the slots of the plan, in open and closed phases alike: builds a message, tracks it as in flight and publishes it.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use queuebench_queue::message::{Message, MessageId};
-use queuebench_queue::{
-    Completions, Outcome, PublishError, Publisher, RejectReason, Submitted, Token, UnknownReason,
-};
+use queuebench_queue::{Outcome, PublishError, Publisher, RejectReason, Submitted, Token};
 
 use super::blocks::Blocks;
-use super::in_flight::{InFlight, Sent};
+use super::in_flight::Sent;
+use super::pacer::DueSlot;
+use super::settlement::Settlement;
 use crate::clock::{self, Nanos};
 use crate::envelope::{self, Envelope, Stamp, message_id};
-use crate::ledger::{ProducerLedger, Sends};
+use crate::ledger::Sends;
 use crate::messages::Messages;
 use crate::plan::Plan;
 use crate::profile::MessageIds;
-use crate::recorder::{AckRecorder, Progress, RouteRecorder, SendRecorder};
-
-/// The acknowledging side of one producer.
-#[derive(Debug)]
-pub(super) struct Settlement {
-    pub(super) in_flight: InFlight,
-    pub(super) progress: Progress,
-    /// The 95th percentile of the response time in the last finished window; 0 before there is one.
-    pub(super) recent_p95_ns: Arc<AtomicU64>,
-    /// Locked by the thread that learns of an outcome. Only one does at a time, so there is no contention. To read
-    /// progress, use the counters above: the producer may be waiting for this lock.
-    pub(super) records: Mutex<Records>,
-    /// Present in a trial with faults.
-    route: Option<RouteRecorder>,
-}
-
-/// The recorded outcomes of one producer's messages.
-#[derive(Debug)]
-pub(super) struct Records {
-    pub(super) recorder: AckRecorder,
-    pub(super) ledger: ProducerLedger,
-    /// By phase. In a closed phase a message is due when it is sent, so only its response time is recorded, and copied
-    /// at the end.
-    is_closed: Vec<bool>,
-}
-
-impl Records {
-    #[inline]
-    fn acknowledge(&mut self, message: Sent, now: Nanos) {
-        let phase = usize::from(message.phase);
-        self.ledger.acknowledge(message.sequence);
-        self.ledger.trail.acknowledgements.note(message.sequence, now);
-        if self.is_closed[phase] {
-            self.recorder.respond(phase, message.due, now);
-        } else {
-            self.recorder.acknowledge(phase, message.due, message.sent, now);
-        }
-    }
-
-    /// Takes all that was recorded. Late outcomes may still arrive, and go to `empty`.
-    pub(super) fn finish(&mut self, empty: AckRecorder) -> (AckRecorder, ProducerLedger) {
-        let mut recorder = std::mem::replace(&mut self.recorder, empty);
-        for (phase, _) in self.is_closed.iter().enumerate().filter(|(_, is_closed)| **is_closed) {
-            recorder.service[phase].clone_from(&recorder.response[phase]);
-        }
-        (recorder, std::mem::take(&mut self.ledger))
-    }
-}
-
-impl Settlement {
-    pub(super) fn new(
-        capacity: u32,
-        plan: &Plan,
-        recorder: AckRecorder,
-        route: Option<RouteRecorder>,
-    ) -> Self {
-        let is_closed = plan.phases.iter().map(|phase| phase.schedule.is_none()).collect();
-        Self {
-            in_flight: InFlight::new(capacity),
-            progress: Progress::default(),
-            recent_p95_ns: recorder.windows.recent_p95_ns(),
-            records: Mutex::new(Records { recorder, ledger: ProducerLedger::default(), is_closed }),
-            route,
-        }
-    }
-
-    /// Records the outcome, at `now`, of the message in slot `place`, and frees the slot.
-    pub(super) fn complete_at(&self, place: u32, outcome: Outcome, now: Nanos) {
-        self.settle(self.in_flight.read(place), outcome, now);
-        self.in_flight.free(place);
-    }
-
-    fn settle(&self, message: Sent, outcome: Outcome, now: Nanos) {
-        self.record(&mut self.records.lock(), message, outcome, None, now);
-    }
-
-    #[inline]
-    fn record(
-        &self,
-        records: &mut Records,
-        message: Sent,
-        outcome: Outcome,
-        partition: Option<u32>,
-        now: Nanos,
-    ) {
-        match (&self.route, outcome) {
-            (None, _) => {}
-            (Some(route), Outcome::Acknowledged) => route.serve(partition, message.due, now),
-            (Some(route), _) => route.fail(partition, message.due, now),
-        }
-        let phase = usize::from(message.phase);
-        match outcome {
-            Outcome::Acknowledged => {
-                records.acknowledge(message, now);
-                Progress::add(&self.progress.done, 1);
-            }
-            Outcome::Rejected(reason) => {
-                records.ledger.reject_for(message.sequence, reason);
-                records.recorder.reject_due(phase, message.due, now);
-                Progress::add(&self.progress.failed, 1);
-            }
-            Outcome::Unknown(reason) => {
-                if reason == UnknownReason::TimedOut {
-                    records.recorder.time_out(phase, message.due, now);
-                }
-                records.recorder.unknown[phase] += 1;
-                Progress::add(&self.progress.unknown, 1);
-            }
-        }
-    }
-
-    /// Records a batch of messages that were acknowledged immediately, each with its time of acknowledgement.
-    fn settle_known(&self, known: &mut Vec<(Sent, Nanos)>) {
-        let mut records = self.records.lock();
-        let count = known.len() as u64;
-        for (message, now) in known.drain(..) {
-            records.acknowledge(message, now);
-        }
-        Progress::add(&self.progress.done, count);
-    }
-}
-
-impl Completions for Settlement {
-    fn complete(&self, token: Token, outcome: Outcome) {
-        self.complete_at(slot_of(token), outcome, clock::now());
-    }
-
-    fn complete_in(&self, token: Token, outcome: Outcome, partition: Option<u32>) {
-        let now = clock::now();
-        let message = self.in_flight.read(slot_of(token));
-        self.record(&mut self.records.lock(), message, outcome, partition, now);
-        self.in_flight.free(slot_of(token));
-    }
-
-    /// The outcomes arrived together, so they share one reading of the clock and one lock.
-    fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {
-        let now = clock::now();
-        let mut records = self.records.lock();
-        self.in_flight.free_all(outcomes.map(|(token, outcome)| {
-            self.record(&mut records, self.in_flight.read(slot_of(token)), outcome, None, now);
-            slot_of(token)
-        }));
-    }
-}
-
-fn slot_of(token: Token) -> u32 {
-    u32::try_from(token.0).expect("tokens are slots of our table")
-}
+use crate::recorder::{Progress, SendRecorder};
 
 /// The sending side of one producer.
 pub(super) struct Sender<P> {
@@ -188,12 +38,22 @@ pub(super) struct Sender<P> {
     headers: Blocks,
     /// Sends of a closed phase that are not recorded yet. They have no lag, so they are recorded as one value.
     on_time: OnTime,
-    /// Messages of a closed phase that were acknowledged immediately and are not recorded yet. They are recorded in a
-    /// batch, under one lock.
+    /// Messages that were acknowledged immediately and are not recorded yet. They are recorded in a batch, under one lock.
     known: Vec<(Sent, Nanos)>,
-    /// When the last of these was acknowledged, which is when the next message is due.
-    free_since: Option<Nanos>,
+    /// A reading of the clock after which nothing has been done. The next message is sent at that time.
+    fresh_now: Option<Nanos>,
+    /// When the first message was sent for which no consumer has been woken yet.
+    quiet_since: Option<Nanos>,
+    /// The messages of a group, while they are built.
+    group: Vec<Message>,
 }
+
+/// A group ends with the message that reaches this size, so that its first message does not wait long for the others.
+const GROUP_BYTES: usize = 64 << 10;
+
+/// The consumers of a queue in this process are woken once for all messages that are sent within this time. The wait
+/// counts in their latency.
+const QUIET_MAX_NS: Nanos = 100_000;
 
 /// Sends that are further apart are recorded separately, so that a stall moves none into a later window.
 const ON_TIME_GAP_NS: Nanos = 100_000;
@@ -205,8 +65,7 @@ struct OnTime {
     last: Nanos,
 }
 
-/// The most messages that a closed phase sends before it yields, and so the largest batch of unrecorded
-/// acknowledgements.
+/// The most messages that a closed phase sends before it yields, and the largest batch of unrecorded acknowledgements.
 pub(super) const BATCH_MAX: u32 = 64;
 
 /// One message to send.
@@ -249,13 +108,34 @@ impl<P: Publisher> Sender<P> {
             headers: Blocks::default(),
             on_time: OnTime::default(),
             known: Vec::with_capacity(BATCH_MAX as usize),
-            free_since: None,
+            fresh_now: None,
+            quiet_since: None,
+            group: Vec::new(),
         }
     }
 
-    /// Records the buffered sends and acknowledgements. Call it before doing anything but sending a closed phase's next message.
+    /// The time, without a further reading of the clock for the message that is sent next.
+    #[inline]
+    pub(super) fn now(&mut self) -> Nanos {
+        *self.fresh_now.get_or_insert_with(clock::now)
+    }
+
+    /// Hands over and records all that was sent. Call it before you wait for anything.
     pub(super) fn pause(&mut self) {
-        self.free_since = None;
+        self.wake_consumers();
+        self.record_buffered();
+    }
+
+    pub(super) fn wake_consumers(&mut self) {
+        if self.quiet_since.take().is_some() {
+            self.fresh_now = None;
+            self.publisher.wake_consumers();
+        }
+    }
+
+    /// Records the buffered sends and acknowledgements.
+    pub(super) fn record_buffered(&mut self) {
+        self.fresh_now = None;
         self.record_on_time();
         if !self.known.is_empty() {
             self.settlement.settle_known(&mut self.known);
@@ -274,10 +154,10 @@ impl<P: Publisher> Sender<P> {
     }
 
     /// Sends one message. A refusal is recorded; only a permanent client failure is an error. If the outcome is known
-    /// at once, returns the in-flight slot, for the next message or for [`free`](InFlight::free).
+    /// at once, returns the in-flight slot, which is free for the next message.
     pub(super) async fn send(&mut self, due: ScheduledSend) -> Result<Option<u32>, PublishError> {
         let (message, sent) = self.prepare(&due, None);
-        match self.publisher.publish(message, Token(u64::from(due.place))).await {
+        match self.publisher.publish_quietly(message, Token(u64::from(due.place))).await {
             Ok(Submitted::Pending) => Ok(None),
             Ok(Submitted::Acknowledged) => {
                 let now = clock::now();
@@ -285,10 +165,12 @@ impl<P: Publisher> Sender<P> {
                     route.serve(None, sent.due, now);
                 }
                 self.known.push((sent, now));
-                if due.at.is_some() || self.known.len() >= BATCH_MAX as usize {
-                    self.pause();
-                } else {
-                    self.free_since = Some(now);
+                self.fresh_now = Some(now);
+                if now - *self.quiet_since.get_or_insert(sent.sent) > QUIET_MAX_NS {
+                    self.wake_consumers();
+                }
+                if self.known.len() >= BATCH_MAX as usize {
+                    self.record_buffered();
                 }
                 Ok(Some(due.place))
             }
@@ -308,16 +190,56 @@ impl<P: Publisher> Sender<P> {
         }
     }
 
+    /// Whether [`send_group`](Self::send_group) may be used. It builds some messages twice, which a user's function
+    /// would notice.
+    pub(super) fn can_send_groups(&self) -> bool {
+        self.publisher.stores_groups() && self.messages.is_none()
+    }
+
+    /// Sends slots of an open phase in one step, so that they share their times of sending and of acknowledgement. Returns
+    /// how many the queue took at once. The others are not sent, and have left no trace.
+    pub(super) fn send_group(&mut self, phase: u16, slots: &[DueSlot]) -> usize {
+        let mut bytes = 0;
+        for (sequence, slot) in (self.sequence..).zip(slots) {
+            let message = self.build(phase, slot.number, slot.due, sequence, None);
+            bytes += message.payload.len();
+            self.group.push(message);
+            if bytes >= GROUP_BYTES {
+                break;
+            }
+        }
+        let sent = clock::now();
+        let stored = self.publisher.store_group(self.group.drain(..));
+        let acknowledged = clock::now();
+        self.quiet_since = None;
+        self.publisher.wake_consumers();
+
+        for (sequence, &DueSlot { number, due }) in (self.sequence..).zip(&slots[..stored]) {
+            self.sends.take_slot(number);
+            self.sends.times.note(sequence, sent);
+            self.recorder.send(usize::from(phase), due, sent);
+            if let Some(route) = &self.settlement.route {
+                route.ask(due);
+                route.serve(None, due, acknowledged);
+            }
+            self.known.push((Sent { due, sent, sequence, phase }, acknowledged));
+        }
+        self.sequence += stored as u64;
+        Progress::add(&self.sent.done, stored as u64);
+        self.record_buffered();
+        stored
+    }
+
     /// Builds one message, with the plan's body unless another is given, and records it as sent.
     #[inline]
     pub(super) fn prepare(&mut self, due: &ScheduledSend, body: Option<&Bytes>) -> (Message, Sent) {
         let sequence = self.sequence;
         self.sequence += 1;
-        let now = self.free_since.take().unwrap_or_else(clock::now);
+        let now = self.fresh_now.take().unwrap_or_else(clock::now);
         self.sends.times.note(sequence, now);
         // In a closed phase a message is due when it is sent.
         let at = due.at.unwrap_or(now);
-        let message = self.build(due, at, sequence, body);
+        let message = self.build(due.phase, due.slot, at, sequence, body);
         let sent = Sent { due: at, sent: now, sequence, phase: due.phase };
         self.settlement.in_flight.fill(due.place, sent);
         if let Some(route) = &self.settlement.route {
@@ -337,9 +259,9 @@ impl<P: Publisher> Sender<P> {
         (message, sent)
     }
 
-    #[inline]
-    fn build(&mut self, due: &ScheduledSend, at: Nanos, sequence: u64, body: Option<&Bytes>) -> Message {
-        let phase = &self.plan.phases[usize::from(due.phase)];
+    #[inline(always)]
+    fn build(&mut self, phase: u16, slot: u64, due: Nanos, sequence: u64, body: Option<&Bytes>) -> Message {
+        let plan = &self.plan.phases[usize::from(phase)];
         let made = self.messages.as_ref().and_then(|messages| messages.next(self.id));
         let planned;
         let body: &[u8] = if let Some(body) = body {
@@ -347,13 +269,12 @@ impl<P: Publisher> Sender<P> {
         } else if let Some(body) = &made {
             body
         } else {
-            planned = phase.bodies.body(due.slot);
+            planned = plan.bodies.body(slot);
             &planned
         };
-        let key = phase.keys.of_slot(due.slot);
+        let key = plan.keys.of_slot(slot);
         let key_name = self.plan.keys.get(key as usize).map_or(&[][..], |name| name);
-        let envelope =
-            Envelope { trial_id: self.trial_id, sequence, due: at, key, producer: self.id, phase: due.phase };
+        let envelope = Envelope { trial_id: self.trial_id, sequence, due, key, producer: self.id, phase };
         let (payload, headers) = if self.stamp.is_in_body() {
             let mut payload = self.payloads.take(envelope::LEN + body.len());
             envelope.seal(body, &mut payload);

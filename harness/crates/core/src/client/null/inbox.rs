@@ -28,8 +28,6 @@ pub(super) struct Inbox {
     /// Empty chunks for reuse. The pool grows to the peak number in use.
     spare: Vec<Chunk>,
     len: usize,
-    /// A consumer waits for a message.
-    consumer_waiting: bool,
     /// A publisher waits for room.
     publisher_waiting: bool,
     closed: bool,
@@ -37,13 +35,7 @@ pub(super) struct Inbox {
 
 /// The result of offering a message.
 pub(super) enum Offered {
-    /// The message was enqueued.
-    Taken {
-        /// A consumer is waiting and must be woken.
-        should_wake: bool,
-        /// The message filled a chunk.
-        filled_chunk: bool,
-    },
+    Taken,
     /// The inbox is full. A consumer signals when there is room.
     Full(NullDelivery),
     Closed,
@@ -68,37 +60,25 @@ impl Inbox {
             return Offered::Full(message);
         }
         self.len += 1;
-        let filled_chunk = match self.chunks.back_mut() {
-            Some(last) if last.len() < CHUNK => {
-                last.push(message);
-                last.len() == CHUNK
-            }
+        match self.chunks.back_mut() {
+            Some(last) if last.len() < CHUNK => last.push(message),
             _ => {
                 let mut chunk = self.spare.pop().unwrap_or_else(|| Vec::with_capacity(CHUNK));
                 prefetch_for_write(&mut chunk);
                 chunk.push(message);
                 self.chunks.push_back(chunk);
-                false
             }
-        };
-        Offered::Taken { should_wake: std::mem::take(&mut self.consumer_waiting), filled_chunk }
+        }
+        Offered::Taken
     }
 
-    /// Whether there is a chunk that no publisher writes to any more.
-    pub(super) fn has_full_chunk(&self) -> bool {
-        self.chunks.len() > 1 || self.chunks.front().is_some_and(|only| only.len() == CHUNK)
-    }
-
-    /// Returns up to `most` messages of the first chunk, and whether to wake publishers. Recycles `emptied`. A caller
-    /// that passes `emptied` gets messages only if a full chunk is ready, because publishers are still writing the last
-    /// one.
+    /// Returns up to `most` messages of the first chunk, and whether to wake publishers. Recycles `emptied`.
     pub(super) fn take(&mut self, most: usize, emptied: Option<Chunk>) -> (Option<Chunk>, bool) {
-        let being_written = emptied.is_some() && !self.has_full_chunk();
         // The vector of a partial take is too small to reuse.
         self.spare.extend(emptied.filter(|chunk| chunk.capacity() >= CHUNK));
         let chunk = match self.chunks.front_mut() {
             None => None,
-            Some(_) if most == 0 || being_written => None,
+            Some(_) if most == 0 => None,
             Some(first) if first.len() > most => Some(first.drain(..most).collect()),
             Some(_) => self.chunks.pop_front(),
         };
@@ -108,15 +88,14 @@ impl Inbox {
         (chunk, should_wake)
     }
 
-    /// Returns whether the caller must wait for a message, and if so registers it for a wake-up.
-    pub(super) fn wait(&mut self) -> Result<bool, Closed> {
+    /// Whether the caller must wait for a message.
+    pub(super) fn must_wait(&self) -> Result<bool, Closed> {
         if self.len > 0 {
             return Ok(false);
         }
         if self.closed {
             return Err(Closed);
         }
-        self.consumer_waiting = true;
         Ok(true)
     }
 
@@ -149,7 +128,7 @@ mod tests {
         let (mut sent, mut received, mut emptied) = (0_usize, 0_usize, None);
         for most in (0..400).chain([1, 127, 128, 129, 1_000]) {
             for _ in 0..most {
-                assert!(matches!(inbox.offer(numbered(sent)), Offered::Taken { .. }));
+                assert!(matches!(inbox.offer(numbered(sent)), Offered::Taken));
                 sent += 1;
             }
             let Some(mut chunk) = inbox.take(most / 2, emptied.take()).0 else { continue };
@@ -167,7 +146,7 @@ mod tests {
     fn at_the_bound_a_publisher_waits_for_a_sixteenth_to_be_free() {
         let mut inbox = Inbox::default();
         for n in 0..CAPACITY {
-            assert!(matches!(inbox.offer(numbered(n)), Offered::Taken { should_wake: false, .. }));
+            assert!(matches!(inbox.offer(numbered(n)), Offered::Taken));
         }
         assert!(matches!(inbox.offer(numbered(0)), Offered::Full(_)));
         let mut taken = 0;
@@ -179,19 +158,19 @@ mod tests {
                 break;
             }
         }
-        assert!(matches!(inbox.offer(numbered(0)), Offered::Taken { .. }));
+        assert!(matches!(inbox.offer(numbered(0)), Offered::Taken));
     }
 
     #[test]
-    fn a_waiting_consumer_is_woken_by_the_first_message_or_by_close() {
+    fn a_closed_inbox_delivers_what_it_has_and_takes_no_more() {
         let mut inbox = Inbox::default();
-        assert!(inbox.wait().unwrap());
-        assert!(matches!(inbox.offer(numbered(0)), Offered::Taken { should_wake: true, .. }));
-        assert!(matches!(inbox.offer(numbered(1)), Offered::Taken { should_wake: false, .. }));
+        assert!(inbox.must_wait().unwrap());
+        assert!(matches!(inbox.offer(numbered(0)), Offered::Taken));
+        assert!(matches!(inbox.offer(numbered(1)), Offered::Taken));
         inbox.close();
-        assert!(!inbox.wait().unwrap(), "what is there is still delivered");
+        assert!(!inbox.must_wait().unwrap(), "what is there is still delivered");
         assert_eq!(inbox.take(9, None).0.map(|chunk| chunk.len()), Some(2));
-        assert!(inbox.wait().is_err());
+        assert!(inbox.must_wait().is_err());
         assert!(matches!(inbox.offer(numbered(2)), Offered::Closed));
     }
 }

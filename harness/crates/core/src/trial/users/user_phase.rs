@@ -23,7 +23,8 @@ use queuebench_queue::{Outcome, Publisher, Queue, UnknownReason};
 
 use super::super::TrialError;
 use super::super::phase::PhaseOrder;
-use super::super::sender::{ScheduledSend, Sender, Settlement};
+use super::super::sender::{ScheduledSend, Sender};
+use super::super::settlement::Settlement;
 use crate::client::pipeline::{GatewayAccess, GatewayResponse, PATH, Pipeline};
 use crate::clock;
 use crate::plan::{Bodies, mix};

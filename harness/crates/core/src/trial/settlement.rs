@@ -1,0 +1,160 @@
+//! Records the outcome of each message of a producer, on whichever thread learns of it.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use parking_lot::Mutex;
+use queuebench_queue::{Completions, Outcome, Token, UnknownReason};
+
+use super::in_flight::{InFlight, Sent};
+use crate::clock::{self, Nanos};
+use crate::ledger::ProducerLedger;
+use crate::plan::Plan;
+use crate::recorder::{AckRecorder, Progress, RouteRecorder};
+
+/// The acknowledging side of one producer.
+#[derive(Debug)]
+pub(super) struct Settlement {
+    pub(super) in_flight: InFlight,
+    pub(super) progress: Progress,
+    /// The 95th percentile of the response time in the last finished window; 0 before there is one.
+    pub(super) recent_p95_ns: Arc<AtomicU64>,
+    /// Locked by the thread that learns of an outcome. Only one does at a time, so there is no contention. To read
+    /// progress, use the counters above: the producer may be waiting for this lock.
+    pub(super) records: Mutex<Records>,
+    /// Present in a trial with faults.
+    pub(super) route: Option<RouteRecorder>,
+}
+
+/// The recorded outcomes of one producer's messages.
+#[derive(Debug)]
+pub(super) struct Records {
+    pub(super) recorder: AckRecorder,
+    pub(super) ledger: ProducerLedger,
+    /// By phase. In a closed phase a message is due when it is sent, so only its response time is recorded, and copied
+    /// at the end.
+    is_closed: Vec<bool>,
+}
+
+impl Records {
+    #[inline]
+    fn acknowledge(&mut self, message: Sent, now: Nanos) {
+        let phase = usize::from(message.phase);
+        self.ledger.acknowledge(message.sequence);
+        self.ledger.trail.acknowledgements.note(message.sequence, now);
+        if self.is_closed[phase] {
+            self.recorder.respond(phase, message.due, now);
+        } else {
+            self.recorder.acknowledge(phase, message.due, message.sent, now);
+        }
+    }
+
+    /// Takes all that was recorded. Late outcomes may still arrive, and go to `empty`.
+    pub(super) fn finish(&mut self, empty: AckRecorder) -> (AckRecorder, ProducerLedger) {
+        let mut recorder = std::mem::replace(&mut self.recorder, empty);
+        for (phase, _) in self.is_closed.iter().enumerate().filter(|(_, is_closed)| **is_closed) {
+            recorder.service[phase].clone_from(&recorder.response[phase]);
+        }
+        (recorder, std::mem::take(&mut self.ledger))
+    }
+}
+
+impl Settlement {
+    pub(super) fn new(
+        capacity: u32,
+        plan: &Plan,
+        recorder: AckRecorder,
+        route: Option<RouteRecorder>,
+    ) -> Self {
+        let is_closed = plan.phases.iter().map(|phase| phase.schedule.is_none()).collect();
+        Self {
+            in_flight: InFlight::new(capacity),
+            progress: Progress::default(),
+            recent_p95_ns: recorder.windows.recent_p95_ns(),
+            records: Mutex::new(Records { recorder, ledger: ProducerLedger::default(), is_closed }),
+            route,
+        }
+    }
+
+    /// Records the outcome, at `now`, of the message in slot `place`, and frees the slot.
+    pub(super) fn complete_at(&self, place: u32, outcome: Outcome, now: Nanos) {
+        self.settle(self.in_flight.read(place), outcome, now);
+        self.in_flight.free(place);
+    }
+
+    pub(super) fn settle(&self, message: Sent, outcome: Outcome, now: Nanos) {
+        self.record(&mut self.records.lock(), message, outcome, None, now);
+    }
+
+    #[inline]
+    fn record(
+        &self,
+        records: &mut Records,
+        message: Sent,
+        outcome: Outcome,
+        partition: Option<u32>,
+        now: Nanos,
+    ) {
+        match (&self.route, outcome) {
+            (None, _) => {}
+            (Some(route), Outcome::Acknowledged) => route.serve(partition, message.due, now),
+            (Some(route), _) => route.fail(partition, message.due, now),
+        }
+        let phase = usize::from(message.phase);
+        match outcome {
+            Outcome::Acknowledged => {
+                records.acknowledge(message, now);
+                Progress::add(&self.progress.done, 1);
+            }
+            Outcome::Rejected(reason) => {
+                records.ledger.reject_for(message.sequence, reason);
+                records.recorder.reject_due(phase, message.due, now);
+                Progress::add(&self.progress.failed, 1);
+            }
+            Outcome::Unknown(reason) => {
+                if reason == UnknownReason::TimedOut {
+                    records.recorder.time_out(phase, message.due, now);
+                }
+                records.recorder.unknown[phase] += 1;
+                Progress::add(&self.progress.unknown, 1);
+            }
+        }
+    }
+
+    /// Records a batch of messages that were acknowledged immediately, each with its time of acknowledgement.
+    pub(super) fn settle_known(&self, known: &mut Vec<(Sent, Nanos)>) {
+        let mut records = self.records.lock();
+        let count = known.len() as u64;
+        for (message, now) in known.drain(..) {
+            records.acknowledge(message, now);
+        }
+        Progress::add(&self.progress.done, count);
+    }
+}
+
+impl Completions for Settlement {
+    fn complete(&self, token: Token, outcome: Outcome) {
+        self.complete_at(slot_of(token), outcome, clock::now());
+    }
+
+    fn complete_in(&self, token: Token, outcome: Outcome, partition: Option<u32>) {
+        let now = clock::now();
+        let message = self.in_flight.read(slot_of(token));
+        self.record(&mut self.records.lock(), message, outcome, partition, now);
+        self.in_flight.free(slot_of(token));
+    }
+
+    /// The outcomes arrived together, so they share one reading of the clock and one lock.
+    fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {
+        let now = clock::now();
+        let mut records = self.records.lock();
+        self.in_flight.free_all(outcomes.map(|(token, outcome)| {
+            self.record(&mut records, self.in_flight.read(slot_of(token)), outcome, None, now);
+            slot_of(token)
+        }));
+    }
+}
+
+fn slot_of(token: Token) -> u32 {
+    u32::try_from(token.0).expect("tokens are slots of our table")
+}
