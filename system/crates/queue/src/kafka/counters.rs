@@ -77,9 +77,9 @@ impl Counters {
         self.receive.redelivered.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn acked(&self) {
-        self.receive.acked.fetch_add(1, Relaxed);
-        self.receive.in_hand.fetch_sub(1, Relaxed);
+    pub(super) fn acked(&self, messages: u64) {
+        self.receive.acked.fetch_add(messages, Relaxed);
+        self.receive.in_hand.fetch_sub(i64::try_from(messages).unwrap_or(i64::MAX), Relaxed);
     }
 
     pub(super) fn nacked(&self) {

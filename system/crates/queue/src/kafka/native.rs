@@ -414,23 +414,20 @@ impl FetchQueue {
         }
         let queue = self.route.queue.as_ptr();
         let wait_ms = millis(wait);
-        // The batch call would wait for a full batch, so its timeout is zero. If it finds nothing, the single-message
-        // call waits.
+        // The batch call would wait for a full batch. So the single-message call waits, and the batch call takes the rest.
+        // SAFETY: the queue is live.
+        let first = unsafe { c::rd_kafka_consume_queue(queue, wait_ms) };
+        if first.is_null() {
+            return;
+        }
+        self.pointers.push(first);
         // SAFETY: the buffer has room for `most` pointers; librdkafka writes as many as it returns.
-        let taken = unsafe {
-            let count = c::rd_kafka_consume_batch_queue(queue, 0, self.pointers.as_mut_ptr(), most);
-            let count = usize::try_from(count).unwrap_or(0);
-            self.pointers.set_len(count);
-            if count == 0 && wait_ms > 0 {
-                let first = c::rd_kafka_consume_queue(queue, wait_ms);
-                if !first.is_null() {
-                    self.pointers.push(first);
-                }
-            }
-            &self.pointers
-        };
-        into.reserve(taken.len());
-        for &message in taken {
+        unsafe {
+            let rest = c::rd_kafka_consume_batch_queue(queue, 0, self.pointers.as_mut_ptr().add(1), most - 1);
+            self.pointers.set_len(1 + usize::try_from(rest).unwrap_or(0));
+        }
+        into.reserve(self.pointers.len());
+        for &message in &self.pointers {
             // SAFETY: non-null and ours until destroyed; everything read from it is copied before.
             unsafe {
                 into.push(convert(&*message, &mut self.arena));

@@ -80,7 +80,7 @@ impl KafkaSubscriber {
         let mut open = Some(handle);
         if self.shared.on_receive {
             settle(&self.shared, handle);
-            self.shared.counters.acked();
+            self.shared.counters.acked(1);
             open = None;
         }
         KafkaDelivery { shared: Arc::clone(&self.shared), message, open, position, attempts: attempts + 1 }
@@ -205,12 +205,40 @@ impl crate::Delivery for KafkaDelivery {
             None => settle(&self.shared, handle),
         };
         if is_in_time {
-            self.shared.counters.acked();
+            self.shared.counters.acked(1);
             Ok(())
         } else {
             self.shared.counters.nacked();
             Err(self.too_late())
         }
+    }
+
+    /// The deliveries of one member share one lock.
+    async fn ack_all(deliveries: &mut Vec<Self>) -> usize {
+        let mut failed = 0;
+        let of_member = |one: &Self, next: &Self| Arc::ptr_eq(&one.shared, &next.shared);
+        for run in deliveries.chunk_by_mut(of_member).filter(|run| run[0].shared.share.is_none()) {
+            let shared = Arc::clone(&run[0].shared);
+            let mut tracker = shared.tracker.lock();
+            let mut acked = 0;
+            for handle in run.iter_mut().filter_map(|delivery| delivery.open.take()) {
+                if tracker.finish(handle).is_ok() {
+                    acked += 1;
+                } else {
+                    shared.counters.nacked();
+                    failed += 1;
+                }
+            }
+            let refill_due = tracker.refill_due();
+            drop(tracker);
+            shared.answered(refill_due);
+            shared.counters.acked(acked);
+        }
+        // Only the deliveries of a share group are still open.
+        for delivery in deliveries.drain(..).filter(|delivery| delivery.open.is_some()) {
+            failed += usize::from(delivery.ack().await.is_err());
+        }
+        failed
     }
 
     async fn nack(mut self, delay: Duration) -> Result<(), AckError> {
@@ -224,5 +252,34 @@ impl Drop for KafkaDelivery {
         if let Some(handle) = self.open.take() {
             self.give_back(handle, Duration::ZERO);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Delivery as _, Subscriber as _};
+
+    #[tokio::test]
+    async fn a_batch_of_acks_moves_the_offset_and_fails_for_a_revoked_partition() {
+        let shared =
+            Arc::new(Membership::new("t".to_owned(), "g".to_owned(), 100, false, false, Arc::default()));
+        for (partition, offset) in [(0, 7), (1, 3), (0, 8)] {
+            let mut tracker = shared.tracker.lock();
+            tracker.assign(partition);
+            let handle = tracker.arrived(partition, offset).unwrap();
+            let position = Position { partition, offset: offset.cast_unsigned() };
+            shared.hand_over([Record { message: Message::new("x"), handle, position, attempts: 0 }]);
+        }
+        let (mut subscriber, mut batch) = (KafkaSubscriber::new(Arc::clone(&shared)), Vec::new());
+        assert_eq!(subscriber.recv_batch(10, &mut batch).await, Ok(3));
+        shared.tracker.lock().revoke(1);
+
+        assert_eq!(KafkaDelivery::ack_all(&mut batch).await, 1);
+        let mut moved = Vec::new();
+        shared.tracker.lock().take_moved(|partition, offset| moved.push((partition, offset)));
+        assert_eq!(moved, [(0, 9)]);
+        let counted = shared.counters.snapshot();
+        assert_eq!((counted.acked, counted.nacked, shared.counters.in_hand(), batch.len()), (2, 1, 0, 0));
     }
 }
