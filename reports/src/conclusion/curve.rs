@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     conclusion::statistics::{Curve, CurvePoint, median, rate_step},
-    run::{Counted, Run},
+    run::{Counted, Run, SubjectKind},
     text::{distinct, magnitude},
 };
 
@@ -160,6 +160,14 @@ fn groups(subjects: &[SubjectCurve]) -> Vec<Vec<&SubjectCurve>> {
     groups
 }
 
+/// Our queue in the process runs in the threads that make and check its messages, so it ends where they do. That is not so
+/// if it refuses messages, or if its consumers have jobs.
+fn shows_only_the_harness(subject: &Subject) -> bool {
+    SubjectKind::of(subject).is_yardstick
+        && subject.curve.errors.is_empty()
+        && subject.phases().all(|phase| phase.consumers.is_none() && phase.errors == 0)
+}
+
 /// Each rate once, rising.
 fn rates<'p>(points: impl Iterator<Item = &'p CurvePoint>) -> Vec<f64> {
     let mut rates: Vec<f64> = points.map(|point| point.offered_per_s).collect();
@@ -169,7 +177,10 @@ fn rates<'p>(points: impl Iterator<Item = &'p CurvePoint>) -> Vec<f64> {
 }
 
 impl SubjectCurve {
-    pub(crate) fn new(subject: &Subject, curve: Curve) -> Self {
+    pub(crate) fn new(subject: &Subject, mut curve: Curve) -> Self {
+        if shows_only_the_harness(subject) {
+            curve.charge_backlogs_to_harness();
+        }
         // A curve has no faults, so no phase is named.
         let conditions = Conditions::of(subject, "");
         let holdings = subject.trials.iter().take(1).flat_map(|trial| &trial.holdings);

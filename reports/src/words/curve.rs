@@ -105,7 +105,7 @@ struct Throughput<'c> {
 
 impl<'c> Throughput<'c> {
     fn of(subject: &'c SubjectCurve) -> Self {
-        let end = subject.curve.first_behind().filter(|end| end.limited_by() != Some(StepLimit::Harness));
+        let end = subject.curve.own_end();
         let failed_hold = subject.holds.iter().rfind(|hold| !hold.kept_up && !hold.undecided);
         let per_s = match subject.holds.last() {
             Some(hold) => hold.kept_up.then_some(hold.offered_per_s),

@@ -114,6 +114,17 @@ impl Curve {
         self.points.get(kept.map_or(0, |at| at + 1))
     }
 
+    /// The same, unless the harness was the limit there. Without it, the highest kept rate is only a lower bound.
+    pub(crate) fn own_end(&self) -> Option<&CurvePoint> {
+        self.first_behind().filter(|point| !point.is_beyond_harness())
+    }
+
+    /// Makes the harness the limit of each step that was not kept up with.
+    pub(crate) fn charge_backlogs_to_harness(&mut self) {
+        let steps = self.points.iter_mut().flat_map(|point| point.steps.iter_mut().chain(&mut point.check));
+        steps.filter(|step| !step.kept_up).for_each(|step| step.limited_by = Some(StepLimit::Harness));
+    }
+
     /// The rates between which it falls behind: one that all trials kept up with, and the first that most did not.
     pub(crate) fn end_per_s(&self) -> Option<[f64; 2]> {
         let always = self.points.iter().rfind(|point| point.kept_share() == 1.0).or(self.last_kept())?;
@@ -155,6 +166,11 @@ impl CurvePoint {
     /// Whether most of the trials did that are decided.
     pub fn kept_up(&self) -> bool {
         Vote::new(self.kept_trials(), self.decided_trials()).is_most()
+    }
+
+    /// Whether the harness could not do this rate. The point then says nothing about the subject.
+    pub(crate) fn is_beyond_harness(&self) -> bool {
+        !self.kept_up() && self.limited_by() == Some(StepLimit::Harness)
     }
 
     /// Whether disturbed trials decide its medians.

@@ -24,12 +24,15 @@ pub fn rate_step(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<Ra
 }
 
 fn limit(phase: &Phase, step: &RateStep) -> Option<StepLimit> {
-    if phase.filled_machine() || matches!(phase.bottleneck, Some(Bottleneck::Machine { .. })) {
-        return Some(StepLimit::Machine);
+    match phase.bottleneck {
+        Some(Bottleneck::Machine { .. }) => return Some(StepLimit::Machine),
+        // More cores would not help a thread that has no time left, or a bound of ours.
+        Some(_) if !step.kept_up => return Some(StepLimit::Harness),
+        _ if phase.filled_machine() => return Some(StepLimit::Machine),
+        _ => {}
     }
     // A few late sends give a phase this verdict too, and change neither its p95 nor its rate.
-    let matters =
-        if step.kept_up { step.is_mostly_lag() } else { phase.bottleneck.is_some() || phase.fell_short() };
+    let matters = if step.kept_up { step.is_mostly_lag() } else { phase.fell_short() };
     (phase.load_verdict == LoadVerdict::GeneratorLimited && matters).then_some(StepLimit::Harness)
 }
 
@@ -38,6 +41,16 @@ mod tests {
     use queuebench_model::{CoreUse, Disturbance, Metered};
 
     use super::*;
+
+    #[test]
+    fn a_thread_without_time_is_our_limit_also_on_a_full_machine() {
+        let mut phase = crate::sample::raw(1).0.subjects[1].trials[0].decode().phases.swap_remove(1);
+        phase.core_use = Some(CoreUse { busy_share: 1.0, harness_share: 0.9 });
+        let behind = RateStep::default();
+        assert_eq!(limit(&phase, &behind), Some(StepLimit::Machine));
+        phase.set_bottleneck(Bottleneck::ProducerThread { busy_share: 0.95 });
+        assert_eq!(limit(&phase, &behind), Some(StepLimit::Harness));
+    }
 
     #[test]
     fn a_full_machine_marks_a_step_only_if_the_run_is_known_to_have_filled_it() {

@@ -1,6 +1,6 @@
 //! The columns of the answer in a run with a curve.
 
-use queuebench_model::{StepLimit, Unit};
+use queuebench_model::Unit;
 
 use crate::{
     conclusion::{Concluded, Curves, Subject, SubjectCurve},
@@ -91,9 +91,9 @@ fn scale(run: &Concluded) -> Scale {
 
 fn latency(subject: &SubjectCurve, rate_per_s: f64, scale: Scale) -> Option<CurveCell> {
     let Some(point) = subject.curve.at(rate_per_s).filter(|point| point.kept_up()) else {
-        let has_ended = subject.curve.first_behind().is_some_and(|end| end.offered_per_s <= rate_per_s);
-        return (has_ended || subject.curve.at(rate_per_s).is_some())
-            .then(|| CurveCell::plain("falls behind"));
+        let end = subject.curve.first_behind().filter(|end| end.offered_per_s <= rate_per_s);
+        let missed = end.or(subject.curve.at(rate_per_s))?;
+        return Some(CurveCell::plain(if missed.is_beyond_harness() { "our limit" } else { "falls behind" }));
     };
     let p95 = point.p95_us()?;
     Some(CurveCell { interval: scale.figure(&p95).interval, ..CurveCell::plain(&scale.labelled(&p95)) })
@@ -102,9 +102,7 @@ fn latency(subject: &SubjectCurve, rate_per_s: f64, scale: Scale) -> Option<Curv
 fn kept_up(run: &Concluded, subject: &SubjectCurve) -> Option<CurveCell> {
     subject.curve.points.first()?;
     let Some(kept) = subject.curve.last_kept() else { return Some(CurveCell::plain("none")) };
-    let is_lower_bound =
-        subject.curve.first_behind().is_none_or(|point| point.limited_by() == Some(StepLimit::Harness));
-    let bound = if is_lower_bound { "≥" } else { "" };
+    let bound = if subject.curve.own_end().is_none() { "at least " } else { "" };
     let below = match kept.check {
         Some(check) => Some(format!(
             "p95 {} in {}{}",
@@ -124,9 +122,31 @@ fn kept_up(run: &Concluded, subject: &SubjectCurve) -> Option<CurveCell> {
 
 #[cfg(test)]
 mod tests {
-    use queuebench_model::RateStep;
+    use queuebench_model::{RateStep, StepLimit};
 
     use super::*;
+
+    #[test]
+    fn the_queue_in_our_process_carries_at_least_what_the_harness_can_send() {
+        let (mut run, _) = crate::sample::raw(3);
+        let step = |offered_per_s, kept_up: bool| RateStep {
+            offered_per_s,
+            kept_up,
+            p95_us: 1e3,
+            limited_by: (!kept_up).then_some(StepLimit::Machine),
+            ..RateStep::default()
+        };
+        for subject in &mut run.subjects {
+            subject.edit(|it| it.curve.steps = [step(500.0, true), step(1e3, false)].repeat(3));
+        }
+        let run = Concluded::of(&run);
+        let cells = |name: &str| {
+            let subject = run.subjects.iter().find(|subject| subject.name == name).unwrap();
+            [CurveColumn::KeptUp, CurveColumn::Latency(1e3)].map(|it| it.cell(&run, subject).unwrap().value)
+        };
+        assert_eq!(cells("memory"), ["at least 500/s", "our limit"]);
+        assert_eq!(cells("nats"), ["500/s", "falls behind"]);
+    }
 
     #[test]
     fn a_hold_that_did_not_last_names_its_rate_and_whether_it_was_decided() {

@@ -2,7 +2,7 @@
 //!
 //! The first climbs take the coarse rates of the ladder, and so find where each subject ends. Later ones add the fine rates
 //! around every subject's end, for all subjects, so that they meet there. A climb has only the rates that lack trials.
-//! Beside a server, a queue in our own process is only a *yardstick*, and gets nothing but the coarse rates.
+//! Beside a server, a queue in our own process is only a *yardstick*. It gets the coarse rates, and the fine ones around its own end.
 //! At last every other subject gets a check of its highest kept rate, and further ones at lower rates until one lasts.
 
 use std::collections::VecDeque;
@@ -108,8 +108,8 @@ impl Climbs {
             return None;
         }
         let curve_of = |subject: &Subject| Curve::of(&subject.curve.steps);
-        let rivals = record.subjects.iter().filter(|subject| !is_yardstick(subject, record));
-        let all: Vec<Curve> = rivals.map(curve_of).collect();
+        let counts = |subject: &&Subject| subject.name == request.name || !is_yardstick(subject, record);
+        let all: Vec<Curve> = record.subjects.iter().filter(counts).map(curve_of).collect();
         let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
         let own = curve_of(subject);
         let mut rates_per_s = lacking(&own, &all, self.task.first_per_s);
@@ -334,9 +334,11 @@ fn is_yardstick(subject: &Subject, record: &Run) -> bool {
     subject.is_embedded() && !record.subjects.iter().all(Subject::is_embedded)
 }
 
-/// Nobody is ranked against a yardstick, so it needs no fine rates, and no trials in place of disturbed ones.
+/// Nobody is ranked against a yardstick, so it needs no fine rates below its end, and no trials in place of disturbed ones.
 fn serves_a_yardstick(own: &Curve, per_s: f64) -> bool {
-    coarse_up_to(per_s) == per_s && own.at(per_s).is_none_or(|point| point.trials < TRIALS_MIN)
+    let is_near_end = own.last_kept().is_some_and(|kept| per_s >= kept.offered_per_s);
+    (coarse_up_to(per_s) == per_s || is_near_end)
+        && own.at(per_s).is_none_or(|point| point.trials < TRIALS_MIN)
 }
 
 /// The rate of a subject's next check.
@@ -377,7 +379,7 @@ fn dead_at(trial: &Trial, steps: &[RateStep], subject: &Subject) -> Option<f64> 
     (is_dead && was_kept).then_some(per_s)
 }
 
-/// The rates at which `own` lacks trials, rising. `all` are the curves so far of the subjects that are ranked.
+/// The rates at which `own` lacks trials, rising. `all` are the curves so far whose ends it must meet.
 fn lacking(own: &Curve, all: &[Curve], first_per_s: f64) -> Vec<f64> {
     let rate = |point: Option<&CurvePoint>| point.map(|point| point.offered_per_s);
     let mut lowest = first_per_s;
