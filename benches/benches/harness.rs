@@ -1,17 +1,21 @@
 //! The harness's cost per message, by module: `envelope`, `ledger`, `plan` and `recorder`.
 //!
-//! The sum bounds what a trial can send; `queuebench run harness/examples/own-cost.toml` measures the whole.
+//! The sum bounds what a trial can send. `ceiling` measures the whole: the most that a trial of `null` carries, in a closed
+//! phase and at a fixed rate.
 
 use std::hint::black_box;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use criterion::{Criterion, SamplingMode, Throughput, criterion_group, criterion_main};
 use queuebench::envelope::{Envelope, LEN};
 use queuebench::ledger::ConsumerLedger;
-use queuebench::plan::{KeyChoice, Schedule, Shard};
-use queuebench::profile::{Keys, RateShape};
+use queuebench::plan::{KeyChoice, Plan, Schedule, Shard};
+use queuebench::profile::{Keys, MessageIds, Profile, RateShape};
 use queuebench::recorder::{ReceiveRecorder, WindowClock, Windows};
+use queuebench::subject::null::Null;
+use queuebench::trial::{self, TrialSpec};
 use queuebench::units::Rate;
 use queuebench_benches::RESAMPLES;
 
@@ -94,12 +98,53 @@ fn recorder(c: &mut Criterion) {
     group.finish();
 }
 
+fn ceiling(c: &mut Criterion) {
+    let mut group = c.benchmark_group("ceiling");
+    group.throughput(Throughput::Elements(1)).sampling_mode(SamplingMode::Flat).sample_size(10);
+    group.measurement_time(Duration::from_secs(5));
+    // No machine keeps up with this rate, so its half a million messages go out as fast as the pacer releases them.
+    let paced = "model = 'open', rate = '50000k/s', duration = '10ms'";
+    for (name, phase) in
+        [("closed", "model = 'closed', in_flight = 500, duration = '250ms'"), ("paced", paced)]
+    {
+        group.bench_function(name, |b| {
+            b.iter_custom(|trials| (0..trials).map(|_| time_per_message(phase)).sum());
+        });
+    }
+    group.finish();
+}
+
+/// Runs one trial of `null` with the default run's workload.
+fn time_per_message(phase: &str) -> Duration {
+    let text = format!(
+        "name = 'ceiling'\nphase = [{{ name = 'load', {phase} }}]\n\
+         workload = {{ payload = '256B', consumers = 2, keys = {{ kind = 'uniform', count = 1000 }} }}"
+    );
+    let spec = TrialSpec {
+        subject: "null".to_owned(),
+        index: 0,
+        position: 0,
+        profile: Arc::new(Profile::parse(&text, "ceiling").expect("the profile is valid")),
+        seed: 1,
+        shard: Shard::WHOLE,
+        first_topic: 0,
+        trial_id: 1,
+        message_ids: MessageIds::None,
+        embedded: true,
+    };
+    let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).expect("the profile has a plan"));
+    let outcome = trial::run(&Arc::new(Null::default()), &plan, &spec, &Default::default(), &mut |_| {});
+    let trial = outcome.expect("null carries every load").trial;
+    let load = &trial.phases[0];
+    Duration::from_secs_f64((load.end_s - load.start_s) / trial.delivery.received as f64)
+}
+
 criterion_group! {
     name = benches;
     config = Criterion::default()
         .nresamples(RESAMPLES)
         .warm_up_time(Duration::from_millis(300))
         .measurement_time(Duration::from_secs(1));
-    targets = envelope, ledger, plan, recorder
+    targets = envelope, ledger, plan, recorder, ceiling
 }
 criterion_main!(benches);

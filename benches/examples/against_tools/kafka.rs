@@ -40,7 +40,7 @@ impl Bench {
         Ok(())
     }
 
-    fn kafka_topic(&self, topic: &str, action: &str) -> Result<String, BoxError> {
+    pub(super) fn kafka_topic(&self, topic: &str, action: &str) -> Result<String, BoxError> {
         kafka_tool(&format!("TopicCommand --bootstrap-server {} --topic {topic} {action}", self.address))
     }
 
@@ -68,7 +68,7 @@ impl Bench {
     }
 }
 
-fn kafka_tool(words: &str) -> Result<String, BoxError> {
+pub(super) fn kafka_tool(words: &str) -> Result<String, BoxError> {
     output_of(tool("java").args(format!("-Xmx1g org.apache.kafka.tools.{words}").split(' ')))
 }
 

@@ -6,8 +6,10 @@
 //! cargo run --release --example against_tools -- nats 127.0.0.1:4222 [ROUNDS] [BYTES]
 //! ```
 //!
-//! The cases are `nats`, `nats-live`, `kafka`, `redis`, `postgres`, `rabbitmq` and `rabbitmq-go`; each module names
-//! the tools that it needs. Ours is a whole `queuebench run` with ledger and recorder, so every message is stamped,
+//! The cases are `nats`, `nats-live`, `nats-paced`, `kafka`, `kafka-paced`, `redis`, `postgres`, `rabbitmq` and `rabbitmq-go`.
+//! Each module names the tools that it needs.
+//!
+//! Ours is a whole `queuebench run` with ledger and recorder, so every message is stamped,
 //! checksummed and accounted for. A round in which ours lost a message fails.
 
 #![expect(clippy::print_stdout, reason = "a measuring program prints its table")]
@@ -24,11 +26,12 @@ mod batches;
 mod kafka;
 mod library;
 mod nats;
+mod paced;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 fn main() -> Result<(), BoxError> {
-    let usage = "want `nats|nats-live|kafka|redis|postgres|rabbitmq|rabbitmq-go ADDRESS [ROUNDS] [BYTES]`";
+    let usage = "want `nats|nats-live|nats-paced|kafka|kafka-paced|redis|postgres|rabbitmq|rabbitmq-go ADDRESS [ROUNDS] [BYTES]`";
     let mut arguments = std::env::args().skip(1);
     let case = arguments.next().ok_or(usage)?;
     let address = arguments.next().ok_or(usage)?;
@@ -39,7 +42,9 @@ fn main() -> Result<(), BoxError> {
     let result = match case.as_str() {
         "nats" => bench.nats(size),
         "nats-live" => bench.nats_live(size),
+        "nats-paced" => bench.nats_paced(size),
         "kafka" => bench.kafka(size),
+        "kafka-paced" => bench.kafka_paced(size),
         "redis" => bench.beside::<Redis>(size, Bench::redis),
         "postgres" => bench.beside::<Postgres>(size, Bench::postgres),
         "rabbitmq" => bench.beside::<Rabbitmq>(size, Bench::rabbitmq),

@@ -75,20 +75,20 @@ impl Bench {
         Ok(())
     }
 
-    fn fresh_stream(&self) -> Result<(), BoxError> {
+    pub(super) fn fresh_stream(&self) -> Result<(), BoxError> {
         // It may not be there.
         let _ = self.nats_tool("stream rm AGAINST -f");
         self.nats_tool("stream add AGAINST --subjects against --storage file --discard new --defaults")
             .map(drop)
     }
 
-    fn nats_bench(&self, words: &str, messages: u32, size: usize) -> Result<String, BoxError> {
+    pub(super) fn nats_bench(&self, words: &str, messages: u32, size: usize) -> Result<String, BoxError> {
         self.nats_tool(&format!(
             "bench js {words} --stream AGAINST --msgs {messages} --size {size} --no-progress"
         ))
     }
 
-    fn nats_tool(&self, words: &str) -> Result<String, BoxError> {
+    pub(super) fn nats_tool(&self, words: &str) -> Result<String, BoxError> {
         output_of(tool("nats").args(["--no-context", "-s", &self.address]).args(words.split(' ')))
     }
 }
