@@ -204,15 +204,15 @@ mod tests {
             in_flight: 1,
             pacing: clock::Pacing::Sleep,
             slack_ns: 100_000,
-            halt: Default::default(),
+            halt: super::super::phase::Halt::new(),
         };
         let mut pacer = Pacer::new(&schedule, &order).unwrap();
         let mut dues_at =
             |ns| Vec::from_iter(std::iter::from_fn(|| pacer.next_at_once(start + ns)).map(|it| it.due));
-        assert_eq!(dues_at(89_999), []);
+        assert!(dues_at(89_999).is_empty());
         assert_eq!(dues_at(189_999), Vec::from_iter((0..10).map(|slot| start + slot * 10_000)));
         assert_eq!(dues_at(190_000).len(), 10);
-        assert_eq!(dues_at(60_000_000_000), [], "the other tasks of its thread get their turn");
+        assert!(dues_at(60_000_000_000).is_empty(), "the other tasks of its thread get their turn");
     }
 
     #[test]

@@ -200,7 +200,7 @@ duration = "10ms"
 #[test]
 fn a_group_that_fits_only_in_part_loses_and_repeats_nothing() {
     let (outcome, _) =
-        run_bounded(7, "[[phase]]\nname = 'burst'\nmodel = 'open'\nrate = '200k/s'\nduration = '5ms'");
+        run_bounded(7, "[[phase]]\nname = 'burst'\nmodel = 'open'\nrate = '100k/s'\nduration = '10ms'");
     let (phase, delivery) = (&outcome.trial.phases[0], &outcome.trial.delivery);
     assert_eq!([phase.schedule_lag_us.count, phase.response_us.count, phase.end_to_end_us.count], [1_000; 3]);
     assert_eq!([delivery.lost, delivery.duplicated, delivery.reordered, delivery.unknown], [0; 4]);
