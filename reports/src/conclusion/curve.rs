@@ -56,7 +56,8 @@ pub(crate) struct RangeRanking {
 impl Curves {
     /// How long a rate usually lasted in a trial.
     pub(crate) fn step_length_s(&self) -> Option<f64> {
-        median(&Vec::from_iter(self.points().map(|point| point.median(|step| step.length_s))))
+        let short_trials = self.points().flat_map(|point| &point.steps);
+        median(&Vec::from_iter(short_trials.map(|step| step.length_s)))
     }
 
     /// `None` if the run measured no curve.
@@ -160,12 +161,10 @@ fn groups(subjects: &[SubjectCurve]) -> Vec<Vec<&SubjectCurve>> {
     groups
 }
 
-/// Our queue in the process runs in the threads that make and check its messages, so it ends where they do. That is not so
-/// if it refuses messages, or if its consumers have jobs.
-fn shows_only_the_harness(subject: &Subject) -> bool {
-    SubjectKind::of(subject).is_yardstick
-        && subject.curve.errors.is_empty()
-        && subject.phases().all(|phase| phase.consumers.is_none() && phase.errors == 0)
+/// Our queue in the process runs in the threads that make and check its messages. Unless its consumers have jobs, nothing
+/// else uses the cores.
+fn runs_only_the_harness(subject: &Subject) -> bool {
+    SubjectKind::of(subject).is_yardstick && subject.phases().all(|phase| phase.consumers.is_none())
 }
 
 /// Each rate once, rising.
@@ -178,8 +177,8 @@ fn rates<'p>(points: impl Iterator<Item = &'p CurvePoint>) -> Vec<f64> {
 
 impl SubjectCurve {
     pub(crate) fn new(subject: &Subject, mut curve: Curve) -> Self {
-        if shows_only_the_harness(subject) {
-            curve.charge_backlogs_to_harness();
+        if runs_only_the_harness(subject) {
+            curve.charge_full_machine_to_harness();
         }
         // A curve has no faults, so no phase is named.
         let conditions = Conditions::of(subject, "");

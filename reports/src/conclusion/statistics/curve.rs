@@ -119,10 +119,12 @@ impl Curve {
         self.first_behind().filter(|point| !point.is_beyond_harness())
     }
 
-    /// Makes the harness the limit of each step that was not kept up with.
-    pub(crate) fn charge_backlogs_to_harness(&mut self) {
+    /// Makes the harness the limit of each step that fell behind on a full machine.
+    pub(crate) fn charge_full_machine_to_harness(&mut self) {
         let steps = self.points.iter_mut().flat_map(|point| point.steps.iter_mut().chain(&mut point.check));
-        steps.filter(|step| !step.kept_up).for_each(|step| step.limited_by = Some(StepLimit::Harness));
+        for step in steps.filter(|step| !step.kept_up && step.limited_by == Some(StepLimit::Machine)) {
+            step.limited_by = Some(StepLimit::Harness);
+        }
     }
 
     /// The rates between which it falls behind: one that all trials kept up with, and the first that most did not.

@@ -126,26 +126,24 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn the_queue_in_our_process_carries_at_least_what_the_harness_can_send() {
+    /// The throughput of a subject, and its p95 at the next rate, at which it fell behind with this limit.
+    fn cells(name: &str, limited_by: Option<StepLimit>) -> [String; 2] {
         let (mut run, _) = crate::sample::raw(3);
-        let step = |offered_per_s, kept_up: bool| RateStep {
-            offered_per_s,
-            kept_up,
-            p95_us: 1e3,
-            limited_by: (!kept_up).then_some(StepLimit::Machine),
-            ..RateStep::default()
-        };
+        let kept = RateStep { offered_per_s: 500.0, p95_us: 1e3, kept_up: true, ..RateStep::default() };
+        let behind = RateStep { offered_per_s: 1e3, kept_up: false, limited_by, ..kept };
         for subject in &mut run.subjects {
-            subject.edit(|it| it.curve.steps = [step(500.0, true), step(1e3, false)].repeat(3));
+            subject.edit(|it| it.curve.steps = [kept, behind].repeat(3));
         }
         let run = Concluded::of(&run);
-        let cells = |name: &str| {
-            let subject = run.subjects.iter().find(|subject| subject.name == name).unwrap();
-            [CurveColumn::KeptUp, CurveColumn::Latency(1e3)].map(|it| it.cell(&run, subject).unwrap().value)
-        };
-        assert_eq!(cells("memory"), ["at least 500/s", "our limit"]);
-        assert_eq!(cells("nats"), ["500/s", "falls behind"]);
+        let subject = run.subjects.iter().find(|subject| subject.name == name).unwrap();
+        [CurveColumn::KeptUp, CurveColumn::Latency(1e3)].map(|it| it.cell(&run, subject).unwrap().value)
+    }
+
+    #[test]
+    fn a_machine_that_only_our_threads_have_filled_is_our_limit() {
+        assert_eq!(cells("memory", Some(StepLimit::Machine)), ["at least 500/s", "our limit"]);
+        assert_eq!(cells("memory", None), ["500/s", "falls behind"], "its capacity may be the limit");
+        assert_eq!(cells("nats", Some(StepLimit::Machine)), ["500/s", "falls behind"]);
     }
 
     #[test]
