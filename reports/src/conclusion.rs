@@ -73,6 +73,7 @@ pub(crate) use upgrade::UpgradeResult;
 pub use comparisons::KEY_METRICS;
 pub use finding::{Finding, FindingKind};
 pub use run_comparison::RunComparison;
+pub(crate) use statistics::is_mostly_our_delay;
 pub use statistics::{
     Change, Curve, CurvePoint, add_stall_warnings, attach, behind_in_calm_trials, measure_faults, rate_step,
     short_of_calm_trials,

@@ -40,6 +40,7 @@ pub(crate) use vote::Vote;
 
 pub use calm::{behind_in_calm_trials, short_of_calm_trials};
 pub use changes::Change;
+pub(crate) use curve::is_mostly_our_delay;
 pub use curve::{Curve, CurvePoint};
 pub use fault_cost::measure_faults;
 pub use hold::attach;

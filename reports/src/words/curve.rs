@@ -4,7 +4,10 @@ use indexmap::IndexMap;
 use queuebench_model::{RateStep, StepLimit, Unit};
 
 use crate::{
-    conclusion::{Caveat, Concluded, CurvePoint, Curves, QUIET, Range, SubjectConclusion, SubjectCurve},
+    conclusion::{
+        Caveat, Concluded, CurvePoint, Curves, QUIET, Range, SubjectConclusion, SubjectCurve,
+        is_mostly_our_delay,
+    },
     run::WarningCode,
     sort::sort_by,
     text::{Clause, Scale, and, capitalized, count, rate, span},
@@ -199,8 +202,7 @@ pub(super) fn check_length(length_s: f64) -> String {
 
 /// Says so if most of a p95 passed before the message was sent, and the subject was not the reason.
 pub(super) fn own_part(check: &RateStep) -> &'static str {
-    let is_ours = matches!(check.limited_by, Some(StepLimit::Machine | StepLimit::Harness));
-    if is_ours && check.is_mostly_lag() { ", mostly our own delay" } else { "" }
+    if is_mostly_our_delay(check) { ", mostly our own delay" } else { "" }
 }
 
 /// The limit of a point. Busy cores lengthen its p95, but a server that batches may carry far more on them.

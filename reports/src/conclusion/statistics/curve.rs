@@ -114,9 +114,11 @@ impl Curve {
         self.points.get(kept.map_or(0, |at| at + 1))
     }
 
-    /// The same, unless the harness was the limit there. Without it, the highest kept rate is only a lower bound.
+    /// The same, unless the harness was the limit there, or could hardly send the rate below it. Without an end of its own,
+    /// a subject's highest kept rate is only a lower bound.
     pub(crate) fn own_end(&self) -> Option<&CurvePoint> {
-        self.first_behind().filter(|point| !point.is_beyond_harness())
+        let was_strained = self.lasted().is_some_and(|check| is_mostly_our_delay(&check));
+        self.first_behind().filter(|point| !was_strained && !point.is_beyond_harness())
     }
 
     /// Makes the harness the limit of each step that fell behind on a full machine.
@@ -206,9 +208,27 @@ impl CurvePoint {
     }
 }
 
+/// Whether most of a step's p95 passed before the message was sent, and the subject was not the reason.
+pub(crate) fn is_mostly_our_delay(step: &RateStep) -> bool {
+    matches!(step.limited_by, Some(StepLimit::Machine | StepLimit::Harness)) && step.is_mostly_lag()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rate_that_we_could_hardly_send_is_a_lower_bound() {
+        let step = |offered_per_s, kept_up| RateStep { offered_per_s, kept_up, ..RateStep::default() };
+        let has_own_end = |schedule_lag_p95_us| {
+            let limited_by = Some(StepLimit::Machine);
+            let checks =
+                vec![RateStep { p95_us: 300e3, schedule_lag_p95_us, limited_by, ..step(10.0, true) }];
+            let steps = [step(10.0, true), step(15.0, false)].repeat(3);
+            Curve::reported(&CurveRecord { steps, checks, ..CurveRecord::default() }).own_end().is_some()
+        };
+        assert_eq!([1e3, 200e3].map(has_own_end), [true, false]);
+    }
 
     #[test]
     fn the_highest_rate_is_the_one_that_lasted_and_has_the_p95_of_that_trial() {
