@@ -9,9 +9,12 @@ use std::time::Duration;
 use rustix::thread::ClockId;
 use rustix::time::Timespec;
 
+mod hiccups;
 mod precise_timer;
 mod priority;
 
+#[doc(hidden)]
+pub use hiccups::Hiccups;
 pub(crate) use precise_timer::PreciseTimer;
 pub use priority::RealtimePriority;
 

@@ -10,17 +10,15 @@ use queuebench_model::{CoreUse, Disturbance, Metered, MeteredWindow, Model, Phas
 use rustix::time::{ClockId, clock_gettime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::clock::{self, Nanos};
+use crate::clock::{self, Hiccups, Nanos};
 
 mod cores;
 mod foreign;
-mod hiccups;
 mod idle;
 mod pauses;
 
 use cores::Cores;
 use foreign::ForeignCpu;
-use hiccups::Hiccups;
 use idle::IdleTimes;
 use pauses::PauseClocks;
 

@@ -2,6 +2,8 @@
 //!
 //! A subject that fills the cores would delay the thread too. So the time that it waited for a core is subtracted, and
 //! what remains is time in which the machine itself stood still.
+//!
+//! This code runs 500 times a second beside the load, so it lives in a crate that is optimised (decision 48).
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -13,26 +15,33 @@ const SLEEP_NS: Nanos = 2_000_000;
 /// Waking an idle core may take this long.
 const WAKE_UP_NS: Nanos = 500_000;
 
-pub(super) struct Hiccups {
+/// Adds up the hiccups of one thread.
+#[derive(Debug)]
+pub struct Hiccups {
     schedstat: Option<File>,
     /// `None` once the kernel has not told the time spent waiting for a core.
     total_ns: Option<Nanos>,
 }
 
 impl Hiccups {
-    pub(super) fn of_this_thread() -> Self {
+    /// Only the calling thread may use the result.
+    pub fn of_this_thread() -> Self {
         Self { schedstat: File::open("/proc/thread-self/schedstat").ok(), total_ns: Some(0) }
     }
 
-    pub(super) fn total_s(&self) -> Option<f64> {
+    /// `None` if the kernel does not tell hiccups from waits for a core.
+    pub fn total_s(&self) -> Option<f64> {
         self.total_ns.map(clock::seconds)
     }
 
-    pub(super) fn sleep(&mut self) {
+    /// Sleeps once, and adds the hiccup if there was one.
+    pub fn sleep(&mut self) {
         // In this order, every wait between the two readings of the clock is subtracted.
         let (before, from) = (self.waited_ns(), clock::now());
         std::thread::sleep(Duration::from_nanos(SLEEP_NS));
-        let (to, after) = (clock::now(), self.waited_ns());
+        let to = clock::now();
+        // A sleep that ended on time has no hiccup, whatever a second reading would say.
+        let after = if hiccup(to - from, 0) == 0 { before } else { self.waited_ns() };
         self.total_ns =
             self.total_ns.and_then(|total| Some(total + hiccup(to - from, after?.checked_sub(before?)?)));
     }
