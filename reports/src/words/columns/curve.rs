@@ -147,6 +147,23 @@ mod tests {
     }
 
     #[test]
+    fn the_length_of_a_step_leaves_out_the_checks() {
+        let (mut run, _) = crate::sample::raw(3);
+        let step = RateStep {
+            offered_per_s: 500.0,
+            length_s: 1.0,
+            p95_us: 1e3,
+            kept_up: true,
+            ..RateStep::default()
+        };
+        run.subjects[1].edit(|subject| {
+            subject.curve.steps = vec![step; 3];
+            subject.curve.checks = vec![RateStep { length_s: 10.0, ..step }];
+        });
+        assert_eq!(Concluded::of(&run).curves().unwrap().step_length_s(), Some(1.0));
+    }
+
+    #[test]
     fn a_hold_that_did_not_last_names_its_rate_and_whether_it_was_decided() {
         for (undecided, wanted) in [(false, "none, falls behind at 500/s"), (true, "not decided, at 500/s")] {
             let (mut run, _) = crate::sample::raw(3);
