@@ -292,3 +292,65 @@ impl<P: Publisher> Sender<P> {
         Message { id, key: self.keys.copy(key_name), payload, headers }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+    use std::task::{Context, Wake, Waker};
+
+    use queuebench_queue::memory::{Memory, MemoryConfig};
+    use queuebench_queue::{Acknowledge, Queue, SubscribeOptions, Subscriber as _};
+
+    use super::super::tests::{plan, spec};
+    use super::*;
+    use crate::recorder::{AckRecorder, WindowClock, Windows};
+
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Relaxed);
+        }
+    }
+
+    /// Whether `send` wakes a consumer that waits at an empty queue.
+    async fn wakes_a_consumer(
+        send: impl AsyncFnOnce(&mut Sender<<Memory<Message> as Queue>::Publisher>),
+    ) -> bool {
+        let phase = "[[phase]]\nname = 'x'\nmodel = 'open'\nrate = '1k/s'\nduration = '1s'";
+        let spec = spec(&format!("name = 'x'\n[workload]\npayload = '128B'\n{phase}"));
+        let (plan, windows) = (plan(&spec), || Windows::new(WindowClock::new(500_000_000)));
+        let settlement = Arc::new(Settlement::new(1, &plan, AckRecorder::new(1, windows()), None));
+        let queue = Memory::<Message>::open(MemoryConfig::default()).unwrap();
+        let options =
+            SubscribeOptions { group: "g".into(), prefetch: 10, acknowledge: Acknowledge::Explicit };
+        let mut subscriber = queue.subscriber(options).await.unwrap();
+        let publisher = queue.publisher(Arc::new(())).await.unwrap();
+        let recorder = SendRecorder::new(1, windows());
+        let mut sender = Sender::new(0, publisher, settlement, Arc::default(), plan, recorder, &spec.into());
+
+        let woken = Arc::new(Woken::default());
+        let mut receiving = pin!(subscriber.recv());
+        let waker = Waker::from(Arc::clone(&woken));
+        assert!(receiving.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        send(&mut sender).await;
+        woken.0.load(Relaxed)
+    }
+
+    #[tokio::test]
+    async fn a_group_wakes_its_consumers() {
+        let slots = [0, 1].map(|number| DueSlot { number, due: clock::now() });
+        assert!(wakes_a_consumer(async |sender| assert_eq!(sender.send_group(0, &slots), 2)).await);
+    }
+
+    #[tokio::test]
+    async fn a_single_message_has_woken_its_consumers_after_a_pause() {
+        let send = async |sender: &mut Sender<_>| {
+            sender.send(ScheduledSend { phase: 0, slot: 0, at: None, place: 0 }).await.unwrap();
+            sender.pause();
+        };
+        assert!(wakes_a_consumer(send).await);
+    }
+}

@@ -182,21 +182,6 @@ phase = [{ name = "steady", model = "open", rate = "10k/s", duration = "200ms" }
     assert_eq!(phase.extra["pacing"], serde_json::json!({ "spins": false, "slack_us": 5_000 }));
 }
 
-/// A consumer that is not woken after the last group of a phase would never get it.
-#[test]
-fn the_last_group_wakes_its_consumers() {
-    let phases = r#"
-[[phase]]
-name = "burst"
-model = "open"
-rate = "100k/s"
-duration = "10ms"
-"#;
-    let (outcome, _) = run_bounded(10_000, phases);
-    let phase = &outcome.trial.phases[0];
-    assert_eq!((phase.end_to_end_us.count, outcome.trial.delivery.lost), (1_000, 0));
-}
-
 #[test]
 fn a_group_that_fits_only_in_part_loses_and_repeats_nothing() {
     let (outcome, _) =
