@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use queuebench_system::message::Message;
 use queuebench_system::queue::composite::Strategy;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
+use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements, Verdict};
 use queuebench_system::queue::memory::FullPolicy;
 use queuebench_system::queue::{AnyQueue, CompositeConfig, Memory, MemoryConfig, QueueConfig, QueueError};
 
@@ -46,7 +46,7 @@ impl Factory for Composites {
     type Queue = AnyQueue;
 
     fn capabilities(&self) -> Capabilities {
-        Capabilities { deduplicates: true, ..Memories(self.full).capabilities() }
+        Memories(self.full).capabilities()
     }
 
     async fn open(&self, wanted: Requirements) -> Result<Self::Queue, QueueError> {
@@ -93,4 +93,18 @@ async fn a_composite_of_three_conforms_when_most_are_needed() {
 async fn a_composite_of_four_conforms() {
     let composites = Composites { children: 4, strategy: Strategy::FailFast, full: FullPolicy::Wait };
     Box::pin(conformance::run_all(&composites)).await.assert_passed();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_composite_delivers_a_repeated_id_as_its_children_do() {
+    let full = FullPolicy::Reject;
+    assert_eq!(conformance::repeated_id(&Memories(full)).await, Ok(Verdict::Passed));
+    for strategy in [Strategy::FailFast, Strategy::BestEffort, Strategy::Quorum] {
+        let composites = Composites { children: 3, strategy, full };
+        assert_eq!(
+            Box::pin(conformance::repeated_id(&composites)).await,
+            Ok(Verdict::Passed),
+            "{strategy:?}"
+        );
+    }
 }

@@ -58,6 +58,7 @@ async fn conforms(retention: NatsRetention) {
     let report = Box::pin(conformance::run_all_disturbed(&streams, restart)).await;
     println!("{report}");
     report.assert_passed();
+    assert_eq!(Box::pin(conformance::repeated_id(&streams)).await, Ok(conformance::Verdict::Passed));
 }
 
 #[tokio::test]

@@ -79,6 +79,10 @@ macro_rules! family {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.backend()),+ }
             }
 
+            fn carries_headers(&self) -> bool {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.carries_headers()),+ }
+            }
+
             fn promise(&self) -> Promise {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.promise()),+ }
             }

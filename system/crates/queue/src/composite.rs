@@ -1,14 +1,18 @@
 //! Several queues used as one: every message goes to all of them, every message is received once.
 //!
 //! A publish goes to all children concurrently, and a [`Strategy`] says how many must acknowledge it. A message without
-//! an id gets one, so that its copies, and retries under the same id, are recognised as one message. Receiving merges
-//! all children and deduplicates by id. Copies that arrive while a consumer holds the message are acknowledged or
-//! returned with it; later copies are acknowledged at their child. A message is remembered until its last copy has come.
+//! an id gets a random one. A message with an id gets a mark, in a header that consumers do not see, so two messages
+//! may have the same id. A retry gets the mark of the failed publish with its id and payload, and counts as that
+//! message. Unless every child [carries headers](Queue::carries_headers), there are no marks, and all messages with the
+//! same id and payload count as one.
+//!
+//! Receiving merges all children. Copies that arrive while a consumer holds the message are acknowledged or returned
+//! with it; later copies are acknowledged at their child. A message is remembered until its last copy has come.
 //! [`CompositeConfig::window`] bounds that memory; a copy that lags further behind is delivered again.
 //!
 //! A child that fails or times out is skipped, and probed with single messages. Meanwhile `fail-fast` refuses a publish
-//! before any child gets the message. Ids are remembered per process, so consumers of one group in two processes may
-//! each get a copy.
+//! before any child gets the message. Messages are remembered per process, so consumers of one group in two processes
+//! may each get a copy.
 //!
 //! Bounds: messages in flight per publisher, unacknowledged messages per subscriber (its prefetch, and as many again at
 //! each child), 8 copies of an unacknowledged message, and a timeout for every response.
@@ -37,6 +41,7 @@ mod config;
 mod delivery;
 mod fingerprint;
 mod health;
+mod marks;
 mod merge;
 mod publisher;
 mod strategy;
@@ -47,6 +52,8 @@ mod tests;
 
 pub use config::CompositeConfig;
 pub use delivery::CompositeDelivery;
+#[doc(hidden)]
+pub use marks::{Mark, Marks};
 pub use publisher::CompositePublisher;
 #[doc(hidden)]
 pub use strategy::MAX_CHILDREN;
@@ -58,7 +65,7 @@ pub use subscriber::CompositeSubscriber;
 pub type Answers = ChildOutcomes;
 
 use health::Health;
-use merge::Merge;
+use merge::{Matching, Merge};
 use table::{Table, TableContext};
 
 pub(crate) const BACKEND: &str = "composite";
@@ -73,7 +80,7 @@ type ChildDelivery<Q> = <<Q as Queue>::Subscriber as Subscriber>::Delivery;
 pub struct Partial {
     /// The token that the publisher gave it.
     pub token: Token,
-    /// Its id. Publishing it again under this id completes it.
+    /// Its id. If the publish was not acknowledged, publishing the message again under this id completes it.
     pub id: MessageId,
     /// Each child's outcome, by its index in [`Composite::children`].
     pub answers: ChildOutcomes,
@@ -120,8 +127,10 @@ struct Inner<Q: Queue> {
     common: TableContext,
     groups: Mutex<HashMap<String, Arc<Merge<ChildDelivery<Q>>>>>,
     tables: Mutex<Vec<Weak<Table>>>,
-    /// Whether most messages are delivered by only one child, so that no copy is awaited.
-    has_single_copies: AtomicBool,
+    /// Unset unless the owner has told what to expect.
+    matching: OnceLock<Matching>,
+    /// `None` if a child would lose a mark.
+    marks: Option<Arc<Marks>>,
     closed: AtomicBool,
     /// Ends all tasks.
     stop: CancellationToken,
@@ -181,6 +190,7 @@ impl<Q: Queue> Composite<Q> {
             }
         }
         let count = opened.len();
+        let marks = opened.iter().all(|(_, queue)| queue.carries_headers()).then(Arc::default);
         Ok(Self {
             inner: Arc::new(Inner {
                 common: TableContext {
@@ -195,7 +205,8 @@ impl<Q: Queue> Composite<Q> {
                 settings,
                 groups: Mutex::new(HashMap::new()),
                 tables: Mutex::new(Vec::new()),
-                has_single_copies: AtomicBool::new(false),
+                matching: OnceLock::new(),
+                marks,
                 closed: AtomicBool::new(false),
                 stop: CancellationToken::new(),
                 tasks: TaskTracker::new(),
@@ -219,10 +230,17 @@ impl<Q: Queue> Composite<Q> {
         self.inner.common.watcher.get_or_init(|| watcher);
     }
 
-    /// Says that most messages are delivered by only one child. Call it before the queue has clients.
+    /// Says that most messages are delivered by only one child, and that those with copies have a [`Mark`]. Call it
+    /// before the queue has clients.
     #[doc(hidden)]
     pub fn expect_single_copies(&self) {
-        self.inner.has_single_copies.store(true, Ordering::Relaxed);
+        self.inner.matching.get_or_init(|| Matching::Mark);
+    }
+
+    /// Says that no two messages have the same id, so that none needs a mark. Call it before the queue has clients.
+    #[doc(hidden)]
+    pub fn expect_unique_ids(&self) {
+        self.inner.matching.get_or_init(|| Matching::Id);
     }
 
     /// The queues of the children, in order.
@@ -243,10 +261,20 @@ impl<Q: Queue> Inner<Q> {
         self.closed.load(Ordering::Acquire)
     }
 
+    fn matching(&self) -> Matching {
+        self.matching.get().copied().unwrap_or_default()
+    }
+
+    /// `None` if messages get no mark.
+    fn marks(&self) -> Option<&Arc<Marks>> {
+        self.marks.as_ref().filter(|_| self.matching() != Matching::Id)
+    }
+
     fn merge(&self, group: &str) -> Arc<Merge<ChildDelivery<Q>>> {
-        let copies = if self.has_single_copies.load(Ordering::Relaxed) { 0 } else { self.children.len() };
-        let new =
-            || Merge::new(self.settings.window, ChildSet::all(copies), self.common.watcher.get().cloned());
+        let matching = self.matching();
+        let copies = if matching == Matching::Mark { 0 } else { self.children.len() };
+        let watcher = self.common.watcher.get().cloned();
+        let new = || Merge::new(self.settings.window, matching, ChildSet::all(copies), watcher);
         Arc::clone(self.groups.lock().entry(group.to_owned()).or_insert_with(|| Arc::new(new())))
     }
 

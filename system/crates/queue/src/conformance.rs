@@ -28,7 +28,8 @@
 //! # }
 //! ```
 //!
-//! [`refused_request`] needs a [`Relay`] in front of the server, so call it by itself.
+//! Call two more cases by themselves. [`refused_request`] needs a [`Relay`] in front of the server, and [`repeated_id`]
+//! needs an exact [`Capabilities::deduplicates`].
 //!
 //! Each case is also a function of its own. Every wait has a deadline ([`Capabilities::patience`]); a case
 //! that fails, hangs or panics is reported by name and the others still run.
@@ -47,6 +48,7 @@ mod limits;
 mod outage;
 mod refusal;
 mod relay;
+mod repeats;
 mod report;
 mod sharing;
 mod support;
@@ -62,6 +64,7 @@ pub use limits::{full_queue, payload_limit};
 pub use outage::broker_restart;
 pub use refusal::refused_request;
 pub use relay::{Protocol, Relay};
+pub use repeats::repeated_id;
 pub use report::{CaseResult, Failure, Report, Verdict};
 pub use sharing::{two_consumers_share, two_groups_each_get_all};
 

@@ -210,6 +210,10 @@ impl Queue for Kafka {
         BACKEND
     }
 
+    fn carries_headers(&self) -> bool {
+        true
+    }
+
     fn promise(&self) -> Promise {
         let config = &self.0.config;
         let is_ordered = self.0.share.is_none() && !config.is_leader_only();

@@ -155,6 +155,11 @@ pub trait Queue: Send + Sync + 'static {
     /// What this queue, as configured, promises about delivery and order.
     fn promise(&self) -> Promise;
 
+    /// Whether a message's headers reach its consumers. A [`Composite`] needs that to tell two equal messages apart.
+    fn carries_headers(&self) -> bool {
+        false
+    }
+
     /// A new publisher whose outcomes go to `completions`. Background work (connection, acknowledgement
     /// reader) runs on the tokio runtime this is called on, or on the backend's own threads.
     fn publisher(

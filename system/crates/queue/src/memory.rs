@@ -167,6 +167,10 @@ impl Queue for Memory<Message> {
         BACKEND
     }
 
+    fn carries_headers(&self) -> bool {
+        true
+    }
+
     fn promise(&self) -> Promise {
         Promise {
             delivery: DeliveryPromise::AtLeastOnce,

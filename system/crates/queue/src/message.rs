@@ -8,8 +8,8 @@ use bytes::Bytes;
 /// One message, as a producer publishes it and a consumer receives it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// A unique id that lets a backend drop duplicates (NATS `Nats-Msg-Id`, the composite's window). Empty: no id and
-    /// no deduplication.
+    /// An id that lets a backend drop duplicates. NATS drops any repeat within its window, and a composite the retry of a
+    /// failed publish. Empty: no id and no deduplication.
     pub id: MessageId,
     /// Messages of one key keep their order where the backend promises order. Empty: no key.
     pub key: Bytes,

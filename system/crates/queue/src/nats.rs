@@ -263,6 +263,10 @@ impl Queue for Nats {
         BACKEND
     }
 
+    fn carries_headers(&self) -> bool {
+        true
+    }
+
     fn promise(&self) -> Promise {
         Promise {
             delivery: DeliveryPromise::AtLeastOnce,

@@ -237,6 +237,10 @@ impl Queue for Postgres {
         BACKEND
     }
 
+    fn carries_headers(&self) -> bool {
+        true
+    }
+
     fn promise(&self) -> Promise {
         // Statements on several connections overtake each other.
         let keeps_order = self.variant.pool_size == 1;

@@ -230,6 +230,10 @@ impl Queue for Rabbitmq {
         BACKEND
     }
 
+    fn carries_headers(&self) -> bool {
+        true
+    }
+
     fn promise(&self) -> Promise {
         Promise {
             delivery: DeliveryPromise::AtLeastOnce,

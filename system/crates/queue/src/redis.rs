@@ -159,6 +159,10 @@ impl Queue for Redis {
         BACKEND
     }
 
+    fn carries_headers(&self) -> bool {
+        true
+    }
+
     fn promise(&self) -> Promise {
         Promise {
             delivery: DeliveryPromise::AtLeastOnce,

@@ -13,13 +13,17 @@ use queuebench_testcontainers::{MAX_PAYLOAD_BYTES, Running, Server};
 use super::common::{PATIENCE, fresh, own_server};
 
 /// The largest payload that both children accept. The NATS servers started here take 64 KiB beside the payload,
-/// headers included: one with an id still fits, and a byte more with a key as well does not.
-const LIMIT: usize = MAX_PAYLOAD_BYTES + 64 * 1024 - 40;
+/// headers included: one with an id and a mark still fits, and a byte more with a key as well does not.
+const LIMIT: usize = MAX_PAYLOAD_BYTES + 64 * 1024 - 40 - MARK_BYTES;
+/// What the composite's mark adds to the headers of NATS.
+const MARK_BYTES: usize = 51;
 
 struct Pairs {
     nats: Running,
     kafka: Running,
     strategy: Strategy,
+    /// Only the retry of a failed publish is dropped, which is all that the restart case sends twice.
+    deduplicates: bool,
 }
 
 impl Pairs {
@@ -37,7 +41,7 @@ impl Factory for Pairs {
             // Kafka has no bound, so what a full NATS refuses is in one child all the same: unknown, not rejected.
             full: Full::Never,
             max_payload_bytes: Some(LIMIT),
-            deduplicates: true,
+            deduplicates: self.deduplicates,
             ..Capabilities::plain(Duration::from_secs(60))
         }
     }
@@ -64,9 +68,13 @@ impl Factory for Pairs {
 async fn a_composite_of_nats_and_kafka_conforms_across_a_restart_of_either() {
     let nats = own_server(Server::Nats).await;
     let kafka = own_server(Server::Kafka).await;
-    let mut pairs = Pairs { nats, kafka, strategy: Strategy::FailFast };
+    let mut pairs = Pairs { nats, kafka, strategy: Strategy::FailFast, deduplicates: true };
     let restart_nats = async || Pairs::restart(&pairs.nats).await;
     Box::pin(conformance::run_all_disturbed(&pairs, restart_nats)).await.assert_passed();
+    // Kafka delivers what NATS drops.
+    pairs.deduplicates = false;
+    assert_eq!(Box::pin(conformance::repeated_id(&pairs)).await, Ok(Verdict::Passed));
+    pairs.deduplicates = true;
 
     pairs.strategy = Strategy::BestEffort;
     let restart_kafka = async || Pairs::restart(&pairs.kafka).await;

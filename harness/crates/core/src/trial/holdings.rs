@@ -107,6 +107,8 @@ impl Holdings {
         let children = names.map(|name| Child { name: name.to_owned(), ..Child::default() }).collect();
         let holdings = Arc::new(Self { trial_id: trial.trial_id, children });
         for composite in topics.iter().filter_map(|topic| topic.composite()) {
+            // A trial numbers its messages, so it need not pay for marks.
+            composite.expect_unique_ids();
             composite.watch_copies(Arc::clone(&holdings) as _);
         }
         Some(holdings)

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::fingerprint::Fingerprint;
+use super::marks;
 use super::merge::Merge;
 use crate::counters::Counters;
 use crate::message::Message;
@@ -29,7 +30,9 @@ pub(super) struct AckContext<D> {
 pub struct CompositeDelivery<D: Delivery> {
     /// `None` after an ack or nack.
     delivery: Option<D>,
-    /// `None` if the message has no id.
+    /// What the consumer sees of a message that has a mark.
+    unmarked: Option<Box<Message>>,
+    /// `None` if the message has no copies.
     id: Option<Fingerprint>,
     attempt: u32,
     handed_out: bool,
@@ -50,11 +53,16 @@ const UNANSWERED: &str = "only ack and nack empty the delivery, and they consume
 
 impl<D: Delivery> CompositeDelivery<D> {
     pub(super) fn new(delivery: D, id: Option<Fingerprint>, attempt: u32, context: AckContext<D>) -> Self {
-        Self { delivery: Some(delivery), id, attempt, handed_out: false, context }
+        Self { delivery: Some(delivery), unmarked: None, id, attempt, handed_out: false, context }
     }
 
     pub(super) fn handed_out(&mut self) {
         self.handed_out = true;
+        if marks::read(self.message()).is_some() {
+            let mut message = self.message().clone();
+            marks::remove(&mut message);
+            self.unmarked = Some(Box::new(message));
+        }
         if self.context.on_receive {
             self.context.counters.acked.fetch_add(1, Relaxed);
             self.context.permits.add_permits(1);
@@ -92,11 +100,14 @@ impl<D: Delivery> Drop for CompositeDelivery<D> {
 
 impl<D: Delivery> Delivery for CompositeDelivery<D> {
     fn message(&self) -> &Message {
-        self.delivery.as_ref().expect(UNANSWERED).message()
+        self.unmarked.as_deref().unwrap_or_else(|| self.delivery.as_ref().expect(UNANSWERED).message())
     }
 
     fn take_message(&mut self) -> Message {
-        self.delivery.as_mut().expect(UNANSWERED).take_message()
+        match &mut self.unmarked {
+            Some(message) => std::mem::take(&mut **message),
+            None => self.delivery.as_mut().expect(UNANSWERED).take_message(),
+        }
     }
 
     fn attempt(&self) -> Option<u32> {

@@ -1,11 +1,11 @@
-//! A short stand-in for a message's id. The id itself would keep the buffer alive in which it was received.
+//! A short stand-in for what identifies a message. Its own bytes would keep the buffer alive in which it was received.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, Hash, Hasher, RandomState};
 
-use crate::message::MessageId;
+use crate::message::Message;
 
-/// 128 bits of a hash with a secret key, so that two ids never share one, by chance or by design.
+/// 128 bits of a hash with a secret key, so that two messages never share one, by chance or by design.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fingerprint([u64; 2]);
 
@@ -14,8 +14,13 @@ pub(super) struct Fingerprint([u64; 2]);
 pub(super) struct Fingerprints([RandomState; 2]);
 
 impl Fingerprints {
-    pub(super) fn of(&self, id: &MessageId) -> Fingerprint {
-        Fingerprint(self.0.each_ref().map(|key| key.hash_one(id.as_bytes())))
+    pub(super) fn of(&self, identity: impl Hash) -> Fingerprint {
+        Fingerprint(self.0.each_ref().map(|key| key.hash_one(&identity)))
+    }
+
+    /// Of a message's id and payload. A payload may be long, so it is hashed only once.
+    pub(super) fn of_content(&self, message: &Message) -> Fingerprint {
+        self.of((message.id.as_bytes(), self.0[0].hash_one(&message.payload)))
     }
 }
 

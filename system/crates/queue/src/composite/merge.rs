@@ -1,4 +1,5 @@
-//! Deduplication for one group: which message ids consumers hold, and which are processed.
+//! Deduplication for one group: which messages consumers hold, and which are processed. An id here is the fingerprint
+//! that the copies of a message share ([`Matching`]).
 //!
 //! All subscribers of the group in this process share it. An id is remembered while a consumer holds its message, and
 //! then until [`window`](super::CompositeConfig::window) other messages have been processed or returned. If a child's copy
@@ -13,11 +14,23 @@ use parking_lot::Mutex;
 
 use super::awaited::Awaited;
 use super::fingerprint::{ByFingerprint, Fingerprint, Fingerprints};
-use super::{ChildSet, CopyWatcher};
-use crate::message::MessageId;
+use super::{ChildSet, CopyWatcher, marks};
+use crate::message::Message;
 
 /// The most copies of one message that are kept to be acknowledged or returned with it.
 const MAX_COPIES: usize = 8;
+
+/// How the copies of one message are recognised.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Matching {
+    /// By their [mark](marks). Copies without one must agree in id and payload.
+    #[default]
+    MarkOrContent,
+    /// By their mark. A message without one has no copies.
+    Mark,
+    /// By their id, which no other message has.
+    Id,
+}
 
 #[derive(Debug)]
 enum IdState<D> {
@@ -49,6 +62,7 @@ struct Ids<D> {
 pub(super) struct Merge<D> {
     ids: Mutex<Ids<D>>,
     fingerprints: Fingerprints,
+    matching: Matching,
     /// The children that deliver a copy of every message.
     expected: ChildSet,
 }
@@ -73,7 +87,12 @@ pub(super) enum Disposition<D> {
 }
 
 impl<D> Merge<D> {
-    pub(super) fn new(window: usize, expected: ChildSet, watcher: Option<Arc<dyn CopyWatcher>>) -> Self {
+    pub(super) fn new(
+        window: usize,
+        matching: Matching,
+        expected: ChildSet,
+        watcher: Option<Arc<dyn CopyWatcher>>,
+    ) -> Self {
         let ids = Ids {
             known: ByFingerprint::default(),
             order: VecDeque::new(),
@@ -82,12 +101,20 @@ impl<D> Merge<D> {
             awaited: Awaited::beyond(window),
             watcher,
         };
-        Self { ids: Mutex::new(ids), fingerprints: Fingerprints::default(), expected }
+        Self { ids: Mutex::new(ids), fingerprints: Fingerprints::default(), matching, expected }
     }
 
-    /// `None` for a message without an id, which cannot be deduplicated.
-    pub(super) fn fingerprint(&self, id: &MessageId) -> Option<Fingerprint> {
-        (!id.is_empty()).then(|| self.fingerprints.of(id))
+    /// `None` for a message that cannot be matched with copies.
+    pub(super) fn fingerprint(&self, message: &Message) -> Option<Fingerprint> {
+        if message.id.is_empty() {
+            return None;
+        }
+        match (self.matching, marks::read(message)) {
+            (Matching::Id, _) => Some(self.fingerprints.of(message.id.as_bytes())),
+            (_, Some(mark)) => Some(self.fingerprints.of(mark)),
+            (Matching::MarkOrContent, None) => Some(self.fingerprints.of_content(message)),
+            (Matching::Mark, None) => None,
+        }
     }
 
     /// Classifies the copy of a child without passing it on.
@@ -218,11 +245,11 @@ mod tests {
 
     impl Two {
         fn new(window: usize) -> Self {
-            Self(Merge::new(window, ChildSet::all(2), None))
+            Self(Merge::new(window, Matching::Id, ChildSet::all(2), None))
         }
 
         fn id(&self, id: &str) -> Fingerprint {
-            self.0.fingerprint(&MessageId::from(id.to_owned())).unwrap()
+            self.0.fingerprint(&Message::default().with_id(id)).unwrap()
         }
 
         /// An odd copy is of the second child. Also returns the attempt, if the copy was passed on.
@@ -325,7 +352,7 @@ mod tests {
     fn a_message_is_remembered_until_its_last_copy_within_a_bound() {
         assert_eq!(duplicates(&Two::new(10), 10 * WINDOWS), 0);
         assert!(duplicates(&Two::new(10), 30 * WINDOWS) > 0);
-        let standby = Two(Merge::new(10, ChildSet::default(), None));
+        let standby = Two(Merge::new(10, Matching::Id, ChildSet::default(), None));
         assert!(duplicates(&standby, 11) > 0, "no copy is awaited");
     }
 }

@@ -26,7 +26,7 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Publishes to every child of a [`Composite`](super::Composite).
 ///
-/// With two or three children it allocates nothing per message; with more it allocates once.
+/// It allocates for the id or the mark that it gives a message, and once more if it has more than three children.
 pub struct CompositePublisher<Q: Queue>(Arc<Core<Q>>);
 
 struct Core<Q: Queue> {
@@ -186,7 +186,6 @@ impl<Q: Queue> Publisher for CompositePublisher<Q> {
             inner.common.counters.refused.fetch_add(1, Relaxed);
             return Err(PublishError::Closed);
         }
-        ensure_id(&mut message);
         let all_needed = inner.common.strategy == Strategy::FailFast;
         let plan = inner.common.health.plan(all_needed);
         let left_out = ChildSet::all(inner.children.len()).without(plan.tried);
@@ -196,7 +195,10 @@ impl<Q: Queue> Publisher for CompositePublisher<Q> {
             inner.common.counters.errors.explain(Outcome::Rejected(RejectReason::NotSent), &words);
             return Err(PublishError::Client { backend: BACKEND, reason: inner.down_reason(left_out) });
         }
-        let slot = table.reserve(token, message.id.clone(), plan).await;
+        let mark =
+            if message.id.is_empty() { None } else { inner.marks().map(|marks| marks.mark(&mut message)) };
+        ensure_id(&mut message);
+        let slot = table.reserve(token, message.id.clone(), mark, plan).await;
         let mut guard = SlotGuard { table, slot: Some(slot) };
         let refusal = self.submit_to_all(plan.tried, message, slot).await;
         guard.slot = None;

@@ -170,12 +170,12 @@ impl<Q: Queue> Puller<Q> {
     }
 
     async fn classify(&self, delivery: ChildDelivery<Q>) {
-        let id = &delivery.message().id;
+        let message = delivery.message();
         if let Some(watcher) = self.inner.common.watcher.get() {
-            watcher.delivered(id, self.child);
+            watcher.delivered(&message.id, self.child);
         }
-        let Some(id) = self.merge.fingerprint(id) else {
-            // Another client published this directly to the child. Without an id it cannot be deduplicated.
+        let Some(id) = self.merge.fingerprint(message) else {
+            // Another client published this directly to the child, so it has no copies.
             self.take_permit().await;
             let attempt = delivery.attempt().unwrap_or(1);
             let _ = self.pass.send(self.delivery(delivery, None, attempt));

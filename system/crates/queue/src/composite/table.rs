@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::health::{Health, Plan};
+use super::marks::Mark;
 use super::strategy::{ChildOutcomes, Strategy};
 use super::{CopyWatcher, Partial, Partials};
 use crate::counters::Counters;
@@ -28,6 +29,8 @@ struct Entry {
 struct InFlight {
     token: Token,
     id: MessageId,
+    /// Held until the outcome is decided.
+    mark: Option<Mark>,
     answers: ChildOutcomes,
     /// The value of [`Health::recoveries`] when the message was sent.
     recoveries: u64,
@@ -97,7 +100,7 @@ impl Table {
     }
 
     /// Waits for a slot, and reserves it for a message that is about to be submitted to the children.
-    pub(super) async fn reserve(&self, token: Token, id: MessageId, plan: Plan) -> Token {
+    pub(super) async fn reserve(&self, token: Token, id: MessageId, mark: Option<Mark>, plan: Plan) -> Token {
         let index = self.pool.reserve().await.expect("this pool is never closed");
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
@@ -106,6 +109,7 @@ impl Table {
         entry.message = Some(InFlight {
             token,
             id,
+            mark,
             answers: ChildOutcomes::new(self.context.children, plan.tried, plan.probes),
             recoveries: self.context.health.recoveries(),
             submitting: true,
@@ -200,6 +204,10 @@ impl Table {
             && let Some(outcome) = message.answers.decide(self.context.strategy)
         {
             message.decided = true;
+            match message.mark.take() {
+                Some(mark) if outcome == Outcome::Acknowledged => mark.acknowledged(),
+                for_a_retry => drop(for_a_retry),
+            }
             slots.undecided -= 1;
             notifications.settled = slots.undecided == 0;
             notifications.outcome = Some((message.token, outcome));

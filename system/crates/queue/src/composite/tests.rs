@@ -8,6 +8,7 @@ use crate::{Acknowledge, Memory, MemoryConfig, Outcome, Producer, PublishError, 
 
 mod publishing;
 mod receiving;
+mod repeats;
 mod settings;
 
 const UP: u8 = 0;
@@ -27,6 +28,7 @@ type Unacknowledged = Arc<Mutex<Vec<(Arc<dyn Completions>, Token)>>>;
 #[derive(Clone)]
 struct Child {
     queue: Memory<Message>,
+    carries_headers: bool,
     mode: Arc<AtomicU8>,
     unacknowledged: Unacknowledged,
     declared: Arc<Mutex<Vec<String>>>,
@@ -53,6 +55,7 @@ impl Child {
     fn open(config: MemoryConfig) -> Self {
         Self {
             queue: Memory::open(config).unwrap(),
+            carries_headers: true,
             mode: Arc::default(),
             unacknowledged: Arc::default(),
             declared: Arc::default(),
@@ -71,7 +74,10 @@ impl Child {
 }
 
 impl Publisher for ChildPublisher {
-    async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
+    async fn publish(&self, mut message: Message, token: Token) -> Result<Submitted, PublishError> {
+        if !self.child.carries_headers {
+            message.headers.clear();
+        }
         match self.child.mode.load(Ordering::SeqCst) {
             FAILING => Err(PublishError::Client { backend: "child", reason: "broken".to_owned() }),
             SILENT => Ok(Submitted::Pending),
@@ -102,6 +108,10 @@ impl Queue for Child {
 
     fn backend(&self) -> &'static str {
         self.queue.backend()
+    }
+
+    fn carries_headers(&self) -> bool {
+        self.carries_headers
     }
 
     fn promise(&self) -> Promise {

@@ -73,6 +73,7 @@ async fn a_delayed_message_is_not_delivered_early_from_another_child() {
 #[tokio::test(start_paused = true)]
 async fn excess_copies_are_not_redelivered_in_a_loop() {
     let (children, queue, producer) = setup(Strategy::FailFast, [100, 100]).await;
+    queue.expect_unique_ids();
     let mut subscriber = queue.subscriber(options()).await.unwrap();
     for _ in 0..6 {
         assert_eq!(outcome(&producer, "a").await, Outcome::Acknowledged);
