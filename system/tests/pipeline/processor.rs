@@ -196,6 +196,49 @@ async fn failures_are_tried_again_and_end_as_dead_letters_without_holding_up_oth
     processor.shutdown(Duration::from_secs(5)).await.unwrap();
 }
 
+/// A processor over two memory queues. It fails the first two attempts at the payload `third`, and retries nothing.
+async fn over_a_composite() -> processor::Processor {
+    let config = ProcessorConfig {
+        queue_type: "composite".to_owned(),
+        composite_providers: "memory,memory".to_owned(),
+        max_attempts: 1,
+        ..processor_config()
+    };
+    processor::start_processing(config, FailsOnDemand { attempts: Arc::default() }).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_composite_processes_every_message_of_one_id() {
+    let processor = over_a_composite().await;
+    let (http, to) = (Http::new(), processor.address());
+    for state in ["created", "paid", "paid"] {
+        assert_eq!(http.post(to, "/enqueue", &body("order-7", state)).await.status, 202);
+    }
+    http.until_processed(to, 3).await;
+    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_composite_processes_a_dead_letter_that_is_sent_again() {
+    let processor = over_a_composite().await;
+    let (http, to) = (Http::new(), processor.address());
+    let mut sent = body("order-7", "third");
+    for count in 1..=2 {
+        assert_eq!(http.post(to, "/enqueue", &sent).await.status, 202);
+        let ask = || std::future::ready(processor.dead_letters());
+        let letter =
+            eventually("a dead letter", ask, |letters| letters.len() == count).await.remove(count - 1);
+        sent = String::from_utf8(letter.message.payload.to_vec()).unwrap();
+    }
+    assert_eq!(http.post(to, "/enqueue", &sent).await.status, 202);
+    http.until_processed(to, 1).await;
+    for letter in processor.dead_letters() {
+        let names: Vec<_> = letter.message.headers.into_iter().map(|(name, _)| name).collect();
+        assert_eq!(names, ["source", "x-request-id"], "the composite's headers would make it a copy");
+    }
+    processor.shutdown(Duration::from_secs(5)).await.unwrap();
+}
+
 #[tokio::test]
 async fn an_unparsable_message_becomes_a_dead_letter_at_once() {
     let queue = memory(10);

@@ -101,7 +101,7 @@ pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 type Http = Client<HttpConnector, Full<Bytes>>;
 
 /// The status and the body; `None` if the connection fails.
-async fn post(http: &Http, address: SocketAddr, path: &str, body: String) -> Option<(u16, Bytes)> {
+pub(crate) async fn post(http: &Http, address: SocketAddr, path: &str, body: String) -> Option<(u16, Bytes)> {
     let request = http::Request::post(format!("http://{address}{path}")).body(body.into()).unwrap();
     let answer = http.request(request).await.ok()?;
     Some((answer.status().as_u16(), answer.into_body().collect().await.ok()?.to_bytes()))

@@ -21,12 +21,12 @@ pub(super) async fn start<P: Processing>(
     let Plans { mut messages, dead_letters, strategy } = plans(&config)?;
     if messages.len() > 1 {
         let queue = Redundant::open(messages, strategy).await?;
-        let dead_letters = DeadLetterQueues::open(dead_letters, strategy).await?;
+        let dead_letters = DeadLetterQueues::open(dead_letters, Some(strategy)).await?;
         return start_with(config, Parts { queue, processing, dead_letters, results: None }).await;
     }
     let queue = Supervised::spawn(messages.remove(0));
     queue.opened().await?;
-    let dead_letters = DeadLetterQueues::open(dead_letters, Strategy::FailFast).await?;
+    let dead_letters = DeadLetterQueues::open(dead_letters, None).await?;
     start_with(config, Parts { queue, processing, dead_letters, results: None }).await
 }
 
@@ -34,17 +34,21 @@ pub(super) async fn start<P: Processing>(
 struct DeadLetterQueues {
     producers: Vec<(Supervised, Producer<Supervised>)>,
     strategy: Strategy,
+    is_composite: bool,
 }
 
 impl DeadLetterQueues {
-    /// `best-effort` does not wait for the queues: a message stays in its own until its dead letter is stored.
+    /// `best-effort` does not wait for the queues: a message stays in its own until its dead letter is stored. A single
+    /// queue has no strategy.
     async fn open(
         plans: Vec<Plan>,
-        strategy: Strategy,
+        strategy: Option<Strategy>,
     ) -> Result<Option<Arc<dyn DeadLetterQueue>>, QueueError> {
         if plans.is_empty() {
             return Ok(None);
         }
+        let is_composite = strategy.is_some();
+        let strategy = strategy.unwrap_or(Strategy::FailFast);
         let mut producers = Vec::new();
         for plan in plans {
             let queue = Supervised::spawn(plan);
@@ -54,7 +58,7 @@ impl DeadLetterQueues {
             let producer = Producer::open(&queue, DEAD_IN_FLIGHT).await?;
             producers.push((queue, producer));
         }
-        Ok(Some(Arc::new(Self { producers, strategy })))
+        Ok(Some(Arc::new(Self { producers, strategy, is_composite })))
     }
 }
 
@@ -63,7 +67,12 @@ impl DeadLetterQueue for DeadLetterQueues {
         Box::pin(async move {
             let puts = self.producers.iter().map(|(queue, producer)| async {
                 queue.health().map_err(|error| error.to_string())?;
-                producer.put(letter.clone()).await
+                let mut letter = letter.clone();
+                // A composite lets several messages with one id through, and each of them may fail.
+                if self.is_composite && queue.plan().drops_repeated_ids {
+                    letter.id = format!("{}-{}", letter.id, uuid::Uuid::new_v4().simple()).into();
+                }
+                producer.put(letter).await
             });
             let results = join_all(puts).await;
             let stored = results.iter().filter(|result| result.is_ok()).count();

@@ -45,7 +45,7 @@ impl Partials for PartialLogger {
             stored = self.names(answers.acknowledged),
             refused = self.names(answers.rejected),
             unknown = self.names(answers.unknown),
-            "only some of the queues have a message; sending it again under its id completes it",
+            "only some of the queues have a message; if it was not accepted, sending it again completes it",
         );
     }
 }

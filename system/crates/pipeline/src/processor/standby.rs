@@ -20,7 +20,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use queuebench_queue::Delivery;
-use queuebench_queue::message::Message;
+use queuebench_queue::composite::Mark;
+use queuebench_queue::message::{Message, MessageId};
 
 /// The header with the time of publishing, in Unix milliseconds.
 const SENT: &[u8] = b"x-sent-ms";
@@ -42,6 +43,28 @@ pub(super) fn copy_for_standby(message: &Message, owner: &str) -> Message {
     let mut copy = message.clone();
     copy.headers.push((Bytes::from_static(OWNER), Bytes::copy_from_slice(owner.as_bytes())));
     copy
+}
+
+/// Gives a copy an id of its own, for a broker that drops a repeated id. That broker then drops only a retry. It keeps a
+/// second message, and also the owner's copy of a message whose standby copy it has.
+pub(super) fn make_id_unique(copy: &mut Message, mark: &Mark) {
+    let role = if header(copy, OWNER).is_some() { "standby" } else { "owned" };
+    copy.id = format!("{}-{mark}-{role}", copy.id).into();
+}
+
+/// Turns a copy back into the message that was enqueued. If it becomes a dead letter and is sent again, it then does not
+/// pass for a standby copy.
+pub(super) fn restore(copy: &mut Message) {
+    if header(copy, SENT).is_none() {
+        return;
+    }
+    copy.headers.retain(|(name, _)| name != SENT && name != OWNER);
+    // The key is the client's id, if the client gave one.
+    if !copy.key.is_empty()
+        && let Ok(id) = MessageId::from_utf8(copy.key.clone())
+    {
+        copy.id = id;
+    }
 }
 
 fn header<'m>(message: &'m Message, name: &[u8]) -> Option<&'m [u8]> {

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::Shared;
 use crate::processor::dead_letters::DeadLetter;
 use crate::processor::processing::{Processing, ProcessingError, ProcessingResult};
+use crate::processor::standby;
 use crate::span::TraceSpan;
 use crate::wire::{DataMessage, unix_seconds};
 use queuebench_queue::message::Message;
@@ -37,7 +38,8 @@ pub(super) async fn handle<Q: Queue, P: Processing, D: Delivery>(
     shared: &Arc<Shared<Q, P>>,
     mut delivery: D,
 ) {
-    let message = delivery.take_message();
+    let mut message = delivery.take_message();
+    standby::restore(&mut message);
     // A message that crashes the process must not be redelivered forever. But brokers count deliveries, not attempts: a
     // message that waited too long for a worker, or during a shutdown, was delivered and never tried.
     let before = delivery.attempt().unwrap_or(1).saturating_sub(1);

@@ -3,6 +3,8 @@
 //! The owner is the first child that is up. If it does not acknowledge, `best-effort` makes the next child the owner
 //! before it answers. Each message has a task, which ends within the children's patience; the processor bounds their
 //! number.
+//!
+//! All copies of a message have one [`Mark`], and a second message with the same id has another.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::processor::standby;
 use crate::processor::supervised::Supervised;
-use queuebench_queue::composite::Strategy;
+use queuebench_queue::composite::{Mark, Marks, Strategy};
 use queuebench_queue::message::Message;
 use queuebench_queue::{
     Completions, Outcome, Producer, PublishError, Publisher, QueueError, RejectReason, Statistics, Submitted,
@@ -33,6 +35,7 @@ const SKIP_TIME: Duration = Duration::from_secs(3);
 pub(super) struct Children {
     all: Vec<Child>,
     pub(super) strategy: Strategy,
+    marks: Arc<Marks>,
     tasks: TaskTracker,
     acknowledged: AtomicU64,
     partial: AtomicU64,
@@ -57,7 +60,10 @@ impl Child {
         !self.queue.is_open() || (self.missed_at.lock().is_some() && self.queue.health().is_err())
     }
 
-    async fn publish(&self, message: Message, limit: Duration) -> Outcome {
+    async fn publish(&self, mut message: Message, mark: &Mark, limit: Duration) -> Outcome {
+        if self.queue.plan().drops_repeated_ids {
+            standby::make_id_unique(&mut message, mark);
+        }
         let publishing = async {
             match self.producer.publish(message).await {
                 Ok(acknowledgement) => acknowledgement.await,
@@ -88,7 +94,14 @@ impl Children {
             all.push(Child { queue, producer, missed_at: Mutex::default(), size_limit: Mutex::default() });
         }
         let tasks = TaskTracker::new();
-        Ok(Self { all, strategy, tasks, acknowledged: AtomicU64::new(0), partial: AtomicU64::new(0) })
+        Ok(Self {
+            all,
+            strategy,
+            marks: Arc::default(),
+            tasks,
+            acknowledged: AtomicU64::new(0),
+            partial: AtomicU64::new(0),
+        })
     }
 
     /// `received`, with the figures of publishing.
@@ -134,40 +147,35 @@ impl Children {
             return Outcome::Rejected(RejectReason::NotSent);
         };
         if message.id.is_empty() {
-            // Without an id, the copies could not be recognised as one message.
+            // Without an id, another client's equal message could pass for a retry.
             message.id = uuid::Uuid::new_v4().simple().to_string().into();
         }
+        let mark = self.marks.mark(&mut message);
         standby::stamp(&mut message);
         // The processor waits twice the patience, which leaves time for a second owner.
         let plan = self.all[owner].queue.plan();
         let has_fallback = self.strategy != Strategy::FailFast && !others.is_empty();
         let limit = if has_fallback { plan.patience } else { plan.patience * 2 };
 
-        let copies = others
-            .iter()
-            .map(|child| self.all[*child].publish(standby::copy_for_standby(&message, &plan.name), limit));
-        let (of_owner, mut outcomes) = join(self.hand_to(owner, &message, limit), join_all(copies)).await;
+        let copies = others.iter().map(|child| {
+            self.all[*child].publish(standby::copy_for_standby(&message, &plan.name), &mark, limit)
+        });
+        let hand_to = |child: usize| self.all[child].publish(message.clone(), &mark, limit);
+        let (of_owner, mut outcomes) = join(hand_to(owner), join_all(copies)).await;
         outcomes.insert(0, of_owner);
         let mut is_owned = of_owner == Outcome::Acknowledged;
         if has_fallback && !is_owned {
             let standby =
                 chosen.iter().zip(&outcomes).find(|(_, outcome)| **outcome == Outcome::Acknowledged);
             if let Some((&next, _)) = standby {
-                is_owned = self.hand_to(next, &message, limit).await == Outcome::Acknowledged;
+                is_owned = hand_to(next).await == Outcome::Acknowledged;
             }
         }
-        self.conclude(&message, chosen, &outcomes, is_owned)
-    }
-
-    /// Gives a child the copy that is processed.
-    async fn hand_to(&self, owner: usize, message: &Message, limit: Duration) -> Outcome {
-        let child = &self.all[owner];
-        let mut message = message.clone();
-        if owner > 0 && child.queue.plan().drops_repeated_ids {
-            // The broker may have a standby copy under this id, and would keep only that.
-            message.id = format!("{}-owned", message.id).into();
+        let outcome = self.conclude(&message, chosen, &outcomes, is_owned);
+        if outcome == Outcome::Acknowledged {
+            mark.acknowledged();
         }
-        child.publish(message, limit).await
+        outcome
     }
 
     fn conclude(&self, message: &Message, chosen: &[usize], outcomes: &[Outcome], is_owned: bool) -> Outcome {

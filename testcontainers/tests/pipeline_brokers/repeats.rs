@@ -1,0 +1,85 @@
+//! Several messages with one id, over a composite whose owner would drop all but the first.
+
+use std::sync::Arc;
+
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use parking_lot::Mutex;
+use queuebench_system::pipeline::config::{ProcessorConfig, ServerConfig};
+use queuebench_system::pipeline::processor::{self, Processing, ProcessingError};
+use queuebench_system::pipeline::wire::DataMessage;
+use queuebench_testcontainers::Server;
+use tokio::sync::Semaphore;
+
+use super::deployment::{Broker, post, until};
+use super::{Gated, POISON, POLL_INTERVAL, STEP_TIMEOUT, until_refused};
+
+/// Notes each payload that has passed the gate.
+struct Noting {
+    gated: Gated,
+    payloads: Arc<Mutex<Vec<Vec<u8>>>>,
+}
+
+impl Processing for Noting {
+    async fn process(&self, message: &DataMessage) -> Result<Vec<u8>, ProcessingError> {
+        let result = self.gated.process(message).await;
+        self.payloads.lock().push(message.payload.clone());
+        result
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs NATS"]
+async fn a_composite_processes_every_message_of_one_id_across_a_restart() {
+    let nats = Broker::start(Server::Nats).await;
+    let config = ProcessorConfig {
+        server: ServerConfig::loopback(),
+        queue_type: "composite".to_owned(),
+        composite_providers: "nats,memory".to_owned(),
+        nats_url: nats.nats_url(),
+        // Most messages wait in the broker.
+        workers: 1,
+        batch: 1,
+        prefetch: 1,
+        publish_timeout_ms: 20_000,
+        ..ProcessorConfig::default()
+    };
+    let payloads = Arc::<Mutex<Vec<Vec<u8>>>>::default();
+    let start = async |gate| {
+        let processing = Noting { gated: Gated(gate), payloads: Arc::clone(&payloads) };
+        processor::start_processing(config.clone(), processing).await.unwrap()
+    };
+    let http = Client::builder(TokioExecutor::new()).build_http();
+    let send = async |to, payload: &[u8]| {
+        let body = format!(r#"{{"id":"order-7","data":"{}"}}"#, String::from_utf8_lossy(payload));
+        assert_eq!(post(&http, to, "/enqueue", body).await.unwrap().0, 202);
+    };
+
+    let backlog: [&[u8]; 5] = [b"created", b"paid", b"paid", b"paid", b"shipped"];
+    let gate = Arc::new(Semaphore::new(0));
+    let first = start(Arc::clone(&gate)).await;
+    for payload in backlog {
+        send(first.address(), payload).await;
+    }
+    let release = async {
+        until_refused(first.address()).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
+        gate.add_permits(backlog.len());
+    };
+    // A shutdown reports the standby copies that the memory queue still holds. They are no loss.
+    let _ = tokio::join!(first.shutdown(STEP_TIMEOUT), release);
+
+    let second = start(Arc::new(Semaphore::new(Semaphore::MAX_PERMITS))).await;
+    for _ in 0..2 {
+        send(second.address(), POISON).await;
+    }
+    let mut sent = [&backlog[..], &[POISON; 2]].concat();
+    until("every message is processed", async || payloads.lock().len() >= sent.len()).await;
+    let _ = second.shutdown(STEP_TIMEOUT).await;
+    let mut processed = payloads.lock().clone();
+    processed.sort();
+    sent.sort();
+    assert_eq!(processed, sent);
+    let ids: Vec<_> = second.dead_letters().iter().map(|letter| letter.message.id.to_string()).collect();
+    assert_eq!(ids, ["order-7"; 2]);
+}
