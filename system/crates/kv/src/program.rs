@@ -71,7 +71,7 @@ pub struct Args {
     /// Maximum number of client connections; by default 10,000, or fewer under a lower open-file limit
     #[arg(long, env = "KV_CONNECTIONS")]
     connections: Option<NonZeroUsize>,
-    /// Milliseconds between heartbeats
+    /// Milliseconds between heartbeats; the node raises --election-ms to three times this, if it is less
     #[arg(long, env = "KV_HEARTBEAT_MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(10..))]
     heartbeat_ms: u64,
     /// Minimum milliseconds without a leader before an election; a disk flush must take at most a third of it

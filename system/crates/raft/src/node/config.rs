@@ -19,7 +19,7 @@ pub struct NodeConfig {
     pub membership: Membership,
     /// Data directory.
     pub dir: PathBuf,
-    /// Time between heartbeats.
+    /// Time between heartbeats. The node raises an election timeout that is shorter than three of them.
     pub heartbeat: Duration,
     /// Minimum time without a leader before an election; the maximum is a third longer. A vote must be flushed and
     /// answered within this time, so a slower disk or a longer round trip prevents any election.
@@ -67,6 +67,21 @@ impl NodeConfig {
             force_new_cluster: false,
             namesakes: false,
         }
+    }
+
+    /// Raises the election timeout to three heartbeats. A shorter heartbeat would not do: a leader of 0.1.7 with the same
+    /// settings keeps the long one, and trusts its followers for two of them.
+    pub(super) fn with_room_for_heartbeats(mut self) -> Self {
+        let shortest = self.heartbeat.saturating_mul(3);
+        if self.election_timeout < shortest {
+            tracing::warn!(
+                heartbeat = ?self.heartbeat,
+                configured = ?self.election_timeout,
+                "the election timeout must span three heartbeats; this node uses {shortest:?}"
+            );
+            self.election_timeout = shortest;
+        }
+        self
     }
 
     /// For how long a follower refuses its vote after it has heard from its leader. It spans at least three heartbeats.

@@ -69,6 +69,7 @@ impl<M: Machine> Node<M> {
         disk: Arc<dyn Disk>,
     ) -> Result<Arc<Self>, StartError> {
         let began = Instant::now();
+        let config = config.with_room_for_heartbeats();
         let raft_config = Arc::new(config.raft()?);
         let identity = Identity::open(&config.dir, &config.name, &config.url, &config.membership)?;
         let identity = identity.with_detours(config.detours.clone()).with_namesakes(config.namesakes);

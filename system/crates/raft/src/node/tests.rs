@@ -264,6 +264,18 @@ async fn the_newest_snapshot_overrides_a_conflicting_log() {
     stop(node).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_long_heartbeat_raises_the_election_timeout() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = NodeConfig {
+        heartbeat: Duration::from_secs(5),
+        ..config("own", URL, Membership::Joiner, dir.path())
+    };
+    let node = Node::<Echo>::start(config, Arc::default()).await.unwrap();
+    assert_eq!(node.timing().election, Duration::from_secs(15));
+    stop(node).await;
+}
+
 struct NoApplication;
 
 impl Forwarded for NoApplication {
