@@ -15,7 +15,7 @@ use std::{
         OnceLock,
         atomic::{AtomicBool, Ordering},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
@@ -206,6 +206,17 @@ impl Identity {
     pub(crate) fn begin(&self) -> Result<(), IdentityError> {
         let mut meta = self.meta.lock();
         if meta.begun { Ok(()) } else { self.change(&mut meta, |meta| meta.begun = true) }
+    }
+
+    /// For how long the last process on this directory promised to refuse its vote. Zero if it did not record that.
+    pub(crate) fn recorded_promise(&self) -> Duration {
+        self.meta.lock().promise
+    }
+
+    /// Records the promise of this process. Call it after the last one has ended, and before any peer can connect.
+    pub(crate) fn record_promise(&self, promise: Duration) -> Result<(), IdentityError> {
+        let mut meta = self.meta.lock();
+        if meta.promise == promise { Ok(()) } else { self.change(&mut meta, |meta| meta.promise = promise) }
     }
 
     /// Unlocks the directory for another process, or another node in this one. Call it only after the last write.

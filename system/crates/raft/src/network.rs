@@ -5,7 +5,7 @@
 //! writes and the first entries of a leader share another, the data link, so that a large batch delays no heartbeat. A
 //! steady stream of entries uses a pipelined connection, with responses in order. Snapshots use a fourth, and resume after
 //! an interruption. Every connection starts with a handshake that names cluster, sender and
-//! target, and is refused if one of them is wrong.
+//! target, and is refused if one of them is wrong. On each, the peer reports how many bytes have arrived (`flow`).
 
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
@@ -36,15 +36,17 @@ use commit_notify::CommitNotify;
 use heartbeats::Heartbeats;
 use link::PeerLink;
 use quorum_acks::QuorumAcks;
-use wire::{Connection, FrameKind, WireError};
+use wire::{FrameKind, WireError};
 
 mod appends;
 mod commit_notify;
 pub mod connector;
+mod flow;
 #[cfg(any(fuzzing, test))]
 pub mod fuzz;
 mod heartbeats;
 pub mod link;
+mod overlap;
 pub(crate) mod quorum_acks;
 pub mod server;
 pub(crate) mod transfer;
@@ -106,6 +108,11 @@ impl Network {
     /// The longest round trip to any peer, as last measured.
     pub(crate) fn round_trip(&self) -> Duration {
         self.links.lock().values().map(|links| links.control.round_trip()).max().unwrap_or_default()
+    }
+
+    /// How many bytes of entries and snapshots a peer has reported to have received.
+    pub(crate) fn delivered_bytes(&self, target: NodeId) -> u64 {
+        self.links.lock().get(&target).map_or(0, |links| links.data.delivered_bytes())
     }
 
     /// Sends the commit index to followers without delay, because a follower read waits for `index`.
@@ -303,12 +310,5 @@ fn decode_append_answer(mut payload: Bytes) -> Result<StreamAppendResult<Types>,
     match payload.get_u8() {
         0 => Ok(Ok(codec::get_log_id_option(&mut payload).map_err(std::io::Error::from)?)),
         _ => Ok(Err(json_repr::from_json(&payload)?)),
-    }
-}
-
-impl Connection {
-    async fn answer(&mut self, timeout: Duration) -> Result<Bytes, WireError> {
-        let frame = tokio::time::timeout(timeout, self.next()).await.map_err(|_| WireError::Silent)??;
-        frame.ok_or(WireError::Closed)?.into_answer()
     }
 }

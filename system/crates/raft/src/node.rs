@@ -40,6 +40,7 @@ pub(crate) mod exclusion;
 mod force_new_cluster;
 pub mod forward;
 mod hand_over;
+mod lag;
 pub(crate) mod leader_liveness;
 mod membership;
 mod peer_contact;

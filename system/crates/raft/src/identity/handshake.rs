@@ -7,7 +7,7 @@ use super::{
     meta::{KnownPeer, Meta},
 };
 use crate::{
-    network::wire::{Greeting, Hello, WireError},
+    network::wire::{Greeting, Hello, Terms, WireError},
     types::NodeId,
 };
 
@@ -29,8 +29,8 @@ impl KnownPeer {
 }
 
 impl Identity {
-    pub(crate) fn greet<T>(&self, who: T) -> Greeting<T> {
-        Greeting { who, starts: Some(self.starts.clone()), place: self.current_position() }
+    pub(crate) fn greet<T>(&self, who: T, terms: Terms) -> Greeting<T> {
+        Greeting { who, starts: Some(self.starts.clone()), place: self.current_position(), terms }
     }
 
     /// The position that a peer reported in its last handshake.
@@ -106,7 +106,7 @@ impl Identity {
 
     /// Records a peer, or refuses it when it does not match the record under its id.
     pub(crate) fn check_peer(&self, greeting: &Greeting<Hello>) -> Result<(), WireError> {
-        let Greeting { who, starts, place } = greeting;
+        let Greeting { who, starts, place, .. } = greeting;
         // Read these first: a concurrent handshake with the peer may finish meanwhile, and the peer may then
         // acknowledge more.
         let acknowledged = self.callbacks.0.get().and_then(|(acknowledged, _)| acknowledged(who.from));

@@ -1,6 +1,6 @@
 //! The file `meta`: who owns a data directory, and which peers it has seen.
 
-use std::{collections::BTreeMap, io, path::Path};
+use std::{collections::BTreeMap, io, path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -34,6 +34,9 @@ pub(super) struct Meta {
     /// Whether a log was ever created. If so, a missing log is an error.
     #[serde(default)]
     pub(super) begun: bool,
+    /// For how long the last process promised its leaders to refuse its vote.
+    #[serde(default)]
+    pub(super) promise: Duration,
 }
 
 impl Meta {
@@ -50,6 +53,7 @@ impl Meta {
             cluster,
             met: BTreeMap::new(),
             begun: false,
+            promise: Duration::ZERO,
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     Links, Network,
     commit_notify::CommitNotify,
-    decode_append_answer, decode_heartbeat_answer,
+    decode_append_answer, decode_heartbeat_answer, overlap,
     quorum_acks::BootInstant,
     wire::{self, Connection, FrameKind, WireError},
 };
@@ -23,12 +23,18 @@ use crate::{
     types::{NodeId, Types},
 };
 
-/// A peer that answers nothing for so many election timeouts is treated as unreachable.
+/// A peer that neither answers nor receives anything for so many election timeouts is treated as unreachable.
 const SILENT_TIMEOUTS: u32 = 4;
 
 pub(super) type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
-/// An answer, and when its request was sent.
-type Answer = (BootInstant, StreamAppendResult<Types>);
+
+/// A peer's answer to entries.
+pub(super) struct Answer {
+    pub(super) result: StreamAppendResult<Types>,
+    /// When the request was sent.
+    sent: BootInstant,
+    promise: Duration,
+}
 
 /// One stream of entries.
 pub(super) struct Appends<'a> {
@@ -52,11 +58,11 @@ impl<'a> Appends<'a> {
         requests: Requests,
     ) -> impl Stream<Item = Result<StreamAppendResult<Types>, WireError>> + 'a {
         futures_util::stream::try_unfold((self, Stage::First(requests)), async |(this, stage)| {
-            let Some(((sent, answer), stage)) = this.next(stage).await? else { return Ok(None) };
-            if !matches!(answer, Err(StreamAppendError::HigherVote(_))) {
-                this.network.quorum_acks.note(this.target, this.term, sent);
+            let Some((answer, stage)) = this.next(stage).await? else { return Ok(None) };
+            if !matches!(answer.result, Err(StreamAppendError::HigherVote(_))) {
+                this.network.quorum_acks.note(this.target, this.term, answer.sent, answer.promise);
             }
-            Ok(Some((answer, (this, stage))))
+            Ok(Some((answer.result, (this, stage))))
         })
     }
 
@@ -65,18 +71,19 @@ impl<'a> Appends<'a> {
             Stage::Pipelined(responses) => responses,
             Stage::First(mut requests) => {
                 let Some(request) = requests.next().await else { return Ok(None) };
-                return Ok(Some((self.ask(&request).await?, Stage::Second(requests))));
+                let answer = overlap::send_missing(request, |request| self.ask(request)).await?;
+                return Ok(Some((answer, Stage::Second(requests))));
             }
             Stage::Second(mut requests) => {
                 let Some(request) = requests.next().await else { return Ok(None) };
                 let link = self.links.data.clone();
                 let connecting = AbortOnDropHandle::new(tokio::spawn(async move { link.connect().await }));
-                return Ok(Some((self.ask(&request).await?, Stage::Connecting(requests, connecting))));
+                return Ok(Some((self.ask(request).await?, Stage::Connecting(requests, connecting))));
             }
             Stage::Connecting(mut requests, connecting) => {
                 let Some(request) = requests.next().await else { return Ok(None) };
                 if !connecting.is_finished() {
-                    return Ok(Some((self.ask(&request).await?, Stage::Connecting(requests, connecting))));
+                    return Ok(Some((self.ask(request).await?, Stage::Connecting(requests, connecting))));
                 }
                 let connection = connecting.await.map_err(io::Error::other)??;
                 self.pipeline(connection, futures_util::stream::iter([request]).chain(requests))
@@ -90,13 +97,14 @@ impl<'a> Appends<'a> {
     }
 
     /// A peer takes entries in the frame of a heartbeat too.
-    async fn ask(&self, request: &AppendEntriesRequest<Types>) -> Result<Answer, WireError> {
+    async fn ask(&self, request: AppendEntriesRequest<Types>) -> Result<Answer, WireError> {
         let mut frame = Vec::new();
-        codec::put_append(&mut frame, request).map_err(io::Error::from)?;
+        codec::put_append(&mut frame, &request).map_err(io::Error::from)?;
         let sent = BootInstant::now();
-        let answer = self.links.data.call(FrameKind::Heartbeat, frame.into(), self.silence()).await?;
+        let reply = self.links.data.transfer(FrameKind::Heartbeat, frame.into(), self.silence()).await?;
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        Ok((sent, decode_heartbeat_answer(&answer)?.into_stream_result(request.prev_log_id, last)))
+        let result = decode_heartbeat_answer(&reply.payload)?.into_stream_result(request.prev_log_id, last);
+        Ok(Answer { result, sent, promise: reply.promise })
     }
 
     fn pipeline(
@@ -104,6 +112,7 @@ impl<'a> Appends<'a> {
         connection: Connection,
         requests: impl Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     ) -> AppendResponses {
+        let promise = connection.terms.promise;
         let (reader, writer) = connection.split();
         let sent = Sent::default();
         let send = send_appends(requests, writer, sent.clone(), self.network.commit_notify.clone());
@@ -112,12 +121,13 @@ impl<'a> Appends<'a> {
             sender: AbortOnDropHandle::new(tokio::spawn(send)),
             sent,
             silence: self.silence(),
+            promise,
         }
     }
 }
 
-/// Send times of the unanswered requests, oldest first.
-type Sent = Arc<Mutex<VecDeque<BootInstant>>>;
+/// The send time and the bytes of each unanswered request, oldest first.
+type Sent = Arc<Mutex<VecDeque<(BootInstant, usize)>>>;
 
 /// Sends requests as they arrive, and flushes when no more are waiting. A request without entries only carries the
 /// commit index, so it waits briefly for the next request and is then dropped. That request carries the index too, and
@@ -151,7 +161,7 @@ where
         }
         frame.clear();
         codec::put_append(&mut frame, &request).map_err(io::Error::from)?;
-        sent.lock().push_back(BootInstant::now());
+        sent.lock().push_back((BootInstant::now(), frame.len()));
         writer.send(FrameKind::Append, 0, &frame).await?;
         notified = request.leader_commit.map_or(0, |committed| committed.index + 1);
         let ready = newer.or_else(|| input.next().now_or_never());
@@ -173,18 +183,23 @@ struct AppendResponses {
     sender: AbortOnDropHandle<Result<(), WireError>>,
     sent: Sent,
     silence: Duration,
+    promise: Duration,
 }
 
 impl AppendResponses {
+    /// How much longer to wait for a response. Silence only counts while a request is outstanding.
+    fn time_left(&self, waiting_since: BootInstant) -> Duration {
+        let Some((sent, bytes)) = self.sent.lock().front().copied() else { return self.silence };
+        self.reader.flow.time_left(bytes, waiting_since.max(sent).elapsed(), self.silence)
+    }
+
     async fn next(&mut self) -> Result<Option<Answer>, WireError> {
         let began = BootInstant::now();
         loop {
-            // Silence only counts while a request is outstanding.
-            let since = self.sent.lock().front().map(|oldest| began.max(*oldest));
-            let left = self.silence.saturating_sub(since.map_or(Duration::ZERO, BootInstant::elapsed));
+            let left = self.time_left(began);
             let frame = match tokio::time::timeout(left, self.reader.next()).await {
                 Ok(frame) => frame?,
-                Err(_) if since.is_some() => return Err(WireError::Silent),
+                Err(_) if self.time_left(began).is_zero() => return Err(WireError::Silent),
                 Err(_) => continue,
             };
             let Some(frame) = frame else {
@@ -192,8 +207,9 @@ impl AppendResponses {
                 return if all { Ok(None) } else { Err(WireError::Closed) };
             };
             let sent = self.sent.lock().pop_front();
-            let sent = sent.ok_or_else(|| WireError::Refused("an answer to nothing".into()))?;
-            return decode_append_answer(frame.payload).map(|answer| Some((sent, answer)));
+            let (sent, _) = sent.ok_or_else(|| WireError::Refused("an answer to nothing".into()))?;
+            let result = decode_append_answer(frame.payload)?;
+            return Ok(Some(Answer { result, sent, promise: self.promise }));
         }
     }
 }

@@ -14,7 +14,9 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use tokio::task::JoinSet;
 
 use super::{
-    Network, decode_heartbeat_answer,
+    Network,
+    connector::within,
+    decode_heartbeat_answer,
     link::PeerLink,
     quorum_acks::{BootInstant, QuorumAcks},
     wire::{FrameKind, WireError},
@@ -100,10 +102,10 @@ impl Heartbeats {
         let quorum_acks = self.quorum_acks.clone();
         async move {
             let sent = BootInstant::now();
-            let response =
-                decode_heartbeat_answer(&link.call(FrameKind::Heartbeat, request, timeout).await?)?;
+            let reply = within(timeout, link.exchange(FrameKind::Heartbeat, request)).await??;
+            let response = decode_heartbeat_answer(&reply.payload)?;
             if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                quorum_acks.note(target, term, sent);
+                quorum_acks.note(target, term, sent, reply.promise);
             }
             Ok(response)
         }

@@ -30,7 +30,10 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::connector::{PeerConnector, within};
-use super::wire::{Connection, Frame, FrameKind, Greeting, Hello, Receiver, Sender, Welcome, WireError};
+use super::flow::Flow;
+use super::wire::{
+    Connection, Frame, FrameKind, Greeting, Hello, Receiver, Sender, Terms, Welcome, WireError,
+};
 use crate::{identity::Identity, timing::Timing, types::NodeId};
 
 const REQUESTS_MAX: usize = 256;
@@ -54,12 +57,15 @@ struct Multiplexed {
     url: String,
     requests: mpsc::Sender<Frame>,
     waiting: Waiting,
+    flow: Arc<Flow>,
+    promise: Duration,
     reader: AbortOnDropHandle<()>,
     _writer: AbortOnDropHandle<()>,
 }
 
 impl Multiplexed {
     fn over(connection: Connection, url: String) -> Self {
+        let promise = connection.terms.promise;
         let (receiver, sender) = connection.split();
         let waiting = Arc::new(Mutex::new(Pending {
             answers: HashMap::new(),
@@ -71,10 +77,19 @@ impl Multiplexed {
             url,
             requests,
             waiting: waiting.clone(),
+            flow: receiver.flow.clone(),
+            promise,
             reader: AbortOnDropHandle::new(tokio::spawn(read(receiver, waiting))),
             _writer: AbortOnDropHandle::new(tokio::spawn(write(sender, asked))),
         }
     }
+}
+
+/// A peer's response.
+pub(super) struct Reply {
+    pub(super) payload: Bytes,
+    /// The [promise](Terms::promise) of the process that responded.
+    pub(super) promise: Duration,
 }
 
 /// Opens connections to one peer.
@@ -86,6 +101,7 @@ struct Dialer {
     target: NodeId,
     /// How long the last handshake or request took.
     round_trip: Arc<Mutex<Duration>>,
+    delivered_bytes: Arc<AtomicU64>,
 }
 
 impl Dialer {
@@ -120,18 +136,24 @@ impl Dialer {
 
     async fn greet(&self, connection: &mut Connection) -> Result<(), WireError> {
         let hello = self.identity.hello(self.target)?;
-        let greeting = serde_json::to_vec(&self.identity.greet(&hello))?;
+        let terms = Terms { reports: true, ..Terms::default() };
+        let greeting = serde_json::to_vec(&self.identity.greet(&hello, terms))?;
         let sent = Instant::now();
         connection.send(FrameKind::Hello, 0, &greeting).await?;
         let answer = connection.next().await?.ok_or(WireError::Closed)?;
-        *self.round_trip.lock() = sent.elapsed();
+        let round_trip = sent.elapsed();
+        *self.round_trip.lock() = round_trip;
         if answer.kind == FrameKind::Lost {
             self.identity.record_loss(self.target, &answer.payload);
         }
         let welcome: Greeting<Welcome> = serde_json::from_slice(&answer.into_answer()?)?;
-        let Greeting { who: Welcome { name, incarnation }, starts, place } = welcome;
+        let Greeting { who: Welcome { name, incarnation }, starts, place, terms } = welcome;
+        connection.terms = terms;
+        if terms.reports {
+            connection.expect_reports(Flow::reported(self.timing, round_trip, self.delivered_bytes.clone()));
+        }
         let who = Hello { cluster: hello.cluster, from: self.target, to: hello.from, name, incarnation };
-        let greeting = Greeting { who, starts, place };
+        let greeting = Greeting { who, starts, place, terms };
         let met = self.identity.check_peer(&greeting);
         if let Err(WireError::Refused(reason)) = &met
             && greeting.starts.is_some()
@@ -172,7 +194,14 @@ impl PeerLink {
         url: String,
     ) -> Self {
         Self {
-            dialer: Dialer { identity, connector, timing, target, round_trip: Arc::default() },
+            dialer: Dialer {
+                identity,
+                connector,
+                timing,
+                target,
+                round_trip: Arc::default(),
+                delivered_bytes: Arc::default(),
+            },
             url: Mutex::new(url),
             multiplexed: Arc::default(),
             opening: Mutex::default(),
@@ -199,10 +228,17 @@ impl PeerLink {
         self.dialer.timing.election.min(*self.dialer.round_trip.lock())
     }
 
+    /// How many bytes the peer has reported to have received, over all connections of this link.
+    pub(super) fn delivered_bytes(&self) -> u64 {
+        self.dialer.delivered_bytes.load(Ordering::Relaxed)
+    }
+
     fn is_usable(&self, open: &Multiplexed) -> bool {
         let patience = self.dialer.timing.election.max(self.round_trip() * SILENT_ROUND_TRIPS);
         // After packet loss, the network may recover long before TCP retransmits.
-        let is_silent = open.waiting.lock().silent_since.is_some_and(|since| since.elapsed() >= patience);
+        let silent_since = open.waiting.lock().silent_since;
+        let is_silent =
+            silent_since.is_some_and(|since| open.flow.time_left(0, since.elapsed(), patience).is_zero());
         !is_silent && !open.reader.is_finished() && open.url == *self.url.lock()
     }
 
@@ -257,23 +293,50 @@ impl PeerLink {
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, WireError> {
-        let ask = async {
-            let open = self.multiplexed().await?;
-            let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-            let (answer, answered) = oneshot::channel();
-            open.waiting.lock().answers.insert(id, answer);
-            let sent = Instant::now();
-            let _guard = PendingGuard { waiting: open.waiting.clone(), id, sent };
-            // The reader may have ended, and failed all pending requests, just before this one was registered.
-            if open.reader.is_finished() {
-                return Err(WireError::Closed);
-            }
-            open.requests.send(Frame { kind, id, payload }).await.map_err(|_| WireError::Closed)?;
-            let answer = answered.await.map_err(|_| WireError::Closed)?;
-            *self.dialer.round_trip.lock() = sent.elapsed();
-            answer
-        };
-        within(timeout, ask).await?
+        Ok(within(timeout, self.exchange(kind, payload)).await??.payload)
+    }
+
+    /// Sends a request and waits for the response. The caller must limit that wait.
+    pub(super) async fn exchange(&self, kind: FrameKind, payload: Bytes) -> Result<Reply, WireError> {
+        let open = self.multiplexed().await?;
+        self.exchange_on(&open, kind, payload).await
+    }
+
+    /// Sends a request of any size. Gives up only after it has made no progress for `silence`.
+    pub(super) async fn transfer(
+        &self,
+        kind: FrameKind,
+        payload: Bytes,
+        silence: Duration,
+    ) -> Result<Reply, WireError> {
+        let open = within(silence, self.multiplexed()).await??;
+        let stalled = open.flow.stalled(payload.len(), silence);
+        tokio::select! {
+            biased;
+            reply = self.exchange_on(&open, kind, payload) => reply,
+            () = stalled => Err(WireError::Silent),
+        }
+    }
+
+    async fn exchange_on(
+        &self,
+        open: &Multiplexed,
+        kind: FrameKind,
+        payload: Bytes,
+    ) -> Result<Reply, WireError> {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let (answer, answered) = oneshot::channel();
+        open.waiting.lock().answers.insert(id, answer);
+        let sent = Instant::now();
+        let _guard = PendingGuard { waiting: open.waiting.clone(), id, sent };
+        // The reader may have ended, and failed all pending requests, just before this one was registered.
+        if open.reader.is_finished() {
+            return Err(WireError::Closed);
+        }
+        open.requests.send(Frame { kind, id, payload }).await.map_err(|_| WireError::Closed)?;
+        let answer = answered.await.map_err(|_| WireError::Closed)?;
+        *self.dialer.round_trip.lock() = sent.elapsed();
+        Ok(Reply { payload: answer?, promise: open.promise })
     }
 }
 
@@ -293,8 +356,12 @@ impl Drop for PendingGuard {
 }
 
 async fn write(mut sender: Sender, mut requests: mpsc::Receiver<Frame>) {
-    // The reader notices a broken connection too, and fails the pending requests.
-    let _ = sender.send_all(&mut requests).await;
+    while let Some(request) = requests.recv().await {
+        if sender.send_waiting(request, &mut requests).await.is_err() || sender.flush().await.is_err() {
+            // The reader notices a broken connection too, and fails the pending requests.
+            return;
+        }
+    }
 }
 
 async fn read(mut receiver: Receiver, waiting: Waiting) {

@@ -55,21 +55,39 @@ pub(crate) enum Since {
     Then(BootInstant),
     /// This long before the time of the check.
     Within(Duration),
+    /// Likewise, but for each peer no longer than it has promised to refuse its vote.
+    Lease(Duration),
 }
 
-/// For each peer, the term and send time of the newest request that it acknowledged.
+/// The newest request that a peer has acknowledged. A later term is newer, and then a later time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Ack {
+    term: u64,
+    sent: BootInstant,
+    /// For how long after that the peer refuses its vote.
+    promise: Duration,
+}
+
+impl Ack {
+    fn is_since(self, term: u64, since: BootInstant) -> bool {
+        (self.term, self.sent) >= (term, since)
+    }
+}
+
+/// The newest acknowledgement of each peer.
 #[derive(Debug, Default)]
 pub(crate) struct QuorumAcks {
-    peers: Mutex<BTreeMap<NodeId, (u64, BootInstant)>>,
+    peers: Mutex<BTreeMap<NodeId, Ack>>,
     changed: Notify,
 }
 
 impl QuorumAcks {
     /// A peer accepted a request of this leader.
-    pub(crate) fn note(&self, peer: NodeId, term: u64, sent: BootInstant) {
+    pub(crate) fn note(&self, peer: NodeId, term: u64, sent: BootInstant, promise: Duration) {
+        let ack = Ack { term, sent, promise };
         let mut peers = self.peers.lock();
-        let newest = peers.entry(peer).or_insert((term, sent));
-        *newest = (*newest).max((term, sent));
+        let newest = peers.entry(peer).or_insert(ack);
+        *newest = (*newest).max(ack);
         drop(peers);
         self.changed.notify_waiters();
     }
@@ -100,7 +118,7 @@ impl QuorumAcks {
 
     /// Whether `peer` has acknowledged the leader of `term`, in a request sent since `since`.
     pub(crate) fn has_acknowledged(&self, peer: NodeId, term: u64, since: BootInstant) -> bool {
-        self.peers.lock().get(&peer).is_some_and(|last| *last >= (term, since))
+        self.peers.lock().get(&peer).is_some_and(|last| last.is_since(term, since))
     }
 
     /// Whether [`by_majorities`](Self::by_majorities) would return at once.
@@ -111,13 +129,14 @@ impl QuorumAcks {
         configs: &[BTreeSet<NodeId>],
         since: Since,
     ) -> bool {
-        let since = match since {
-            Since::Then(moment) => moment,
-            Since::Within(time) => BootInstant::now().before(time),
-        };
         let peers = self.peers.lock();
-        let follows =
-            |node: &&NodeId| **node == own || peers.get(*node).is_some_and(|last| *last >= (term, since));
+        let now = BootInstant::now();
+        let is_recent = |ack: &Ack| match since {
+            Since::Then(moment) => ack.is_since(term, moment),
+            Since::Within(time) => ack.is_since(term, now.before(time)),
+            Since::Lease(time) => ack.term >= term && ack.sent > now.before(time.min(ack.promise)),
+        };
+        let follows = |node: &&NodeId| **node == own || peers.get(*node).is_some_and(is_recent);
         configs.iter().all(|voters| voters.iter().filter(follows).count() * 2 > voters.len())
     }
 }
@@ -147,13 +166,28 @@ mod tests {
         };
         assert!(confirms(&[&[1]], 5, later), "it is a majority by itself");
         assert!(!confirms(&[&[1, 2, 3]], 5, then));
-        quorum_acks.note(2, 5, then);
+        quorum_acks.note(2, 5, then, Duration::ZERO);
         assert!(confirms(&[&[1, 2, 3]], 5, then));
         assert!(!confirms(&[&[1, 2, 3]], 5, later), "sent before the read began");
         assert!(!confirms(&[&[1, 2, 3]], 6, then), "followed in an earlier term");
         assert!(!confirms(&[&[1, 2, 3], &[1, 4, 5]], 5, then), "the new members have not answered");
         assert!(!confirms(&[&[2, 3, 4]], 5, then), "a leader without a vote does not count itself");
-        quorum_acks.note(2, 4, later);
+        quorum_acks.note(2, 4, later, Duration::ZERO);
         assert!(!confirms(&[&[1, 2, 3]], 5, later), "a late answer to an earlier term");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_ends_with_the_shorter_of_the_promise_and_the_leaders_own() {
+        let voters = [BTreeSet::from([1, 2, 3])];
+        // A peer of 0.1.7 promises nothing.
+        for (promise, own, wanted) in [(300, 2_000, 300), (2_000, 300, 300), (0, 300, 0)] {
+            let quorum_acks = QuorumAcks::default();
+            let sent = BootInstant::now();
+            quorum_acks.note(2, 5, sent, Duration::from_millis(promise));
+            while quorum_acks.has_majority(1, 5, &voters, Since::Lease(Duration::from_millis(own))) {
+                tokio::time::advance(Duration::from_millis(100)).await;
+            }
+            assert_eq!(sent.elapsed(), Duration::from_millis(wanted));
+        }
     }
 }

@@ -4,7 +4,10 @@
 //! requests are answered in any order, with up to 256 in flight per connection. Forwarded writes go to the application.
 //! A protocol violation closes the connection.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -17,8 +20,9 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     encode_append_answer, encode_heartbeat_answer,
+    flow::{Arrivals, REPORT_BYTES},
     transfer::{SnapshotOffer, SnapshotProgress},
-    wire::{Connection, Frame, FrameKind, Greeting, Hello, Sender, Welcome, WireError},
+    wire::{Connection, Frame, FrameKind, Greeting, Hello, Sender, Terms, Welcome, WireError},
 };
 use crate::node::Core;
 use crate::{
@@ -50,6 +54,8 @@ pub(crate) struct PeerServer {
     pub(crate) reads: ReadIndexes,
     pub(crate) liveness: LeaderLiveness,
     pub(crate) timing: Timing,
+    /// See [`Terms::promise`].
+    pub(crate) promise: Duration,
     pub(crate) instruments: Arc<Instruments>,
     pub(crate) stop: CancellationToken,
 }
@@ -92,11 +98,15 @@ impl PeerServer {
             return connection.send(kind, 0, refusal.to_string().as_bytes()).await;
         }
         let welcome = Welcome { name: self.identity.name(), incarnation: self.identity.incarnation() };
-        connection.send(FrameKind::Answer, 0, &serde_json::to_vec(&self.identity.greet(welcome))?).await?;
+        let terms = Terms { reports: greeting.terms.reports, promise: self.promise };
+        connection
+            .send(FrameKind::Answer, 0, &serde_json::to_vec(&self.identity.greet(welcome, terms))?)
+            .await?;
 
         let (mut receiver, sender) = connection.split();
         let (answers, queued) = mpsc::channel(ANSWERS_MAX);
-        let mut writer = AbortOnDropHandle::new(tokio::spawn(write_answers(sender, queued)));
+        let arrivals = if terms.reports { receiver.count_arrivals() } else { Arc::default() };
+        let mut writer = AbortOnDropHandle::new(tokio::spawn(write_answers(sender, queued, arrivals)));
         let (identity, peer) = (self.identity.clone(), greeting.who.from);
         let mut is_new = true;
         let mut session = Session {
@@ -136,9 +146,29 @@ impl PeerServer {
     }
 }
 
-async fn write_answers(mut sender: Sender, mut queued: mpsc::Receiver<Frame>) -> Result<(), WireError> {
-    sender.send_all(&mut queued).await?;
-    sender.finish().await
+/// A report goes out with the responses, and on its own only while a frame is incomplete.
+async fn write_answers(
+    mut sender: Sender,
+    mut queued: mpsc::Receiver<Frame>,
+    arrivals: Arc<Arrivals>,
+) -> Result<(), WireError> {
+    let mut reported = 0;
+    loop {
+        tokio::select! {
+            biased;
+            answer = queued.recv() => match answer {
+                Some(answer) => sender.send_waiting(answer, &mut queued).await?,
+                None => return sender.finish().await,
+            },
+            () = arrivals.incomplete.notified() => {}
+        }
+        let arrived = arrivals.bytes.load(Ordering::Relaxed);
+        if arrived - reported >= REPORT_BYTES {
+            sender.send(FrameKind::Progress, arrived, &[]).await?;
+            reported = arrived;
+        }
+        sender.flush().await?;
+    }
 }
 
 struct Appends {

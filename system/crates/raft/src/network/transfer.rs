@@ -7,8 +7,12 @@ use std::time::Duration;
 
 use openraft::{raft::SnapshotResponse, type_config::alias::SnapshotOf};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
-use super::wire::{Connection, FrameKind, WireError};
+use super::{
+    connector::within,
+    wire::{Connection, FrameKind, Receiver, WireError},
+};
 use crate::{
     json_repr,
     snapshot::SnapshotFile,
@@ -49,8 +53,8 @@ pub(crate) struct SnapshotProgress {
     pub(crate) reports: bool,
 }
 
-async fn progress(connection: &mut Connection, timing: Timing) -> Result<SnapshotProgress, WireError> {
-    Ok(serde_json::from_slice(&connection.answer(timing.scaled(PROGRESS_TIMEOUT)).await?)?)
+async fn progress(receiver: &mut Receiver, timing: Timing) -> Result<SnapshotProgress, WireError> {
+    Ok(serde_json::from_slice(&receiver.answer(timing.scaled(PROGRESS_TIMEOUT)).await?)?)
 }
 
 pub(super) async fn send(
@@ -62,20 +66,32 @@ pub(super) async fn send(
     let file = snapshot.snapshot;
     let offer = SnapshotOffer { vote, meta: snapshot.meta, bytes: file.bytes, reports: true };
     connection.send(FrameKind::SnapshotBegin, 0, &serde_json::to_vec(&offer)?).await?;
-    let SnapshotProgress { bytes: mut arrived, reports } = progress(&mut connection, timing).await?;
+    let (mut receiver, mut sender) = connection.split();
+    let SnapshotProgress { bytes: resume_at, reports } = progress(&mut receiver, timing).await?;
     let timeout = timing.scaled(if reports { PROGRESS_TIMEOUT } else { UNREPORTED_TIMEOUT });
-    let mut at = arrived;
-    while at < file.bytes {
-        let part = file.read_part(at, PART_BYTES).await?;
-        let sent = connection.send(FrameKind::SnapshotChunk, at, &part);
-        tokio::time::timeout(timeout, sent).await.map_err(|_| WireError::Silent)??;
-        at += part.len() as u64;
-        while reports && (at - arrived >= IN_FLIGHT_BYTES || (at == file.bytes && arrived < at)) {
-            arrived = progress(&mut connection, timing).await?.bytes;
+    let (report, mut arrived) = watch::channel(resume_at);
+    let send_parts = async {
+        let mut at = resume_at;
+        while at < file.bytes {
+            let has_room = |arrived: &u64| !reports || at.saturating_sub(*arrived) < IN_FLIGHT_BYTES;
+            arrived.wait_for(has_room).await.map_err(|_| WireError::Closed)?;
+            let part = file.read_part(at, PART_BYTES).await?;
+            within(timeout, sender.send(FrameKind::SnapshotChunk, at, &part)).await??;
+            within(timeout, sender.flush()).await??;
+            at += part.len() as u64;
         }
-    }
-    connection.send(FrameKind::SnapshotEnd, 0, &[]).await?;
-    Ok(json_repr::from_json(&connection.answer(INSTALL_TIMEOUT).await?)?)
+        Ok::<_, WireError>(())
+    };
+    let read_reports = async {
+        while reports && *report.borrow() < file.bytes {
+            report.send_replace(progress(&mut receiver, timing).await?.bytes);
+        }
+        Ok(())
+    };
+    tokio::try_join!(send_parts, read_reports)?;
+    sender.send(FrameKind::SnapshotEnd, 0, &[]).await?;
+    sender.flush().await?;
+    Ok(json_repr::from_json(&receiver.answer(INSTALL_TIMEOUT).await?)?)
 }
 
 #[cfg(test)]

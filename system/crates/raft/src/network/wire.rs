@@ -3,7 +3,11 @@
 //! `payload length u32 | kind u8 | id u64 | payload`, little-endian; a payload is at most 80 MiB. Frames have no
 //! checksum beyond TCP's weak one. An entry gets its own checksum when a member appends it to its log.
 
-use std::io;
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::{Buf, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -12,6 +16,7 @@ use tokio::{
     sync::mpsc,
 };
 
+use super::flow::{Arrivals, Flow};
 use crate::{
     identity::{NodePosition, start_history::StartHistory},
     types::NodeId,
@@ -70,10 +75,12 @@ pub(crate) enum FrameKind {
     Write = 13,
     /// Refuses a peer that has lost data it once acknowledged. The payload is the reason.
     Lost = 14,
+    /// The id is the number of bytes that the peer has read since the handshake. See [`Terms::reports`].
+    Progress = 15,
 }
 
 impl FrameKind {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::Hello,
         Self::Append,
         Self::Heartbeat,
@@ -88,6 +95,7 @@ impl FrameKind {
         Self::Refusal,
         Self::Write,
         Self::Lost,
+        Self::Progress,
     ];
 }
 
@@ -137,6 +145,18 @@ pub(crate) struct Greeting<T> {
     pub(crate) starts: Option<StartHistory>,
     #[serde(default)]
     pub(crate) place: NodePosition,
+    #[serde(default)]
+    pub(crate) terms: Terms,
+}
+
+/// What a node offers on one connection. Release 0.1.7 names no terms, and so offers nothing.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Terms {
+    /// In a [`Hello`], the node asks for frames of [`FrameKind::Progress`]. In a [`Welcome`], it will send them.
+    pub(crate) reports: bool,
+    /// For how long the node refuses its vote after it has accepted a leader's request, also across a restart.
+    pub(crate) promise: Duration,
 }
 
 /// Answer to a [`Hello`] that was accepted.
@@ -149,18 +169,27 @@ pub struct Welcome {
 }
 
 /// The sending half.
-pub(crate) struct Sender(BufWriter<Box<dyn AsyncWrite + Send + Unpin>>);
+pub(crate) struct Sender {
+    sink: BufWriter<Box<dyn AsyncWrite + Send + Unpin>>,
+    /// The bytes since the handshake.
+    written: u64,
+    flow: Arc<Flow>,
+}
 
 /// The receiving half.
 pub(crate) struct Receiver {
     source: Box<dyn AsyncRead + Send + Unpin>,
     buffer: BytesMut,
+    pub(super) flow: Arc<Flow>,
+    arrivals: Option<Arc<Arrivals>>,
 }
 
 /// Both halves of a connection.
 pub(crate) struct Connection {
     sender: Sender,
     receiver: Receiver,
+    /// What the peer has offered, if this node opened the connection.
+    pub(crate) terms: Terms,
 }
 
 impl Sender {
@@ -171,36 +200,56 @@ impl Sender {
         head[..4].copy_from_slice(&length.to_le_bytes());
         head[4] = kind as u8;
         head[5..].copy_from_slice(&id.to_le_bytes());
-        self.0.write_all(&head).await?;
-        self.0.write_all(payload).await?;
+        // The header never waits. A peer that has only a part of a frame reports, which makes room for the rest.
+        self.sink.write_all(&head).await?;
+        self.written += HEADER_BYTES as u64;
+        let mut rest = payload;
+        while !rest.is_empty() {
+            let (part, later) = rest.split_at(self.flow.room(self.written).min(rest.len()));
+            self.sink.write_all(part).await?;
+            self.written += part.len() as u64;
+            rest = later;
+            if !rest.is_empty() {
+                self.sink.flush().await?;
+                self.flow.wait_for_room(self.written).await;
+            }
+        }
         Ok(())
     }
 
     pub(crate) async fn flush(&mut self) -> Result<(), WireError> {
-        Ok(self.0.flush().await?)
+        Ok(self.sink.flush().await?)
     }
 
-    /// Sends frames until the channel closes, and flushes whenever it is empty.
-    pub(crate) async fn send_all(&mut self, queued: &mut mpsc::Receiver<Frame>) -> Result<(), WireError> {
-        while let Some(frame) = queued.recv().await {
-            let mut next = Some(frame);
-            while let Some(frame) = next {
-                self.send(frame.kind, frame.id, &frame.payload).await?;
-                next = queued.try_recv().ok();
-            }
-            self.flush().await?;
+    /// Sends `first` and the frames that already wait behind it.
+    pub(crate) async fn send_waiting(
+        &mut self,
+        first: Frame,
+        queued: &mut mpsc::Receiver<Frame>,
+    ) -> Result<(), WireError> {
+        let mut next = Some(first);
+        while let Some(frame) = next {
+            self.send(frame.kind, frame.id, &frame.payload).await?;
+            next = queued.try_recv().ok();
         }
         Ok(())
     }
 
     pub(crate) async fn finish(&mut self) -> Result<(), WireError> {
-        self.0.flush().await?;
-        Ok(self.0.shutdown().await?)
+        self.sink.flush().await?;
+        Ok(self.sink.shutdown().await?)
     }
 }
 
 impl Receiver {
-    /// The next frame, or `None` after a clean close. Cancel safe.
+    /// Counts the bytes that arrive from now on.
+    pub(super) fn count_arrivals(&mut self) -> Arc<Arrivals> {
+        let arrivals = self.arrivals.insert(Arc::default());
+        arrivals.bytes.store(self.buffer.len() as u64, Ordering::Relaxed);
+        arrivals.clone()
+    }
+
+    /// The next frame, or `None` after a clean close. Reports of progress go to the flow instead. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Frame>, WireError> {
         loop {
             if let Some(mut head) = self.buffer.get(..HEADER_BYTES) {
@@ -215,16 +264,33 @@ impl Receiver {
                         kind.ok_or_else(|| io::Error::other(format!("a peer sent a frame of kind {tag}")))?;
                     self.buffer.advance(HEADER_BYTES);
                     let payload = self.buffer.split_to(length).freeze();
+                    if kind == FrameKind::Progress {
+                        self.flow.note_report(id);
+                        continue;
+                    }
                     return Ok(Some(Frame { kind, id, payload }));
                 }
                 self.buffer.reserve(HEADER_BYTES + length - self.buffer.len());
             } else {
                 self.buffer.reserve(BUFFER_BYTES);
             }
-            if self.source.read_buf(&mut self.buffer).await? == 0 {
+            if let Some(arrivals) = self.arrivals.as_ref().filter(|_| !self.buffer.is_empty()) {
+                arrivals.incomplete.notify_one();
+            }
+            let read = self.source.read_buf(&mut self.buffer).await?;
+            if read == 0 {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(WireError::Closed) };
             }
+            if let Some(arrivals) = &self.arrivals {
+                arrivals.bytes.fetch_add(read as u64, Ordering::Relaxed);
+            }
         }
+    }
+
+    /// The payload of the next frame, which must be an answer.
+    pub(super) async fn answer(&mut self, timeout: Duration) -> Result<Bytes, WireError> {
+        let frame = tokio::time::timeout(timeout, self.next()).await.map_err(|_| WireError::Silent)??;
+        frame.ok_or(WireError::Closed)?.into_answer()
     }
 }
 
@@ -240,8 +306,16 @@ impl Connection {
         sink: Box<dyn AsyncWrite + Send + Unpin>,
         buffer: BytesMut,
     ) -> Self {
-        let sender = Sender(BufWriter::with_capacity(BUFFER_BYTES, sink));
-        Self { sender, receiver: Receiver { source, buffer } }
+        let flow = Arc::<Flow>::default();
+        let sender =
+            Sender { sink: BufWriter::with_capacity(BUFFER_BYTES, sink), written: 0, flow: flow.clone() };
+        Self { sender, receiver: Receiver { source, buffer, flow, arrivals: None }, terms: Terms::default() }
+    }
+
+    /// Ends the handshake with a peer that reports its progress.
+    pub(super) fn expect_reports(&mut self, flow: Flow) {
+        self.sender.written = 0;
+        self.receiver.flow = Arc::new(flow);
     }
 
     /// Asks the node at the other end of a fresh connection to upgrade it.
@@ -291,7 +365,9 @@ impl Connection {
         self.receiver.next().await
     }
 
-    pub(crate) fn split(self) -> (Receiver, Sender) {
+    /// From now on the sender may wait for reports, so the receiver must be read at the same time.
+    pub(crate) fn split(mut self) -> (Receiver, Sender) {
+        self.sender.flow = self.receiver.flow.clone();
         (self.receiver, self.sender)
     }
 }

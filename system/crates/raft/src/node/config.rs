@@ -89,7 +89,8 @@ impl NodeConfig {
         self.third_of_lease() * 3
     }
 
-    /// For how long a leader trusts its followers to refuse their votes. Releases up to 0.1.6 refuse for no longer.
+    /// What this node promises a leader, and the most that it takes from a follower. The last third of the lease is a
+    /// margin for clocks that drift.
     pub(super) fn read_lease(&self) -> Duration {
         self.third_of_lease() * 2
     }

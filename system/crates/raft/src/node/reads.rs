@@ -154,7 +154,7 @@ struct ReadRounds {
     network: Network,
     instruments: Arc<Instruments>,
     timeout: Duration,
-    /// For how long followers are trusted to elect no other leader, after they hear from theirs.
+    /// The longest lease. A follower may promise a shorter one.
     lease: Duration,
 }
 
@@ -198,11 +198,11 @@ impl ReadRounds {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             let configs = metrics.membership_config.membership().get_joint_config();
-            quorum_acks.has_majority(own, metrics.current_term, configs, Since::Within(self.lease))
+            quorum_acks.has_majority(own, metrics.current_term, configs, Since::Lease(self.lease))
         };
         let policy = if lease { openraft::ReadPolicy::LeaseRead } else { openraft::ReadPolicy::ReadIndex };
         self.instruments.read_rounds.increment();
-        let since = if lease { Since::Within(self.lease) } else { Since::Then(BootInstant::now()) };
+        let since = if lease { Since::Lease(self.lease) } else { Since::Then(BootInstant::now()) };
         let confirmed = self.raft.get_read_log_id(policy).await;
         let (read, _) = confirmed.map_err(|error| ReadError::NoLeader(error.to_string()))?;
         // A leader's read index is never older than the first entry of its term.

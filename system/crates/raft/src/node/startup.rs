@@ -11,7 +11,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    Core, LeaderLiveness, Node, NodeConfig, WRITES_MAX, candidacy, exclusion, force_new_cluster,
+    Core, LeaderLiveness, Node, NodeConfig, WRITES_MAX, candidacy, exclusion, force_new_cluster, lag,
     peer_contact, reads, status, watchdog,
 };
 use crate::{
@@ -103,9 +103,11 @@ impl<M: Machine> Node<M> {
         force_new_cluster::force_once(forced, &mut log, snapshot, &identity, &config.url).await?;
         if log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != identity.node()) {
             // Just before the restart, this node may have granted that leader a lease, on which reads depend. Raft does
-            // not persist leases, so wait until it has expired.
-            tokio::time::sleep(lease.saturating_sub(began.elapsed())).await;
+            // not persist leases, so wait until it has expired. The last process may have had a longer timeout.
+            let promised = lease.max(identity.recorded_promise());
+            tokio::time::sleep(promised.saturating_sub(began.elapsed())).await;
         }
+        identity.record_promise(lease)?;
         let log_state = log.get_log_state().await.map_err(|error| StartError::Raft(error.to_string()))?;
         let began_at = log_state.last_log_id.max(snapshot).map_or(0, |last| last.index + 1);
         let timing = Timing { election: config.election_timeout };
@@ -131,6 +133,7 @@ impl<M: Machine> Node<M> {
             reads: reads.clone(),
             liveness: liveness.clone(),
             timing,
+            promise: lease,
             instruments: instruments.clone(),
             stop: stop.child_token(),
         });
@@ -169,6 +172,7 @@ impl<M: Machine> Node<M> {
             tokio::spawn(watchdog),
             tokio::spawn(contact),
             tokio::spawn(candidacy),
+            tokio::spawn(lag::run(Arc::downgrade(&node), config.election_timeout)),
         ];
         let spawned = spawned.map(AbortOnDropHandle::new);
         node.tasks.lock().extend(spawned.into_iter().chain([read_task]));

@@ -24,7 +24,7 @@ use crate::{
     log::{LogConfig, LogStore, OpenError},
     network::{
         transfer::{SnapshotOffer, SnapshotProgress},
-        wire::{FrameKind, Greeting, Hello, WireError},
+        wire::{FrameKind, Greeting, Hello, Terms, WireError},
     },
     snapshot::{SnapshotFile, SnapshotHead, SnapshotStore},
     types::{Entry, LeaderId, LogId, Payload, Peer, SnapshotMeta, StoredMembership, Vote},
@@ -34,6 +34,7 @@ use cluster::{found, listen, poll, serve, stop_all, until, write};
 mod changes;
 mod cluster;
 mod late_answers;
+mod narrow_links;
 mod networks;
 mod released;
 mod rollback;
@@ -137,7 +138,14 @@ async fn a_node_that_was_asked_to_join_does_not_bootstrap() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), Membership::Joiner).await.unwrap();
     let hello = Hello { cluster: 7, from: 9, to: node.identity.node(), name: "peer".into(), incarnation: 1 };
-    node.identity.accept(&Greeting { who: hello, starts: None, place: NodePosition::default() }).unwrap();
+    node.identity
+        .accept(&Greeting {
+            who: hello,
+            starts: None,
+            place: NodePosition::default(),
+            terms: Terms::default(),
+        })
+        .unwrap();
     stop(node).await;
     let node = start(dir.path(), founder(&[URL])).await.unwrap();
     assert_eq!(node.identity.cluster(), Some(7));
@@ -262,6 +270,34 @@ async fn the_newest_snapshot_overrides_a_conflicting_log() {
     assert_eq!((status.last_log_index, status.last_log_term), (Some(5), Some(2)));
     assert!(status.term >= 3, "nothing was written in this term");
     stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_keeps_its_promise_across_a_restart_with_a_shorter_timeout() {
+    let dir = tempfile::tempdir().unwrap();
+    let long = NodeConfig {
+        election_timeout: Duration::from_secs(3),
+        ..config("own", URL, Membership::Joiner, dir.path())
+    };
+    let node = Node::<Echo>::start(long, Arc::default()).await.unwrap();
+    let vote = Vote::new_committed(1, 9);
+    let heartbeat =
+        crate::codec::AppendRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
+    connect(&node).await;
+    node.raft.append_entries(heartbeat).await.unwrap();
+    stop(node).await;
+
+    let time_to_start = async || {
+        let began = tokio::time::Instant::now();
+        let node = start(dir.path(), Membership::Joiner).await.unwrap();
+        let took = began.elapsed();
+        stop(node).await;
+        took
+    };
+    // The paused clock leaves out the real time of the start, which counts too.
+    let real = Instant::now();
+    assert!(time_to_start().await + real.elapsed() >= Duration::from_secs(2));
+    assert!(time_to_start().await < Duration::from_secs(2), "that promise has ended");
 }
 
 #[tokio::test(start_paused = true)]

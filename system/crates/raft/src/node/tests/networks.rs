@@ -11,13 +11,14 @@ use super::{
 };
 use crate::timing::ELECTION_TIMEOUT;
 
-const fn ms(count: u64) -> Duration {
+pub(super) const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
 /// A cluster that has acknowledged a write, and has had time to settle.
-async fn serving(size: usize, round_trip: Duration, election: Duration, seed: u64) -> SimulatedCluster {
-    let cluster = SimulatedCluster::start(size, round_trip, election, seed).await;
+pub(super) async fn serving(elections: &[Duration], round_trip: Duration, seed: u64) -> SimulatedCluster {
+    let cluster = SimulatedCluster::start(elections, round_trip, seed).await;
+    let election = *elections.iter().min().unwrap();
     assert!(cluster.time_to_serve(Call::Write, election * 40).await.is_some(), "no cluster has formed");
     sleep(election * 2).await;
     cluster
@@ -31,14 +32,14 @@ async fn assert_serves_within(cluster: SimulatedCluster, limit: Duration) {
     assert_eq!(cluster.stop().await, Vec::<String>::new());
 }
 
-fn cut(losses: &mut Losses, one: usize, other: usize) {
+pub(super) fn cut(losses: &mut Losses, one: usize, other: usize) {
     losses[one][other] = 1.0;
     losses[other][one] = 1.0;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_without_a_majority_lets_its_last_follower_go() {
-    let cluster = serving(5, ms(2), ELECTION_TIMEOUT, 0).await;
+    let cluster = serving(&[ELECTION_TIMEOUT; 5], ms(2), 0).await;
     let leader = cluster.leader().unwrap();
     let [_bridge, dead, far @ ..] = [1, 2, 3, 4].map(|step| (leader + step) % 5);
     for member in 0..5 {
@@ -53,7 +54,7 @@ async fn a_leader_without_a_majority_lets_its_last_follower_go() {
 #[tokio::test(start_paused = true)]
 async fn distant_members_form_a_cluster_and_outlast_a_second_of_loss() {
     for election in [ELECTION_TIMEOUT, ms(3_000)] {
-        let cluster = serving(3, ms(400), election, 0).await;
+        let cluster = serving(&[election; 3], ms(400), 0).await;
         *cluster.network.loss.lock() = vec![vec![1.0; 3]; 3];
         sleep(ms(1_000)).await;
         *cluster.network.loss.lock() = vec![vec![0.0; 3]; 3];
@@ -63,7 +64,7 @@ async fn distant_members_form_a_cluster_and_outlast_a_second_of_loss() {
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_leader_stays_although_every_heartbeat_is_answered_late() {
-    let cluster = serving(3, ms(200), ELECTION_TIMEOUT, 0).await;
+    let cluster = serving(&[ELECTION_TIMEOUT; 3], ms(200), 0).await;
     // Responses to entries renew the lease too.
     cluster.stop_clients();
     let leader = &cluster.nodes[cluster.leader().unwrap()];
@@ -75,7 +76,7 @@ async fn an_idle_leader_stays_although_every_heartbeat_is_answered_late() {
 
 #[tokio::test(start_paused = true)]
 async fn a_distant_leader_hands_over_before_it_stops() {
-    let cluster = serving(3, ms(200), ELECTION_TIMEOUT, 0).await;
+    let cluster = serving(&[ELECTION_TIMEOUT; 3], ms(200), 0).await;
     let old = cluster.leader().unwrap();
     cluster.nodes[old].hand_over().await;
     assert!(cluster.leader().is_some_and(|leader| leader != old));
@@ -85,16 +86,24 @@ async fn a_distant_leader_hands_over_before_it_stops() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_cut_off_serves_no_stale_read_by_its_lease() {
-    let cluster = serving(3, ms(2), ELECTION_TIMEOUT, 0).await;
-    cluster.read_only_by_lease(true);
-    sleep(ELECTION_TIMEOUT).await;
-    let leader = cluster.leader().unwrap();
-    for member in 0..3 {
-        cut(&mut cluster.network.loss.lock(), leader, member);
+    // The longer timeout is that of the last member in a rolling change.
+    for leaders_timeout in [ELECTION_TIMEOUT, ms(3_000)] {
+        let cluster = serving(&[leaders_timeout, ELECTION_TIMEOUT, ELECTION_TIMEOUT], ms(2), 0).await;
+        cluster.lead_with(0).await;
+        cluster.read_only_by_lease(true);
+        sleep(ELECTION_TIMEOUT).await;
+        for member in 0..3 {
+            cut(&mut cluster.network.loss.lock(), 0, member);
+        }
+        let leased = cluster.nodes[0].read_leased(|_| ()).await;
+        assert!(leased.is_ok(), "the leader had no lease: {leased:?}");
+        sleep(ELECTION_TIMEOUT * 4).await;
+        assert_serves_within(cluster, ELECTION_TIMEOUT).await;
     }
-    sleep(ELECTION_TIMEOUT * 4).await;
-    assert_serves_within(cluster, ELECTION_TIMEOUT).await;
 }
+
+/// The last two are the largest entries of the cluster library, which encodes 1 MiB in base64, and of the store.
+const VALUE_BYTES: [usize; 8] = [100, 100, 100, 20_000, 20_000, 200_000, 1_398_104, 1_572_864];
 
 /// Gives each way its own fate: it is sound, cut, or loses some packets.
 fn draw_losses(size: usize, random: &mut Pcg64Mcg) -> Losses {
@@ -108,15 +117,20 @@ fn draw_losses(size: usize, random: &mut Pcg64Mcg) -> Losses {
 }
 
 /// Draws a cluster and five networks in which a majority can reach each other. Before some, nothing is promised for a
-/// while. The members' own random timeouts do not follow the seed.
+/// while. Each member has an election timeout of its own, and each network gets a value of a drawn size to carry. The
+/// members' own random timeouts do not follow the seed.
 async fn check_five_networks(seed: u64) {
     let mut random = Pcg64Mcg::seed_from_u64(seed);
     let size = if seed.is_multiple_of(2) { 3 } else { 5 };
     let [round_trip, election] =
         [[2, 500], [40, 500], [200, 500], [400, 1_000]].choose(&mut random).unwrap().map(ms);
-    let cluster = serving(size, round_trip, election, seed).await;
+    let elections: Vec<_> =
+        (0..size).map(|_| election * *[1, 1, 1, 4].choose(&mut random).unwrap()).collect();
+    let mut cluster = serving(&elections, round_trip, seed).await;
+    let megabits = *[4, 10, 1_000].choose(&mut random).unwrap();
+    cluster.network.set_megabits_per_second(megabits);
     // A failover may have to outwait a dead connection, open another, and repeat its election.
-    let limit = election * 8 + round_trip * 20;
+    let mut limit = *elections.iter().max().unwrap() * 8 + round_trip * 20;
     for _ in 0..5 {
         cluster.read_only_by_lease(random.random());
         if random.random() {
@@ -135,16 +149,22 @@ async fn check_five_networks(seed: u64) {
                 losses[*from][*to] = loss;
             }
         }
+        let bytes = *VALUE_BYTES.choose(&mut random).unwrap();
+        cluster.begin_write(bytes).await;
+        // The next majority may lack the earlier values too.
+        limit += cluster.network.time_for(0, bytes * (size - 1)) * 2;
         cluster.network.loss.lock().clone_from(&losses);
         let outage = cluster.time_to_serve(Call::Write, limit).await;
         let outage = outage.unwrap_or_else(|| panic!("seed {seed}: no write within {limit:?} in {losses:?}"));
-        println!("round trip {round_trip:?}, election timeout {election:?}: a write after {outage:?}");
+        println!(
+            "round trip {round_trip:?}, {elections:?}, {megabits} Mbit/s, {bytes} bytes: a write after {outage:?}"
+        );
         sleep(ms(random.random_range(0..1_000))).await;
     }
     assert_eq!(cluster.stop().await, Vec::<String>::new(), "seed {seed}");
 }
 
-fn check_drawn_networks(seeds: std::ops::Range<u64>) {
+fn check_drawn_networks(seeds: impl IntoIterator<Item = u64>) {
     for seed in seeds {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.unwrap().block_on(check_five_networks(seed));
@@ -153,7 +173,8 @@ fn check_drawn_networks(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn writes_resume_in_drawn_networks_with_a_connected_majority() {
-    check_drawn_networks(0..6);
+    // These draw both sizes of cluster, mixed timeouts, and the largest values on the narrowest links.
+    check_drawn_networks([0, 3]);
 }
 
 #[test]

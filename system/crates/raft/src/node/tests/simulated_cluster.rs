@@ -102,14 +102,16 @@ pub(super) struct SimulatedCluster {
     pub(super) nodes: Vec<Arc<Node<Register>>>,
     pub(super) network: Arc<SimulatedNetwork>,
     history: Arc<History>,
+    large_writes: u8,
     clients: AbortHandle,
     tasks: JoinSet<()>,
     _dir: tempfile::TempDir,
 }
 
 impl SimulatedCluster {
-    /// Starts the members and their clients. The runtime's clock must be paused.
-    pub(super) async fn start(size: usize, round_trip: Duration, election: Duration, seed: u64) -> Self {
+    /// Starts a member for each election timeout, and their clients. The runtime's clock must be paused.
+    pub(super) async fn start(elections: &[Duration], round_trip: Duration, seed: u64) -> Self {
+        let size = elections.len();
         let dir = tempfile::tempdir().unwrap();
         let network = SimulatedNetwork::new(size, round_trip, seed);
         let urls: Vec<String> = (0..size).map(|member| format!("http://member:{member}")).collect();
@@ -118,7 +120,7 @@ impl SimulatedCluster {
         tasks.spawn(hold_clock_for_flushes(Arc::clone(&started)));
         for (member, url) in urls.iter().enumerate() {
             let config = NodeConfig {
-                election_timeout: election,
+                election_timeout: elections[member],
                 dial: connector(&network, member, Arc::downgrade(&started)),
                 ..config(url, url, Membership::Founder(urls.clone()), &dir.path().join(member.to_string()))
             };
@@ -128,7 +130,7 @@ impl SimulatedCluster {
         let nodes = started.lock().clone();
         let history = Arc::default();
         let clients = tasks.spawn(call_all(nodes.clone(), Arc::clone(&history)));
-        Self { nodes, network, history, clients, tasks, _dir: dir }
+        Self { nodes, network, history, large_writes: 0, clients, tasks, _dir: dir }
     }
 
     /// How long it takes until a call that begins from now on succeeds. `None` after `limit`.
@@ -141,6 +143,25 @@ impl SimulatedCluster {
             sleep(INTERVAL / 4).await;
         }
         Some(began.elapsed())
+    }
+
+    /// Begins a write of so many bytes at the leader.
+    pub(super) async fn begin_write(&mut self, bytes: usize) {
+        let Some(leader) = self.leader() else { return };
+        let node = Arc::clone(&self.nodes[leader]);
+        let history = Arc::clone(&self.history);
+        let mut value = vec![0; bytes];
+        // The check of the history tells writes apart by their values.
+        self.large_writes += 1;
+        value[0] = self.large_writes;
+        self.tasks.spawn(async move { history.call(&node, Call::Write, value.into()).await });
+        sleep(FLUSH_TIME).await;
+    }
+
+    /// Makes a member the leader.
+    pub(super) async fn lead_with(&self, member: usize) {
+        let leader = &self.nodes[self.leader().unwrap()];
+        leader.transfer(self.nodes[member].identity.node()).await.unwrap();
     }
 
     /// A read that waits for a majority holds up the reads behind it, and so hides a lease that lasts too long.
