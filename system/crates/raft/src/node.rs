@@ -176,13 +176,11 @@ impl<M: Machine> Node<M> {
         self.reads.barrier(policy).await
     }
 
-    /// Whether a majority confirms the leader now. For readiness probes: a follower also hears from a leader that has
-    /// lost its majority.
+    /// Why this node cannot commit now. For readiness probes: a follower also hears from a leader that has lost its
+    /// majority, or whose entries do not get through.
     #[doc(hidden)]
-    pub async fn reaches_majority(&self) -> bool {
-        let confirmed = self.read_barrier(ReadPolicy::ReadIndex);
-        let limit = (self.election_timeout + self.network.round_trip()) * 2;
-        matches!(tokio::time::timeout(limit, confirmed).await, Ok(Ok(())))
+    pub async fn why_not_serving(&self) -> Option<&'static str> {
+        self.reads.why_not_serving((self.election_timeout + self.network.round_trip()) * 2).await
     }
 
     /// Index that is applied next.

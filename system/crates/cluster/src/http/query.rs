@@ -39,10 +39,10 @@ pub(super) async fn ready(State(kit): State<ClusterKit>) -> Response {
     let readiness = kit.readiness();
     let reason = if !readiness.ready {
         kit.why_not_ready(&readiness)
-    } else if kit.0.raft.reaches_majority().await {
-        return json(&readiness);
+    } else if let Some(reason) = kit.0.raft.why_not_serving().await {
+        reason.to_owned()
     } else {
-        "no majority of the members confirms the leader".to_owned()
+        return json(&readiness);
     };
     json_with(StatusCode::SERVICE_UNAVAILABLE, NotReady { readiness: readiness.denied(), reason })
 }

@@ -116,8 +116,8 @@ pub(super) async fn ready(State(api): State<Api>) -> ApiResult {
         let message = format!("{behind} committed entries are not applied yet");
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "behind", message));
     }
-    if !api.kv.node().reaches_majority().await {
-        return Err(ApiError::no_leader("no majority of the members confirms the leader"));
+    if let Some(reason) = api.kv.node().why_not_serving().await {
+        return Err(ApiError::no_leader(reason));
     }
     Ok("ok\n".into_response())
 }

@@ -9,7 +9,10 @@ use std::{sync::Arc, time::Duration};
 
 use openraft::rt::WatchReceiver;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::{Instant, timeout_at},
+};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{Core, status};
@@ -57,6 +60,9 @@ pub enum ReadError {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct ReadIndex {
     index: u64,
+    /// The last index in the leader's log, committed or not. A leader of 0.1.7 names none.
+    #[serde(default)]
+    appended: u64,
     /// The term, if this node confirmed the index as leader.
     #[serde(skip)]
     term: Option<u64>,
@@ -137,6 +143,23 @@ impl ReadIndexes {
         }
     }
 
+    /// Why a write would not get through here within `limit`. Heartbeats may pass where entries do not, so a read alone
+    /// proves too little. The entries that the leader has now must be committed and applied too.
+    pub(super) async fn why_not_serving(&self, limit: Duration) -> Option<&'static str> {
+        let deadline = Instant::now() + limit;
+        let Ok(Ok(read)) = timeout_at(deadline, self.ask(false, ReadPolicy::ReadIndex)).await else {
+            return Some("no majority of the members confirms the leader");
+        };
+        let mut applied = self.applied.clone();
+        let caught_up = applied.wait_for(|next| *next > read.index.max(read.appended));
+        match timeout_at(deadline, caught_up).await {
+            Ok(Ok(_)) => None,
+            _ => Some(
+                "the leader's newest entries are not committed and applied here yet; its log names the members that lag",
+            ),
+        }
+    }
+
     async fn caught_up(&self, policy: ReadPolicy) -> Result<ReadIndex, ReadError> {
         let read = self.ask(false, policy).await?;
         let mut applied = self.applied.clone();
@@ -210,7 +233,8 @@ impl ReadRounds {
         // openraft may have counted a late response for a newer request, so check the quorum again.
         let members = self.raft.metrics().borrow_watched().membership_config.clone();
         quorum_acks.by_majority(own, term, members.membership(), since).await;
-        Ok(ReadIndex { index, term: Some(term), leased: lease })
+        let appended = self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
+        Ok(ReadIndex { index, appended, term: Some(term), leased: lease })
     }
 
     async fn remote(&self) -> Result<ReadIndex, ReadError> {
@@ -237,7 +261,7 @@ mod tests {
         let reads = ReadIndexes { waiting, applied, timeout: Duration::from_secs(1) };
         let confirm = async {
             let read = queued.recv().await.unwrap();
-            read.answer.send(Ok(ReadIndex { index: 5, term: None, leased: false })).unwrap();
+            read.answer.send(Ok(ReadIndex { index: 5, appended: 5, term: None, leased: false })).unwrap();
         };
         tokio::join!(reads.barrier(ReadPolicy::ReadIndex), confirm).0
     }

@@ -66,6 +66,22 @@ async fn a_large_value_crosses_a_narrow_link_once_and_delays_no_heartbeat() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_member_is_ready_while_nothing_commits() {
+    let mut cluster = three_at(2, 2).await;
+    cluster.begin_write(LARGE).await;
+    for node in &cluster.nodes {
+        node.read_barrier(super::ReadPolicy::ReadIndex).await.unwrap();
+        let reason = node.why_not_serving().await;
+        assert!(reason.is_some_and(|reason| reason.contains("not committed")), "{reason:?}");
+    }
+    assert_writes_after(&cluster, LARGE * 2).await;
+    sleep(ELECTION_TIMEOUT).await;
+    for node in &cluster.nodes {
+        assert_eq!(node.why_not_serving().await, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_that_is_far_behind_catches_up_and_the_leader_knows_why_it_lags() {
     let mut cluster = three_at(1_000, 2).await;
     let leader = cluster.leader().unwrap();
