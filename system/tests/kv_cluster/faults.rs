@@ -395,6 +395,11 @@ pub(crate) async fn change_the_members(limit: Duration) {
     assert_eq!(removed.status, StatusCode::OK, "a leader removes itself: {:?}", removed.body);
     let left: Vec<_> = (1..4).filter(|index| *index != leader).collect();
     cluster.wait_for_leader(&left).await;
+    until("the removed member says so", async || {
+        let ready = cluster.get(leader, "/readyz").await.ok()?;
+        String::from_utf8_lossy(&ready.body).contains("this node was removed").then_some(())
+    })
+    .await;
     cluster.kill(leader);
     load.wait_until_healed(began, limit).await;
     load.verify(&cluster).await;

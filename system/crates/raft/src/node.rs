@@ -23,7 +23,11 @@ use super::{
     instruments::Instruments,
     log::LogHandle,
     machine::{AnyMachine, Machine, Replica},
-    network::{Network, server::PeerServer, wire::Connection},
+    network::{
+        Network,
+        server::PeerServer,
+        wire::{Connection, Listing},
+    },
     snapshot::SnapshotFile,
     timing::Timing,
     types::{NodeId, Types},
@@ -45,6 +49,7 @@ pub(crate) mod leader_liveness;
 mod membership;
 mod peer_contact;
 pub mod reads;
+pub(crate) mod removal;
 mod startup;
 mod status;
 mod term;
@@ -100,6 +105,8 @@ pub struct Node<M: Machine> {
     /// Why this founder cannot initialize the cluster yet.
     bootstrap_blocker: parking_lot::Mutex<Option<String>>,
     refuses_clients: AtomicBool,
+    /// What the other members last said about this node's membership.
+    listing_at_peers: parking_lot::Mutex<Option<Listing>>,
     /// Whether this node may call an election.
     may_stand: AtomicBool,
     stop: CancellationToken,

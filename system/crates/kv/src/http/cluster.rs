@@ -108,6 +108,11 @@ pub(super) async fn ready(State(api): State<Api>) -> ApiResult {
     if let Some(reason) = api.kv.node().refusal().or_else(|| api.kv.node().bootstrap_blocker()) {
         return Err(ApiError::no_leader(reason));
     }
+    if api.kv.node().is_removed() {
+        return Err(ApiError::no_leader(
+            "this node was removed from the cluster; to add it again, start it with --join and an empty data directory",
+        ));
+    }
     let behind = status.commit_index.unwrap_or(0).saturating_sub(status.last_applied.unwrap_or(0));
     if status.leader.is_none() || status.role == Role::Stopped {
         return Err(ApiError::no_leader(leaderless(&status)));

@@ -34,6 +34,7 @@ use crate::{
         forward::{self, Forwarded},
         leader_liveness::LeaderLiveness,
         reads::ReadIndexes,
+        removal,
     },
     snapshot::{PartialSnapshot, SnapshotStore},
     timing::Timing,
@@ -98,7 +99,11 @@ impl PeerServer {
             return connection.send(kind, 0, refusal.to_string().as_bytes()).await;
         }
         let welcome = Welcome { name: self.identity.name(), incarnation: self.identity.incarnation() };
-        let terms = Terms { reports: greeting.terms.reports, promise: self.promise };
+        let terms = Terms {
+            reports: greeting.terms.reports,
+            promise: self.promise,
+            listing: removal::listing(&self.raft, greeting.who.from),
+        };
         connection
             .send(FrameKind::Answer, 0, &serde_json::to_vec(&self.identity.greet(welcome, terms))?)
             .await?;

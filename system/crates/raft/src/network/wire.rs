@@ -157,6 +157,16 @@ pub(crate) struct Terms {
     pub(crate) reports: bool,
     /// For how long the node refuses its vote after it has accepted a leader's request, also across a restart.
     pub(crate) promise: Duration,
+    /// What the node's log says about the one that greets it.
+    pub(crate) listing: Option<Listing>,
+}
+
+/// Whether a list of members has a certain node.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Listing {
+    /// The list's index in the log.
+    pub(crate) index: u64,
+    pub(crate) is_member: bool,
 }
 
 /// Answer to a [`Hello`] that was accepted.

@@ -12,7 +12,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     Core, LeaderLiveness, Node, NodeConfig, WRITES_MAX, candidacy, exclusion, force_new_cluster, lag,
-    peer_contact, reads, status, watchdog,
+    peer_contact, reads, removal, status, watchdog,
 };
 use crate::{
     disk::{Disk, RealDisk},
@@ -156,6 +156,7 @@ impl<M: Machine> Node<M> {
             instruments,
             bootstrap_blocker: parking_lot::Mutex::default(),
             refuses_clients: AtomicBool::new(true),
+            listing_at_peers: parking_lot::Mutex::default(),
             may_stand: AtomicBool::new(false),
             stop,
             fatal,
@@ -173,6 +174,7 @@ impl<M: Machine> Node<M> {
             tokio::spawn(contact),
             tokio::spawn(candidacy),
             tokio::spawn(lag::run(Arc::downgrade(&node), config.election_timeout)),
+            tokio::spawn(removal::run(Arc::downgrade(&node), config.election_timeout)),
         ];
         let spawned = spawned.map(AbortOnDropHandle::new);
         node.tasks.lock().extend(spawned.into_iter().chain([read_task]));

@@ -102,6 +102,23 @@ async fn a_leader_that_is_cut_off_serves_no_stale_read_by_its_lease() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_member_that_missed_its_removal_learns_of_it() {
+    let cluster = serving(&[ELECTION_TIMEOUT; 3], ms(2), 0).await;
+    let leader = cluster.leader().unwrap();
+    let gone = (leader + 1) % 3;
+    for member in 0..3 {
+        cut(&mut cluster.network.loss.lock(), gone, member);
+    }
+    cluster.nodes[leader].remove_member(cluster.nodes[gone].identity.node()).await.unwrap();
+    sleep(ELECTION_TIMEOUT * 6).await;
+    assert!(!cluster.nodes[gone].is_removed(), "it only knows that it is cut off");
+    *cluster.network.loss.lock() = vec![vec![0.0; 3]; 3];
+    sleep(ELECTION_TIMEOUT * 8).await;
+    let removed: Vec<_> = (0..3).filter(|member| cluster.nodes[*member].is_removed()).collect();
+    assert_eq!(removed, [gone]);
+}
+
 /// The last two are the largest entries of the cluster library, which encodes 1 MiB in base64, and of the store.
 const VALUE_BYTES: [usize; 8] = [100, 100, 100, 20_000, 20_000, 200_000, 1_398_104, 1_572_864];
 
