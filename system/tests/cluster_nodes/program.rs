@@ -123,6 +123,20 @@ async fn a_node_is_made_by_the_documented_variables() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_all_only_join_name_the_setting_that_founds_a_cluster() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut nodes = [1, 2].map(Process::new);
+    let known: Vec<_> = nodes.iter().map(|node| node.http.clone()).collect();
+    for node in &mut nodes {
+        node.start(directory.path(), &known);
+    }
+    for node in &nodes {
+        let log = directory.path().join(format!("{}.log", node.id()));
+        until("the advice", || std::fs::read_to_string(&log).unwrap().contains("BOOTSTRAP=true")).await;
+    }
+}
+
 /// Members authenticate by certificate; other clients need the secret, even to read.
 #[tokio::test(flavor = "multi_thread")]
 async fn variables_enable_authentication_and_leave_on_stop() {

@@ -225,6 +225,18 @@ impl ClusterKit {
         Err(last)
     }
 
+    /// Whether this node and all its contacts that answer only wait to join a cluster. A founder that is starting reports
+    /// no member count, and so does not count as one that answers.
+    async fn all_only_join(&self) -> bool {
+        if self.read(|state| !state.members().is_empty()) {
+            return false;
+        }
+        let contacts = self.contacts();
+        let asked = join_all(contacts.iter().map(|contact| members_at(&self.0.client, contact))).await;
+        let counts: Vec<u64> = asked.into_iter().flatten().collect();
+        (contacts.is_empty() || !counts.is_empty()) && counts.iter().all(|members| *members == 0)
+    }
+
     async fn ask_one(&self, mut contact: String, request: &JoinRequest) -> Result<(), String> {
         for _ in 0..=REDIRECTS_MAX {
             let asked = self.0.client.post(&contact, "/join", request, self.scaled(ANSWER_TIMEOUT)).await;
@@ -395,6 +407,7 @@ pub(super) async fn run(kit: ClusterKit) {
     // The newest listing received from another member.
     let mut reported: Option<Listing> = None;
     let mut attempt = 0;
+    let mut has_warned = false;
     while !kit.0.stopped() {
         if kit.0.joined.load(Ordering::Relaxed) {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -442,6 +455,15 @@ pub(super) async fn run(kit: ClusterKit) {
             }
             Err(error) => {
                 info!(%error, "not a member yet, will ask again");
+                // A founder needs a moment to elect itself, so the first attempts prove nothing.
+                if pause >= MEMBERS_PAUSE && !has_warned && kit.all_only_join().await {
+                    has_warned = true;
+                    warn!(
+                        asked = kit.0.settings.options.join_addrs.join(","),
+                        "no node that answers has a cluster, and this node only joins one; to found a cluster, start \
+                         one node with BOOTSTRAP=true or without JOIN_ADDR"
+                    );
+                }
                 tokio::time::sleep(pause).await;
                 let known = kit.read(|state| state.members().contains_key(kit.node_id()));
                 pause = (pause * 2).min(if known { MEMBERS_PAUSE } else { LONGEST_PAUSE });
