@@ -7,7 +7,15 @@
 //! an interruption. Every connection starts with a handshake that names cluster, sender and
 //! target, and is refused if one of them is wrong. On each, the peer reports how many bytes have arrived (`flow`).
 
-use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::{Buf, Bytes};
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt as _, future::BoxFuture, stream::BoxStream};
@@ -81,6 +89,7 @@ pub(crate) struct Network {
     moved: Arc<Mutex<BTreeMap<NodeId, (String, String)>>>,
     commit_notify: Arc<CommitNotify>,
     quorum_acks: Arc<QuorumAcks>,
+    are_heartbeats_paused: Arc<AtomicBool>,
 }
 
 impl Network {
@@ -93,12 +102,18 @@ impl Network {
             moved: Arc::default(),
             commit_notify: Arc::default(),
             quorum_acks: Arc::default(),
+            are_heartbeats_paused: Arc::default(),
         }
     }
 
     /// When each peer last acknowledged this node as leader.
     pub(crate) fn quorum_acks(&self) -> &QuorumAcks {
         &self.quorum_acks
+    }
+
+    /// During a pause, a heartbeat fails without being sent. So does a confirmation for reads.
+    pub(crate) fn pause_heartbeats(&self, is_paused: bool) {
+        self.are_heartbeats_paused.store(is_paused, Ordering::Relaxed);
     }
 
     pub(crate) fn timing(&self) -> Timing {
@@ -205,6 +220,12 @@ impl RaftNetworkV2<Types> for PeerClient {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        if self.network.are_heartbeats_paused.load(Ordering::Relaxed) {
+            return Err(unreachable(
+                &std::io::Error::other("this leader has no majority, and pauses").into(),
+            )
+            .into());
+        }
         self.heartbeats.send(&rpc, option.soft_ttl()).await.map_err(|e| unreachable(&e).into())
     }
 

@@ -44,6 +44,7 @@ pub(crate) mod exclusion;
 mod force_new_cluster;
 pub mod forward;
 mod hand_over;
+mod heartbeat_pause;
 mod lag;
 pub(crate) mod leader_liveness;
 mod membership;

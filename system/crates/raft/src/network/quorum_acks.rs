@@ -121,6 +121,11 @@ impl QuorumAcks {
         self.peers.lock().get(&peer).is_some_and(|last| last.is_since(term, since))
     }
 
+    /// What `peer` promised when it last acknowledged this node. Zero if it never did.
+    pub(crate) fn promise_of(&self, peer: NodeId) -> Duration {
+        self.peers.lock().get(&peer).map_or(Duration::ZERO, |last| last.promise)
+    }
+
     /// Whether [`by_majorities`](Self::by_majorities) would return at once.
     pub(crate) fn has_majority(
         &self,

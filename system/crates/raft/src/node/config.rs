@@ -8,6 +8,10 @@ use super::StartError;
 use crate::{identity::Membership, network::connector::PeerConnector, timing::ELECTION_TIMEOUT};
 use queuebench_service::telemetry::metrics::Registry;
 
+/// A leader without a majority pauses its heartbeats for so many election timeouts, or the followers that still hear it
+/// would never vote for another. The pause covers their lease, and two round trips for the election.
+pub(super) const PAUSE_TIMEOUTS: u32 = 3;
+
 /// How a node is set up.
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
@@ -110,9 +114,7 @@ impl NodeConfig {
             // part of the timeout is in `candidacy`.
             election_timeout_min: lease - 1,
             election_timeout_max: lease,
-            // A leader without a majority pauses its heartbeats, or the followers that still hear it would never vote
-            // for another. The pause covers their lease, and two round trips for the election.
-            quorum_loss_probe_interval: Some(lease.saturating_mul(3)),
+            quorum_loss_probe_interval: Some(lease.saturating_mul(PAUSE_TIMEOUTS.into())),
             install_snapshot_timeout: 120_000,
             max_payload_entries: 4096,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),

@@ -17,7 +17,7 @@ use futures_util::FutureExt as _;
 use openraft::rt::WatchReceiver;
 use tokio::sync::watch;
 
-use super::{Node, Role};
+use super::{Node, Role, heartbeat_pause::HeartbeatPause};
 use crate::{
     log::LogHandle,
     machine::Machine,
@@ -40,6 +40,7 @@ pub(super) async fn run<M: Machine>(
     let mut last_leader = None;
     let mut logged_leader = None;
     let mut shown = BTreeSet::new();
+    let mut heartbeat_pause = HeartbeatPause::default();
     loop {
         ticks.tick().await;
         let Some(node) = node.upgrade() else { return };
@@ -58,6 +59,7 @@ pub(super) async fn run<M: Machine>(
             handed_over = true;
             hand_over(&node, age).await;
         }
+        heartbeat_pause.update(&node);
         node.finish_change();
         node.handle_loss_report();
         publish(&node, &mut last_leader);

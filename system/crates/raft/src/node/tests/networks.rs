@@ -39,16 +39,22 @@ pub(super) fn cut(losses: &mut Losses, one: usize, other: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_without_a_majority_lets_its_last_follower_go() {
-    let cluster = serving(&[ELECTION_TIMEOUT; 5], ms(2), 0).await;
-    let leader = cluster.leader().unwrap();
-    let [_bridge, dead, far @ ..] = [1, 2, 3, 4].map(|step| (leader + step) % 5);
-    for member in 0..5 {
-        cut(&mut cluster.network.loss.lock(), dead, member);
+    let [leader, follower, dead, far @ ..] = [0, 1, 2, 3, 4];
+    // The longer timeout is that of the last member in a rolling change.
+    for followers_timeout in [ELECTION_TIMEOUT, ms(3_000)] {
+        let mut elections = [ELECTION_TIMEOUT; 5];
+        elections[follower] = followers_timeout;
+        let cluster = serving(&elections, ms(2), 0).await;
+        cluster.lead_with(leader).await;
+        sleep(ELECTION_TIMEOUT).await;
+        for member in 0..5 {
+            cut(&mut cluster.network.loss.lock(), dead, member);
+        }
+        for member in far {
+            cut(&mut cluster.network.loss.lock(), leader, member);
+        }
+        assert_serves_within(cluster, followers_timeout + ELECTION_TIMEOUT * 4).await;
     }
-    for member in far {
-        cut(&mut cluster.network.loss.lock(), leader, member);
-    }
-    assert_serves_within(cluster, ELECTION_TIMEOUT * 5).await;
 }
 
 #[tokio::test(start_paused = true)]
