@@ -64,7 +64,9 @@ fn fastest(curves: &Curves, rivals: &[&SubjectCurve], unit: &str) -> Vec<Clause>
     let Some((first, last)) = ranges.first().zip(ranges.last()) else { return latencies(rivals) };
     let mut leads: Vec<&Range> = ranges.iter().filter(|range| range.is_decided).collect();
     // At the highest rates, the one that carries the most leads because it alone keeps up.
-    if leads.len() > 1 && leads.last() == Some(&last) && last.best[0] == by_throughput(rivals)[0].name {
+    let carriers = by_throughput(rivals);
+    let has_no_rival = last != first && carriers.iter().skip(1).all(|it| it.per_s < Some(last.from_per_s));
+    if (leads.len() > 1 || has_no_rival) && leads.last() == Some(&last) && last.best[0] == carriers[0].name {
         leads.pop();
     }
     let clause = |(at, range): (usize, &&Range)| {
@@ -321,6 +323,16 @@ mod tests {
             interrupted.starts_with("a is fastest at 10 messages/s, and again from 40/s."),
             "{interrupted}"
         );
+    }
+
+    #[test]
+    fn keeping_up_alone_is_not_called_being_fastest() {
+        let from = |per_s| {
+            let subjects = vec![subject("a", 40.0), subject("b", 70.0)];
+            said(subjects, &[(&["a", "b"], 10.0, 30.0), (&["b"], per_s, 70.0)])
+        };
+        assert!(from(40.0).starts_with("b is fastest from 40 messages/s."), "{}", from(40.0));
+        assert!(from(50.0).starts_with("Neither is clearly faster. b carries the most"), "{}", from(50.0));
     }
 
     #[test]
