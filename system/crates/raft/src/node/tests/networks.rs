@@ -174,8 +174,10 @@ async fn check_five_networks(seed: u64) {
         }
         let bytes = *VALUE_BYTES.choose(&mut random).unwrap();
         cluster.begin_write(bytes).await;
-        // The next majority may lack the earlier values too.
-        limit += cluster.network.time_for(0, bytes * (size - 1)) * 2;
+        // The window begins with 16 KiB, and doubles in a round trip.
+        let window_growth = round_trip * bytes.div_ceil(16 << 10).next_power_of_two().ilog2();
+        // Two leaders may send the value, and the next majority may lack the earlier ones too.
+        limit += (cluster.network.time_for(0, bytes * (size - 1)) + window_growth) * 2;
         cluster.network.loss.lock().clone_from(&losses);
         let outage = cluster.time_to_serve(Call::Write, limit).await;
         let outage = outage.unwrap_or_else(|| panic!("seed {seed}: no write within {limit:?} in {losses:?}"));
