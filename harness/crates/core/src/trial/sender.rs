@@ -321,7 +321,8 @@ mod tests {
     ) -> bool {
         let phase = "[[phase]]\nname = 'x'\nmodel = 'open'\nrate = '1k/s'\nduration = '1s'";
         let spec = spec(&format!("name = 'x'\n[workload]\npayload = '128B'\n{phase}"));
-        let (plan, windows) = (plan(&spec), || Windows::new(WindowClock::new(500_000_000)));
+        let plan = plan(&spec);
+        let windows = || Windows::new(WindowClock::new(500_000_000));
         let settlement = Arc::new(Settlement::new(1, &plan, AckRecorder::new(1, windows()), None));
         let queue = Memory::<Message>::open(MemoryConfig::default()).unwrap();
         let options =
