@@ -2,12 +2,15 @@
 //!
 //! Results go to standard output, progress and logs to standard error.
 
+use std::path::PathBuf;
+
 use clap::{Parser, Subcommand};
 use queuebench_queue::with_causes;
 use tokio_util::sync::CancellationToken;
 
 use crate::exit::Exit;
 use crate::own_servers;
+use crate::run::testbed::command_folder::CommandFolder;
 use crate::ui::say;
 use crate::units::Span;
 
@@ -27,6 +30,7 @@ mod signals;
 pub(crate) mod test_flags;
 mod up;
 mod verify;
+mod whole_command;
 
 #[doc(hidden)]
 pub use bench_flags::BenchFlags;
@@ -68,6 +72,13 @@ enum Command {
     /// Run shards for the runner at the other end of standard input and output (used by `--on`)
     #[command(hide = true)]
     Agent {
+        #[arg(long)]
+        in_pod: bool,
+    },
+    /// Run the command of a runner, which is on standard input (used by `--on` with one shard)
+    #[command(hide = true, name = "command")]
+    Whole {
+        folder: PathBuf,
         #[arg(long)]
         in_pod: bool,
     },
@@ -132,6 +143,7 @@ impl Cli {
             Command::Completions(completions) => Ok(completions.run()),
             Command::Victim => shard::victim(),
             Command::Agent { in_pod } => agent::serve(in_pod),
+            Command::Whole { folder, in_pod } => whole_command::run(&CommandFolder(folder), in_pod),
             Command::Pod { start_timeout } => agent::pod(start_timeout),
             Command::Plan(plan) => plan.run(),
             Command::Shard(shard) => shard.run(),

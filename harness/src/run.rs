@@ -108,6 +108,10 @@ pub(crate) async fn run_resolved(
 ) -> anyhow::Result<Option<RunReport>> {
     refuse_what_cannot_start(&resolved)?;
     let Resolved { experiment, placement, options } = resolved;
+    if experiment.whereabouts.is_some() {
+        // The runner has announced the load.
+        return Box::pin(run_on(experiment, None, ui, stop)).await.map(Some);
+    }
     programs::of_servers(&experiment).iter().for_each(|line| ui.say(line));
     let RunSpec { subjects, profile, .. } = &experiment.spec;
     let mut of_environment = given_servers(&options, subjects);
@@ -117,14 +121,16 @@ pub(crate) async fn run_resolved(
     if !remote_servers::announce(&of_environment, heaviest, stop).await {
         return Ok(None);
     }
-    let Some(placement) = placement else {
+    let Some(mut placement) = placement else {
         return Box::pin(run_on(experiment, None, ui, stop)).await.map(Some);
     };
+    let whole = placement.whole.take();
     let machines = Rc::new(Machines::new(placement, ui, stop));
-    let report = match machines.start().await {
+    let report = match (machines.start().await, whole) {
         _ if stop.is_cancelled() => Ok(None),
-        Ok(()) => Box::pin(run_on(experiment, Some(Rc::clone(&machines)), ui, stop)).await.map(Some),
-        Err(error) => Err(error),
+        (Ok(()), Some(whole)) => Box::pin(machines.run_whole(whole, &experiment)).await,
+        (Ok(()), None) => Box::pin(run_on(experiment, Some(Rc::clone(&machines)), ui, stop)).await.map(Some),
+        (Err(error), _) => Err(error),
     };
     machines.stop().await;
     report
@@ -138,7 +144,7 @@ async fn run_on(
     stop: &CancellationToken,
 ) -> anyhow::Result<RunReport> {
     let forecast = experiment::preview::forecast(&experiment);
-    let Experiment { spec, name, axes, points, repeat, data_dir, isolation, notes, user_code, .. } =
+    let Experiment { spec, name, axes, points, repeat, data_dir, isolation, notes, user_code, whereabouts } =
         experiment;
     let short_id = short_id(spec.seed);
     let id = RunFolder::id_of(jiff::Timestamp::now(), &spec.profile.name, &short_id);
@@ -175,6 +181,7 @@ async fn run_on(
 
     let mut engine =
         Engine::new(&spec, Testbed::new(servers, machines, isolation, user_code, spec.seed, ui, stop));
+    engine.testbed.whereabouts = whereabouts;
     let table = ui.open_table(forecast);
     let measured = Box::pin(measure(&mut engine, &axes, &mut parts)).await;
     drop(table);

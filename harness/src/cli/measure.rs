@@ -7,7 +7,7 @@ use queuebench_reports::sweep::Sweep;
 
 use super::backends::missing;
 use super::flags::Command;
-use super::{print, stop_on_signal};
+use super::{print, stop_on_signal, whole_command};
 use crate::exit::Exit;
 use crate::program::runtime;
 use crate::run::experiment::{Remarks, Resolved, faults, forecast, placement, preview, programs};
@@ -15,7 +15,9 @@ use crate::run::{self, RunReport};
 use crate::ui::{Ui, say};
 
 pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
-    let (request, output) = command.into_request();
+    let words = whole_command::words_of(&command);
+    let (mut request, output) = command.into_request();
+    request.options.placement.command_line = words;
     let resolved = request.resolve(Remarks(&say))?;
     let Resolved { experiment, placement, .. } = &resolved;
     let runtime = runtime()?;

@@ -76,6 +76,8 @@ pub(crate) struct Experiment {
     /// What the record says about a run of the library.
     pub(crate) notes: Vec<Warning>,
     pub(crate) user_code: UserCode,
+    /// Present if this machine runs the whole command of a runner.
+    pub(crate) whereabouts: Option<placement::Whereabouts>,
 }
 
 /// A complete load, its subjects, and what is asked about them.
@@ -113,7 +115,21 @@ impl From<RunSpec> for Experiment {
             isolation: Isolation::Processes,
             notes: Vec::new(),
             user_code: UserCode::default(),
+            whereabouts: None,
         }
+    }
+}
+
+impl Experiment {
+    /// The command lines that repeat it and each of its points.
+    pub(crate) fn command_lines(&self) -> impl Iterator<Item = &String> {
+        [&self.spec.command].into_iter().chain(self.points.iter().map(|point| &point.command))
+    }
+
+    pub(crate) fn set_command_lines(&mut self, lines: Vec<String>) {
+        let own =
+            [&mut self.spec.command].into_iter().chain(self.points.iter_mut().map(|it| &mut it.command));
+        own.zip(lines).for_each(|(own, line)| *own = line);
     }
 }
 

@@ -9,6 +9,7 @@ use queuebench_reports::run::Warning;
 use queuebench_testcontainers::{Provisioner, Running};
 use tokio_util::sync::CancellationToken;
 
+use super::experiment::placement::Whereabouts;
 use super::experiment::record::visible_settings;
 use super::trial::remote::Machines;
 use super::trial::shards::Finished;
@@ -20,6 +21,7 @@ use crate::ui::{TrialBar, Ui};
 
 pub(crate) mod agent;
 pub(crate) mod benchmark;
+pub(crate) mod command_folder;
 pub(crate) mod conditions;
 pub(crate) mod deployment;
 mod external;
@@ -44,6 +46,8 @@ pub(crate) struct Testbed {
     pub(crate) servers: Servers,
     /// With these, the run starts no server and reaches none.
     pub(crate) machines: Option<Rc<Machines>>,
+    /// Present if this machine runs the whole command of a runner.
+    pub(crate) whereabouts: Option<Whereabouts>,
     pub(crate) isolation: Isolation,
     pub(crate) user_code: UserCode,
     pub(crate) ui: Ui,
@@ -84,6 +88,7 @@ impl Testbed {
         Self {
             servers,
             machines,
+            whereabouts: None,
             isolation,
             user_code,
             ui,
@@ -157,6 +162,7 @@ impl Testbed {
         let mut subject = Subject::new(&request.name, request.backend.name(), provisioner, durability);
         subject.version = self.servers.version(request);
         subject.settings = visible_settings(&config);
+        subject.load_platform = self.whereabouts.as_ref().map(|here| here.platform.clone());
         if let Some(probed) = probed {
             probed.describe(&mut subject);
         }

@@ -68,10 +68,14 @@ fn hash_file(path: &Path, limit: u64, hash: &mut Xxh3) -> std::io::Result<()> {
 
 /// The files that a plan reads, each with the most bytes that it takes.
 pub(crate) fn files_of(profile: &mut Profile) -> impl Iterator<Item = (&mut PathBuf, u64)> {
-    let of_phases = profile.phases.iter_mut().filter_map(|phase| phase.payload.as_mut());
-    let payloads = of_phases.chain([&mut profile.workload.payload]).filter_map(|payload| match payload {
-        Payload::File { path, size } => Some((path, size.map_or(u64::MAX, |size| size.0))),
+    let of_phases = profile.phases.iter().filter_map(|phase| phase.payload.as_ref());
+    let of_users = profile.users.iter().filter_map(|user| user.payload.as_ref());
+    let limit = |payload: &Payload| match payload {
+        Payload::File { size, .. } => Some(size.map_or(u64::MAX, |size| size.0)),
         _ => None,
-    });
-    payloads.chain(profile.workload.trace.iter_mut().map(|trace| (&mut trace.path, u64::MAX)))
+    };
+    // The payloads come first, and in this order.
+    let limits =
+        Vec::from_iter(of_phases.chain(of_users).chain([&profile.workload.payload]).filter_map(limit));
+    profile.input_files_mut().into_iter().zip(limits.into_iter().chain(std::iter::repeat(u64::MAX)))
 }

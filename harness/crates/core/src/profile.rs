@@ -32,6 +32,7 @@ mod pacing;
 mod payload;
 mod phase;
 mod rate;
+mod runner_files;
 mod segments;
 #[doc(hidden)]
 pub mod subject_table;
@@ -61,6 +62,8 @@ pub use payload::Payload;
 pub(crate) use payload::fitted;
 pub use phase::{Arrivals, Consumers, Model, Phase};
 pub use rate::{RateShape, TracePace};
+#[doc(hidden)]
+pub use runner_files::RunnerFiles;
 #[doc(hidden)]
 pub use segments::CATCH_UP_MAX;
 #[doc(hidden)]
@@ -334,7 +337,8 @@ impl Profile {
     /// Makes all paths absolute, so that the profile works wherever its text is saved.
     #[must_use]
     pub fn with_absolute_paths(mut self) -> Self {
-        self.resolve_paths(std::env::current_dir().ok().as_deref());
+        let of_runner = RunnerFiles::of_process().map(|files| files.current.clone());
+        self.resolve_paths(of_runner.or_else(|| std::env::current_dir().ok()).as_deref());
         self
     }
 

@@ -10,10 +10,10 @@ use crate::units::Span;
 
 #[derive(Debug, Args)]
 pub(crate) struct PlacementFlags {
-    /// Run the shards in the pods of a Job, or on these hosts. Servers need --at, with an address that the shards reach
+    /// Send the load from the pods of a Job, or from these hosts. Servers need --at, with an address that those reach
     #[arg(long, value_name = "kubernetes|ssh:HOST,HOST", value_parser = parse_on)]
     on: Option<On>,
-    /// The pods' image, with the same version of queuebench
+    /// The pods' image, with the same version of queuebench [default: for the program of a release, that release's]
     #[arg(long, requires = "on")]
     image: Option<String>,
     /// The Kubernetes context [default: kubectl's]

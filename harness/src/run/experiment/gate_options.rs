@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use queuebench_reports::folder::RunFolder;
+use queuebench_reports::folder::{RECORD_FILE, RunFolder};
 use queuebench_reports::gate::Gate;
 use queuebench_reports::sweep::POINTS_FOLDER;
 
 use super::{Gates, Usage, quoted};
+use crate::profile::RunnerFiles;
 
 /// Conditions on a run.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +41,7 @@ impl GateOptions {
             if RunFolder::open(path).is_ok_and(|folder| queuebench_reports::sweep::is_sweep(&folder)) {
                 return Err(Usage::naming(|names| needs_a_point(names.baseline, path).to_string()));
             }
-            let record = RunFolder::open(path).and_then(|folder| folder.record());
+            let record = RunFolder::open(&RunnerFiles::locate(path)).and_then(|folder| folder.record());
             record.map_err(|e| Usage::naming(|names| format!("{}: {e}", names.baseline)))
         };
         let baseline = self.baseline.as_ref().map(open).transpose()?;
@@ -50,6 +51,15 @@ impl GateOptions {
             Some(format!("gate \"{gate}\" compares with a baseline; give one with {} RUN", names.baseline))
         })?;
         Ok(gates)
+    }
+
+    /// The files that [`read`](Self::read) needs.
+    pub(super) fn files(&self) -> Vec<PathBuf> {
+        match &self.baseline {
+            Some(folder) if folder.is_dir() => vec![folder.join(RECORD_FILE)],
+            Some(file) => vec![file.clone(), file.with_file_name(RECORD_FILE)],
+            None => Vec::new(),
+        }
     }
 
     /// What can be judged where the baseline is not at hand.

@@ -1,15 +1,18 @@
 //! `--on` and its options: the machines that generate the load.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use queuebench_testcontainers::{Server, Via};
+use serde::{Deserialize, Serialize};
 
 use super::options::RunOptions;
-use super::{Task, Usage, quoted};
+use super::{Experiment, Point, Task, Usage, quoted};
 use crate::profile::Profile;
 use crate::program::runtime;
-use crate::subject::{Deployment, Part, SubjectRequest};
+use crate::shard::files_of;
+use crate::subject::{Deployment, Part, Replicas, SubjectRequest};
 use crate::units::Span;
 use kubectl::Kubectl;
 use manifest::JobOptions;
@@ -29,6 +32,23 @@ pub(crate) struct Placement {
     pub(crate) addresses: Vec<(Server, String)>,
     pub(crate) start_timeout: Duration,
     pub(crate) clock_tolerance: Option<Duration>,
+    /// Present if one machine runs all of it.
+    pub(crate) whole: Option<WholeCommand>,
+}
+
+/// A command line, with the files that it reads and the most bytes that it takes of each.
+pub(crate) struct WholeCommand {
+    pub(crate) words: Vec<OsString>,
+    pub(crate) files: Vec<(PathBuf, u64)>,
+}
+
+/// Where a command runs, as its runner knows it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Whereabouts {
+    /// Like `ssh`.
+    pub(crate) platform: String,
+    /// Like `host load1`.
+    pub(crate) machine: String,
 }
 
 pub(crate) enum Platform {
@@ -37,6 +57,8 @@ pub(crate) enum Platform {
 }
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// The workflow of a release sets it.
+const RELEASED_IMAGE: Option<&str> = option_env!("QUEUEBENCH_IMAGE");
 
 #[derive(Debug, Default)]
 pub(crate) struct PlacementOptions {
@@ -50,6 +72,11 @@ pub(crate) struct PlacementOptions {
     pub(crate) ssh_config: Option<PathBuf>,
     pub(crate) remote_program: Option<String>,
     pub(crate) clock_tolerance: Option<Span>,
+    /// The words of the request, if it is this process's command line. No flag sets this, nor the two that follow.
+    pub(crate) command_line: Option<Vec<OsString>>,
+    pub(super) profile_file: Option<PathBuf>,
+    /// Present on the machine that runs a runner's whole command.
+    pub(crate) whereabouts: Option<Whereabouts>,
 }
 
 #[derive(Clone, Debug)]
@@ -98,61 +125,116 @@ impl PlacementOptions {
         self.on.is_some()
     }
 
+    fn runs_whole(&self, shards: u16) -> bool {
+        self.is_remote() && shards == 1 && self.command_line.is_some()
+    }
+
     /// These options in the command that repeats a run.
     pub(crate) fn words(&self) -> String {
         self.given().map(|(flag, value, _)| format!(" --{flag} {}", quoted(&value))).collect()
     }
 }
 
-/// Checks `--on` against the run. Without a number of shards, each host gets one.
-pub(crate) fn read(
-    options: &RunOptions,
-    subjects: &[SubjectRequest],
-    profile: &mut Profile,
-    task: &Task,
-) -> anyhow::Result<Option<Placement>> {
+/// Checks the flags against each other. Without a number of shards, each host gets one.
+pub(super) fn check_flags(options: &RunOptions, profile: &mut Profile) -> anyhow::Result<()> {
     let flags = &options.placement;
     let Some(on) = &flags.on else {
-        return match flags.given().next() {
-            Some((flag, ..)) => Err(Usage::new(format!("--{flag} needs --on")).into()),
-            None => Ok(None),
-        };
+        return flags
+            .given()
+            .next()
+            .map_or(Ok(()), |(flag, ..)| Err(Usage::new(format!("--{flag} needs --on")).into()));
     };
     let other = if matches!(on, On::Kubernetes) { "ssh" } else { "kubernetes" };
     if let Some((flag, ..)) = flags.given().find(|(.., platform)| *platform == Some(other)) {
         return Err(Usage::new(format!("--{flag} is for --on {other}")).into());
     }
-    if let Some(fault) = profile.timeline().first().filter(|_| matches!(task, Task::Rounds)) {
-        return Err(Usage::new(format!("--on injects no faults, and this run has one: {fault}")).into());
+    if let On::Ssh(hosts) = on
+        && options.shards.is_none()
+        && profile.shards == 1
+    {
+        profile.shards = hosts.len().try_into().unwrap_or(u16::MAX);
+        profile.check()?;
     }
-    let addresses = addresses(options, subjects)?;
+    Ok(())
+}
+
+/// The number of machines.
+fn most_shards(points: &[Point]) -> u16 {
+    points.iter().map(|point| point.profile.shards).max().unwrap_or(1)
+}
+
+/// Refuses what the agents of several shards cannot do, and a host without a shard.
+pub(super) fn check_shards(options: &RunOptions, points: &[Point], task: &Task) -> Result<(), Usage> {
+    let (flags, shards) = (&options.placement, most_shards(points));
+    let one = match &flags.on {
+        None => return Ok(()),
+        Some(On::Ssh(hosts)) if hosts.len() > shards.into() => {
+            let (idle, count) = (&hosts[usize::from(shards)], hosts.len());
+            return Err(Usage::new(format!("--on: {idle} would get no shard; want --shards {count}")));
+        }
+        Some(On::Ssh(_)) => "give --on one host",
+        Some(On::Kubernetes) => "give --shards 1",
+    };
+    if flags.whereabouts.is_some() || flags.runs_whole(shards) {
+        return Ok(());
+    }
+    for Point { profile, subjects, .. } in points {
+        if let Some(fault) = profile.timeline().first().filter(|_| matches!(task, Task::Rounds)) {
+            return Err(Usage::new(format!(
+                "--on injects no faults with several shards, and this run has one: {fault}; {one}"
+            )));
+        }
+        let is_shared =
+            |it: &&SubjectRequest| it.backend.traits().has_queue_clients || it.backend.is_service();
+        if let Some(SubjectRequest { name, .. }) = subjects.iter().find(|it| !is_shared(it)) {
+            return Err(Usage::new(format!("one process loads {name}, so it takes one machine; {one}")));
+        }
+    }
+    Ok(())
+}
+
+/// The files that a whole command reads. `draft` is the profile before the flags changed it.
+pub(super) fn files(options: &RunOptions, draft: &Profile, points: &[Point]) -> Vec<(PathBuf, u64)> {
+    if !options.placement.runs_whole(most_shards(points)) {
+        return Vec::new();
+    }
+    let whole = options.placement.profile_file.clone().into_iter().chain(options.gates.files());
+    let mut files = Vec::from_iter(whole.map(|path| (path, u64::MAX)));
+    for mut profile in points.iter().map(|point| point.profile.clone()) {
+        files.extend(files_of(&mut profile).map(|(path, limit)| (path.clone(), limit)));
+    }
+    // A flag may replace a file that does not exist.
+    let mut draft = draft.clone();
+    files.extend(
+        files_of(&mut draft).filter(|(path, _)| path.is_file()).map(|(path, limit)| (path.clone(), limit)),
+    );
+    files
+}
+
+/// Where an experiment runs; `None` for this machine.
+pub(super) fn read(
+    options: &RunOptions,
+    experiment: &Experiment,
+    addresses: Vec<(Server, String)>,
+    files: Vec<(PathBuf, u64)>,
+) -> anyhow::Result<Option<Placement>> {
+    let flags = &options.placement;
+    let Some(on) = flags.on.as_ref().filter(|_| flags.whereabouts.is_none()) else { return Ok(None) };
+    let shards = most_shards(&experiment.points);
     let program = flags.remote_program.as_deref().unwrap_or("queuebench");
     let start_timeout = flags.start_timeout.map_or(START_TIMEOUT, |span| span.0);
     let platform = match on {
-        On::Ssh(hosts) => {
-            if options.shards.is_none() && profile.shards == 1 {
-                profile.shards = hosts.len().try_into().unwrap_or(u16::MAX);
-                profile.check()?;
-            }
-            if let Some(idle) = hosts.get(usize::from(profile.shards)) {
-                return Err(Usage::new(format!(
-                    "--on: {idle} would get no shard; want --shards {}",
-                    hosts.len()
-                ))
-                .into());
-            }
-            Platform::Ssh(Ssh { hosts: hosts.clone(), config: flags.ssh_config.clone() })
-        }
+        On::Ssh(hosts) => Platform::Ssh(Ssh { hosts: hosts.clone(), config: flags.ssh_config.clone() }),
         On::Kubernetes => {
             let kubectl = Kubectl { context: flags.context.clone(), namespace: flags.namespace.clone() };
             let job = JobOptions {
-                shards: profile.shards,
-                image: flags.image.as_deref(),
+                shards,
+                image: flags.image.as_deref().or(RELEASED_IMAGE),
                 program,
                 secrets: &flags.secret,
                 pod_template: flags.pod_template.as_deref(),
                 start_timeout,
-                deadline: longest_run(profile, subjects.len().try_into()?, task, options.hold),
+                deadline: longest_run(experiment),
             };
             let manifest = runtime()?
                 .block_on(job.manifest(&kubectl))
@@ -160,28 +242,35 @@ pub(crate) fn read(
             Platform::Kubernetes { kubectl, manifest }
         }
     };
-    let (program, clock_tolerance) = (program.to_owned(), flags.clock_tolerance.map(|span| span.0));
+    let words = flags.command_line.clone().filter(|_| flags.runs_whole(shards));
     Ok(Some(Placement {
         platform,
-        shards: profile.shards,
-        program,
+        shards,
+        program: program.to_owned(),
         addresses,
         start_timeout,
-        clock_tolerance,
+        clock_tolerance: flags.clock_tolerance.map(|span| span.0),
+        whole: words.map(|words| WholeCommand { words, files }),
     }))
 }
 
-fn addresses(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<Vec<(Server, String)>, Usage> {
+/// The address of each server that the subjects need. Empty without `--on`.
+pub(super) fn addresses(
+    options: &RunOptions,
+    subjects: &[SubjectRequest],
+) -> Result<Vec<(Server, String)>, Usage> {
+    if !options.placement.is_remote() {
+        return Ok(Vec::new());
+    }
     if options.via != Via::Auto {
         return Err(Usage::new("--on starts no servers, so it takes --at and not --via"));
     }
     let mut addresses = Vec::new();
     for subject @ SubjectRequest { name, backend, .. } in subjects {
-        if backend.traits().runs_commands {
-            return Err(Usage::new(format!("--on does not go with {name}: a program runs on this machine")));
-        }
-        if !backend.traits().has_queue_clients {
-            return Err(Usage::new(format!("--on loads queues only, and {name} is none")));
+        if backend.traits().replicas == Replicas::Nodes {
+            return Err(Usage::new(format!(
+                "--on starts no servers, and each trial of {name} needs fresh nodes"
+            )));
         }
         for Part { server, deployment, .. } in subject.parts() {
             let Deployment { at: None, image, program, .. } = deployment else { continue };
@@ -203,22 +292,25 @@ fn addresses(options: &RunOptions, subjects: &[SubjectRequest]) -> Result<Vec<(S
     Ok(addresses)
 }
 
-/// The length of a run whose trials all reach their time limit.
-fn longest_run(profile: &Profile, subjects: u32, task: &Task, hold: Option<Span>) -> Duration {
-    let trial = super::time_limit(profile);
-    // With a time budget, some rounds run beyond it.
-    let (budget, rounds, trial) = match task {
-        Task::Rounds if profile.trials == Profile::AUTO_TRIALS => (profile.budget.0, 3, trial),
-        Task::Rounds => (Duration::ZERO, profile.trials, trial),
-        Task::Capacity(search) => {
-            (search.time_limit.saturating_mul(2), search.bounds.confirmations + 1, trial + search.step * 2)
-        }
+/// More than a run takes whose trials all reach their time limit. Only a run that hangs should meet it.
+fn longest_run(experiment: &Experiment) -> Duration {
+    /// A trial may take twice its plan, a hold with its drain six times, and a disturbed trial is repeated.
+    const OF_FORECAST: u32 = 8;
+    let [_, forecast] = super::preview::forecast(experiment);
+    let of_point = |Point { profile, subjects, headroom, curve, holds, .. }: &Point| {
+        let has_stages = headroom.is_some() || curve.is_some() || !holds.is_empty();
+        let is_open = has_stages || !matches!(experiment.spec.task, Task::Rounds);
+        let rounds = if profile.trials == Profile::AUTO_TRIALS { 3 } else { profile.trials };
+        // One more round covers the calibration and the last pass of the warm-up. A search has some dozens of trials.
+        let trials = rounds + 1 + if is_open { 32 } else { 0 };
+        let each = super::time_limit(profile).saturating_mul(trials).saturating_add(profile.warm_up_limit());
+        each.saturating_mul(subjects.len().try_into().unwrap_or(u32::MAX))
     };
-    // One more round covers the calibration and the last pass of the warm-up.
-    let each = trial.saturating_mul(rounds + 1).saturating_add(profile.warm_up_limit());
-    // A subject gets up to four holds, and each may take six times its length with its drain.
-    let holds = hold.map(|hold| hold.0.saturating_mul(6).saturating_add(trial).saturating_mul(4));
-    each.saturating_add(holds.unwrap_or_default()).saturating_mul(subjects).saturating_add(budget)
+    experiment
+        .points
+        .iter()
+        .map(of_point)
+        .fold(forecast.saturating_mul(OF_FORECAST), Duration::saturating_add)
 }
 
 /// What `--dry-run` prints.

@@ -45,7 +45,6 @@ pub(super) fn check_flags(options: &RunOptions, gates: &Gates, task: &Task) -> R
                 gates.baseline.is_some(),
                 format!("{}: compare one point with `report RUN/points/N --baseline`", names.baseline),
             ),
-            (options.placement.is_remote(), "--on: it runs on this machine".to_owned()),
         ]
     };
     Usage::check(|names| {
@@ -229,7 +228,6 @@ fn headroom(
     let conflicts = |names: &Names| {
         [
             (!options.sweep.is_empty(), format!("{}; sweep the rate instead", names.sweep)),
-            (options.placement.is_remote(), "--on; see `capacity --on`".to_owned()),
             (
                 profile.has_faults() || !profile.users.is_empty(),
                 "faults or users, which a search leaves out".to_owned(),

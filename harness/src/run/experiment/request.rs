@@ -6,6 +6,7 @@ use super::pipeline::PipelineOptions;
 use super::resolve::Resolved;
 use super::service::ServiceOptions;
 use super::{Names, Usage, capacity, compare, pipeline, service};
+use crate::profile::builtin;
 use crate::subject::BackendName;
 
 #[derive(Debug, Default)]
@@ -56,6 +57,7 @@ impl Request {
         Usage::check(|names| self.needless_option(names))?;
         let Self { kind, backends, profile, pipeline, search, service, mut options } = self;
         let profile = profile.as_deref();
+        options.placement.profile_file = profile.filter(|name| builtin::text(name).is_none()).map(Into::into);
         options.is_main_job =
             matches!(kind, Kind::Queues | Kind::Pipeline) && profile.is_none() && pipeline.soak.is_none();
         let draft = match kind {

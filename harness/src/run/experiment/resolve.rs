@@ -115,11 +115,12 @@ impl Draft {
     ) -> anyhow::Result<Resolved> {
         self.fit(&mut fitted, remarks)?;
         let options = &fitted;
-        let mut base = self.load(options, &[])?;
+        placement::check_flags(options, &mut self.profile)?;
+        let base = self.load(options, &[])?;
         if let Task::Capacity(search) = &mut self.task {
             capacity::fit(search, &base.profile, remarks)?;
         }
-        let placement = placement::read(options, &base.subjects, &mut base.profile, &self.task)?;
+        let addresses = placement::addresses(options, &base.subjects)?;
         compare::check(options, &base.profile, &base.subjects, remarks)?;
         let require = compare::required(&options.require, &base.subjects)?;
         capacity::say_how_read(&options.load.slo, remarks);
@@ -129,6 +130,7 @@ impl Draft {
             true => (Vec::new(), vec![base]),
             false => sweep::plan(options, &self, &base, remarks)?,
         };
+        placement::check_shards(options, &points, &self.task)?;
         if matches!(self.task, Task::Rounds) {
             faults::check_targets(&points, &|server| compare::external_server(options, server).is_some())?;
         }
@@ -154,6 +156,7 @@ impl Draft {
         }
         let swept = sweep::words(&axes, &Vec::from_iter(axes.iter().map(|axis| axis.values.join(","))));
         let repeat = repeat::in_folder(&self, options);
+        let files = placement::files(options, &self.profile, &points);
         let spec = RunSpec {
             task: self.task,
             gates: self.gates,
@@ -178,7 +181,9 @@ impl Draft {
             isolation: Isolation::Processes,
             notes: Vec::new(),
             user_code: options.caller.as_ref().map(|caller| caller.user_code.clone()).unwrap_or_default(),
+            whereabouts: options.placement.whereabouts.clone(),
         };
+        let placement = placement::read(options, &experiment, addresses, files)?;
         Ok(Resolved { experiment, placement, options: fitted })
     }
 }

@@ -1,8 +1,9 @@
 //! `queuebench agent`: the other end of a runner's stream. It listens on no port and ends with its input.
 
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
-use std::path::PathBuf;
+use std::io::{ErrorKind, Read as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -14,14 +15,17 @@ use tokio::time::{Instant, interval, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::command_folder::CommandFolder;
 use super::pod;
+use crate::profile::{Profile, RunnerFiles};
 use crate::run::environment;
 use crate::run::trial::process::{Clock, ShardProcess};
 use crate::run::trial::remote::protocol::{CHUNK_BYTES, Reply, Request, Start};
 use crate::run::trial::sampler::Sampler;
 use crate::run::trial::shards::STOP_LIMIT;
-use crate::shard::{self, Input, ShardSpec};
+use crate::shard::{Input, ShardSpec};
 
+mod command;
 mod cpu;
 mod stdio;
 mod subjects;
@@ -54,6 +58,7 @@ pub(crate) async fn serve(is_in_pod: bool, stop: CancellationToken) -> anyhow::R
         runner: Runner::greet()?,
         subjects: Subjects::default(),
         results: PathBuf::new(),
+        is_in_pod,
         stop,
         stop_reason: if is_in_pod { "it was deleted or evicted" } else { "its agent was told to stop" },
     };
@@ -66,6 +71,7 @@ struct Agent {
     runner: Runner,
     subjects: Subjects,
     results: PathBuf,
+    is_in_pod: bool,
     stop: CancellationToken,
     stop_reason: &'static str,
 }
@@ -78,24 +84,32 @@ impl Agent {
             let Some((request, body)) = next.transpose()? else { return Ok(()) };
             let reply = match request {
                 Request::Describe => Ok(Reply::Environment(Box::new(environment::of_machine()))),
-                Request::Probe { target, profile } => {
+                Request::Probe { target, mut profile } => {
+                    self.use_copies(&mut profile);
                     self.subjects.probe(&target, &profile).await.map(Box::new).map(Reply::Probed)
                 }
-                Request::Chunk { file } => {
-                    let path = self.folder.path().join(file.to_string());
-                    let file = File::options().create(true).append(true).open(&path);
-                    let stored = file.and_then(|mut file| file.write_all(&body));
-                    stored.with_context(|| format!("cannot write {}", path.display()))?;
+                Request::Chunk { path, offset } => {
+                    self.store(&path, offset, &body)?;
                     continue;
                 }
+                Request::Launch(command) => {
+                    let folder = CommandFolder(self.folder.path().to_owned());
+                    folder.launch(&command, &self.files(command.current.clone()), self.is_in_pod)?;
+                    // The command removes it.
+                    self.folder.disable_cleanup(true);
+                    return self.follow(&folder, Reply::Launched(folder.0.clone())).await;
+                }
+                Request::Follow { folder } => match CommandFolder(folder) {
+                    folder if folder.exists() => return self.follow(&folder, Reply::Done).await,
+                    _ => Err(anyhow::anyhow!("the run is not there any more")),
+                },
                 Request::Discard { target, profile, trial_id } => {
                     self.subjects.discard(&target, &profile, trial_id).await.map(|()| Reply::Done)
                 }
                 Request::Flush => Ok(Reply::Done),
                 Request::Start(start) => Box::pin(self.trial(*start)).await,
-                Request::Fetch { name } => {
-                    self.send_result(&name).with_context(|| format!("cannot send {name}"))
-                }
+                Request::Fetch { name } => self.send_file(&self.results.join(name), &|| Ok(())),
+                Request::Look { .. } | Request::Remove => Err(anyhow::anyhow!("it follows no command")),
                 // The last two were meant for a shard that has ended.
                 Request::Heartbeat | Request::Ping | Request::Input(_) | Request::Stop => continue,
             };
@@ -104,23 +118,46 @@ impl Agent {
         }
     }
 
-    fn send_result(&self, name: &str) -> anyhow::Result<Reply> {
-        let file = File::open(self.results.join(name))?;
+    /// The copies of the files of a runner whose current folder is this.
+    fn files(&self, current: PathBuf) -> RunnerFiles {
+        RunnerFiles { copies: self.folder.path().join("files"), current }
+    }
+
+    fn use_copies(&self, profile: &mut Profile) {
+        for path in profile.input_files_mut() {
+            *path = self.files(PathBuf::new()).copy_of(path);
+        }
+    }
+
+    fn store(&self, of_runner: &Path, offset: u64, chunk: &[u8]) -> anyhow::Result<()> {
+        let path = self.files(PathBuf::new()).copy_of(of_runner);
+        let stored = fs::create_dir_all(path.parent().unwrap_or(&path))
+            .and_then(|()| File::options().create(true).write(true).truncate(false).open(&path))
+            .and_then(|file| file.write_all_at(chunk, offset));
+        stored.with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// Calls `between` after each chunk, since a large file may take minutes.
+    fn send_file(&self, path: &Path, between: &dyn Fn() -> anyhow::Result<()>) -> anyhow::Result<Reply> {
+        let unreadable = || format!("cannot read {}", path.display());
+        let file = match File::open(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Reply::Absent),
+            file => file.with_context(unreadable)?,
+        };
         loop {
             let mut chunk = Vec::new();
-            if (&file).take(CHUNK_BYTES).read_to_end(&mut chunk)? == 0 {
+            if (&file).take(CHUNK_BYTES).read_to_end(&mut chunk).with_context(unreadable)? == 0 {
                 return Ok(Reply::Done);
             }
             self.runner.send(Reply::Chunk, chunk)?;
+            between()?;
         }
     }
 
     /// Runs one shard. However it ends, the shard gets the time to remove what it created.
     async fn trial(&mut self, Start { spec, shard, target, offsets_ns }: Start) -> anyhow::Result<Reply> {
         let mut spec: ShardSpec = serde_json::from_value(spec)?;
-        for (path, _) in shard::files_of(&mut spec.profile) {
-            *path = self.folder.path().join(&path);
-        }
+        self.use_copies(&mut spec.profile);
         if let Some(target) = &target {
             spec.config = self.subjects.configure(target, &spec.profile).await?;
         }

@@ -15,6 +15,7 @@ use crate::run::trial::extension::LoadExtension;
 use crate::run::trial::full_machine;
 use crate::run::trial::meter::Meter;
 use crate::run::trial::nodes::Nodes;
+use crate::run::trial::remote::judge_throttling;
 use crate::run::trial::services::{Services, TaskWatch};
 use crate::run::trial::shards::{Finished, TrialContext, run_shards};
 use crate::run::trial::timeline::Timeline;
@@ -162,12 +163,15 @@ async fn run(
     if finished.is_err() {
         external::clean_up(testbed, request, &spec, &name).await;
     }
-    if let Ok(Finished { result, usage, .. }) = &mut finished {
+    if let Ok(Finished { result, usage, warnings, .. }) = &mut finished {
         if let Some(meter) = meter {
             meter.finish(&mut result.trial, result.started_ns);
             if trial_context.cores.is_none() {
                 full_machine::judge(&mut result.trial.phases, &spec);
             }
+        }
+        if let Some(here) = &testbed.whereabouts {
+            warnings.extend(judge_throttling(&mut result.trial, &here.machine));
         }
         name_children(&mut result.trial, request);
         usage.fill(&mut result.trial, result.started_ns);

@@ -2,7 +2,7 @@
 //!
 //! The runner keeps one stream to each machine ([`link`]), through `kubectl exec` or `ssh`. At its other end an
 //! agent starts each trial's shard as a local run does, and ends with the stream. Only agents reach the servers and
-//! read their credentials.
+//! read their credentials. With one shard, the agent starts the [`whole`] command instead.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use futures_util::future::{join_all, try_join_all};
+use queuebench_model::{Phase, Trial};
 use queuebench_reports::record::Environment;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -27,15 +28,25 @@ mod kubernetes;
 mod link;
 pub(crate) mod protocol;
 mod trial;
+mod whole;
 
 pub(crate) use figures::clock_warnings;
 use kubernetes::Job;
 use link::Link;
-use protocol::{Probed, Reply, Request, Target};
+use protocol::{CpuUse, Probed, Reply, Request, Target};
 pub(crate) use trial::{RemoteShard, RemoteTrial};
 
 /// The pause before another attempt to reach a pod that replaces a lost one.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+/// Judges a trial of a whole command as that of a shard is, if a CPU limit has throttled it. Returns the warnings.
+pub(crate) fn judge_throttling(trial: &mut Trial, machine: &str) -> Vec<String> {
+    let throttled_s = |phase: &Phase| {
+        phase.disturbance.as_ref().and_then(|it| it.throttled_share).unwrap_or_default() * phase.length_s()
+    };
+    let cpu = CpuUse { throttled_s: trial.phases.iter().map(throttled_s).collect(), ..CpuUse::default() };
+    figures::add_cpu(trial, &cpu, machine)
+}
 
 /// The machines of a run. Its owner calls [`stop`](Self::stop), also after a failed start.
 pub(crate) struct Machines {
@@ -107,7 +118,10 @@ impl Machines {
             return Ok(Err("interrupted".to_owned()));
         }
         let link = self.links().await?.swap_remove(0);
-        let mut profile = Box::new(profile.clone());
+        let Some(uploaded) = self.stop.run_until_cancelled(link.upload_files_of(profile)).await else {
+            return Ok(Err("interrupted".to_owned()));
+        };
+        let mut profile = Box::new(uploaded?);
         profile.subjects.clear();
         let probe = Request::Probe { target: self.target(request, crate::admission::PROBE), profile };
         match self.unless_stopped(link.ask(probe)).await {

@@ -100,7 +100,8 @@ impl Payload {
         // Read no more than one message's worth: a device or a pipe may have no end.
         let most = size.unwrap_or(Size(MAX_PAYLOAD_BYTES));
         let mut content = Vec::new();
-        let file = std::fs::File::open(path).map_err(|e| unreadable(&e.to_string()))?;
+        let file =
+            std::fs::File::open(super::RunnerFiles::locate(path)).map_err(|e| unreadable(&e.to_string()))?;
         file.take(most.0).read_to_end(&mut content).map_err(|e| unreadable(&e.to_string()))?;
         match size {
             Some(size) if content.is_empty() => {

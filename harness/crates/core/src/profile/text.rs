@@ -9,7 +9,7 @@ const BLOCK: usize = 64 << 10;
 
 /// Opens the file as UTF-8 text, without its byte order mark.
 pub(super) fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
-    let mut file = BufReader::with_capacity(BLOCK, File::open(path)?);
+    let mut file = BufReader::with_capacity(BLOCK, File::open(super::RunnerFiles::locate(path))?);
     let (mark_len, utf16) = match file.fill_buf()? {
         [0xef, 0xbb, 0xbf, ..] => (3, None),
         [0xff, 0xfe, ..] => (2, Some(u16::from_le_bytes as fn([u8; 2]) -> u16)),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use queuebench_reports::folder::RunFolder;
 
-use crate::profile::Profile;
+use crate::profile::{Profile, RunnerFiles};
 use crate::units::Size;
 
 pub(super) const FOLDER: &str = "inputs";
@@ -37,7 +37,7 @@ impl Inputs {
         if let Some(input) = self.find(path) {
             return Ok(input.clone());
         }
-        let input = match read_within(path, BYTES_MAX - self.copied_bytes) {
+        let input = match read_within(&RunnerFiles::locate(path), BYTES_MAX - self.copied_bytes) {
             Ok(content) => {
                 let name = format!("{FOLDER}/{}-{}", self.known.len() + 1, plain_name(path));
                 run.write(&name, &content)?;
@@ -54,7 +54,8 @@ impl Inputs {
     pub(super) fn withhold_credentials(&mut self, profile: &Profile) {
         let Some(path) = profile.message().map(|message| &message.path) else { return };
         // A file that gets no copy anyway is not worth reading.
-        let is_small = path.metadata().is_ok_and(|file| file.is_file() && file.len() <= BYTES_MAX);
+        let is_small =
+            RunnerFiles::locate(path).metadata().is_ok_and(|file| file.is_file() && file.len() <= BYTES_MAX);
         if !is_small || self.find(path).is_some() {
             return;
         }
@@ -97,6 +98,9 @@ impl Inputs {
 
 /// The same for every way to name one file.
 pub(super) fn identity(path: &Path) -> PathBuf {
+    if let Some(RunnerFiles { current, .. }) = RunnerFiles::of_process() {
+        return RunnerFiles { copies: "/".into(), current: current.clone() }.copy_of(path);
+    }
     path.canonicalize().unwrap_or_else(|_| path.to_owned())
 }
 

@@ -1,6 +1,6 @@
 //! The runner's end of the stream to one agent.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +20,9 @@ use super::clock::Offset;
 use super::frame::{Decoder, Encoder};
 use super::protocol::{CHUNK_BYTES, GREETING, HEARTBEAT, Reply, Request, VERSION};
 use crate::clock::{self, Nanos};
+use crate::profile::Profile;
 use crate::run::trial::process::stderr_tail;
+use crate::shard::files_of;
 
 /// How long logging in and starting the agent may take.
 const GREETING_LIMIT: Duration = Duration::from_secs(60);
@@ -43,7 +45,7 @@ pub(super) struct Link {
     replies: Mutex<mpsc::Receiver<(Reply, Bytes)>>,
     /// The agent's clock, and ours when its answer arrived.
     pongs: Mutex<mpsc::Receiver<(Nanos, Nanos)>>,
-    /// The files that the agent has, by number, with the limit on their length.
+    /// The files that the agent has, with the limit on their length.
     uploaded: Mutex<Vec<(PathBuf, u64)>>,
     state: Arc<State>,
     _task: AbortOnDropHandle<()>,
@@ -132,43 +134,87 @@ impl Link {
         pings.into_iter().reduce(Offset::narrowed).context("no ping was sent")
     }
 
-    /// Sends the first `limit` bytes of a file, unless the agent has them. Returns the file's number.
-    pub(super) async fn upload(&self, path: &Path, limit: u64) -> anyhow::Result<usize> {
-        let mut uploaded = self.uploaded.lock().await;
-        if let Some(file) = uploaded.iter().position(|known| known.0 == path && known.1 == limit) {
-            return Ok(file);
+    /// Returns the profile as the agent needs it.
+    pub(super) async fn upload_files_of(&self, profile: &Profile) -> anyhow::Result<Profile> {
+        let mut profile = profile.clone().with_absolute_paths();
+        for (path, limit) in files_of(&mut profile) {
+            self.upload(path, limit).await?;
         }
+        Ok(profile)
+    }
+
+    /// Sends the first `limit` bytes of a file, or the files of a folder, unless the agent has them.
+    pub(super) async fn upload(&self, path: &Path, limit: u64) -> anyhow::Result<()> {
         let unreadable = || format!("cannot read {}", path.display());
-        let (file, mut source) =
-            (uploaded.len(), std::fs::File::open(path).with_context(unreadable)?.take(limit));
+        let path = std::path::absolute(path).with_context(unreadable)?;
+        let mut uploaded = self.uploaded.lock().await;
+        if uploaded.iter().any(|known| known.0 == path && known.1 >= limit) {
+            return Ok(());
+        }
+        let mut files = vec![path.clone()];
+        if path.is_dir() {
+            // As for the messages of a service, hidden files and further folders are left out.
+            let entries = std::fs::read_dir(&path).with_context(unreadable)?.flatten();
+            let shown = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+            files = shown.map(|entry| entry.path()).filter(|file| file.is_file()).collect();
+        }
         let unfinished = self.closing().drop_guard();
-        loop {
-            let mut chunk = Vec::new();
-            let length =
-                source.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk).with_context(unreadable)?;
-            self.send(Request::Chunk { file }, chunk).await?;
-            if length == 0 {
-                break;
-            }
+        for file in files {
+            self.upload_file(&file, limit).await?;
         }
         self.ask(Request::Flush).await?;
         unfinished.disarm();
-        uploaded.push((path.to_owned(), limit));
-        Ok(file)
+        uploaded.push((path, limit));
+        Ok(())
+    }
+
+    async fn upload_file(&self, path: &Path, limit: u64) -> anyhow::Result<()> {
+        let unreadable = || format!("cannot read {}", path.display());
+        let (mut source, mut offset) = (std::fs::File::open(path).with_context(unreadable)?.take(limit), 0);
+        loop {
+            let mut chunk = Vec::new();
+            let length =
+                source.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk).with_context(unreadable)? as u64;
+            self.send(Request::Chunk { path: path.to_owned(), offset }, chunk).await?;
+            offset += length;
+            if length < CHUNK_BYTES {
+                return Ok(());
+            }
+        }
     }
 
     /// Copies a result file of the agent's last shard into `folder`.
     pub(super) async fn download(&self, name: &str, folder: &Path) -> anyhow::Result<()> {
+        ensure!(self.download_if_there(name, folder).await?, "{} has no {name}", self.name);
+        Ok(())
+    }
+
+    /// Returns whether the agent has the file. An earlier copy stays until the new one is whole.
+    pub(super) async fn download_if_there(&self, name: &str, folder: &Path) -> anyhow::Result<bool> {
         let unwritable = || format!("cannot write {name} in {}", folder.display());
         std::fs::create_dir_all(folder).with_context(unwritable)?;
-        let mut file = std::fs::File::create(folder.join(name)).with_context(unwritable)?;
+        let mut builder = tempfile::Builder::new();
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o666));
+        let mut file = builder.tempfile_in(folder).with_context(unwritable)?;
         let unfinished = self.closing().drop_guard();
         self.tell(Request::Fetch { name: name.to_owned() });
-        while let (Reply::Chunk, chunk) = self.in_time(self.next()).await?? {
-            std::io::Write::write_all(&mut file, &chunk).with_context(unwritable)?;
-        }
+        let mut written = Ok(());
+        let last = loop {
+            match self.in_time(self.next()).await? {
+                Ok((Reply::Chunk, chunk)) => written = written.and_then(|()| file.write_all(&chunk)),
+                last => break last,
+            }
+        };
         unfinished.disarm();
-        Ok(())
+        if matches!(last?.0, Reply::Absent) {
+            return Ok(false);
+        }
+        let target = folder.join(name);
+        written
+            .and_then(|()| std::fs::create_dir_all(target.parent().unwrap_or(folder)))
+            .with_context(unwritable)?;
+        file.persist(target).with_context(unwritable)?;
+        Ok(true)
     }
 
     async fn send(&self, request: Request, body: Vec<u8>) -> anyhow::Result<()> {

@@ -1,6 +1,7 @@
 //! What runner and agent say to each other.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use queuebench_model::{Provisioner, Settings, Subject};
@@ -14,6 +15,8 @@ use crate::plan::Shard;
 use crate::profile::Profile;
 use crate::shard::Input;
 use crate::subject::{Backend, SubjectRequest};
+
+pub(crate) mod command;
 
 /// An agent's first line is this text and its [`VERSION`].
 pub(crate) const GREETING: &str = "queuebench agent ";
@@ -34,16 +37,17 @@ pub(crate) enum Request {
         target: Target,
         profile: Box<Profile>,
     },
-    /// The frame's body continues this file of the profile.
+    /// The frame's body belongs at this place of a file. `path` is the file's absolute path on the runner.
     Chunk {
-        file: usize,
+        path: PathBuf,
+        offset: u64,
     },
     /// Answered when all earlier chunks are stored.
     Flush,
     Start(Box<Start>),
     /// For the running shard.
     Input(Input),
-    /// Interrupts the running shard.
+    /// Interrupts the running shard or command.
     Stop,
     /// Removes the queues of a failed trial.
     Discard {
@@ -51,10 +55,22 @@ pub(crate) enum Request {
         profile: Box<Profile>,
         trial_id: u64,
     },
-    /// Asks for a result file of the last shard.
+    /// Asks for a result file of the last shard, or a file of the command's run.
     Fetch {
         name: String,
     },
+    /// Starts a whole command. From then on, the agent only follows it.
+    Launch(Box<command::Command>),
+    /// Makes the agent follow a command that an earlier one has launched.
+    Follow {
+        folder: PathBuf,
+    },
+    /// Asks how the command stands. The runner has seen so many bytes of its output.
+    Look {
+        heard: u64,
+    },
+    /// Removes the folder of a command that has ended.
+    Remove,
 }
 
 /// From agent to runner.
@@ -69,6 +85,11 @@ pub(crate) enum Reply {
     Ended(CpuUse),
     /// The frame's body continues the file that was asked for.
     Chunk,
+    /// The file that was asked for is not there.
+    Absent,
+    /// The command has started, with this folder.
+    Launched(PathBuf),
+    State(Box<command::State>),
     /// The file is complete, or the request is carried out.
     Done,
     Failed(String),
@@ -78,7 +99,7 @@ pub(crate) enum Reply {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Start {
-    /// A `ShardSpec` whose paths are the numbers of files that were sent.
+    /// A `ShardSpec` whose paths are the absolute ones of the runner.
     pub(crate) spec: serde_json::Value,
     pub(crate) shard: Shard,
     /// The source of the specification's `config`. The calibration has none.

@@ -51,10 +51,7 @@ impl Machines {
         let mut links = self.links().await?;
         links.truncate(of.into());
         let with_files = async |link: &Arc<Link>| {
-            let mut profile = spec.profile.clone();
-            for (path, limit) in shard::files_of(&mut profile) {
-                *path = link.upload(path, limit).await?.to_string().into();
-            }
+            let profile = link.upload_files_of(&spec.profile).await?;
             let mut spec = serde_json::to_value(spec)?;
             spec["profile"] = serde_json::to_value(profile)?;
             Ok(spec)

@@ -52,6 +52,7 @@ pub(super) enum Drafts {
 impl Drafts {
     /// There is at least one.
     pub(super) fn read(path: &Path) -> Result<Self, FileError> {
+        let path = &crate::profile::RunnerFiles::locate(path);
         let drafts =
             if fs::metadata(path)?.is_dir() { Self::Folder(of_folder(path)?) } else { of_file(path)? };
         if drafts.len() == 0 { Err(FileError::Empty) } else { Ok(drafts) }

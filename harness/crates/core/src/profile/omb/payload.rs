@@ -51,7 +51,7 @@ fn find(file: &str, workload: &str) -> Option<(PathBuf, Metadata)> {
     let beside = Path::new(workload).parent().unwrap_or(Path::new(""));
     [PathBuf::new(), beside.to_owned(), beside.join("..")].into_iter().find_map(|folder| {
         let path = folder.join(file);
-        let found = path.metadata().ok()?;
+        let found = crate::profile::RunnerFiles::locate(&path).metadata().ok()?;
         Some((path, found))
     })
 }

@@ -14,6 +14,7 @@ use super::row::{DetectedFormat, Fields, Row};
 use super::time::{DateOrder, TimeError, Times, order_of};
 use super::{Trace, TraceFormat, TraceRecord, TraceSource, csv_rows, json_rows};
 use crate::envelope;
+use crate::profile::RunnerFiles;
 use crate::profile::{ProfileError, text};
 use crate::units::Size;
 
@@ -66,7 +67,8 @@ impl Recording {
         if let Some(recording) = Self::read_binary(&source.path).map_err(|e| unreadable(e.to_string()))? {
             return Ok(recording);
         }
-        let size = fs::metadata(&source.path).map_err(|e| unreadable(e.to_string()))?.len();
+        let size =
+            fs::metadata(RunnerFiles::locate(&source.path)).map_err(|e| unreadable(e.to_string()))?.len();
         if size > MAX_BYTES {
             let (size, most) = (size >> 20, MAX_BYTES >> 20);
             return Err(unreadable(format!("it has {size} MiB, and a trace may have {most}")));
@@ -129,7 +131,7 @@ impl Recording {
 
     /// Reads a file that [`write`](Self::write) wrote. `None` if the file has another format.
     fn read_binary(path: &Path) -> io::Result<Option<Self>> {
-        let mut file = BufReader::new(File::open(path)?);
+        let mut file = BufReader::new(File::open(RunnerFiles::locate(path))?);
         let mut mark = Vec::new();
         file.by_ref().take(MAGIC.len() as u64).read_to_end(&mut mark)?;
         if mark != MAGIC {
@@ -297,7 +299,7 @@ fn rows(
         payload: source.payload.as_deref(),
     };
     // A device or a pipe has no size to check, and may have no end.
-    if !fs::metadata(&source.path).map_err(|e| e.to_string())?.is_file() {
+    if !fs::metadata(RunnerFiles::locate(&source.path)).map_err(|e| e.to_string())?.is_file() {
         return Err("it is not a regular file".to_owned());
     }
     let file = text::open(&source.path).map_err(|e: io::Error| e.to_string())?;

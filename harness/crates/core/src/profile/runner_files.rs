@@ -1,0 +1,69 @@
+//! Finds the files that a command names, when `--on` runs that command on another machine.
+//!
+//! The runner sends copies. Flags and profiles keep the runner's paths, so the record names the files as the user knows them.
+
+use std::path::{Component, Path, PathBuf};
+use std::sync::LazyLock;
+
+/// The copies of a runner's files on this machine.
+#[derive(Debug)]
+pub struct RunnerFiles {
+    /// Stands for the runner's `/`.
+    pub copies: PathBuf,
+    /// The runner's current folder.
+    pub current: PathBuf,
+}
+
+/// They are variables, because the processes of a trial read the files too.
+const VARIABLES: [&str; 2] = ["QUEUEBENCH_RUNNER_COPIES", "QUEUEBENCH_RUNNER_FOLDER"];
+
+impl RunnerFiles {
+    /// `None` unless this process works for a runner.
+    pub fn of_process() -> Option<&'static Self> {
+        static FILES: LazyLock<Option<RunnerFiles>> = LazyLock::new(|| {
+            let [copies, current] = VARIABLES.map(|name| std::env::var_os(name).map(PathBuf::from));
+            Some(RunnerFiles { copies: copies?, current: current? })
+        });
+        FILES.as_ref()
+    }
+
+    /// The environment of a process that is to read these copies.
+    pub fn variables(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
+        VARIABLES.into_iter().zip([&self.copies, &self.current])
+    }
+
+    /// Where the copy of a file lies. No path leads out of `copies`.
+    pub fn copy_of(&self, path: &Path) -> PathBuf {
+        let mut below = PathBuf::new();
+        for part in self.current.join(path).components() {
+            match part {
+                Component::Normal(name) => below.push(name),
+                Component::ParentDir => _ = below.pop(),
+                _ => {}
+            }
+        }
+        self.copies.join(below)
+    }
+
+    /// Where this process reads a file that a flag or a profile names.
+    pub fn locate(path: &Path) -> PathBuf {
+        // A file that the run has made on this machine has no copy.
+        let copy = Self::of_process().map(|files| files.copy_of(path)).filter(|copy| copy.exists());
+        copy.unwrap_or_else(|| path.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_way_to_name_a_file_gives_one_copy_among_the_copies() {
+        let files = RunnerFiles { copies: "/copies".into(), current: "/home/load".into() };
+        for path in
+            ["../order.json", "/home/order.json", "./a/../../order.json", "../../../../home/order.json"]
+        {
+            assert_eq!(files.copy_of(Path::new(path)), Path::new("/copies/home/order.json"), "{path}");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! `queuebench command`: runs a runner's whole command on this machine, for `--on` with one shard.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use clap::Parser as _;
+use queuebench_queue::with_causes;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::{Cli, flags, stop_on_signal};
+use crate::clock;
+use crate::exit::Exit;
+use crate::program::runtime;
+use crate::run::experiment::{Remarks, Resolved};
+use crate::run::testbed::command_folder::CommandFolder;
+use crate::run::testbed::pod;
+use crate::run::trial::remote::protocol::command::{Command, Ending};
+use crate::run::{self, RunReport};
+use crate::ui::Ui;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the results wait for a runner that is late.
+const KEEPING: Duration = Duration::from_secs(30);
+
+/// The words of this process that give `command`. `None` if a user's program has made it of other words.
+pub(super) fn words_of(command: &flags::Command) -> Option<Vec<OsString>> {
+    let words = Vec::from_iter(std::env::args_os().filter(|word| word != "--bench"));
+    (format!("{:?}", parse(&words).ok()?) == format!("{command:?}")).then(|| without_data_dir(words))
+}
+
+/// That folder is the runner's, and the other machine starts no server.
+fn without_data_dir(words: Vec<OsString>) -> Vec<OsString> {
+    let (mut words, mut kept) = (words.into_iter(), Vec::new());
+    while let Some(word) = words.next() {
+        if word == "--data-dir" {
+            words.next();
+        } else if !word.as_encoded_bytes().starts_with(b"--data-dir=") {
+            kept.push(word);
+        }
+    }
+    kept
+}
+
+fn parse(words: &[OsString]) -> anyhow::Result<flags::Command> {
+    match Cli::try_parse_from(words)?.command {
+        super::Command::Measure(command) => Ok(*command),
+        _ => bail!("the command measures nothing"),
+    }
+}
+
+/// Reads the command from standard input. When it has run, its folder stays until the runner has fetched it or is gone.
+pub(super) fn run(folder: &CommandFolder, is_in_pod: bool) -> anyhow::Result<Exit> {
+    let runtime = runtime()?;
+    // The pod lives as long as this connection, also while it has no agent.
+    let _pod = is_in_pod.then(|| runtime.block_on(pod::join())).transpose()?;
+    let stop = runtime.block_on(async { stop_on_signal() });
+    let measured = resolve(folder).and_then(|resolved| {
+        runtime.block_on(async {
+            let ui = Ui::plain();
+            tokio::select! {
+                report = Box::pin(run::run_resolved(resolved, &ui, &stop)) => report,
+                never = watch(folder, &stop) => match never {},
+            }
+        })
+    });
+    let written = folder.end(&ending(measured, folder));
+    let ended = clock::now();
+    while folder.lease().is_some_and(|lease| clock::now() < lease.max(ended) + clock::nanos(KEEPING)) {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    folder.remove();
+    written.map(|()| Exit::Done)
+}
+
+fn resolve(folder: &CommandFolder) -> anyhow::Result<Resolved> {
+    let Command { words, at, require, lines, whereabouts, .. } =
+        serde_json::from_reader(std::io::stdin().lock()).context("cannot read the runner's command")?;
+    let (mut request, _) = parse(&words)?.into_request();
+    let options = &mut request.options;
+    options.place.at.extend(at);
+    options.out = folder.out();
+    options.placement.whereabouts = Some(whereabouts);
+    // The runner has made the same remarks.
+    let mut resolved = request.resolve(Remarks(&|_| ()))?;
+    resolved.experiment.spec.require = require;
+    resolved.experiment.set_command_lines(lines);
+    Ok(resolved)
+}
+
+/// Stops the run when an agent asks for that, or when the runner is gone.
+async fn watch(folder: &CommandFolder, stop: &CancellationToken) -> std::convert::Infallible {
+    loop {
+        let is_alone = folder.lease().is_none_or(|lease| lease < clock::now());
+        if is_alone {
+            // The run stops also if the reason cannot be written.
+            let _ = folder.ask_to_stop("it heard nothing from the runner, and stopped its load");
+        }
+        if is_alone || folder.why_to_stop().is_some() {
+            stop.cancel();
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn ending(measured: anyhow::Result<Option<RunReport>>, folder: &CommandFolder) -> Ending {
+    let stopped_by = folder.why_to_stop().unwrap_or_else(|| "its process was told to stop".to_owned());
+    match measured {
+        Ok(Some(RunReport { interrupted, failures, missing, .. })) => {
+            Ending::Ran { failures, missing, stopped_by: interrupted.then_some(stopped_by) }
+        }
+        Ok(None) => Ending::NotBegun { stopped_by },
+        Err(error) => {
+            Ending::Failed { message: with_causes(&*error), is_usage: Exit::of_error(&error) == Exit::Usage }
+        }
+    }
+}

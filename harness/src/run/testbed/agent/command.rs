@@ -1,0 +1,69 @@
+//! An agent beside a whole command: it shows the runner the command's folder, and tells the command that its runner is there.
+
+use std::time::Duration;
+
+use queuebench_queue::with_causes;
+use tokio::time::{Instant, timeout};
+
+use super::Agent;
+use crate::run::testbed::command_folder::CommandFolder;
+use crate::run::trial::remote::protocol::command::RETURN_LIMIT;
+use crate::run::trial::remote::protocol::{Reply, Request};
+
+/// After this much silence the agent leaves the command to its successor. The runner starts that a little later.
+const SILENCE_LIMIT: Duration = Duration::from_secs(10);
+/// A stream that ends while it is in use is that of a runner that was killed, or one that a proxy has cut. The second runner
+/// is back within this time.
+const CUT_LIMIT: Duration = Duration::from_secs(3);
+
+impl Agent {
+    /// Begins with the reply `first`, and ends with the stream.
+    pub(super) async fn follow(&mut self, folder: &CommandFolder, first: Reply) -> anyhow::Result<()> {
+        let mut heard_at = Instant::now();
+        let served = self.show(folder, first, &mut heard_at).await;
+        if heard_at.elapsed() < SILENCE_LIMIT && folder.exists() {
+            folder.renew_lease(CUT_LIMIT)?;
+        }
+        served
+    }
+
+    async fn show(
+        &mut self,
+        folder: &CommandFolder,
+        first: Reply,
+        heard_at: &mut Instant,
+    ) -> anyhow::Result<()> {
+        folder.renew_lease(RETURN_LIMIT)?;
+        self.runner.send(first, Vec::new())?;
+        while let Ok(Some(request)) = timeout(SILENCE_LIMIT, self.runner.requests.recv()).await {
+            *heard_at = Instant::now();
+            // A pod that is being deleted waits for this agent, so the runner still gets what was measured.
+            if self.stop.is_cancelled() {
+                folder.ask_to_stop(self.stop_reason)?;
+            }
+            let reply = match request?.0 {
+                Request::Look { heard } => folder
+                    .renew_lease(RETURN_LIMIT)
+                    .and_then(|()| folder.state(heard))
+                    .map(Box::new)
+                    .map(Reply::State),
+                Request::Fetch { name } => match folder.run() {
+                    Some(run) => self.send_file(&run.path().join(name), &|| folder.renew_lease(RETURN_LIMIT)),
+                    None => Ok(Reply::Absent),
+                },
+                Request::Stop => {
+                    folder.ask_to_stop("its runner was interrupted")?;
+                    continue;
+                }
+                Request::Remove => {
+                    folder.remove();
+                    return self.runner.send(Reply::Done, Vec::new());
+                }
+                _ => continue,
+            };
+            self.runner
+                .send(reply.unwrap_or_else(|error| Reply::Failed(with_causes(&*error))), Vec::new())?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,157 @@
+//! The folder through which agents and a whole command talk. The command has no pipe to any agent, so it outlives them.
+//!
+//! | file | writer | content |
+//! |---|---|---|
+//! | `command` | agent | the runner's command. It is the command's standard input, and locked for as long as that lives |
+//! | `lease` | agent | the time at which the command gives up its runner |
+//! | `stop` | agent | why the command is to stop |
+//! | `said`, `runs/` | command | its standard error, and its `--out` |
+//! | `ending` | command | how it ended |
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use queuebench_reports::folder::RunFolder;
+
+use crate::clock::{self, Nanos};
+use crate::profile::RunnerFiles;
+use crate::run::trial::remote::protocol::command::{
+    Command, Ending, Listing, OUT_FOLDER, RETURN_LIMIT, State, Version,
+};
+
+/// The most output that one look takes.
+const SAID_BYTES_MAX: u64 = 256 << 10;
+/// The folders of a run that are large or change under load. Copying them would disturb the trials.
+const FETCHED_LAST: [&str; 3] = ["shards", "logs", "histories"];
+
+pub(crate) struct CommandFolder(pub(crate) PathBuf);
+
+impl CommandFolder {
+    /// Starts `queuebench command`. The caller need not wait for it: it ends when its lease does.
+    pub(super) fn launch(
+        &self,
+        command: &Command,
+        files: &RunnerFiles,
+        is_in_pod: bool,
+    ) -> anyhow::Result<()> {
+        self.write("command", &serde_json::to_vec(command)?)?;
+        self.renew_lease(RETURN_LIMIT)?;
+        let input = File::open(self.0.join("command"))?;
+        input.lock()?;
+        let said = File::create(self.0.join("said"))?;
+        let program = crate::program::path().context("cannot find the current executable")?;
+        let mut process = std::process::Command::new(program);
+        process.arg("command").arg(&self.0).args(is_in_pod.then_some("--in-pod")).envs(files.variables());
+        process.stdin(input).stdout(said.try_clone()?).stderr(said).process_group(0);
+        // Tokio reaps it, should it end before this agent.
+        tokio::process::Command::from(process).spawn().map(drop).context("cannot start the command")
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        self.lease().is_some()
+    }
+
+    pub(super) fn renew_lease(&self, length: Duration) -> anyhow::Result<()> {
+        self.write("lease", (clock::now() + clock::nanos(length)).to_string().as_bytes())
+    }
+
+    /// `None` once the folder is removed.
+    pub(crate) fn lease(&self) -> Option<Nanos> {
+        fs::read_to_string(self.0.join("lease")).ok()?.parse().ok()
+    }
+
+    /// The first reason stays.
+    pub(crate) fn ask_to_stop(&self, reason: &str) -> anyhow::Result<()> {
+        self.why_to_stop().map_or_else(|| self.write("stop", reason.as_bytes()), |_| Ok(()))
+    }
+
+    pub(crate) fn why_to_stop(&self) -> Option<String> {
+        fs::read_to_string(self.0.join("stop")).ok()
+    }
+
+    pub(crate) fn out(&self) -> PathBuf {
+        self.0.join(OUT_FOLDER)
+    }
+
+    pub(crate) fn end(&self, ending: &Ending) -> anyhow::Result<()> {
+        self.write("ending", &serde_json::to_vec(ending)?)
+    }
+
+    pub(crate) fn remove(&self) {
+        // The command and an agent may both do so.
+        let _ = fs::remove_dir_all(&self.0);
+    }
+
+    /// What the runner must know, which has seen `heard` bytes of the output.
+    pub(super) fn state(&self, heard: u64) -> anyhow::Result<State> {
+        // In this order, all that the command wrote before it ended is seen.
+        let has_died = File::open(self.0.join("command"))?.try_lock_shared().is_ok();
+        let ending = match fs::read(self.0.join("ending")) {
+            Ok(text) => Some(serde_json::from_slice(&text)?),
+            Err(_) => has_died.then(|| Ending::Failed {
+                message: "its process was killed, perhaps for lack of memory".to_owned(),
+                is_usage: false,
+            }),
+        };
+        let (mut file, mut said) = (File::open(self.0.join("said"))?, Vec::new());
+        file.seek(SeekFrom::Start(heard))?;
+        let has_more = file.take(SAID_BYTES_MAX).read_to_end(&mut said)? as u64 == SAID_BYTES_MAX;
+        if ending.is_none() || has_more {
+            let whole_lines = said.iter().rposition(|byte| *byte == b'\n').map(|last| last + 1);
+            said.truncate(whole_lines.unwrap_or(if has_more { said.len() } else { 0 }));
+        }
+        let run = match self.run().map(|run| list(&run, ending.is_some())).transpose() {
+            // The run has renamed a file or a folder meanwhile.
+            Err(_) if ending.is_none() => None,
+            run => run?,
+        };
+        Ok(State {
+            heard: heard + said.len() as u64,
+            said: String::from_utf8_lossy(&said).into_owned(),
+            run,
+            ending: ending.filter(|_| !has_more),
+        })
+    }
+
+    /// `None` until the run has its first record.
+    pub(super) fn run(&self) -> Option<RunFolder> {
+        fs::read_dir(self.out()).ok()?.flatten().find_map(|entry| RunFolder::open(&entry.path()).ok())
+    }
+
+    /// A reader sees the old content or the new.
+    fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
+        let (path, temporary) = (self.0.join(name), self.0.join(format!("{name}.{}", std::process::id())));
+        let written = fs::write(&temporary, content).and_then(|()| fs::rename(&temporary, &path));
+        written.with_context(|| format!("cannot write {}", path.display()))
+    }
+}
+
+fn list(run: &RunFolder, has_ended: bool) -> io::Result<Listing> {
+    let mut files = BTreeMap::new();
+    let mut folders = vec![PathBuf::new()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(run.path().join(&folder))? {
+            let entry = entry?;
+            let (name, found) = (folder.join(entry.file_name()), entry.metadata()?);
+            if found.is_dir() && (has_ended || !FETCHED_LAST.iter().any(|last| name.ends_with(last))) {
+                folders.push(name);
+            } else if found.is_file() && !is_being_written(&name) {
+                files.insert(
+                    name.display().to_string(),
+                    Version { bytes: found.len(), modified: found.modified()? },
+                );
+            }
+        }
+    }
+    Ok(Listing { id: run.id().to_owned(), files })
+}
+
+/// A run writes a file under a name like `result.json.123.tmp` first.
+fn is_being_written(name: &Path) -> bool {
+    name.extension().is_some_and(|end| end == "tmp") && !name.starts_with("inputs")
+}

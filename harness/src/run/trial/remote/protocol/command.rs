@@ -1,0 +1,73 @@
+//! What runner and agent say about a whole command that runs on the agent's machine.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use queuebench_reports::record::Skipped;
+use serde::{Deserialize, Serialize};
+
+use crate::run::experiment::placement::Whereabouts;
+
+/// How long the command goes on while it hears nothing of its runner, and how long the runner tries to reach it.
+pub(crate) const RETURN_LIMIT: Duration = Duration::from_secs(120);
+/// The command's `--out`, below its folder.
+pub(crate) const OUT_FOLDER: &str = "runs";
+
+/// The runner's command line, with what that takes from the runner's environment.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Command {
+    pub(crate) words: Vec<OsString>,
+    /// The runner's current folder.
+    pub(crate) current: PathBuf,
+    /// The servers, as `--at` names them.
+    pub(crate) at: Vec<String>,
+    pub(crate) require: Vec<String>,
+    /// The command lines that repeat the run and its points from the runner.
+    pub(crate) lines: Vec<String>,
+    pub(crate) whereabouts: Whereabouts,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct State {
+    /// Whole lines that the command has printed since the last look.
+    pub(crate) said: String,
+    /// How many bytes of its output that makes.
+    pub(crate) heard: u64,
+    pub(crate) run: Option<Listing>,
+    /// Present once it has ended, and `said` has its last line.
+    pub(crate) ending: Option<Ending>,
+}
+
+/// The folder of the command's run.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Listing {
+    pub(crate) id: String,
+    /// By their names below the folder.
+    pub(crate) files: BTreeMap<String, Version>,
+}
+
+/// Changes when its file does.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Version {
+    pub(crate) bytes: u64,
+    pub(crate) modified: std::time::SystemTime,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Ending {
+    /// What a `RunReport` has beside its folder.
+    Ran {
+        failures: Vec<String>,
+        missing: Vec<Skipped>,
+        stopped_by: Option<String>,
+    },
+    NotBegun {
+        stopped_by: String,
+    },
+    Failed {
+        message: String,
+        is_usage: bool,
+    },
+}
