@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use queuebench_model::histograms::Histograms;
 use queuebench_model::{Provisioner, Subject};
+use queuebench_queue::service::Gap;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
 use crate::evidence;
@@ -73,8 +74,10 @@ impl Merged {
             whole.warn(WarningCode::ShardsApart, text);
         }
         let ShardOutput { trial, promise, groups, .. } = &mut whole.result;
-        // An operated subject has no ledger, and its counts are summed already.
-        if let Some(promise) = *promise {
+        // An operated subject has no ledger, and the shards of a service have judged their own. Their counts are summed already.
+        if trial.service.is_some() {
+            trial.judge_shards_of_service(&Gap::removed().cause);
+        } else if let Some(promise) = *promise {
             ledger.give_verdict(trial, promise, *groups);
             // A shard's consumers also receive other shards' messages, so the shards' backlogs cannot be summed.
             trial.series.count_backlog(u64::from(*groups));
@@ -134,7 +137,7 @@ impl Merged {
     }
 
     /// Adds all of a shard but its ledger.
-    fn add(&mut self, shard: Self) -> anyhow::Result<()> {
+    fn add(&mut self, mut shard: Self) -> anyhow::Result<()> {
         for (number, one) in [(1, &*self), (2, &shard)] {
             if let Some(key) = one.result.trial.missing_histogram(&one.result.subject, &one.histograms) {
                 return Err(MergeError::no_histogram(number, key).into());
@@ -142,7 +145,9 @@ impl Merged {
         }
         self.histograms.merge(&shard.histograms)?;
         let whole = &mut self.result;
+        let evidence = shard.result.trial.evidence.take();
         whole.trial.absorb(shard.result.trial);
+        evidence.into_iter().for_each(|evidence| whole.trial.add_evidence(evidence));
         whole.trial.take_latencies(&whole.subject, &self.histograms);
         whole.started_ns = whole.started_ns.min(shard.result.started_ns);
         whole.partial |= shard.result.partial;

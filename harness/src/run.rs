@@ -22,6 +22,8 @@
 //! | `engine::journal` | owns one record, and writes it after every trial |
 //! | `engine::follow_up` | the search for headroom and the hold, as further stages of the same loop |
 //!
+//! With `--on` and one shard, another machine does all of this, and `trial::remote::whole` follows it.
+//!
 //! The testbed replaces its servers after a trial that failed, broke a promise, or left a server dead or without its queue.
 //! It also replaces them after a power cut, and after a full or failing disk.
 

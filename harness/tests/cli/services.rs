@@ -41,7 +41,7 @@ fn an_error_names_the_flag() {
         ("--at nats=127.0.0.1:1 --header nats-msg-id=a", "as with --header 'nats-msg-id={{uuid}}'"),
         ("--at nats=127.0.0.1:1 --sweep message.headers.cookie=a,b", "the report would show a credential"),
         ("--at nats=127.0.0.1:1 --work 5ms", "--work has no effect"),
-        ("--at nats=127.0.0.1:1 --shards 2", "it has one shard"),
+        ("--at rabbitmq=127.0.0.1:1 --shards 2", "one shard must send them all"),
     ] {
         assert_fails(&queuebench(dir.path(), &words(&format!("{LOAD} {flags}"))), 2, wanted);
     }

@@ -16,6 +16,8 @@ use super::{
 };
 use crate::folder::Folder;
 
+mod one_host;
+
 const SSHD: &str = "/usr/sbin/sshd";
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -64,8 +66,12 @@ impl Hosts {
     }
 
     fn begin(&self, line: &str) -> Child {
+        self.begin_on("a,b", line)
+    }
+
+    fn begin_on(&self, hosts: &str, line: &str) -> Child {
         let home = self.dir.path().display();
-        let line = format!("{line} --on ssh:a,b --ssh-config ssh_config --remote-program {home}/program");
+        let line = format!("{line} --on ssh:{hosts} --ssh-config ssh_config --remote-program {home}/program");
         start(self.dir.path(), &words(&line))
     }
 
@@ -229,9 +235,9 @@ fn wrong_options_are_refused_and_a_dry_run_prints_the_job() {
         ("null --on ssh:a --image x", "--image is for --on kubernetes"),
         ("null --on kubernetes", "needs --image"),
         ("null --on ssh:a --via native", "takes --at"),
-        ("null --on ssh:a --faults kill-leader", "injects no faults"),
+        ("null --on ssh:a,b --faults kill-leader", "injects no faults with several shards"),
         ("redis --on ssh:a", "--at redis=ADDRESS"),
-        ("pipeline-memory --on ssh:a", "queues only"),
+        ("pipeline-memory --on ssh:a,b", "takes one machine; give --on one host"),
     ] {
         assert_fails(&run(options), 2, wanted);
     }

@@ -120,5 +120,6 @@ fn group(trials: &[&GroupFigures]) -> Option<GroupFigures> {
         longest_step_s: trials.iter().filter_map(|one| one.longest_step_s).reduce(f64::max),
         not_passed: trials.iter().map(|one| one.not_passed).sum(),
         still_partitions: still_partitions.into_iter().map(str::to_owned).collect(),
+        deliveries: trials.iter().map(|one| one.deliveries).sum(),
     })
 }

@@ -342,6 +342,12 @@ impl Profile {
         self
     }
 
+    /// Whether each shard sees what becomes of its own messages, as with a service. Otherwise any shard may receive them.
+    #[doc(hidden)]
+    pub fn shards_follow_own_messages(&self) -> bool {
+        self.message.is_some()
+    }
+
     /// The paths of its payload, message and trace files.
     #[doc(hidden)]
     pub fn input_files_mut(&mut self) -> Vec<&mut std::path::PathBuf> {

@@ -169,7 +169,8 @@ impl QueueTrial<'_> {
     /// Connects to a service's broker and runs the trial.
     fn over_service(self, config: &ServiceConfig, broker: &QueueConfig) -> anyhow::Result<PassResult> {
         let failure = Failure::new(self.stop);
-        let opening = Service::open(config, broker, &self.spec.profile, self.spec.trial_id, failure.clone());
+        let TrialConfig { profile, trial_id, shard, .. } = &self.spec;
+        let opening = Service::open(config, broker, profile, *trial_id, *shard, failure.clone());
         let opened = crate::runtime::block_on(self.runtime, self.stop.run_until_cancelled(Box::pin(opening)));
         let service = opened.context("interrupted before the first message")??;
         let topics = [trial::erase_receivers(Arc::new(service), Some(broker.abilities()))];

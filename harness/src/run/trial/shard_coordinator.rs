@@ -26,6 +26,8 @@ pub(super) struct ShardCoordinator {
     groups: u64,
     /// Whether the trial has faults, so that messages may arrive twice.
     has_faults: bool,
+    /// Whether each shard decides the end of its drain by itself.
+    drain_alone: bool,
     drain_deadline: Duration,
     /// The pause before the first phase.
     settling: Duration,
@@ -51,6 +53,7 @@ impl ShardCoordinator {
             to_begin: profile.segments().into_iter().map(|phases| phases.start).collect(),
             groups: u64::from(profile.workload.groups),
             has_faults: profile.has_faults(),
+            drain_alone: profile.shards_follow_own_messages(),
             drain_deadline: profile.drain_deadline.0,
             settling: Duration::ZERO,
             shards: vec![Shard::default(); usize::from(shards)],
@@ -111,7 +114,7 @@ impl ShardCoordinator {
             quiet: now.duration_since(self.received_at.max(now - waited)),
         };
         let nothing_comes = arrival.is_silent() && totals.emptied;
-        if !arrival.is_complete() && !nothing_comes && waited < self.drain_deadline {
+        if !self.drain_alone && !arrival.is_complete() && !nothing_comes && waited < self.drain_deadline {
             return None;
         }
         self.ended = true;

@@ -240,6 +240,9 @@ pub(crate) async fn run_shards(
                 due_orders.extend(order.map(&synchronise));
             }
             Some(order) = due_orders.next() => match order {
+                Ok(order @ Order::End { .. }) if spec.profile.shards_follow_own_messages() => {
+                    send_order(&mut shards, order).await;
+                }
                 Ok(order @ Order::End { .. }) => {
                     send_order(&mut shards[1..], order).await;
                     last_order = Some(order);

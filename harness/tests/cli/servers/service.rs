@@ -100,6 +100,28 @@ const CARTS: &str = "--to carts --group shop";
 
 #[test]
 #[ignore = "needs Redis"]
+fn three_shards_count_a_services_messages_and_missing_results_once() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let service = host.serve(Duration::ZERO, 10);
+    let flags = "--rate 60/s --duration 1s --shards 3 --results bills --match body.cart --timeout 1s";
+    let run = host.load_service(&format!("{CARTS} {flags}"));
+    assert_exit(&run, 4);
+    assert!(text(&run.stdout).contains("gave no result for 6 of 60"), "{}", text(&run.stdout));
+    let read = service.read.lock().unwrap().clone();
+    assert_eq!(std::collections::BTreeSet::from_iter(&read).len(), 60);
+    let trial = &record(host.dir.path())["subjects"][0]["trials"][0];
+    assert_eq!(trial["phases"][0]["end_to_end_us"]["count"], 54);
+    let seen = &trial["phases"][0]["extra"]["service"];
+    assert_eq!(json!([seen["results"]["of_others"], seen["group"]["of_others"]]), json!([0, 0]), "{trial}");
+    // The evidence names the ids that the service dropped.
+    let file = host.dir.path().join("reports/runs/latest/evidence/shop-0.jsonl");
+    let evidence = std::fs::read_to_string(file).unwrap();
+    let is_named = |body: &&String| evidence.contains(body.trim_matches(|c: char| !c.is_ascii_digit()));
+    assert_eq!(Vec::from_iter(read.iter().filter(is_named)), Vec::from_iter(read.iter().skip(9).step_by(10)));
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn a_slow_service_and_a_dead_one_are_caught_by_their_group_alone() {
     let host = Host::start("redis", ProcessCrash, "");
     let service = host.serve(Duration::from_millis(50), usize::MAX);

@@ -206,7 +206,10 @@ impl Trial {
         merge::replace(&mut self.consumer_periods, consumer_periods);
         merge::replace(&mut self.queue_gone, queue_gone);
         merge::replace(&mut self.program, program);
-        merge::replace(&mut self.service, service);
+        self.service = match (self.service.take(), service) {
+            (Some(known), Some(of_shard)) => Some(known.merged(of_shard, delivery.attempted)),
+            (known, of_shard) => known.or(of_shard),
+        };
         merge::replace(&mut self.fault_costs, fault_costs);
         merge::replace(&mut self.upgrades, upgrades);
         merge::replace(&mut self.extension_s, extension_s);

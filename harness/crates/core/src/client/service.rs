@@ -2,6 +2,8 @@
 //!
 //! The sender hands over an envelope without a body. The publisher here keeps that, and sends the user's message in its
 //! place. `trial::service` then watches the group or reads the results, and finds each envelope again.
+//!
+//! Each of several shards follows its own messages, on its own clock. So each watches the group, and reads all results.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use queuebench_queue::{
 use super::program::{Failure, Role};
 use crate::clock::{self, Nanos};
 use crate::description::service::{NAME, ServiceConfig};
+use crate::plan::Shard;
 use crate::profile::{MessageSet, Profile, Values, uuid_of};
 
 mod ids;
@@ -92,6 +95,7 @@ impl Service {
         broker: &QueueConfig,
         profile: &Profile,
         trial_id: u64,
+        shard: Shard,
         failure: Failure,
     ) -> anyhow::Result<Self> {
         let source =
@@ -109,7 +113,7 @@ impl Service {
             observers.results = Some(service::read(broker, &from).await?);
         }
         let group = observers.group.as_ref().map(|(group, first)| (group.sight(), first));
-        let ids = Ids::new(trial_id, profile.workload.all_producers());
+        let ids = Ids::new(trial_id, profile.workload.all_producers(), shard);
         Ok(Self {
             notices: Notices { warnings: Mutex::default(), failure },
             config: config.clone(),

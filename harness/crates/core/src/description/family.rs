@@ -96,9 +96,13 @@ impl Family {
             Self::Composite => Traits { needs_one_process: true, ..QUEUE },
             Self::Pipeline(_) => Traits { compared: "pipeline", has_own_processes: true, ..SYSTEM },
             Self::Program => Traits { has_built_in_client: false, runs_commands: true, ..SYSTEM },
-            Self::Service => {
-                Traits { compared: "services", may_leave_data: false, replicas: Replicas::None, ..SYSTEM }
-            }
+            Self::Service => Traits {
+                compared: "services",
+                needs_one_process: false,
+                may_leave_data: false,
+                replicas: Replicas::None,
+                ..SYSTEM
+            },
             Self::Store => {
                 Traits { compared: "kv", has_consumers: false, replicas: Replicas::Members, ..SYSTEM }
             }

@@ -87,6 +87,12 @@ impl Backend {
         service::terms(server.name()).map(|_| Self(Kind::Service(Some(server))))
     }
 
+    /// The backend of this name. That of a service also depends on the broker that its settings name.
+    #[doc(hidden)]
+    pub fn with_settings(name: &str, settings: &toml::Table) -> Result<Self, String> {
+        name.parse().or_else(|unknown| on_server(settings).filter(|_| name == NAME).ok_or(unknown))
+    }
+
     /// The names of the servers for which [`service_on`](Self::service_on) has one.
     #[doc(hidden)]
     pub fn brokers_of_services() -> String {
@@ -268,8 +274,8 @@ pub(super) fn cannot_run(request: &SubjectRequest, profile: &Profile) -> Option<
             "a service needs its own messages: give `workload.message` in place of `payload`",
         ),
         (
-            profile.shards > 1,
-            "one process follows the messages of a service, so it has one shard; raise `producers`",
+            profile.shards > 1 && request.backend.server_kinds().iter().any(|it| it.name() == "rabbitmq"),
+            "RabbitMQ does not tell where a message is in its queue, so one shard must send them all; raise `producers`",
         ),
         (workload.topics > 1 || workload.groups > 1, "a service has one destination and one group"),
         (

@@ -199,6 +199,8 @@ impl Coordinator<'_> {
                 never = drain.watch(&emptied) => never,
             };
         }
+        let needs_others = barrier.is_coordinated() && !profile.shards_follow_own_messages();
+        let passed_for_all = passed_for_all.filter(|_| needs_others);
         let deadline = profile.drain_deadline.0;
         let ending = async {
             let begin = Instant::now();
@@ -214,7 +216,7 @@ impl Coordinator<'_> {
         };
         let cut_short = self.stop.child_token();
         // Without an acknowledged message, no wait can verify the trial. A shard does not know those of the others.
-        let is_nothing_owed = pool.acknowledged() == 0 && !barrier.is_coordinated();
+        let is_nothing_owed = pool.acknowledged() == 0 && !needs_others;
         if has_failed || is_nothing_owed {
             cut_short.cancel();
         }
@@ -222,7 +224,7 @@ impl Coordinator<'_> {
         let (deadline_passed, doubt) = match ended {
             Some(ended) => ended,
             // This shard's counts say nothing about what the others miss.
-            None if barrier.is_coordinated() => {
+            None if needs_others => {
                 barrier.linger(BRIEF_DRAIN.min(deadline), self.spec.shard.index == 0 && !has_failed).await;
                 (true, None)
             }

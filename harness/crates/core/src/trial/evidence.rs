@@ -8,7 +8,7 @@ use crate::plan::Plan;
 pub(super) fn add(outcome: &mut Measurement, plan: &Plan, spec: &TrialConfig, queue: &dyn Topic) {
     let Measurement { trial, ledger, started_ns, .. } = outcome;
     ledger.shift(-clock::seconds(*started_ns));
-    if spec.shard.of > 1 {
+    if spec.shard.of > 1 && !spec.profile.shards_follow_own_messages() {
         return;
     }
     let mut evidence = ledger.take_evidence(trial, spec.profile.workload.groups, || Some(plan));

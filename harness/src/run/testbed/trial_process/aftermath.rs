@@ -45,7 +45,7 @@ fn recorded(Ending { name, how, last_lines }: Ending) -> EndedServer {
 /// Writes the evidence of a trial below `run`. A full disk must not cost the trial its result.
 pub(super) fn keep_evidence(finished: &mut Finished, spec: &ShardSpec, shards: u16, run: &Path, name: &str) {
     let result = &mut finished.result;
-    if shards > 1 {
+    if shards > 1 && !spec.profile.shards_follow_own_messages() {
         evidence::add_of_shards(result, || Plan::new(&spec.profile, spec.seed, Shard::WHOLE).ok());
     }
     let since_start = Duration::from_nanos(clock::now().saturating_sub(result.started_ns));

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use queuebench_model::{Provisioner, Settings, Subject};
-use queuebench_queue::Durability;
 use queuebench_reports::record::Environment;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::clock::Nanos;
 use crate::event::Update;
@@ -110,20 +110,22 @@ pub(crate) struct Start {
 /// What an agent needs to make a subject's settings, with the credentials of its own environment.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Target {
-    #[serde(with = "RequestFields")]
+    #[serde(serialize_with = "write_request", deserialize_with = "read_request")]
     pub(crate) request: SubjectRequest,
     /// By the server's name.
     pub(crate) addresses: BTreeMap<String, String>,
     pub(crate) queue: String,
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "SubjectRequest")]
-struct RequestFields {
-    name: String,
-    backend: Backend,
-    durability: Option<Durability>,
-    overrides: toml::Table,
+fn write_request<S: Serializer>(request: &SubjectRequest, serializer: S) -> Result<S::Ok, S::Error> {
+    let SubjectRequest { name, backend, durability, overrides } = request;
+    (name, backend, durability, overrides).serialize(serializer)
+}
+
+fn read_request<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SubjectRequest, D::Error> {
+    let (name, backend, durability, overrides): (_, String, _, _) = Deserialize::deserialize(deserializer)?;
+    let backend = Backend::with_settings(&backend, &overrides).map_err(D::Error::custom)?;
+    Ok(SubjectRequest { name, backend, durability, overrides })
 }
 
 /// What an agent found out about a subject.

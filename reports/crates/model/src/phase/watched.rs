@@ -18,6 +18,31 @@ pub struct Watched {
     pub hides_work: bool,
 }
 
+impl Watched {
+    /// Of two shards. No percentile of all messages is below that of both parts, so the lower one is a lower bound too.
+    pub(crate) fn merged(self, other: Self) -> Self {
+        let (a, b) = (self.earliest_us, other.earliest_us);
+        let count = a.count + b.count;
+        let earliest_us = match (a.count, b.count) {
+            (0, _) => b,
+            (_, 0) => a,
+            _ => Latency {
+                count,
+                min: a.min.min(b.min),
+                mean: (a.mean * a.count as f64 + b.mean * b.count as f64) / count as f64,
+                p50: a.p50.min(b.p50),
+                p90: a.p90.min(b.p90),
+                p95: a.p95.min(b.p95),
+                p99: a.p99.min(b.p99),
+                p999: a.p999.min(b.p999),
+                p9999: a.p9999.min(b.p9999),
+                max: a.max.max(b.max),
+            },
+        };
+        Self { earliest_us, hides_work: self.hides_work || other.hides_work }
+    }
+}
+
 impl Phase {
     /// Whether some of its acknowledged messages have no latency.
     pub fn lacks_own(&self) -> bool {

@@ -10,7 +10,7 @@ use queuebench_numerics::sort::sort_by;
 
 use super::{Backlog, MessageTimes, Resources, Series, Trial, Usage, Window};
 use crate::{
-    Latency, LoadVerdict, Phase,
+    Latency, LoadVerdict, Phase, Watched,
     histograms::{Histograms, Key, Kind},
 };
 
@@ -144,6 +144,7 @@ fn merge_phase(phase: &mut Phase, mut shard: Phase) {
     replace(&mut phase.pacing, shard.pacing);
     replace(&mut phase.disturbance, shard.disturbance);
     replace(&mut phase.clocks, shard.clocks);
+    phase.watched = combine(phase.watched, shard.watched, Watched::merged);
     phase.other_keys.absorb(shard.other_keys);
     // The timeline of only some shards would misjudge the whole.
     phase.timeline =

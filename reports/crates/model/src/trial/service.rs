@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Trial, ViolationKind};
 
+mod shards;
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceFigures {
@@ -52,6 +54,9 @@ pub struct GroupFigures {
     /// Like `orders-2`. They had a lag and stood still at the end, although others moved.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub still_partitions: Vec<String>,
+    /// How many times the broker handed it a message. Only trials of several shards have it, and only if the broker tells.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deliveries: Option<u64>,
 }
 
 /// The ledger has the missing results as `lost`, and the repeated ones as `duplicated`.

@@ -5,22 +5,46 @@ use uuid::Uuid;
 use uuid::fmt::{Hyphenated, Simple};
 
 use super::Sent;
+use crate::plan::Shard;
 use crate::profile::{ID_DIGITS, first_id, id_of_uuid};
 
-/// The messages of a trial have the numbers 0, 1, 2 and so on, with the producers in turn.
+/// The messages of a trial have the numbers 0, 1, 2 and so on, with the producers of all shards in turn.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ids {
     pub(crate) first: u64,
+    /// Of all shards.
     producers: u64,
+    pub(crate) shard: Shard,
 }
 
+/// No shard is so many messages ahead of another.
+const LEAD_MAX: u64 = 1 << 32;
+
 impl Ids {
-    pub(crate) fn new(trial_id: u64, producers: u16) -> Self {
-        Self::starting_at(first_id(trial_id), producers.max(1).into())
+    /// Each shard has so many `producers`.
+    pub(crate) fn new(trial_id: u64, producers: u16, shard: Shard) -> Self {
+        Self {
+            first: first_id(trial_id),
+            producers: u64::from(producers.max(1)) * u64::from(shard.of),
+            shard,
+        }
     }
 
+    #[cfg(test)]
     pub(super) const fn starting_at(first: u64, producers: u64) -> Self {
-        Self { first, producers }
+        Self { first, producers, shard: Shard::WHOLE }
+    }
+
+    /// The place of a number among those of this shard; `None` for another shard's.
+    pub(crate) fn own_place(self, number: u64) -> Option<u64> {
+        let here = self.producers / u64::from(self.shard.of);
+        let (sequence, producer) = (number / self.producers, number % self.producers);
+        (producer / here == u64::from(self.shard.index)).then_some(sequence * here + producer % here)
+    }
+
+    /// The numbers of all shards are below this one, if this shard's are below `end`.
+    pub(crate) fn end_of_all(self, end: u64) -> u64 {
+        if self.shard.of > 1 { end + LEAD_MAX } else { end }
     }
 
     pub(super) fn number(self, sent: Sent) -> u64 {
@@ -85,5 +109,12 @@ mod tests {
         let ids = Ids::starting_at(1_234_567_890_123_450, 2);
         assert_eq!(ids.sender(7), (1, 3));
         assert_eq!(ids.id_of(1, 3), 1_234_567_890_123_457);
+    }
+
+    #[test]
+    fn a_shard_counts_its_own_numbers_without_gaps() {
+        let ids = Ids::new(1, 2, Shard { index: 1, of: 3 });
+        let own = Vec::from_iter((0..12).filter_map(|number| Some((number, ids.own_place(number)?))));
+        assert_eq!(own, [(2, 0), (3, 1), (8, 2), (9, 3)]);
     }
 }

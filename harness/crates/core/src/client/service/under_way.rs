@@ -166,7 +166,9 @@ impl UnderWay {
     /// How many of the last messages in a row have no result, if a filter does not explain that. Otherwise 0.
     pub(crate) fn missing_at_end(&self) -> u64 {
         let awaited = self.awaited.iter().flat_map(|awaited| Vec::from_iter(awaited.lock().keys().copied()));
-        unexplained_tail(awaited.collect(), self.numbers_end())
+        let last = self.numbers_end().checked_sub(1).and_then(|last| self.ids.own_place(last));
+        let missing = awaited.filter_map(|number| self.ids.own_place(number));
+        unexplained_tail(missing.collect(), last.map_or(0, |last| last + 1))
     }
 
     /// What the trial still waits for. A result is missing once the group has passed all messages, and nothing has

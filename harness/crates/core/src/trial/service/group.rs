@@ -102,6 +102,9 @@ impl<'a> Watcher<'a> {
             state.added.map(|added| added.saturating_sub(self.under_way.sent()));
         // A broker moves a group beyond the messages that it removes.
         let removed = state.deliveries.is_some_and(|count| count < self.passed_count).then(Gap::removed);
+        if self.under_way.ids.shard.of > 1 {
+            self.movement.figures.deliveries = state.deliveries;
+        }
         for gap in state.gap.iter().chain(&removed) {
             if !self.gaps.iter().any(|known| known.explains_missing == gap.explains_missing) {
                 self.gaps.push(gap.clone());

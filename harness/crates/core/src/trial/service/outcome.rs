@@ -8,6 +8,7 @@ use super::Seen;
 use crate::client::service::UnderWay;
 use crate::clock::{self, Nanos};
 use crate::description::service::ServiceConfig;
+use crate::plan::Shard;
 use crate::profile::Profile;
 
 impl Seen {
@@ -37,7 +38,7 @@ impl Seen {
         let has_waited = matches!(trial.doubt, Some(Doubt::Unsettled(_)));
         self.figures.may_be_done |= trial.lacks_messages() && !has_waited && self.not_passed() == 0;
         if trial.delivery.acknowledged > 0 {
-            trial.not_verified = self.why_not_verified(trial, has_waited, profile);
+            trial.not_verified = self.why_not_verified(trial, has_waited, profile, under_way.ids.shard);
         }
         // The conclusion may allow them.
         trial.judge_missing_results(false);
@@ -60,11 +61,18 @@ impl Seen {
         self.figures.group.as_ref().map_or(0, |group| group.not_passed)
     }
 
-    fn why_not_verified(&self, trial: &Trial, has_waited: bool, profile: &Profile) -> Option<String> {
+    fn why_not_verified(
+        &self,
+        trial: &Trial,
+        has_waited: bool,
+        profile: &Profile,
+        shard: Shard,
+    ) -> Option<String> {
         if let Some(gap) = self.gaps.first() {
             return Some(gap.cause.clone());
         }
-        let acknowledged = trial.delivery.acknowledged;
+        let of_shard = if shard.of > 1 { format!(" of shard {}", shard.index) } else { String::new() };
+        let all = format!("{} messages{of_shard}", trial.delivery.acknowledged);
         let when = if has_waited {
             format!("{} after the load", profile.drain_deadline)
         } else {
@@ -73,16 +81,11 @@ impl Seen {
         let advice = if has_waited { " (--drain-deadline waits longer)" } else { "" };
         let not_passed = self.not_passed();
         if trial.lacks_messages() && (!self.figures.may_be_done || not_passed == 0) {
-            Some(format!(
-                "it was not done with {} of {acknowledged} messages {when}{advice}",
-                trial.not_received
-            ))
+            Some(format!("it was not done with {} of {all} {when}{advice}", trial.not_received))
         } else if not_passed > 0 {
             let is_answered = self.figures.results.is_some() && trial.delivery.lost == 0;
             let results = if is_answered { "all results came, but " } else { "" };
-            Some(format!(
-                "{results}its group had not passed {not_passed} of {acknowledged} messages {when}{advice}"
-            ))
+            Some(format!("{results}its group had not passed {not_passed} of {all} {when}{advice}"))
         } else {
             None
         }

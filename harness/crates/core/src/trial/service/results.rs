@@ -104,8 +104,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(in crate::trial) fn take(&mut self, result: Message, records: &mut Records, now: Nanos) {
-        let end = self.under_way.numbers_end();
-        self.matcher.find(&result, end, &mut self.found);
+        let (ids, end) = (self.under_way.ids, self.under_way.numbers_end());
+        self.matcher.find(&result, ids.end_of_all(end), &mut self.found);
         if self.found.is_empty() {
             self.figures.of_others += 1;
             let is_shown_already = self.unmatched.as_ref().is_some_and(|known| known.misplaced.is_some());
@@ -117,6 +117,10 @@ impl<'a> Reader<'a> {
         }
         self.has_matched = true;
         self.unmatched = None;
+        self.found.retain(|one| one.number < end && ids.own_place(one.number).is_some());
+        if self.found.is_empty() {
+            return;
+        }
         if let Some(repeats) = &mut self.repeats {
             repeats.note(self.found.iter().map(|one| one.number), &result, now);
             let until = repeats.decided_at(clock::nanos(self.config.timeout.0));

@@ -72,7 +72,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     window_clock.start(0);
     let windows = || Windows::new(window_clock.clone());
 
-    let ids = Ids::new(1, 1);
+    let ids = Ids::new(1, 1, crate::plan::Shard::WHOLE);
     let first = case.state(messages, 0.0);
     let under_way = UnderWay::new(ids, case.sight().map(|sight| (sight, &first)), case.results.is_some(), 0);
     let mut watcher = case.sight().map(|sight| Watcher::new(&config, &under_way, sight, &first, 0));

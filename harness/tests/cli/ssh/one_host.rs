@@ -1,0 +1,131 @@
+//! With one host, the whole command runs there.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::process::Child;
+
+use rustix::process::Signal;
+
+use super::{Hosts, LIMIT};
+use crate::nats::{Nats, complete_phase, light_load};
+use crate::{
+    assert_exit, assert_fails, finish, is_running, queuebench, record, signal, text, wait_until, words,
+};
+
+impl Hosts {
+    fn begin_on_one(&self, line: &str) -> Child {
+        self.begin_on("a", line)
+    }
+
+    /// The folders of agents and commands that are left on the host.
+    fn leftovers(&self) -> usize {
+        let entries = fs::read_dir(self.dir.path()).expect("it exists").flatten();
+        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("queuebench-")).count()
+    }
+
+    fn latest_files(&self) -> BTreeSet<String> {
+        fn add(folder: &Path, name: &str, names: &mut BTreeSet<String>) {
+            for entry in fs::read_dir(folder).expect("a folder").flatten() {
+                let name = format!("{name}/{}", entry.file_name().display());
+                if entry.path().is_dir() { add(&entry.path(), &name, names) } else { _ = names.insert(name) }
+            }
+        }
+        let mut names = BTreeSet::new();
+        add(&self.dir.path().join("reports/runs/latest"), "", &mut names);
+        names
+    }
+}
+
+#[test]
+#[ignore = "needs NATS and sshd"]
+fn a_sweep_over_the_runners_files_gives_the_folder_that_it_gives_here() {
+    let hosts = Hosts::start(&light_load("200ms").replace("'128B'", "{ kind = 'file', path = 'a.json' }"));
+    let nats = Nats::start();
+    for name in ["a.json", "b.json"] {
+        fs::write(hosts.dir.path().join(name), name).unwrap();
+    }
+    let sweep = format!("{} --sweep payload.path=a.json,b.json --gate p95<1us", super::compare(&nats));
+    assert_exit(&queuebench(hosts.dir.path(), &words(&sweep)), 3);
+    let here = hosts.latest_files();
+
+    let run = finish(hosts.begin_on_one(&sweep), LIMIT);
+    assert_exit(&run, 3);
+    assert_eq!(hosts.latest_files(), here);
+    let second = hosts.dir.path().join("reports/runs/latest/points/2");
+    let point: serde_json::Value =
+        serde_json::from_slice(&fs::read(second.join("result.json")).unwrap()).unwrap();
+    complete_phase(&point["subjects"][0], 80);
+    assert_eq!(point["subjects"][0]["settings"]["harness.on"], "ssh");
+    assert_eq!(point["profile"]["workload"]["payload"]["path"], "b.json");
+    assert!(point["command"].as_str().unwrap().contains(" --on ssh:a "), "{}", point["command"]);
+    assert_eq!(fs::read_to_string(second.join("../../inputs/2-b.json")).unwrap(), "b.json");
+    let said = text(&[run.stdout, run.stderr].concat());
+    assert!(said.contains("trial 1") && !said.contains("/queuebench-"), "{said}");
+    assert_eq!(hosts.leftovers(), 0);
+}
+
+#[test]
+#[ignore = "needs NATS and sshd"]
+fn a_run_outlives_its_agent_and_ends_with_its_runner() {
+    let hosts = Hosts::start(&light_load("10m"));
+    let nats = Nats::start();
+    for way in [Signal::INT, Signal::KILL] {
+        let run = hosts.begin_on_one(&super::compare(&nats));
+        wait_until("the load begins", || nats.streams().have_load());
+        let (stream, agents) = (nats.streams().name().clone(), hosts.agents());
+        signal(*agents.last().unwrap(), Signal::KILL);
+        wait_until("another agent starts", || hosts.agents().len() > agents.len());
+        assert_eq!(nats.streams().name(), &stream);
+        if way == Signal::KILL {
+            // Before the new agent follows the command, nothing could tell it of the runner's end.
+            let folders = || fs::read_dir(hosts.dir.path()).unwrap().flatten();
+            let lease = || folders().find_map(|folder| fs::read(folder.path().join("lease")).ok());
+            let before = lease();
+            wait_until("it follows the command", || lease() != before);
+        } else {
+            std::thread::sleep(std::time::Duration::from_secs(1));
+        }
+        signal(run.id(), way);
+        let run = finish(run, LIMIT);
+        wait_until("the topic is removed", || nats.streams().are_gone());
+        if way == Signal::INT {
+            assert_fails(&run, 130, "reached host a again");
+            let delivery = &record(hosts.dir.path())["subjects"][0]["trials"][0]["delivery"];
+            assert!(delivery["lost"] == 0 && delivery["received"].as_u64() > Some(50), "{delivery}");
+        }
+        wait_until("the agents end", || !hosts.agents().into_iter().any(is_running));
+    }
+}
+
+#[test]
+#[ignore = "needs NATS and sshd"]
+fn long_check_a_run_survives_a_minute_without_its_runner() {
+    let hosts = Hosts::start(&light_load("80s"));
+    let nats = Nats::start();
+    let run = hosts.begin_on_one(&super::compare(&nats));
+    wait_until("the load begins", || nats.streams().have_load());
+    signal(run.id(), Signal::STOP);
+    std::thread::sleep(std::time::Duration::from_secs(65));
+    signal(run.id(), Signal::CONT);
+    assert_fails(&finish(run, LIMIT), 0, "reached host a again");
+    complete_phase(&record(hosts.dir.path())["subjects"][0], 32_000);
+    assert_eq!(hosts.leftovers(), 0);
+}
+
+#[test]
+#[ignore = "needs NATS and sshd"]
+fn long_check_hosts_sweep_and_search_for_headroom_and_one_host_loads_a_pipeline() {
+    let hosts = Hosts::start(&light_load("1s"));
+    let nats = Nats::start();
+    let compare = super::compare(&nats);
+    assert_exit(&hosts.run(&format!("{compare} --sweep shards=1,2")), 0);
+    for hosts_used in ["a", "a,b"] {
+        let run = hosts.begin_on(hosts_used, &format!("{compare} --rate 20/s --slo p50<5s --headroom 2"));
+        assert_fails(&finish(run, LIMIT), 0, "40/s");
+    }
+    let pipeline =
+        format!("compare pipeline --backends nats {} --rate 50/s --duration 1s --trials 1", nats.at());
+    assert_exit(&finish(hosts.begin_on_one(&pipeline), LIMIT), 0);
+    assert_eq!(record(hosts.dir.path())["verdicts"]["delivery"], "kept");
+}
