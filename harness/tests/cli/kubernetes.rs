@@ -174,6 +174,19 @@ fn a_deleted_pod_fails_its_trial_by_name_and_the_next_trial_runs_until_ctrl_c() 
 
 #[test]
 #[ignore = "needs Kubernetes"]
+fn a_single_pod_that_is_deleted_hands_over_what_it_measured() {
+    let namespace = Namespace::create("10m");
+    let run = namespace.begin("");
+    poll("the load begins", || namespace.streams().have_load());
+    namespace.kubectl("delete pods -l batch.kubernetes.io/job-completion-index=0");
+    assert_fails(&finish(run, LIMIT), 1, "ended the run early: it was deleted or evicted");
+    let delivery = &record(namespace.dir.path())["subjects"][0]["trials"][0]["delivery"];
+    assert!(delivery["lost"] == 0 && delivery["received"].as_u64() > Some(50), "{delivery}");
+    namespace.assert_clean();
+}
+
+#[test]
+#[ignore = "needs Kubernetes"]
 fn a_killed_runner_leaves_no_load_no_topic_and_no_running_pod() {
     let namespace = Namespace::create("10m");
     let run = namespace.begin("--shards 2");
