@@ -74,6 +74,9 @@ impl Merged {
             whole.warn(WarningCode::ShardsApart, text);
         }
         let ShardOutput { trial, promise, groups, .. } = &mut whole.result;
+        for figures in trial.phases.iter_mut().filter_map(|phase| phase.consumers.as_mut()) {
+            figures.waiting_counts.clear();
+        }
         // An operated subject has no ledger, and the shards of a service have judged their own. Their counts are summed already.
         if trial.service.is_some() {
             trial.judge_shards_of_service(&Gap::removed().cause);

@@ -10,7 +10,7 @@ use super::flags::ServerFlags;
 use super::print;
 use crate::admission;
 use crate::exit::Exit;
-use crate::profile::Profile;
+use crate::profile::{Consumer, Profile};
 use crate::program::runtime;
 use crate::run::experiment::record::uuid_seed;
 use crate::run::experiment::servers::ServerOptions;
@@ -52,11 +52,8 @@ impl Plan {
             SubjectRequest::new(&self.subject, &profile, place.durability).map_err(Usage::new)?;
         place.apply(std::slice::from_mut(&mut request), Remarks(&say))?;
         request.omit_needless_ids(&profile, &profile, &[]);
-        if profile.consumer().is_some() {
-            return Err(Usage::new(
-                "[consumer] does not go with shards: one process counts a message's attempts",
-            )
-            .into());
+        if let Some(reason) = profile.consumer().and_then(Consumer::needs_one_shard) {
+            return Err(Usage::new(format!("a plan for shards does not go with {reason}")).into());
         }
         let faults = profile.timeline();
         if let Some(upgrade) = faults.iter().find(|fault| fault.release().is_some()) {

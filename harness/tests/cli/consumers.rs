@@ -45,6 +45,24 @@ fn workers_and_partitions_cap_the_rate() {
 }
 
 #[test]
+#[ignore = "needs NATS"]
+fn the_workers_of_several_shards_add_up() {
+    // One shard's workers finish 40 a second, so it takes all three.
+    let profile =
+        format!("shards = 3\n{}", profile("consumers = 2", "80/s", "2s", "work = '50ms'; prefetch = 1"));
+    for (name, trial, figures) in trials(&run(&profile, "nats").0) {
+        let [consumers, concurrency] = if name == "nats" { [6, 1] } else { [2, 3] };
+        assert_eq!([figures.busy.len(), figures.concurrency as usize], [consumers, concurrency], "{name}");
+        assert!(figures.done_by_consumer.iter().all(|done| *done > 0), "{name}: {figures:?}");
+        assert_eq!([figures.done, figures.waiting_us.count, trial.delivery.acknowledged], [160; 3], "{name}");
+        assert!((figures.planned_work_s - 8.0).abs() < 1e-6, "{name}: {figures:?}");
+        let until_done = trial.phases[0].end_to_end_us;
+        assert!(until_done.mean - figures.waiting_us.mean > 40_000.0, "{name}: {until_done:?}");
+        assert!(figures.waiting_counts.is_empty(), "{name}");
+    }
+}
+
+#[test]
 #[ignore = "needs several brokers"]
 fn every_backend_retries_and_dead_letters_the_same_messages() {
     let consumer =
@@ -165,8 +183,8 @@ fn what_has_no_such_consumers_is_refused() {
     for (line, wanted) in [
         ("compare kv", "[consumer] is for queues"),
         ("compare queues --backends null", "need retries"),
-        ("compare queues --backends nats --shards 2", "must be 1 with [consumer]"),
-        ("plan nats", "does not go with shards"),
+        ("compare queues --backends nats --shards 2", "must be 1 with jobs that fail"),
+        ("plan nats", "does not go with jobs that fail"),
     ] {
         assert_fails(&queuebench(dir.path(), &words(&format!("{line} --profile quick.toml"))), 2, wanted);
     }

@@ -86,10 +86,12 @@ impl LoadOptions {
     }
 
     /// Fills in the flags that follow from the others.
-    fn complete(&mut self) {
+    fn complete(&mut self, profile: &Profile) {
         let ShapeOptions { work, consumers, concurrency, prefetch, partitions, duration, .. } =
             &mut self.shape;
         // Nobody would give a partitioned queue fewer partitions than consumers on purpose.
+        let of_all_shards = consumers.unwrap_or(profile.workload.consumers).saturating_mul(profile.shards);
+        let consumers = if work.is_some() && profile.shards > 1 { Some(of_all_shards) } else { *consumers };
         *partitions = partitions.or(consumers.filter(|consumers| *consumers > 4));
         // With more, messages wait behind a busy consumer while others are idle, and the queue gets the blame.
         let each = |work: Span| {
@@ -125,7 +127,7 @@ impl LoadOptions {
     /// Sets the flags' keys, and returns the flags as words. The caller checks the profile.
     pub(crate) fn apply(mut self, profile: &mut Profile) -> Result<String, Usage> {
         if self.is_whole_load {
-            self.complete();
+            self.complete(profile);
         }
         let (mut flags, mut name) = (Vec::new(), profile.name.clone());
         for (flag, value) in self.given() {

@@ -188,8 +188,10 @@ fn impossibility(options: &RunOptions, profile: &Profile, names: &Names) -> Opti
         let attempts = profile.consumer()?.mean_attempts();
         let retries =
             if attempts > 1.0 { format!(" and {attempts:.2} attempts for a message") } else { String::new() };
+        let shards =
+            if profile.shards > 1 { format!(" in each of {} shards", profile.shards) } else { String::new() };
         return Some(format!(
-            "no queue could carry {}/s in phase {}: with {mean} of work{retries} it takes at least {needed} consumers, and \
+            "no queue could carry {}/s in phase {}: with {mean} of work{retries} it takes at least {needed} consumers{shards}, and \
              {consumers} can finish only {}/s; raise {} or --concurrency, with some to spare",
             shown(rate),
             phase.name,

@@ -89,9 +89,11 @@ fn crowded(servers: &Servers, Benchmark { request, .. }: &Benchmark) -> Option<W
 fn one_shard(Benchmark { request, profile, .. }: &Benchmark) -> Option<Warning> {
     let (name, shards) = (&request.name, profile.shards);
     (shards > 1 && request.backend.takes_one_shard()).then(|| {
+        let workers =
+            if profile.consumer().is_some() { " Its consumers had the workers of all shards." } else { "" };
         let text = format!(
             "{name} can be loaded from one process only, so it had one shard where {shards} were asked for, \
-             each with all of the profile's producers and consumers."
+             each with all of the profile's producers and consumers.{workers}"
         );
         Warning::new(WarningCode::OneShardOnly, Some(name), text)
     })

@@ -106,6 +106,9 @@ async fn run(
     }
     let scratch = output.folder.join("shards").join(&folder);
     let shards = if request.backend.takes_one_shard() { 1 } else { pass.profile.shards };
+    if shards == 1 {
+        spec.profile.gather_workers();
+    }
     let sets = servers.breakable_children(request);
     // The last trial's faults may have left a replica behind.
     for (_, set) in &sets {

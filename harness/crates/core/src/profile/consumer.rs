@@ -80,6 +80,17 @@ impl Consumer {
         self.fail.get() > 0.0 || self.always_fail.get() > 0.0 || self.has_failing_handler
     }
 
+    /// What keeps these consumers in one process, and why.
+    #[doc(hidden)]
+    pub fn needs_one_shard(&self) -> Option<&'static str> {
+        let reasons = [
+            (self.fails(), "jobs that fail: one process counts a message's attempts"),
+            (!self.delay.0.is_zero(), "a `delay`: one clock tells whether a message came early"),
+            (!self.events.is_empty(), "the consumers' events: one process sees their pauses"),
+        ];
+        reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+    }
+
     pub(crate) fn has_event(&self, kind: EventKind) -> bool {
         self.events.iter().any(|event| event.kind == kind)
     }
@@ -104,12 +115,23 @@ impl Profile {
         consumer.has_failing_handler = may_fail;
     }
 
-    /// The most messages a second that the workers at the start can finish; `None` if work takes no time.
+    /// The most messages a second that the workers of all shards at the start can finish; `None` if work takes no time.
     pub fn worker_limit_per_s(&self) -> Option<f64> {
         let consumer = self.consumer().filter(|consumer| !consumer.work.mean().is_zero())?;
-        let consumers = f64::from(self.workload.topics) * f64::from(self.workload.consumers);
+        let consumers: f64 =
+            [self.workload.topics, self.workload.consumers, self.shards].map(f64::from).iter().product();
         let each_s = consumer.work.mean().as_secs_f64() * consumer.mean_attempts();
         Some(consumers * f64::from(consumer.concurrency) / each_s)
+    }
+
+    /// Gives a single shard the workers of all, for a subject that only one process can load.
+    #[doc(hidden)]
+    pub fn gather_workers(&mut self) {
+        let Some(consumer) = self.consumer.as_mut().filter(|_| self.shards > 1) else { return };
+        let of_all = |each: u32| each.saturating_mul(self.shards.into()).min(PREFETCH_MAX);
+        (consumer.concurrency, consumer.prefetch) =
+            (of_all(consumer.concurrency), Some(of_all(consumer.prefetch())));
+        self.shards = 1;
     }
 
     /// Removes the faults and the consumers' events, for a load with other phases.
@@ -136,11 +158,9 @@ impl Profile {
 pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str)) {
     let Some(consumer) = profile.consumer() else { return };
     let at = |key| ["consumer", key];
-    check(
-        profile.shards == 1,
-        &["shards"],
-        "must be 1 with [consumer]: one process counts a message's attempts",
-    );
+    if let Some(reason) = consumer.needs_one_shard() {
+        check(profile.shards == 1, &["shards"], &format!("must be 1 with {reason}"));
+    }
     check(
         profile.users.is_empty(),
         &["consumer"],

@@ -2,7 +2,8 @@
 //!
 //! A consumer is one thread, and each of its busy workers is an entry in a map of deadlines. A retry may reach another
 //! consumer, so all share one [`Tally`]. A message enters the ledger only when it is done, or when it was read back from
-//! the dead-letter queue. So a retry or a dead letter that the server drops is lost.
+//! the dead-letter queue. So a retry or a dead letter that the server drops is lost. Several shards have a tally each, so
+//! their jobs must not fail.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -68,8 +69,10 @@ impl Jobs {
         let instant = queues[0].receivers().always_have_jobs().then(Consumer::default);
         let Some(settings) = profile.consumer().or(instant.as_ref()) else { return Ok(None) };
         let backend = queues[0].backend();
-        if trial.shard.of > 1 {
-            let reason = "must be 1 with [consumer]".to_owned();
+        let has_own_code = profile.consumer().is_none() || trial.user_code.handler.is_some();
+        let own_code = has_own_code.then_some("your own workers: one process counts a message's attempts");
+        if let Some(reason) = settings.needs_one_shard().or(own_code).filter(|_| trial.shard.of > 1) {
+            let reason = format!("must be 1 with {reason}");
             return Err(QueueError::Setting { backend, setting: "shards", reason });
         }
         let (topics, dead_letters) = queues.split_at(profile.workload.topics.into());
@@ -183,6 +186,9 @@ impl Jobs {
             });
             let mut figures = counted.figures();
             figures.busy = busy.collect();
+            if tally.shards > 1 {
+                figures.waiting_counts = counted.waiting_counts();
+            }
             figures.least_time_s = (self.settings.delay.0 + self.settings.work.mean()).as_secs_f64();
             if self.handler.is_some() {
                 figures.least_time_s += figures.work_s / (figures.deliveries - figures.cleared).max(1) as f64;
@@ -191,12 +197,11 @@ impl Jobs {
             let retries = self.settings.fails() || self.handler.is_some() && figures.retries > 0;
             figures.retry_method = self.abilities.retry.filter(|_| retries).map(str::to_owned);
             figures.server_moved_dead_letters = self.server_moves_dead_letters;
-            // Each group of each topic has the limit to itself.
+            // Each group of each topic has the limit to itself, and each shard has its part of a group.
             let groups = (counted.busy_s.len() / self.members.len()) as u64;
-            let reached = self
-                .abilities
-                .unacknowledged_limit
-                .filter(|limit| counted.most_held >= u64::from(limit.most) * groups);
+            let reached = self.abilities.unacknowledged_limit.filter(|limit| {
+                counted.most_held >= u64::from(limit.most) * groups / u64::from(tally.shards)
+            });
             figures.reached_limit = reached.map(|limit| limit.to_string());
             let strands =
                 self.abilities.strands_on_leave.filter(|_| self.settings.has_event(EventKind::Leave));

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Latency, Phase, Subject};
+use crate::{Latency, Phase, Subject, histograms::new_histogram};
 
 /// What consumers did with the messages of one phase.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -17,6 +17,9 @@ pub struct ConsumerFigures {
     pub server_moved_dead_letters: bool,
     /// From the due time, plus any delay, to the first attempt.
     pub waiting_us: Latency,
+    /// Each such time in nanoseconds, and how often it occurred. Only shards have them, until they are merged.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waiting_counts: Vec<(u64, u64)>,
     /// Each is one of the next five, unless a dead letter is missing.
     pub deliveries: u64,
     pub done: u64,
@@ -25,7 +28,7 @@ pub struct ConsumerFigures {
     pub duplicates: u64,
     /// Acknowledged without work after a closed phase.
     pub cleared: u64,
-    /// Done after a later message of their producer and key, by any consumer; `None` without keys.
+    /// Done after a later message of their producer and key, by any consumer; `None` without keys, or with several shards.
     pub done_out_of_order: Option<u64>,
     /// Delivered before their delay had passed; `None` without a delay.
     pub early: Option<u64>,
@@ -43,6 +46,30 @@ pub struct ConsumerFigures {
     pub planned_work_s: f64,
     /// More than planned if the machine woke the workers late.
     pub work_s: f64,
+}
+
+impl ConsumerFigures {
+    /// Adds another shard's consumers. The jobs of several shards do not fail, and have no delay and no events.
+    pub(crate) fn merged(mut self, mut shard: Self) -> Self {
+        let mut waiting = new_histogram();
+        for (nanoseconds, count) in self.waiting_counts.iter().chain(&shard.waiting_counts) {
+            waiting.saturating_record_n(*nanoseconds, *count);
+        }
+        self.waiting_us = Latency::from_nanoseconds(&waiting);
+        self.waiting_counts =
+            waiting.iter_recorded().map(|step| (step.value_iterated_to(), step.count_at_value())).collect();
+        self.deliveries += shard.deliveries;
+        self.done += shard.done;
+        self.duplicates += shard.duplicates;
+        self.cleared += shard.cleared;
+        self.done_by_consumer.append(&mut shard.done_by_consumer);
+        self.busy.append(&mut shard.busy);
+        // The group has reached a limit if each shard has reached its part.
+        self.reached_limit = self.reached_limit.and(shard.reached_limit);
+        self.planned_work_s += shard.planned_work_s;
+        self.work_s += shard.work_s;
+        self
+    }
 }
 
 /// The messages that were due in one part of the consumers' timeline.

@@ -10,7 +10,7 @@ use queuebench_numerics::sort::sort_by;
 
 use super::{Backlog, MessageTimes, Resources, Series, Trial, Usage, Window};
 use crate::{
-    Latency, LoadVerdict, Phase, Watched,
+    ConsumerFigures, Latency, LoadVerdict, Phase, Watched,
     histograms::{Histograms, Key, Kind},
 };
 
@@ -138,7 +138,7 @@ fn merge_phase(phase: &mut Phase, mut shard: Phase) {
     phase.harness_cpu = combine(phase.harness_cpu, shard.harness_cpu, Add::add);
     phase.is_left_out |= shard.is_left_out;
     replace(&mut phase.bottleneck, shard.bottleneck.clone());
-    replace(&mut phase.consumers, shard.consumers);
+    phase.consumers = combine(phase.consumers.take(), shard.consumers, ConsumerFigures::merged);
     replace(&mut phase.core_use, shard.core_use);
     replace(&mut phase.cost, shard.cost);
     replace(&mut phase.pacing, shard.pacing);

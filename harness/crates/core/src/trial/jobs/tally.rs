@@ -22,6 +22,7 @@ use crate::trial::TrialConfig;
 /// One delivery of a message to a worker.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attempt {
+    /// Its due time is on this machine's clock.
     pub(super) message: Envelope,
     pub(super) group: u16,
     /// The consumer's number among those of all topics and groups.
@@ -81,6 +82,10 @@ impl PhaseTally {
     pub(super) fn figures(&self) -> ConsumerFigures {
         ConsumerFigures { waiting_us: Latency::from_nanoseconds(&self.waiting), ..self.figures.clone() }
     }
+
+    pub(super) fn waiting_counts(&self) -> Vec<(u64, u64)> {
+        self.waiting.iter_recorded().map(|step| (step.value_iterated_to(), step.count_at_value())).collect()
+    }
 }
 
 struct Period {
@@ -93,6 +98,7 @@ struct Period {
 pub(super) struct Tally {
     pub(super) plan_clock: PlanClock,
     pub(super) phases: Vec<PhaseTally>,
+    pub(super) shards: u16,
     settings: Consumer,
     seed: u64,
     /// By key number. Messages without a key have no order.
@@ -124,7 +130,8 @@ impl Tally {
         let phases = trial.profile.phases.iter().map(|phase| PhaseTally {
             figures: ConsumerFigures {
                 done_by_consumer: vec![0; consumers],
-                done_out_of_order: workload.has_keys().then_some(0),
+                // A shard does not see when the others finish a key's messages.
+                done_out_of_order: (workload.has_keys() && trial.shard.of == 1).then_some(0),
                 early: (!settings.delay.0.is_zero()).then_some(0),
                 ..ConsumerFigures::default()
             },
@@ -139,6 +146,7 @@ impl Tally {
         Self {
             plan_clock: PlanClock::new(&trial.profile),
             phases: phases.collect(),
+            shards: trial.shard.of,
             settings: settings.clone(),
             seed: trial.seed,
             is_key: plan.keys.iter().map(|key| !key.is_empty()).collect(),

@@ -225,7 +225,10 @@ impl<'a> Workers<'a> {
     }
 
     fn begin_work(&mut self, job: Box<dyn Job>) {
-        let Some(message) = self.open(&*job) else { return self.answering.push(job.ack()) };
+        let Some(mut message) = self.open(&*job) else { return self.answering.push(job.ack()) };
+        if let Some(clock) = &self.spec.clock {
+            message.due = clock.due(&message);
+        }
         let (began, is_cleared) = (clock::now(), self.jobs.clears(message.phase.into()));
         if is_cleared && self.jobs.only_clears() {
             self.clears_slowly =
@@ -262,12 +265,11 @@ impl<'a> Workers<'a> {
     /// Takes a job from the backlog, and ends a gap in delivering. The server is not charged with the work, nor with the
     /// wait for a worker of this partition.
     fn note_delivery(&mut self, message: &Envelope, partition: Option<u32>, now: Nanos) {
-        let due = self.spec.clock.as_ref().map_or(message.due, |clock| clock.due(message));
-        self.spec.recorder.take(message.phase.into(), due, now);
+        self.spec.recorder.take(message.phase.into(), message.due, now);
         let Some(route) = &self.spec.route else { return };
         let busy_until =
             self.busy_until.filter(|(_, of_job)| *of_job == partition).map_or(0, |(until, _)| until);
-        route.serve(partition, due.max(busy_until), now);
+        route.serve(partition, message.due.max(busy_until), now);
     }
 
     /// The envelope of an intact message of this trial. The ledger counts any other.
@@ -366,8 +368,7 @@ impl<'a> Workers<'a> {
         self.answering.push(match ending {
             Ending::Done | Ending::Cleared => {
                 if ending == Ending::Done {
-                    let due = spec.clock.as_mut().map_or(message.due, |clock| clock.receive(&message, now));
-                    spec.recorder.receive(message.phase.into(), due, now);
+                    spec.recorder.receive(message.phase.into(), message.due, now);
                 } else {
                     spec.recorder.count_over_time(message.phase.into(), message.due, now);
                 }
