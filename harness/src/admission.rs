@@ -15,6 +15,7 @@ use crate::profile::Profile;
 use crate::shard::recorded_durability;
 use crate::subject::{ClientSettings, Deployment, SubjectRequest};
 
+pub(crate) mod rows;
 pub(crate) mod store;
 
 /// The name of the queue that is asked about. It is never created. Rights often go by a name's beginning.

@@ -7,11 +7,14 @@ use queuebench_testcontainers::{
     Availability, Extension, Provisioner, ProvisionerStatus, Server, StartOptions, survey,
 };
 
+use super::flags::PlacementFlags;
 use super::print;
 use crate::exit::Exit;
 use crate::own_servers;
 use crate::program::runtime;
 use crate::program::with_own_program;
+use crate::run::experiment::Usage;
+use crate::run::experiment::placement::PlacementOptions;
 use crate::subject::{Backend, BackendName};
 
 mod findings;
@@ -27,6 +30,8 @@ pub(super) struct Backends {
     /// Print JSON
     #[arg(long)]
     json: bool,
+    #[command(flatten, next_help_heading = "With --at, from another machine")]
+    placement: PlacementFlags,
 }
 
 /// One way of starting a server, or a server with an extension.
@@ -46,8 +51,15 @@ impl Way {
 
 impl Backends {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let mut placement = PlacementOptions::default();
+        self.placement.fill(&mut placement);
         if !self.at.is_empty() {
-            return findings::show(&self.at, self.json);
+            return findings::show(&self.at, &placement, self.json);
+        }
+        if placement.is_remote() {
+            return Err(
+                Usage::new("--on starts no servers: say which to examine, with --at SERVER=ADDRESS").into()
+            );
         }
         let runtime = runtime()?;
         let mut ways = Vec::new();

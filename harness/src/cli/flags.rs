@@ -20,6 +20,7 @@ mod servers;
 mod service;
 
 pub(crate) use command::Command;
+pub(super) use placement::PlacementFlags;
 pub(super) use run::GateFlags;
 pub(super) use servers::{DurabilityArg, ServerFlags, ViaArg};
 

@@ -10,7 +10,7 @@ use crate::units::Span;
 
 #[derive(Debug, Args)]
 pub(crate) struct PlacementFlags {
-    /// Send the load from the pods of a Job, or from these hosts. Servers need --at, with an address that those reach
+    /// Work from the pods of a Job, or from these hosts. Servers need --at, with an address that those reach
     #[arg(long, value_name = "kubernetes|ssh:HOST,HOST", value_parser = parse_on)]
     on: Option<On>,
     /// The pods' image, with the same version of queuebench [default: for the program of a release, that release's]

@@ -57,6 +57,7 @@ pub(crate) enum Platform {
 }
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+const LONGEST_EXAMINING: Duration = Duration::from_secs(600);
 /// The workflow of a release sets it.
 const RELEASED_IMAGE: Option<&str> = option_env!("QUEUEBENCH_IMAGE");
 
@@ -129,6 +130,58 @@ impl PlacementOptions {
         self.is_remote() && shards == 1 && self.command_line.is_some()
     }
 
+    fn check(&self) -> Result<(), Usage> {
+        let Some(on) = &self.on else {
+            return self
+                .given()
+                .next()
+                .map_or(Ok(()), |(flag, ..)| Err(Usage::new(format!("--{flag} needs --on"))));
+        };
+        let other = if matches!(on, On::Kubernetes) { "ssh" } else { "kubernetes" };
+        let misplaced = self.given().find(|(.., platform)| *platform == Some(other));
+        misplaced.map_or(Ok(()), |(flag, ..)| Err(Usage::new(format!("--{flag} is for --on {other}"))))
+    }
+
+    /// One machine that only examines servers; `None` for this machine.
+    pub(crate) fn for_examining(&self) -> anyhow::Result<Option<Placement>> {
+        self.check()?;
+        self.on.as_ref().map(|on| self.place(on, 1, LONGEST_EXAMINING)).transpose()
+    }
+
+    /// Machines without anything to do yet. A Job is ended after `deadline`.
+    fn place(&self, on: &On, shards: u16, deadline: Duration) -> anyhow::Result<Placement> {
+        let program = self.remote_program.as_deref().unwrap_or("queuebench");
+        let start_timeout = self.start_timeout.map_or(START_TIMEOUT, |span| span.0);
+        let platform = match on {
+            On::Ssh(hosts) => Platform::Ssh(Ssh { hosts: hosts.clone(), config: self.ssh_config.clone() }),
+            On::Kubernetes => {
+                let kubectl = Kubectl { context: self.context.clone(), namespace: self.namespace.clone() };
+                let job = JobOptions {
+                    shards,
+                    image: self.image.as_deref().or(RELEASED_IMAGE),
+                    program,
+                    secrets: &self.secret,
+                    pod_template: self.pod_template.as_deref(),
+                    start_timeout,
+                    deadline,
+                };
+                let manifest = runtime()?
+                    .block_on(job.manifest(&kubectl))
+                    .map_err(|error| Usage::new(format!("{error:#}")))?;
+                Platform::Kubernetes { kubectl, manifest }
+            }
+        };
+        Ok(Placement {
+            platform,
+            shards,
+            program: program.to_owned(),
+            addresses: Vec::new(),
+            start_timeout,
+            clock_tolerance: self.clock_tolerance.map(|span| span.0),
+            whole: None,
+        })
+    }
+
     /// These options in the command that repeats a run.
     pub(crate) fn words(&self) -> String {
         self.given().map(|(flag, value, _)| format!(" --{flag} {}", quoted(&value))).collect()
@@ -137,18 +190,8 @@ impl PlacementOptions {
 
 /// Checks the flags against each other. Without a number of shards, each host gets one.
 pub(super) fn check_flags(options: &RunOptions, profile: &mut Profile) -> anyhow::Result<()> {
-    let flags = &options.placement;
-    let Some(on) = &flags.on else {
-        return flags
-            .given()
-            .next()
-            .map_or(Ok(()), |(flag, ..)| Err(Usage::new(format!("--{flag} needs --on")).into()));
-    };
-    let other = if matches!(on, On::Kubernetes) { "ssh" } else { "kubernetes" };
-    if let Some((flag, ..)) = flags.given().find(|(.., platform)| *platform == Some(other)) {
-        return Err(Usage::new(format!("--{flag} is for --on {other}")).into());
-    }
-    if let On::Ssh(hosts) = on
+    options.placement.check()?;
+    if let Some(On::Ssh(hosts)) = &options.placement.on
         && options.shards.is_none()
         && profile.shards == 1
     {
@@ -221,37 +264,9 @@ pub(super) fn read(
     let flags = &options.placement;
     let Some(on) = flags.on.as_ref().filter(|_| flags.whereabouts.is_none()) else { return Ok(None) };
     let shards = most_shards(&experiment.points);
-    let program = flags.remote_program.as_deref().unwrap_or("queuebench");
-    let start_timeout = flags.start_timeout.map_or(START_TIMEOUT, |span| span.0);
-    let platform = match on {
-        On::Ssh(hosts) => Platform::Ssh(Ssh { hosts: hosts.clone(), config: flags.ssh_config.clone() }),
-        On::Kubernetes => {
-            let kubectl = Kubectl { context: flags.context.clone(), namespace: flags.namespace.clone() };
-            let job = JobOptions {
-                shards,
-                image: flags.image.as_deref().or(RELEASED_IMAGE),
-                program,
-                secrets: &flags.secret,
-                pod_template: flags.pod_template.as_deref(),
-                start_timeout,
-                deadline: longest_run(experiment),
-            };
-            let manifest = runtime()?
-                .block_on(job.manifest(&kubectl))
-                .map_err(|error| Usage::new(format!("{error:#}")))?;
-            Platform::Kubernetes { kubectl, manifest }
-        }
-    };
     let words = flags.command_line.clone().filter(|_| flags.runs_whole(shards));
-    Ok(Some(Placement {
-        platform,
-        shards,
-        program: program.to_owned(),
-        addresses,
-        start_timeout,
-        clock_tolerance: flags.clock_tolerance.map(|span| span.0),
-        whole: words.map(|words| WholeCommand { words, files }),
-    }))
+    let whole = words.map(|words| WholeCommand { words, files });
+    Ok(Some(Placement { addresses, whole, ..flags.place(on, shards, longest_run(experiment))? }))
 }
 
 /// The address of each server that the subjects need. Empty without `--on`.

@@ -84,6 +84,7 @@ impl Agent {
             let Some((request, body)) = next.transpose()? else { return Ok(()) };
             let reply = match request {
                 Request::Describe => Ok(Reply::Environment(Box::new(environment::of_machine()))),
+                Request::Examine(at) => Box::pin(subjects::examine(&at)).await.map(Reply::Examined),
                 Request::Probe { target, mut profile } => {
                     self.use_copies(&mut profile);
                     self.subjects.probe(&target, &profile).await.map(Box::new).map(Reply::Probed)

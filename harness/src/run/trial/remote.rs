@@ -107,6 +107,15 @@ impl Machines {
         }
     }
 
+    /// What the machine of the first shard finds at a value of `--at`.
+    pub(crate) async fn examine(&self, at: &str) -> anyhow::Result<Vec<(String, String)>> {
+        let link = self.links().await?.swap_remove(0);
+        match self.unless_stopped(link.ask(Request::Examine(at.to_owned()))).await? {
+            Reply::Examined(rows) => Ok(rows),
+            _ => bail!("{} answered out of turn", link.name()),
+        }
+    }
+
     /// Checks a subject's servers from the machine of the first shard. The inner error says why they cannot be used;
     /// the outer one is the machine's own.
     pub(crate) async fn probe(

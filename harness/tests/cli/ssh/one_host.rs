@@ -67,6 +67,17 @@ fn a_sweep_over_the_runners_files_gives_the_folder_that_it_gives_here() {
 
 #[test]
 #[ignore = "needs NATS and sshd"]
+fn a_host_examines_a_server_as_this_machine_does() {
+    let (hosts, nats) = (Hosts::start(""), Nats::start());
+    let examine = format!("backends {}", nats.at());
+    let there = finish(hosts.begin_on_one(&examine), LIMIT);
+    assert_fails(&there, 0, "host a");
+    assert!(text(&there.stdout).contains("  version "), "{}", text(&there.stdout));
+    assert_eq!(text(&there.stdout), text(&queuebench(hosts.dir.path(), &words(&examine)).stdout));
+}
+
+#[test]
+#[ignore = "needs NATS and sshd"]
 fn a_run_outlives_its_agent_and_ends_with_its_runner() {
     let hosts = Hosts::start(&light_load("10m"));
     let nats = Nats::start();

@@ -6,9 +6,10 @@ use anyhow::Context as _;
 use queuebench_testcontainers::{External, Needs, Running, StartOptions, start_with};
 use serde_json::Value;
 
-use crate::admission::admit;
+use crate::admission::{admit, rows};
 use crate::profile::Profile;
 use crate::run::experiment::record::visible_settings;
+use crate::run::experiment::servers::server_at;
 use crate::run::testbed::external::discard_queues;
 use crate::run::testbed::servers::EXTERNAL_LIMIT;
 use crate::run::trial::remote::protocol::{Probed, Target};
@@ -47,6 +48,11 @@ impl Subjects {
         let endpoints = Endpoints { running: self.0[name].iter().collect(), external: Vec::new() };
         Ok(configure_at(&target.request, profile, &endpoints, &target.queue)?.json)
     }
+}
+
+pub(super) async fn examine(at: &str) -> anyhow::Result<Vec<(String, String)>> {
+    let (server, external) = server_at(at).map_err(anyhow::Error::msg)?;
+    rows::of_server(server, &external).await
 }
 
 async fn reach(Target { request, addresses, .. }: &Target) -> anyhow::Result<Vec<Running>> {

@@ -33,6 +33,8 @@ pub(crate) enum Request {
     Heartbeat,
     Ping,
     Describe,
+    /// Asks what a server is and allows. The text is the value of `--at`.
+    Examine(String),
     Probe {
         target: Target,
         profile: Box<Profile>,
@@ -79,6 +81,7 @@ pub(crate) enum Reply {
     Heartbeat,
     Pong(Nanos),
     Environment(Box<Environment>),
+    Examined(Vec<(String, String)>),
     Probed(Box<Probed>),
     Event(Update),
     /// The shard has written its results.
