@@ -30,7 +30,7 @@ pub(super) struct Backends {
     /// Print JSON
     #[arg(long)]
     json: bool,
-    #[command(flatten, next_help_heading = "With --at, from another machine")]
+    #[command(flatten)]
     placement: PlacementFlags,
 }
 

@@ -4,9 +4,6 @@
 
 use clap::{Arg, Command};
 
-const OTHER_MACHINES: &str =
-    "on image context namespace secret pod-template start-timeout ssh-config remote-program clock-tolerance";
-
 /// The headings of the less common flags, in order. Lists of flags are separated by spaces.
 const TOPICS: [(&str, &str); 9] = [
     ("Service", "key header field expect results-per-message results-key timeout drain-deadline"),
@@ -19,7 +16,10 @@ const TOPICS: [(&str, &str); 9] = [
     ("Servers", "at via durability replicas require data-dir allow-harm allow-programs"),
     ("Gates", "gate baseline any-baseline strict"),
     ("Output", "name out json dry-run"),
-    ("Load from other machines", OTHER_MACHINES),
+    (
+        "Other machines",
+        "on image context namespace secret pod-template start-timeout ssh-config remote-program clock-tolerance",
+    ),
     ("Other", ""),
 ];
 
@@ -32,6 +32,7 @@ fn common(command: &str) -> Option<&'static str> {
         "run" => "rate slo sweep trials at gate dry-run",
         "load" => "at to message group results match rate duration slo dry-run",
         "capacity" => "slo backends payload work consumers profile durability to",
+        "backends" => "at json",
         _ => return None,
     })
 }
@@ -40,14 +41,14 @@ fn common(command: &str) -> Option<&'static str> {
 fn unused(command: &str) -> &'static [&'static str] {
     match command {
         "compare pipeline" | "compare kv" => {
-            &[OTHER_MACHINES, "work topics producers consumers concurrency prefetch partitions shards"]
+            &["work topics producers consumers concurrency prefetch partitions shards clock-tolerance"]
         }
         "load" => &[
-            OTHER_MACHINES,
-            "payload work topics consumers concurrency prefetch partitions faults upgrade-to shards",
+            "payload work topics consumers concurrency prefetch partitions faults upgrade-to clock-tolerance",
             "via durability replicas require data-dir allow-programs",
         ],
         "capacity" => &["faults upgrade-to sweep budget curve no-curve"],
+        "backends" => &["clock-tolerance"],
         "plan" => &["data-dir curve no-curve"],
         _ => &[],
     }

@@ -135,12 +135,14 @@ fn a_command_lists_a_shared_flag_only_if_it_takes_it() {
         ("capacity", "--backends nats --slo p99<1s"),
     ] {
         let command = commands.iter().find(|(known, _)| known == name).unwrap().1;
+        let servers = if name == "compare kv" { ["kv", "etcd"].as_slice() } else { &["nats"] };
+        let at: String = servers.iter().map(|server| format!(" --at {server}=127.0.0.1:1")).collect();
         for (flag, value) in [
             ("faults", "kill-leader"),
             ("sweep", "payload=1kb,2kb"),
             ("replicas", "3"),
             ("hold", "5s"),
-            ("on", "ssh:127.0.0.1 --at nats=127.0.0.1:1"),
+            ("on", &format!("ssh:127.0.0.1{at}")),
         ] {
             let outcome = queuebench(&format!("{name} {arguments} --dry-run --{flag} {value}"));
             let is_listed = listed(command).any(|argument| argument.get_long() == Some(flag));
