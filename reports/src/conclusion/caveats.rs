@@ -255,13 +255,32 @@ impl<'r> Question<'r> {
             WarningCode::ShardsApart => "Start the shards together.",
             WarningCode::ShardsUnchecked => "Run the shards again with this version.",
             WarningCode::ShardSettingsDiffer => "Give every shard the same profile.",
-            WarningCode::ClockToleranceExceeded => "Run the shards on machines that are closer to this one.",
+            WarningCode::ClockUncertainty | WarningCode::ClockToleranceExceeded
+                if self.has_gate_within_clock_doubt(subject?) =>
+            {
+                "A gate's limit lies within that uncertainty, so the gate is not judged, and fails."
+            }
+            // It ends with its own advice.
+            WarningCode::ClockToleranceExceeded => "",
+            WarningCode::OwnMessagesTimed => "Run it again: this version times every message.",
             WarningCode::FaultNotApplied if !subject?.is_embedded() => {
                 "A fault needs a server that the run starts and that its target names; a link fault needs replicas."
             }
             _ => return None,
         };
         Some(format!("{}. {advice}", warning.words().trim_end_matches('.')).trim_end().to_owned())
+    }
+
+    fn has_gate_within_clock_doubt(&self, subject: &Subject) -> bool {
+        let is_unjudged = |gate: &&crate::record::GateResult| gate.value.is_none() && gate.limit.is_some();
+        self.run.gates.iter().filter(|gate| gate.subject == subject.name).filter(is_unjudged).any(|gate| {
+            let row = self.table.row(subject, &gate.phase);
+            // Otherwise the figure itself is missing, or is a lower bound.
+            let is_only_doubt = |metric| {
+                row.clock_doubt(metric).is_some() && !row.is_cut_short && row.omission(metric).is_none()
+            };
+            gate.metric.parse().is_ok_and(is_only_doubt)
+        })
     }
 
     /// What helps against a limit of the harness. One subject may need more threads, and another a larger window.

@@ -41,6 +41,8 @@ pub(crate) struct SubjectCurve {
     pub(crate) conditions: Conditions,
     /// The queues that it writes to, if it is a composite.
     children: Vec<String>,
+    /// By how much the shards' clocks may have moved a p95.
+    clock_error_us: f64,
 }
 
 /// Subjects that may be ranked against each other.
@@ -184,7 +186,16 @@ impl SubjectCurve {
         let conditions = Conditions::of(subject, "");
         let holdings = subject.trials.iter().take(1).flat_map(|trial| &trial.holdings);
         let children = holdings.map(|holding| holding.child.clone()).collect();
-        Self { name: subject.name.clone(), curve, holds: Vec::new(), ended_early: None, conditions, children }
+        let clock_error_us = subject.phases().map(|phase| phase.clocks.error_us()).fold(0.0, f64::max);
+        Self {
+            name: subject.name.clone(),
+            curve,
+            holds: Vec::new(),
+            ended_early: None,
+            conditions,
+            children,
+            clock_error_us,
+        }
     }
 
     /// Whether it is a composite whose children are all among `subjects`.

@@ -22,7 +22,7 @@ use queuebench_model::{
 };
 
 use crate::{
-    conclusion::table::{Compared, Pairing, Table},
+    conclusion::table::{Pairing, Table},
     record,
     run::{Run, SubjectKind},
     text::{Scale, distinct, ratio, significant, whole},
@@ -377,15 +377,17 @@ impl Gate {
         };
         let mut result = self.judge(now, phase, metric.key(), before, read);
         // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
-        let is_exact = read(now).is_some_and(|reading| reading.range.is_none());
+        let has_ratio = read(now).is_some() && reading::has_ratio(table.row(subject, phase), metric);
         if let (Limit::Baseline(times), Some(other), false) = (self.limit, before, is_error_metric)
-            && is_exact
-            && let Some(Compared { ratio, ci95, .. }) = table
-                .figure(subject, phase, metric)
-                .compare(&other.table.figure(other.subject, phase, metric), Pairing::AcrossRuns)
+            && has_ratio
+            && let [own, other] = [now, other].map(|one| one.table.figure(one.subject, phase, metric))
+            && let Some(compared) = own.compare(&other, Pairing::AcrossRuns)
         {
-            let (holds, found) = AgainstBaseline::judge(self.operator, times, ratio, ci95);
-            (result.holds, result.baseline) = (holds, Some(found));
+            let by_clocks = own.clock_factors(&other);
+            let judged = AgainstBaseline::judge_despite_clocks(self.operator, times, compared, by_clocks);
+            result.value = judged.as_ref().and(read(now)).map(|reading| reading.value);
+            (result.holds, result.baseline) =
+                judged.map_or((false, None), |(holds, found)| (holds, Some(found)));
         }
         if metric == Metric::Unavailable && result.holds && result.baseline.is_none() {
             let is_too_fine = result.limit.is_some_and(|limit| may_hide_outage(subject, phase, limit));

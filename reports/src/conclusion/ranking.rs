@@ -11,7 +11,7 @@ use crate::{
     conclusion::{
         Conditions,
         statistics::is_decided,
-        table::{Omission, Proves, Table},
+        table::{ClockDoubt, Omission, Proves, Table},
     },
     record::{Comparison, ComparisonVerdict},
     run::Run,
@@ -30,8 +30,9 @@ pub(crate) struct Entry<'r> {
     pub(crate) interval: Interval,
     proves: Proves,
     pub(crate) is_limited: bool,
-    /// Where the true figure lies, if only a service's broker was asked.
+    /// Where the true figure lies, if that is a wide range.
     pub(crate) range: Option<[f64; 2]>,
+    clock_doubt: Option<ClockDoubt>,
     /// The load ended first, so the true figure may be any amount higher.
     pub(crate) is_lower_bound: bool,
     /// The share of the messages that a latency leaves out, because they were never sent.
@@ -41,6 +42,13 @@ pub(crate) struct Entry<'r> {
 impl<'r> Entry<'r> {
     pub(crate) fn name(&self) -> &'r str {
         &self.subject.name
+    }
+
+    /// Whether the error of the shards' clocks may be all that parts the two figures.
+    fn is_within_clock_doubt_of(&self, other: &Self) -> bool {
+        let [own, other] = [self, other]
+            .map(|entry| entry.clock_doubt.map_or([entry.interval.median; 2], |doubt| doubt.range));
+        (own[0] < own[1] || other[0] < other[1]) && own[0] <= other[1] && other[0] <= own[1]
     }
 }
 
@@ -75,6 +83,7 @@ impl<'r> Ranker<'r> {
                 proves: row.proves(metric),
                 is_limited: row.doubt.is_limited,
                 range: row.range(metric),
+                clock_doubt: row.clock_doubt(metric),
                 is_lower_bound: row.omission(metric) == Some(Omission::AfterLoad),
             };
             match groups.iter_mut().find(|(known, _)| known.ranks_with(&row.conditions)) {
@@ -120,6 +129,7 @@ impl<'r> Ranker<'r> {
             stored.verdict == if stored.a == a.name() { better } else { ComparisonVerdict::Worse }
         };
         a.proves.against(b.proves, better) == better
+            && !a.is_within_clock_doubt_of(b)
             && self.comparison(a.name(), b.name()).is_some_and(is_better)
     }
 

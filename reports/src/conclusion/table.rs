@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{run::Run, text::distinct};
 
+mod clocks;
 mod doubt;
 mod failed_requests;
 mod figure;
@@ -23,6 +24,7 @@ mod leading;
 use doubt::Doubt;
 use failed_requests::FailedShares;
 
+pub(crate) use clocks::ClockDoubt;
 pub(crate) use figure::{Compared, Figure, Omission, Pairing, Proves};
 pub(crate) use hold::Lapse;
 pub(super) use keeping_up::keeping_up_in_trial;
@@ -67,6 +69,8 @@ pub(crate) struct Row {
     outlasting: Vec<Metric>,
     /// The lowest and the highest value of each latency that is known only so far.
     ranges: Vec<(Metric, [f64; 2])>,
+    /// The latencies that several clocks timed.
+    clock_doubts: Vec<(Metric, ClockDoubt)>,
 }
 
 impl Table {
@@ -126,11 +130,33 @@ impl Row {
             ranges: Metric::all()
                 .filter_map(|metric| Some((metric, range(subject, phase, metric)?)))
                 .collect(),
+            clock_doubts: Metric::all()
+                .filter_map(|metric| Some((metric, ClockDoubt::of(subject, phase, metric)?)))
+                .collect(),
         }
     }
 
-    /// Where the true value lies, if only a service's broker was asked or its results are ambiguous or not all there. The end is infinite if nothing bounds it.
+    /// Where the true value lies, if it is not known exactly. A limit within these bounds is not judged. The end is
+    /// infinite if nothing bounds it.
+    pub(crate) fn bounds(&self, metric: Metric) -> Option<[f64; 2]> {
+        let Some(clocks) = self.clock_doubt(metric) else { return self.range_of_service(metric) };
+        let Some([lowest, highest]) = self.range_of_service(metric) else { return Some(clocks.range) };
+        Some([(lowest - clocks.error_us()).max(0.0), highest + clocks.error_us()])
+    }
+
+    /// The [`bounds`](Self::bounds), if they are so wide that they are shown in place of the figure.
     pub(crate) fn range(&self, metric: Metric) -> Option<[f64; 2]> {
+        let is_wide = self.range_of_service(metric).is_some()
+            || self.clock_doubt(metric).is_some_and(ClockDoubt::is_large);
+        self.bounds(metric).filter(|_| is_wide)
+    }
+
+    pub(crate) fn clock_doubt(&self, metric: Metric) -> Option<ClockDoubt> {
+        self.clock_doubts.iter().find(|(known, _)| *known == metric).map(|(_, doubt)| *doubt)
+    }
+
+    /// Present if only a service's broker was asked, or its results are ambiguous or not all there.
+    pub(crate) fn range_of_service(&self, metric: Metric) -> Option<[f64; 2]> {
         let &(_, [lowest, highest]) = self.ranges.iter().find(|(known, _)| *known == metric)?;
         Some([lowest, if self.lacks_messages { f64::INFINITY } else { highest }])
     }

@@ -153,7 +153,7 @@ warning_codes! {
     WindowPercentilesAreUpperBounds: "window-percentiles-are-upper-bounds", "Window percentiles are upper bounds";
     /// End-to-end latencies are as uncertain as the offsets between the shards' clocks.
     ClockUncertainty: "clock-uncertainty", "Clock uncertainty";
-    /// End-to-end latency covers only the messages that one shard both sent and received.
+    /// In a run of an earlier version, end-to-end latency covers only the messages that one shard both sent and received.
     OwnMessagesTimed: "own-messages-timed", "Own messages timed";
     /// The offsets between the shards' clocks are less certain than `--clock-tolerance` asks.
     ClockToleranceExceeded: "clock-tolerance-exceeded", "Clock tolerance exceeded";

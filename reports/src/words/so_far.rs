@@ -30,12 +30,12 @@ pub(crate) fn columns(run: &Concluded) -> Vec<Column> {
     } else if let Some(phase) = run.latency_phase() {
         let metric = run.latency_metric(&phase);
         all.push(column(format!("p95 {}", brief_load(run, &phase)), &|subject| {
-            let bound = match subject.row(&phase).range(metric) {
-                Some([_, f64::INFINITY]) => "≥ ",
-                Some(_) => "≤ ",
-                None => "",
+            let (bound, value) = match subject.row(&phase).range(metric) {
+                Some([_, f64::INFINITY]) => ("≥ ", subject.median(&phase, metric)?),
+                Some([_, highest]) => ("≤ ", highest),
+                None => ("", subject.median(&phase, metric)?),
             };
-            Some(format!("{bound}{}", Scale::alone(metric.unit(), subject.median(&phase, metric)?)))
+            Some(format!("{bound}{}", Scale::alone(metric.unit(), value)))
         }));
     }
     if run.curves().is_some() {

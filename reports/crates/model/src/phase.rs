@@ -119,10 +119,20 @@ pub struct Cost {
 pub struct Clocks {
     /// By how much an end-to-end latency between two machines may be off.
     pub uncertainty_us: Option<u64>,
-    /// For that reason, the end-to-end latencies are only those of the messages that stayed on one machine.
+    /// Whether that is more than `--clock-tolerance` allows.
+    pub is_above_tolerance: bool,
+    /// Whether a shard could not ping the first, so that their clocks were compared through the runner.
+    pub is_through_runner: bool,
+    /// Only in a stored run: the end-to-end latencies are those of the messages that stayed on one machine.
     pub has_own_latencies_only: bool,
-    /// That would have been right, but too few messages stayed on one machine.
-    pub has_too_few_own_latencies: bool,
+}
+
+impl Clocks {
+    /// By how much a percentile of the end-to-end latency may be off. The messages that stayed on one machine say
+    /// nothing of the others.
+    pub fn error_us(&self) -> f64 {
+        if self.has_own_latencies_only { f64::INFINITY } else { self.uncertainty_us.unwrap_or(0) as f64 }
+    }
 }
 
 impl Phase {

@@ -138,8 +138,9 @@ impl Rung {
         if keepers.clone().any(|(_, point)| shown_us(point) < shown_us(of_best)) {
             return None;
         }
-        let duels =
-            points.iter().enumerate().map(|(at, other)| (at != best).then(|| Duel::of(of_best, *other)));
+        let duel =
+            |at: usize| Duel::of(of_best, points[at], group[best].clock_error_us + group[at].clock_error_us);
+        let duels = (0..points.len()).map(|at| (at != best).then(|| duel(at)));
         Some(Self { rate_per_s, best, duels: duels.collect() })
     }
 
@@ -157,18 +158,22 @@ fn range_us(point: &CurvePoint) -> (f64, f64) {
 }
 
 impl Duel {
-    fn of(best: &CurvePoint, other: Option<&CurvePoint>) -> Self {
+    /// The best must also lead by the error that the clocks may have given both.
+    fn of(best: &CurvePoint, other: Option<&CurvePoint>, clock_error_us: f64) -> Self {
         // Two trials of three against one of three is chance.
         let Some(other) = other.filter(|other| best.kept_share() - other.kept_share() <= 0.5) else {
             return Self::Outlasts;
         };
-        let [faster, slower] = [best, other]
-            .map(|point| Vec::from_iter(point.steps.iter().map(|step| cost(step.p95_us, Direction::Lower))));
+        let costs = |point: &CurvePoint, less_us: f64| {
+            Vec::from_iter(point.steps.iter().map(|step| cost(step.p95_us - less_us, Direction::Lower)))
+        };
+        let faster = costs(best, 0.0);
+        let slower = costs(other, clock_error_us);
         let in_rounds = slower.iter().zip(&faster).map(|(slower, faster)| slower - faster).collect();
         Self::Latency {
             costs: Costs { slower, faster, in_rounds },
             factor: median_us(other) / median_us(best),
-            are_apart: range_us(other).0 > range_us(best).1,
+            are_apart: range_us(other).0 - clock_error_us > range_us(best).1,
         }
     }
 

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::Operator;
 use crate::{
+    conclusion::table::Compared,
     record::{self, AgainstBaseline, Environment},
     run::{Run, SubjectKind, WarningCode, durability},
     text::plural,
@@ -65,8 +66,24 @@ fn shortened(profile: &Value) -> Option<Value> {
 }
 
 impl AgainstBaseline {
-    /// Returns whether `ratio OP times` may hold, and the evidence.
-    pub(super) fn judge(operator: Operator, times: f64, ratio: f64, ci95: Option<[f64; 2]>) -> (bool, Self) {
+    /// Returns whether `ratio OP times` may hold, and the evidence. The shards' clocks may have moved the ratio by any
+    /// factor between `by_clocks`, which `ci95` includes. `None` if the result depends on that factor.
+    pub(super) fn judge_despite_clocks(
+        operator: Operator,
+        times: f64,
+        Compared { ratio, ci95, .. }: Compared,
+        by_clocks: [f64; 2],
+    ) -> Option<(bool, Self)> {
+        let [(holds, at_least), (also_holds, at_most)] = by_clocks.map(|factor| {
+            let moved =
+                ci95.map(|[low, high]| [low * (factor / by_clocks[0]), high * (factor / by_clocks[1])]);
+            Self::judge(operator, times, ratio * factor, moved)
+        });
+        (holds == also_holds)
+            .then_some((holds, Self { ratio, ci95, decided: at_least.decided && at_most.decided }))
+    }
+
+    fn judge(operator: Operator, times: f64, ratio: f64, ci95: Option<[f64; 2]>) -> (bool, Self) {
         let interval = ci95.unwrap_or([ratio / FEW_TRIALS_FACTOR, ratio * FEW_TRIALS_FACTOR]);
         let holds = operator.may_hold(interval, times);
         let decided = ci95.is_some() || !holds || operator.must_hold(interval, times);

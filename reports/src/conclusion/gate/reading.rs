@@ -16,6 +16,16 @@ fn lacks_trials(subject: &Subject) -> bool {
     subject.stages.failed_trials > 0 || subject.cut_short().is_some()
 }
 
+/// A limit on a latency is about the requests that were served. `error_share` limits the others.
+fn is_lower_bound(row: &Row, metric: Metric) -> bool {
+    row.omission(metric).is_some_and(|omission| omission != Omission::Failures)
+}
+
+/// Whether a figure may be taken as a multiple of the baseline's. The interval of that ratio includes the clocks' doubt.
+pub(super) fn has_ratio(row: &Row, metric: Metric) -> bool {
+    !is_lower_bound(row, metric) && row.range_of_service(metric).is_none()
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub(super) value: f64,
@@ -77,9 +87,8 @@ impl Reading {
         // The summary in a stored record lacks the metrics that came with later releases.
         let of_trials = || median(&Vec::from_iter(by_round(subject, phase, metric).into_values()));
         let value = subject.median(phase, metric).or_else(of_trials)?;
-        // A limit on a latency is about the requests that were served. `error_share` limits the others.
-        let is_lower_bound = row.omission(metric).is_some_and(|omission| omission != Omission::Failures);
-        Some(match row.range(metric) {
+        let is_lower_bound = is_lower_bound(row, metric);
+        Some(match row.bounds(metric) {
             Some([lowest, highest]) if !is_lower_bound => Self { value, range: Some([lowest, highest]) },
             Some([lowest, _]) => Self { value, range: Some([lowest, f64::INFINITY]) },
             None => Self::new(value, is_lower_bound),

@@ -14,7 +14,7 @@ use crate::{
         gate::Slo,
         how_cut,
         statistics::{Vote, by_round, peak_per_s},
-        table::{Omission, Row, Table},
+        table::{ClockDoubt, Omission, Row, Table},
     },
     run::{Run, SubjectKind, WarningCode},
     text::{Scale, range_of_times, rate, span},
@@ -24,6 +24,22 @@ impl Assessment {
     fn of(verdict: Verdict, reason: String) -> Self {
         Self { verdict, reasons: vec![reason.clone()], miss: Miss { reason, ..Miss::default() } }
     }
+}
+
+/// Why the clocks leave a `figure` open, and what to do.
+fn because_of_clocks(subject: &Subject, phase: &str, doubt: ClockDoubt, figure: &str) -> String {
+    if doubt.error_us().is_infinite() {
+        return format!(
+            "only the messages that came back to their shard were timed, so {figure}; run it again"
+        );
+    }
+    let advice = if subject.counted(phase).any(|(_, phase)| phase.clocks.is_through_runner) {
+        "let the shards reach each other over UDP"
+    } else {
+        "place the shards closer to each other"
+    };
+    let error = Scale::alone(Unit::Microseconds, doubt.error_us());
+    format!("the shards' clocks are known only within ±{error}, so {figure}; {advice}, or use one shard")
 }
 
 impl Objective {
@@ -139,19 +155,21 @@ impl Objective {
         Assessment { verdict, reasons, miss: miss.unwrap_or_default() }
     }
 
-    /// The conditions whose limit lies within the range of a service's latency.
+    /// The conditions whose limit lies within the bounds of a latency.
     fn left_open(&self, table: &Table, subject: &Subject, phases: &[String]) -> Vec<String> {
         let words = |condition: &Slo| {
-            let mut ranges =
-                phases.iter().filter_map(|phase| table.row(subject, phase).range(condition.metric()));
-            let range = ranges.find(|range| condition.is_open(*range))?;
+            let metric = condition.metric();
+            let (phase, row, bounds) = phases.iter().find_map(|phase| {
+                let row = table.row(subject, phase);
+                Some((phase, row, row.bounds(metric).filter(|bounds| condition.is_open(*bounds))?))
+            })?;
+            let figure = format!("{} is {}", metric.title(), range_of_times(bounds));
+            if row.range_of_service(metric).is_none() {
+                return Some(because_of_clocks(subject, phase, row.clock_doubt(metric)?, &figure));
+            }
             let source =
                 if subject.trials.iter().any(Trial::has_results) { "first results" } else { "broker" };
-            Some(format!(
-                "from its {source} alone, {} is {}",
-                condition.metric().title(),
-                range_of_times(range)
-            ))
+            Some(format!("from its {source} alone, {figure}"))
         };
         self.conditions.iter().filter_map(words).collect()
     }
@@ -200,7 +218,7 @@ impl Objective {
         for condition in self.conditions.iter().filter(|it| phases_of(it, judged).contains(phase)) {
             let metric = condition.metric();
             let range = row.range(metric);
-            let is_open = range.is_some_and(|range| condition.is_open(range));
+            let is_open = row.bounds(metric).is_some_and(|bounds| condition.is_open(bounds));
             let value = subject.median(phase, metric).filter(|value| !is_open && !condition.holds(*value));
             conditions.extend(value.map(|_| condition.words()));
             if row.omission(metric) == Some(Omission::AfterLoad) {
@@ -252,7 +270,8 @@ impl Objective {
             let time_us = subject
                 .median(phase, metric)
                 .filter(|_| metric.unit() == Unit::Microseconds && !metric.is_cost());
-            let without_delay_us = |us: f64| (us - delay_us).max(row.doubt.fastest_us.min(us));
+            let clocks_us = row.clock_doubt(metric).map_or(0.0, ClockDoubt::error_us);
+            let without_delay_us = |us: f64| (us - delay_us).max(row.doubt.fastest_us.min(us)) - clocks_us;
             time_us.is_some_and(|us| !condition.holds(us) && without_delay_us(us) > condition.limit())
         };
         if Vote::in_phase(subject, phase, is_beyond_workers).is_most()

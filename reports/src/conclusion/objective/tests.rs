@@ -1,4 +1,6 @@
-use queuebench_model::{Capacity, CapacityLimit, ConsumerFigures, DeliveryVerdict, HoldResult, LoadVerdict};
+use queuebench_model::{
+    Capacity, CapacityLimit, Clocks, ConsumerFigures, DeliveryVerdict, HoldResult, LoadVerdict,
+};
 
 use super::*;
 use crate::{
@@ -287,5 +289,81 @@ fn what_fails_its_hold_is_not_claimed() {
         let details = answer(&run).details.join(" ");
         assert!(details.contains(wanted) && details.contains("nats met it for "), "{details}");
         assert_eq!(crate::terminal::summary(&run, None).contains("held 90 s"), last == Verdict::Met);
+    }
+}
+
+fn with_clocks(p99_us: f64, clocks: Clocks) -> impl Fn(&mut Trial) {
+    move |trial| {
+        trial.phases[1].end_to_end_us.p99 = p99_us;
+        trial.phases[1].edit(|phase| phase.clocks = clocks);
+    }
+}
+
+fn uncertain(us: u64) -> Clocks {
+    Clocks { uncertainty_us: Some(us), ..Clocks::default() }
+}
+
+#[test]
+fn only_a_limit_within_the_uncertainty_of_the_clocks_is_not_judged() {
+    let far = Clocks { is_through_runner: true, ..uncertain(103_000) };
+    let why =
+        "known only within ±103 ms, so end to end p99 is between 51.0 ms and 257 ms; let the shards reach";
+    assert_kafka(Verdict::NotJudged, why, with_clocks(154e3, far));
+    // Every corrected latency was below zero.
+    assert_kafka(Verdict::NotJudged, "is at most 103 ms", with_clocks(0.001, far));
+    assert_kafka(Verdict::Missed, "between 101 ms and 307 ms", with_clocks(204e3, far));
+    assert_kafka(Verdict::Met, "", with_clocks(50e3, uncertain(49_000)));
+    assert_kafka(Verdict::NotJudged, "closer to each other", with_clocks(99.9e3, uncertain(200)));
+    assert_kafka(Verdict::NotJudged, "closer to each other", with_clocks(100.1e3, uncertain(200)));
+    assert_kafka(Verdict::Missed, "p99 is 101 ms", with_clocks(101e3, uncertain(200)));
+}
+
+#[test]
+fn a_stored_sample_of_own_messages_proves_no_latency() {
+    let sampled = Clocks { has_own_latencies_only: true, ..uncertain(10_000) };
+    assert_kafka(Verdict::NotJudged, "came back to their shard", with_clocks(34e3, sampled));
+}
+
+#[test]
+fn a_gate_within_the_uncertainty_of_the_clocks_has_no_value() {
+    let now = run(with_clocks(104e3, uncertain(103_000)));
+    let exact = run(|_| ());
+    let judge = |gate: &str, baseline| {
+        let gate: crate::gate::Gate = format!("kafka.steady-2k.end_to_end_p99_us {gate}").parse().unwrap();
+        gate.evaluate(&now, baseline).unwrap().remove(0)
+    };
+    let found = ["< 500us", "< 50ms", "< 150ms", "< 210ms"].map(|gate| judge(gate, None));
+    let found = found.map(|result| (result.holds, result.value.is_some()));
+    assert_eq!(found, [(false, true), (false, false), (false, false), (true, true)]);
+    // The figure is ten times the baseline's, and the truth may be a tenth of it.
+    let found =
+        ["< 0.05x", "< 2x", "< 15x", "< 30x"].map(|gate| judge(&format!("{gate} baseline"), Some(&exact)));
+    let found = found.map(|result| (result.holds, result.value.is_some()));
+    assert_eq!(found, [(false, true), (false, false), (false, false), (true, true)]);
+}
+
+#[test]
+fn nobody_wins_or_ties_within_the_uncertainty_of_the_clocks() {
+    let headline = |of_kafka_us: f64, uncertainty_us| {
+        let (mut run, _) = sample::raw(3);
+        run.subjects.retain(|subject| ["nats", "kafka"].contains(&subject.name.as_str()));
+        for (subject, p95_us) in run.subjects.iter_mut().zip([1_000.0, of_kafka_us]) {
+            for phase in subject.trials.iter_mut().flat_map(|trial| &mut trial.phases) {
+                phase.end_to_end_us.p95 = p95_us;
+                phase.edit(|phase| phase.clocks = uncertain(uncertainty_us));
+            }
+        }
+        summarize(&mut run);
+        answer(&run).headline
+    };
+    for (of_kafka_us, uncertainty_us, wanted) in [
+        (4_000.0, 20, "nats has the lowest p95"),
+        (4_000.0, 800, "nats has the lowest p95"),
+        (4_000.0, 2_000, "clocks are too uncertain"),
+        (1_000.0, 2_000, "clocks are too uncertain"),
+        (1_000.0, 20, "tie for the lowest p95"),
+    ] {
+        let headline = headline(of_kafka_us, uncertainty_us);
+        assert!(headline.contains(wanted), "±{uncertainty_us}: {headline}");
     }
 }

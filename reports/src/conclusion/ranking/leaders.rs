@@ -55,6 +55,8 @@ impl<'r> Ranker<'r> {
             Standing::Level { is_open: true } if beaten.is_empty() => Lead::NotDecided,
             Standing::Won | Standing::Level { is_open: false } => Lead::Held(names),
             Standing::Level { is_open: true } => Lead::Contested(names),
+            Standing::ClocksUncertain if beaten.is_empty() => Lead::NotDecided,
+            Standing::ClocksUncertain => Lead::Contested(names),
             Standing::TooFewTrials => Lead::TooFewTrials,
             Standing::HarnessLimited => Lead::HarnessLimited,
             Standing::Unsent => Lead::Unsent,

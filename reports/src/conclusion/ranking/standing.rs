@@ -3,7 +3,7 @@
 use queuebench_model::{Metric, TRIALS_MIN};
 
 use super::{Entry, Group, Ranker};
-use crate::conclusion::{Concluded, Conditions};
+use crate::conclusion::{Concluded, Conditions, table::ClockDoubt};
 
 /// Subjects that may be ranked against each other. Each list has the best first.
 pub(crate) struct Rivals<'r> {
@@ -28,6 +28,8 @@ pub(crate) enum Standing {
     /// A part of the load was never sent.
     Unsent,
     HarnessLimited,
+    /// The shards' clocks are too uncertain for a difference or a tie, and more trials would not help.
+    ClocksUncertain,
     /// No difference is proven. It is a tie only if the rounds show all to be within 10 % of the first. Otherwise it
     /// `is_open`: more trials may prove a difference.
     Level {
@@ -74,10 +76,15 @@ impl<'r> Ranker<'r> {
         let has_interval = |other: &Entry<'_>| {
             self.comparison(best[0].name(), other.name()).is_some_and(|comparison| comparison.ci95.is_some())
         };
+        let is_blurred = |other: &Entry<'_>| {
+            let is_large = |entry: &Entry<'_>| entry.clock_doubt.is_some_and(ClockDoubt::is_large);
+            (is_large(&best[0]) || is_large(other)) && best[0].is_within_clock_doubt_of(other)
+        };
         match best {
             [_] => Standing::Won,
             _ if best.iter().any(|entry| entry.unsent.is_some()) => Standing::Unsent,
             _ if best.iter().any(|entry| entry.is_limited) => Standing::HarnessLimited,
+            [_, others @ ..] if others.iter().any(is_blurred) => Standing::ClocksUncertain,
             [first, others @ ..] if others.iter().all(has_interval) => Standing::Level {
                 is_open: first.is_lower_bound || others.iter().any(|other| !self.is_decided(first, other)),
             },

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use queuebench_model::{Direction, Metric, Model, NOISE_THRESHOLD, Subject, TRIALS_MIN, Unit};
 
-use super::{Row, Table};
+use super::{ClockDoubt, Row, Table};
 use crate::{
     conclusion::statistics::{
         Costs, Rule, by_round, calm, cost, interval_of, left_out_by_round, measured_as, median, verdict,
@@ -75,6 +75,7 @@ pub(crate) struct Figure {
     pub(crate) proves: Proves,
     /// See [`Row::range`].
     range: Option<[f64; 2]>,
+    clock_doubt: Option<ClockDoubt>,
     /// Subjects that keep up with an open rate deliver that rate. What is left between them is no difference.
     is_open_rate: bool,
 }
@@ -165,6 +166,7 @@ impl Table {
             unfinished,
             proves: row.proves(metric),
             range: row.range(metric),
+            clock_doubt: row.clock_doubt(metric),
             is_open_rate: metric.unit() == Unit::PerSecond
                 && measured_as(subject, phase).all(|(_, phase)| phase.model == Model::Open),
         }
@@ -181,6 +183,7 @@ impl Figure {
             unfinished: Vec::new(),
             proves: Proves::Value,
             range: None,
+            clock_doubt: None,
             is_open_rate: false,
         }
     }
@@ -201,7 +204,9 @@ impl Figure {
         let better = self.metric.better();
         let (ratio, trials) = self.ratio_to(other, pairing)?;
         let ci95 = (trials >= TRIALS_MIN).then(|| {
-            interval_of(ratio, [self.gap_at_least(other, pairing), other.gap_at_least(self, pairing)], better)
+            let gaps = [self.gap_at_least(other, pairing), other.gap_at_least(self, pairing)];
+            let ([low, high], by_clocks) = (interval_of(ratio, gaps, better), self.clock_factors(other));
+            [low * by_clocks[0], high * by_clocks[1]]
         });
         let all_trials = [self, other].map(|figure| figure.ranked_rounds().len() + figure.left_out.len());
         let mut threshold = pairing.rule().threshold(all_trials);
@@ -212,6 +217,14 @@ impl Figure {
             .filter(|_| !self.overlaps(other))
             .map_or(ComparisonVerdict::NotEnoughData, |ci95| verdict(ci95, better, threshold));
         Some(Compared { ratio, ci95, verdict: self.proves.against(other.proves, of_numbers) })
+    }
+
+    /// The least and the most by which the clocks' error may multiply this figure over the other. More trials do not
+    /// narrow that, since each may be off in the same direction.
+    pub(crate) fn clock_factors(&self, other: &Self) -> [f64; 2] {
+        let [own, other] =
+            [self, other].map(|figure| figure.clock_doubt.map_or([1.0; 2], ClockDoubt::factors));
+        [own[0] / other[1], own[1] / other[0]]
     }
 
     /// Whether either is known only as a range, and the other reaches into that.

@@ -120,6 +120,7 @@ impl Question<'_> {
                 &format!("{apart} (about {})", self.figure(&best[0])),
             ),
             Standing::Unsent => unknown("a part of the load was never sent"),
+            Standing::ClocksUncertain => unknown("the shards' clocks are too uncertain"),
             // It must not hide how the others compare.
             Standing::HarnessLimited if let Some(leader) = best_of_unlimited => {
                 let limited = Vec::from_iter(all.iter().filter(|entry| entry.is_limited).map(Entry::name));

@@ -54,9 +54,10 @@ fn phase_keys(phase: &mut Phase, keys: &mut Keys<'_>) {
     keys.detail("phase_cpu_us_per_message", &mut phase.cost.cpu_us);
     keys.detail("disk_bytes_per_message", &mut phase.cost.disk_bytes);
     keys.detail("network_bytes_per_message", &mut phase.cost.network_bytes);
-    keys.detail("clock_uncertainty_us", &mut phase.clocks.uncertainty_us);
-    keys.detail("end_to_end_own_only", &mut phase.clocks.has_own_latencies_only);
-    keys.detail("end_to_end_own_too_few", &mut phase.clocks.has_too_few_own_latencies);
+    keys.proof("clock_uncertainty_us", &mut phase.clocks.uncertainty_us);
+    keys.detail("clock_tolerance_exceeded", &mut phase.clocks.is_above_tolerance);
+    keys.detail("clocks_through_runner", &mut phase.clocks.is_through_runner);
+    keys.proof("end_to_end_own_only", &mut phase.clocks.has_own_latencies_only);
     keys.detail("left_out", &mut phase.is_left_out);
     keys.detail("timeline", &mut phase.timeline);
 }
