@@ -93,8 +93,6 @@ impl ShardSpec {
 pub const RECORD_FILE: &str = "trial.json";
 /// The file name of a shard's histograms.
 pub const HISTOGRAMS_FILE: &str = "histograms.hlog";
-/// With shards on several machines: the end-to-end latencies of the messages that this one sent and received.
-pub(crate) const OWN_LATENCIES_FILE: &str = "own.hlog";
 
 /// A line on the standard input of a shard that is coordinated, or whose load is extended.
 #[derive(Debug, Serialize, Deserialize)]
@@ -191,16 +189,13 @@ pub(crate) fn run_with(
 
     let runtime = QueueTrial::runtime()?;
     let own = TrialConfig { trial_id: own_id.unwrap_or(trial.trial_id), ..trial.clone() };
-    let task = QueueTrial { plan, runtime: &runtime, orders, clocks: clocks.clone(), stop, spec: own, emit };
+    let task = QueueTrial { plan, runtime: &runtime, orders, clocks, stop, spec: own, emit };
     let (measurement, promise, server_settings) = task.over_client(client)??;
     let workload = &trial.profile.workload;
     let promise = Ledger::promise_to(workload.has_keys(), promise);
     let (output, histograms) = ShardOutput::new(&trial, measurement, recorded_durability(promise.durability));
     let mut result =
         ShardOutput { promise: Some(promise), groups: workload.groups, server_settings, ..output };
-    if let Some(clocks) = clocks {
-        write_histograms(out, OWN_LATENCIES_FILE, &clocks.own_latencies(&result.subject, &result.trial)?)?;
-    }
     let ran_once = check_ran_once(&result);
     if let Err(cause) = &ran_once {
         let trial = &mut result.trial;
@@ -246,14 +241,10 @@ pub(crate) fn print_event(update: &Update) {
 }
 
 fn write_files(out: &Path, record: &[u8], histograms: &Histograms) -> anyhow::Result<()> {
-    write_histograms(out, HISTOGRAMS_FILE, histograms)?;
+    std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
+    replace(&out.join(HISTOGRAMS_FILE), histograms.to_hlog(jiff::Timestamp::now())?.as_bytes())?;
     // Written last: if this file exists, the others do.
     replace(&out.join(RECORD_FILE), record)
-}
-
-fn write_histograms(out: &Path, name: &str, histograms: &Histograms) -> anyhow::Result<()> {
-    std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
-    replace(&out.join(name), histograms.to_hlog(jiff::Timestamp::now())?.as_bytes())
 }
 
 fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
@@ -276,7 +267,7 @@ pub(crate) fn read_with_origin(folder: &Path) -> anyhow::Result<(ShardResult, Op
     Ok((result, origin, read_histograms(&folder.join(HISTOGRAMS_FILE))?))
 }
 
-pub(crate) fn read_histograms(path: &Path) -> anyhow::Result<Histograms> {
+fn read_histograms(path: &Path) -> anyhow::Result<Histograms> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     Histograms::from_hlog(&text).with_context(|| format!("{} is malformed", path.display()))
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::{queuebench, record, signal, start, text, with_profile, words};
 
 mod java;
-mod relay;
+pub(super) mod relay;
 
 use relay::Relay;
 

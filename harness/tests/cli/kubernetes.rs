@@ -130,12 +130,14 @@ fn poll(what: &str, condition: impl Fn() -> bool) {
 fn four_pods_lose_nothing_and_time_messages_as_pods_with_one_clock_do() {
     let namespace = Namespace::create("5s");
     let measure = || {
-        let run = finish(namespace.begin("--shards 4 --clock-tolerance 1s"), LIMIT);
+        let run = finish(namespace.begin("--shards 4"), LIMIT);
         assert_exit(&run, 0);
         namespace.assert_clean();
         let record = record(namespace.dir.path());
         assert!(has_warning(&record, "known within ±") && !record.to_string().contains("hunter2"));
-        let latency = &complete_phase(&record["subjects"][0], 2_000)["end_to_end_us"];
+        let phase = complete_phase(&record["subjects"][0], 2_000);
+        assert!(phase["extra"]["clocks_through_runner"].is_null(), "{}", record["warnings"]);
+        let latency = &phase["end_to_end_us"];
         assert_eq!(latency["count"], 2_000);
         (text(&run.stderr), ["p50", "p90"].map(|key| latency[key].as_f64().unwrap()))
     };

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::folder::Folder;
 
+mod clocks;
 mod one_host;
 
 const SSHD: &str = "/usr/sbin/sshd";
@@ -25,6 +26,7 @@ const LIMIT: Duration = Duration::from_secs(180);
 struct Hosts {
     dir: Folder,
     sshd: Child,
+    port: u16,
 }
 
 impl Hosts {
@@ -51,7 +53,7 @@ impl Hosts {
         // Only root's sshd needs this folder.
         let _ = fs::create_dir_all("/run/sshd");
         let sshd = Command::new(SSHD).arg("-Df").arg(file("sshd_config")).spawn().expect("sshd starts");
-        let hosts = Self { dir, sshd };
+        let hosts = Self { dir, sshd, port };
         wait_until("sshd listens", || hosts.dir.path().join("pid").exists());
         hosts.set_program("echo Welcome; echo $$ >>$TMPDIR/agents; exec AGENT");
         hosts
@@ -103,37 +105,21 @@ fn compare(nats: &Nats) -> String {
 
 #[test]
 #[ignore = "needs NATS and sshd"]
-fn two_hosts_replay_a_trace_that_only_the_runner_has() {
+fn two_hosts_replay_a_trace_that_only_the_runner_has_and_time_every_message() {
     let profile =
         light_load("1s").replace("'128B'", "{ kind = 'trace', path = 'trace.csv' }") + "[subjects.nats]";
     let hosts = Hosts::start(&profile);
     let nats = Nats::start();
     let rows = (0..9_000).map(|row| format!("{row},payload {row}\n")).collect::<String>();
     fs::write(hosts.dir.path().join("trace.csv"), format!("timestamp,payload\n{rows}")).unwrap();
-    assert_exit(&hosts.run(&format!("run quick.toml {} --clock-tolerance 10s", nats.at())), 0);
+    assert_exit(&hosts.run(&format!("run quick.toml {} --clock-tolerance 1us", nats.at())), 0);
     let record = record(hosts.dir.path());
-    assert!(page(hosts.dir.path()).contains("are corrected"), "{}", record["warnings"]);
+    assert!(page(hosts.dir.path()).contains("above the --clock-tolerance"), "{}", record["warnings"]);
     assert!(record["subjects"][0]["version"].as_str().unwrap().starts_with("2."));
     assert_eq!(record["subjects"][0]["provisioner"], "external");
     assert!(!has_warning(&record, "cores-shared"));
     assert_eq!(complete_phase(&record["subjects"][0], 400)["end_to_end_us"]["count"], 400);
     assert!(nats.streams().are_gone());
-}
-
-#[test]
-#[ignore = "needs NATS and sshd"]
-fn hosts_with_uncertain_clocks_time_only_their_own_messages() {
-    // At an even rate the shards send in turns, and NATS may return all of a shard's messages to it, or none.
-    let profile = light_load("1s").replace("'open', rate = '400/s'", "'closed', in_flight = 64");
-    let hosts = Hosts::start(&profile);
-    let nats = Nats::start();
-    assert_exit(&hosts.run(&format!("{} --clock-tolerance 1us", compare(&nats))), 0);
-    let record = record(hosts.dir.path());
-    assert!(page(hosts.dir.path()).contains("both sent and received"), "{}", record["warnings"]);
-    let subject = &record["subjects"][0];
-    let all = subject["trials"][0]["delivery"]["acknowledged"].as_u64().unwrap();
-    let timed = complete_phase(subject, all)["end_to_end_us"]["count"].as_u64().unwrap();
-    assert!((1..all).contains(&timed), "{timed} of {all}");
 }
 
 #[test]

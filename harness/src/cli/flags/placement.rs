@@ -37,8 +37,7 @@ pub(crate) struct PlacementFlags {
     /// The program in the image or on the hosts [default: queuebench]
     #[arg(long, value_name = "PATH", requires = "on")]
     remote_program: Option<String>,
-    /// If the shards' clocks are more uncertain than this, end-to-end latency covers only the messages that a shard
-    /// both sent and received [default: a tenth of the median latency]
+    /// Warn if the shards' clocks are more uncertain than this [default: a tenth of the median latency]
     #[arg(long, value_name = "SPAN", requires = "on")]
     clock_tolerance: Option<Span>,
 }

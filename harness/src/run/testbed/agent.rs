@@ -1,4 +1,4 @@
-//! `queuebench agent`: the other end of a runner's stream. It listens on no port and ends with its input.
+//! `queuebench agent`: the other end of a runner's stream. It takes orders only from its input, and ends with it.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read as _};
@@ -27,6 +27,7 @@ use crate::shard::{Input, ShardSpec};
 
 mod command;
 mod cpu;
+mod peers;
 mod stdio;
 mod subjects;
 
@@ -112,7 +113,7 @@ impl Agent {
                 Request::Fetch { name } => self.send_file(&self.results.join(name), &|| Ok(())),
                 Request::Look { .. } | Request::Remove => Err(anyhow::anyhow!("it follows no command")),
                 // The last two were meant for a shard that has ended.
-                Request::Heartbeat | Request::Ping | Request::Input(_) | Request::Stop => continue,
+                Request::Heartbeat | Request::Clock(..) | Request::Input(_) | Request::Stop => continue,
             };
             let reply = reply.unwrap_or_else(|error| Reply::Failed(with_causes(&*error)));
             self.runner.send(reply, Vec::new())?;

@@ -321,7 +321,7 @@ pub(crate) async fn run_shards(
         // This machine's samples say nothing of the shards, and their clocks nothing of the run.
         finished.usage = TrialUsage::default();
         finished.result.started_ns = started_ns;
-        remote.complete(&mut finished, &folders).await?;
+        remote.complete(&mut finished).await?;
     }
     Ok(finished)
 }

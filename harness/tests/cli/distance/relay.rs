@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 const READS_MAX: usize = 4_096;
 
 /// It ends with its runtime.
-pub(super) struct Relay {
-    pub(super) port: u16,
+pub(crate) struct Relay {
+    pub(crate) port: u16,
     _runtime: Runtime,
 }
 
@@ -29,7 +29,7 @@ struct Link {
 }
 
 impl Relay {
-    pub(super) fn to(server_port: u16, round_trip: Duration) -> Self {
+    pub(crate) fn to(server_port: u16, round_trip: Duration) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()

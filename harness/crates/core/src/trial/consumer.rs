@@ -251,9 +251,6 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
             Progress::add(&received.done, fresh);
         }
     }
-    if let Some(clock) = receipts.clock {
-        clock.finish();
-    }
     Ok(ConsumerResult::new(receipts.ledger.take(), receipts.recorder, failed_acks))
 }
 
@@ -289,10 +286,7 @@ impl Receipts {
                     if ledger.receive(producer, key, sequence, || delivery.redelivered()) {
                         if self.first_receipts.as_ref().is_none_or(|group| group.note(producer, sequence)) {
                             fresh += 1;
-                            let due = self
-                                .clock
-                                .as_mut()
-                                .map_or(envelope.due, |clock| clock.receive(&envelope, now));
+                            let due = self.clock.as_ref().map_or(envelope.due, |clock| clock.due(&envelope));
                             self.recorder.receive(usize::from(envelope.phase), due, now);
                             if let Some(route) = &self.route {
                                 route.serve(delivery.partition(), due, now);

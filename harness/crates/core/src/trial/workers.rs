@@ -119,7 +119,7 @@ impl WorkerPool {
                     first_receipts: first_receipts[usize::from(group)].clone(),
                     clock: clocks
                         .filter(|_| !has_dead_letters)
-                        .map(|clocks| ConsumerClock::new(clocks, here, phases)),
+                        .map(|clocks| ConsumerClock::new(clocks, here)),
                     paused: pool.paused.subscribe(),
                     absent: at_first == Consumers::Absent,
                     stop: pool.consumer_stop.clone(),

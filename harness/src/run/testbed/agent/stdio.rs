@@ -9,9 +9,12 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use tokio::sync::mpsc;
+use tokio_util::sync::DropGuard;
 
-use crate::clock;
+use super::peers;
+use crate::clock::{self, Nanos};
 use crate::run::trial::remote::frame::{Decoder, Encoder};
+use crate::run::trial::remote::protocol::clock::{Answer, Question};
 use crate::run::trial::remote::protocol::{GREETING, HEARTBEAT, Reply, Request, VERSION};
 
 /// The frames that may wait in each direction.
@@ -78,16 +81,42 @@ fn write(mut output: File, outgoing: &Receiver<Outgoing>) -> io::Result<()> {
 
 fn read(incoming: &mpsc::Sender<Incoming>, pongs: &SyncSender<Outgoing>) -> io::Result<()> {
     let (mut input, mut decoder) = (io::stdin().lock(), Decoder::default());
+    let mut open_port = None;
     while let bytes @ [_, ..] = input.fill_buf()? {
         let length = bytes.len();
         decoder.feed(bytes);
         input.consume(length);
         while let Some(frame) = decoder.decode()? {
             match frame {
-                (Request::Ping, _) => _ = pongs.send(Some((Reply::Pong(clock::now()), Vec::new()))),
+                (Request::Clock(sent, question), _) => answer(sent, question, &mut open_port, pongs)?,
                 frame => _ = incoming.blocking_send(Ok(frame)),
             }
         }
+    }
+    Ok(())
+}
+
+fn answer(
+    sent: Nanos,
+    question: Question,
+    open_port: &mut Option<DropGuard>,
+    replies: &SyncSender<Outgoing>,
+) -> io::Result<()> {
+    let replies = replies.clone();
+    let reply = move |answer| _ = replies.send(Some((Reply::Clock(sent, answer), Vec::new())));
+    match question {
+        Question::Ping => reply(Answer::Pong(clock::now())),
+        Question::OpenPort(token) => {
+            let (port, guard) = peers::open_port(token).ok().unzip();
+            *open_port = guard;
+            reply(port.map_or(Answer::NoPort, Answer::Opened));
+        }
+        // Orders must not wait for a peer that is silent. The thread has a time limit, and the runner waits for it.
+        Question::PingPeer(port) => {
+            std::thread::Builder::new()
+                .spawn(move || reply(peers::ping(&port).map_or(Answer::NoPort, Answer::Peer)))?;
+        }
+        Question::ClosePort => *open_port = None,
     }
     Ok(())
 }

@@ -1,70 +1,160 @@
-//! How far another machine's clock is from the runner's.
+//! Compares the clocks of a trial's shards, before its load and while it lasts.
 //!
-//! An agent reads its clock after a ping has left and before the answer arrives. So each ping bounds the offset on both
-//! sides, however unequal the two ways are.
+//! The runner pings every agent, and every agent pings that of the first shard. The second way is mostly far shorter. The
+//! first remains where the shards cannot reach each other.
 
-use crate::clock::Nanos;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
 
-/// Bounds on another clock's reading minus ours.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Offset {
-    low_ns: i64,
-    high_ns: i64,
+use anyhow::{Context as _, bail};
+use futures_util::future::try_join_all;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::link::Link;
+use super::protocol::Request;
+use super::protocol::clock::{Answer, Offset, Port, Question};
+use crate::clock;
+use crate::shard::Input;
+
+mod readings;
+
+use readings::{Bounds, Readings};
+pub(super) use readings::{Reading, Uncertainty};
+
+/// Clocks that nothing steers drift apart by some 20 µs a second.
+const READING_INTERVAL: Duration = Duration::from_secs(2);
+/// The runner's pings of one agent for a reading. Over a slow stream they end early, after `PING_TIME`.
+const PINGS: RangeInclusive<u32> = 5..=200;
+const PINGS_UNDER_LOAD: RangeInclusive<u32> = 5..=20;
+const PING_TIME: Duration = Duration::from_millis(250);
+
+/// Keeps the shards' offsets up to date. The first shard's port is open as long as this lives.
+pub(super) struct ClockWatch {
+    state: Arc<Mutex<State>>,
+    first: Arc<Link>,
+    task: AbortOnDropHandle<()>,
 }
 
-impl Offset {
-    pub(super) fn of_ping(sent: Nanos, theirs: Nanos, answered: Nanos) -> Self {
-        let since = |ours| theirs.wrapping_sub(ours).cast_signed();
-        Self { low_ns: since(answered), high_ns: since(sent) }
+struct State {
+    links: Vec<Arc<Link>>,
+    port: Option<Port>,
+    readings: Readings,
+}
+
+impl ClockWatch {
+    /// Needs at least one link.
+    pub(super) async fn start(links: &[Arc<Link>]) -> anyhow::Result<Self> {
+        let first = Arc::clone(&links[0]);
+        let port = match first.ask_about_clock(Question::OpenPort(rand::random())).await?.0 {
+            Answer::Opened(port) => Some(port),
+            _ => None,
+        };
+        let state =
+            Arc::new(Mutex::new(State { links: links.to_vec(), port, readings: Readings::default() }));
+        let task = AbortOnDropHandle::new(tokio::spawn(follow_drift(Arc::clone(&state))));
+        Ok(Self { state, first, task })
     }
 
-    /// The bounds that two pings give together. If they contradict each other, a clock has jumped and the later holds.
-    pub(super) fn narrowed(self, later: Self) -> Self {
-        let both = Self { low_ns: self.low_ns.max(later.low_ns), high_ns: self.high_ns.min(later.high_ns) };
-        if both.low_ns <= both.high_ns { both } else { later }
+    /// Takes a reading, and tells the shards its offsets.
+    pub(super) async fn update(&self) -> anyhow::Result<Reading> {
+        let mut state = self.state.lock().await;
+        let mut reading = read(&state.links, state.port.as_ref(), PINGS).await?;
+        if state.readings.is_vague(&reading) {
+            reading = read(&state.links, state.port.as_ref(), PINGS).await?;
+        }
+        state.announce(&reading);
+        state.readings.push(reading.clone());
+        Ok(reading)
     }
 
-    pub(super) fn estimate_ns(self) -> i64 {
-        self.low_ns.midpoint(self.high_ns)
-    }
-
-    pub(super) fn round_trip_ns(self) -> u64 {
-        self.high_ns.abs_diff(self.low_ns)
+    /// Takes the last reading, after the last message has arrived.
+    pub(super) async fn finish(self) -> anyhow::Result<Uncertainty> {
+        self.task.abort();
+        let reading = self.update().await?;
+        let (offsets_ns, uncertainty) = (reading.offsets_ns(), self.state.lock().await.readings.uncertainty);
+        let ahead_ns = Vec::from_iter(offsets_ns.iter().map(|ns| ns.saturating_sub(offsets_ns[0])));
+        tracing::debug!(?ahead_ns, uncertainty_ns = uncertainty.ns, "the shards' clocks against the first's");
+        Ok(uncertainty)
     }
 }
 
-/// The largest error of a latency between two shards, given their offsets before and after a segment. The segment used the
-/// estimates from before. Drift that all shards share, such as that of the runner's own clock, cancels out.
-pub(super) fn uncertainty_ns(before: &[Offset], after: &[Offset]) -> u64 {
-    let mut largest = 0;
-    for truth in [before, after] {
-        let error = |shard: usize, bound: i64| bound.saturating_sub(before[shard].estimate_ns());
-        for (a, of_a) in truth.iter().enumerate() {
-            for (b, of_b) in truth.iter().enumerate().filter(|(b, _)| *b != a) {
-                largest = largest.max(error(a, of_a.high_ns).abs_diff(error(b, of_b.low_ns)));
-            }
+impl Drop for ClockWatch {
+    fn drop(&mut self) {
+        self.first.tell(Request::Clock(clock::now(), Question::ClosePort));
+    }
+}
+
+impl State {
+    fn announce(&self, reading: &Reading) {
+        let offsets_ns = reading.offsets_ns();
+        for link in &self.links {
+            link.tell(Request::Input(Input::Clocks { offsets_ns: offsets_ns.clone() }));
         }
     }
-    largest
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_fastest_way_out_and_the_fastest_way_back_bound_the_offset() {
-        let ping = |out: u64, back: u64| Offset::of_ping(9_000, 9_000 + out - 5_000, 9_000 + out + back);
-        let offset = ping(10, 900).narrowed(ping(700, 30));
-        assert_eq!(offset, Offset { low_ns: -5_030, high_ns: -4_990 });
+/// Ends when a machine is lost, which fails the trial by itself.
+async fn follow_drift(state: Arc<Mutex<State>>) {
+    loop {
+        sleep(READING_INTERVAL).await;
+        let mut state = state.lock().await;
+        // Each ping of a pod passes through the API server.
+        let pings = if state.readings.needs_runner() { PINGS_UNDER_LOAD } else { 1..=1 };
+        let Ok(reading) = read(&state.links, state.port.as_ref(), pings).await else { return };
+        if state.readings.push_unless_vague(&reading) {
+            state.announce(&reading);
+        }
     }
+}
 
-    #[test]
-    fn uncertainty_grows_by_the_drift_between_shards_only() {
-        let around = |middles: [i64; 2]| middles.map(|it| Offset { low_ns: it - 50, high_ns: it + 50 });
-        let before = around([0, 5_000]);
-        assert_eq!(uncertainty_ns(&before, &before), 100);
-        assert_eq!(uncertainty_ns(&before, &around([700, 5_700])), 100);
-        assert_eq!(uncertainty_ns(&before, &around([0, 4_300])), 800);
+/// A reading that is good enough to start the shards together.
+pub(super) async fn read_through_runner(links: &[Arc<Link>]) -> anyhow::Result<Reading> {
+    read(links, None, PINGS).await
+}
+
+async fn read(
+    links: &[Arc<Link>],
+    port: Option<&Port>,
+    pings: RangeInclusive<u32>,
+) -> anyhow::Result<Reading> {
+    let of_shard = |(index, link): (usize, &Arc<Link>)| {
+        let (link, port, pings) = (Arc::clone(link), port.cloned(), pings.clone());
+        // As tasks, the pings run on the streams' thread. A hop between threads would widen the bounds.
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+            let to_runner = ping(&link, pings).await?;
+            let to_first = match port {
+                _ if index == 0 => Some(Offset::default()),
+                Some(port) => offset_to_peer(&link, port).await?,
+                None => None,
+            };
+            anyhow::Ok(Bounds { to_runner, to_first })
+        }));
+        async move { task.await? }
+    };
+    try_join_all(links.iter().enumerate().map(of_shard)).await.map(Reading)
+}
+
+async fn ping(link: &Link, pings: RangeInclusive<u32>) -> anyhow::Result<Offset> {
+    let (begun, mut offsets) = (Instant::now(), Vec::new());
+    for count in 0..*pings.end() {
+        if count >= *pings.start() && begun.elapsed() >= PING_TIME {
+            break;
+        }
+        let (Answer::Pong(theirs), [sent, answered]) = link.ask_about_clock(Question::Ping).await? else {
+            bail!("{} answered out of turn", link.name());
+        };
+        offsets.push(Offset::of_ping(sent, theirs, answered));
     }
+    offsets.into_iter().reduce(Offset::narrowed).context("no ping was sent")
+}
+
+/// The agent's clock minus that of the agent at `port`.
+async fn offset_to_peer(link: &Link, port: Port) -> anyhow::Result<Option<Offset>> {
+    Ok(match link.ask_about_clock(Question::PingPeer(port)).await?.0 {
+        Answer::Peer(of_peer) => Some(Offset::default().minus(of_peer)),
+        _ => None,
+    })
 }

@@ -12,12 +12,12 @@ use bytes::Bytes;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::{Mutex, mpsc};
-use tokio::time::{Instant, interval, timeout};
+use tokio::time::{interval, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::clock::Offset;
 use super::frame::{Decoder, Encoder};
+use super::protocol::clock::{Answer, Question};
 use super::protocol::{CHUNK_BYTES, GREETING, HEARTBEAT, Reply, Request, VERSION};
 use crate::clock::{self, Nanos};
 use crate::profile::Profile;
@@ -34,17 +34,16 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 const EXIT_LIMIT: Duration = Duration::from_secs(3);
 /// The frames that may wait in each direction.
 const QUEUED_MAX: usize = 64;
-/// A measurement of the clock takes this many pings; over a slow stream it ends early, after `PING_TIME`.
-const PINGS: std::ops::Range<u32> = 5..200;
-const PING_TIME: Duration = Duration::from_millis(250);
+
+/// An answer about clocks, with our clock when the question left and when the answer arrived.
+type Timed = (Answer, [Nanos; 2]);
 
 pub(super) struct Link {
     /// `pod NAME on NODE` or `host NAME`.
     name: String,
     requests: mpsc::Sender<(Request, Vec<u8>)>,
     replies: Mutex<mpsc::Receiver<(Reply, Bytes)>>,
-    /// The agent's clock, and ours when its answer arrived.
-    pongs: Mutex<mpsc::Receiver<(Nanos, Nanos)>>,
+    clock_answers: Mutex<mpsc::Receiver<Timed>>,
     /// The files that the agent has, with the limit on their length.
     uploaded: Mutex<Vec<(PathBuf, u64)>>,
     state: Arc<State>,
@@ -69,12 +68,13 @@ impl Link {
             child.with_context(|| format!("cannot run {}", command.as_std().get_program().display()))?;
         let (requests, to_send) = mpsc::channel(QUEUED_MAX);
         let (reply_sender, replies) = mpsc::channel(QUEUED_MAX);
-        let (pong_sender, pongs) = mpsc::channel(1);
+        let (answer_sender, clock_answers) = mpsc::channel(QUEUED_MAX);
         let state = Arc::new(State::default());
-        let stream = Stream { replies: reply_sender, pongs: pong_sender, state: Arc::clone(&state) };
+        let stream =
+            Stream { replies: reply_sender, clock_answers: answer_sender, state: Arc::clone(&state) };
         let _task = AbortOnDropHandle::new(tokio::spawn(stream.run(child, to_send)));
-        let (replies, pongs) = (replies.into(), pongs.into());
-        let link = Self { name, requests, replies, pongs, uploaded: Mutex::default(), state, _task };
+        let (replies, clock_answers) = (replies.into(), clock_answers.into());
+        let link = Self { name, requests, replies, clock_answers, uploaded: Mutex::default(), state, _task };
         if link.ask(Request::Flush).await.is_err() {
             bail!("cannot start queuebench on {}: {}", link.name, link.end());
         }
@@ -119,19 +119,18 @@ impl Link {
         }
     }
 
-    pub(super) async fn measure_clock(self: Arc<Self>) -> anyhow::Result<Offset> {
-        let (mut pongs, begun) = (self.pongs.lock().await, Instant::now());
-        // An answer that nobody took would be mistaken for that of the next ping.
-        let unanswered = self.closing().drop_guard();
-        let mut pings = Vec::new();
-        for _ in (0..PINGS.end).take_while(|count| *count < PINGS.start || begun.elapsed() < PING_TIME) {
-            let sent = clock::now();
-            self.tell(Request::Ping);
-            let (theirs, answered) = self.in_time(pongs.recv()).await?.ok_or_else(|| self.lost())?;
-            pings.push(Offset::of_ping(sent, theirs, answered));
+    /// Works beside any other request, and may be cancelled.
+    pub(super) async fn ask_about_clock(&self, question: Question) -> anyhow::Result<Timed> {
+        let mut answers = self.clock_answers.lock().await;
+        let sent = clock::now();
+        self.tell(Request::Clock(sent, question));
+        loop {
+            let (answer, times) = self.in_time(answers.recv()).await?.ok_or_else(|| self.lost())?;
+            // Nobody waits for the answer to an earlier question.
+            if times[0] == sent {
+                return Ok((answer, times));
+            }
         }
-        unanswered.disarm();
-        pings.into_iter().reduce(Offset::narrowed).context("no ping was sent")
     }
 
     /// Returns the profile as the agent needs it.
@@ -240,7 +239,7 @@ impl Link {
 /// The task that owns the process.
 struct Stream {
     replies: mpsc::Sender<(Reply, Bytes)>,
-    pongs: mpsc::Sender<(Nanos, Nanos)>,
+    clock_answers: mpsc::Sender<Timed>,
     state: Arc<State>,
 }
 
@@ -286,7 +285,9 @@ impl Stream {
                 match frame {
                     (Reply::Heartbeat, _) => {}
                     (Reply::Leaving, _) => self.state.is_leaving.store(true, Ordering::Relaxed),
-                    (Reply::Pong(theirs), _) => _ = self.pongs.try_send((theirs, arrived)),
+                    (Reply::Clock(sent, answer), _) => {
+                        _ = self.clock_answers.try_send((answer, [sent, arrived]))
+                    }
                     frame => _ = self.replies.send(frame).await,
                 }
             }

@@ -16,12 +16,13 @@ use crate::profile::Profile;
 use crate::shard::Input;
 use crate::subject::{Backend, SubjectRequest};
 
+pub(crate) mod clock;
 pub(crate) mod command;
 
 /// An agent's first line is this text and its [`VERSION`].
 pub(crate) const GREETING: &str = "queuebench agent ";
 /// Both ends must have the same: another release may plan or judge differently.
-pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (protocol 1)");
+pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (protocol 2)");
 /// How often each end shows that it is there.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(500);
 /// Files travel in pieces of this size, so that heartbeats get through a slow stream.
@@ -31,7 +32,8 @@ pub(crate) const CHUNK_BYTES: u64 = 64 << 10;
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     Heartbeat,
-    Ping,
+    /// The runner's clock when it asked, which comes back with the answer.
+    Clock(Nanos, clock::Question),
     Describe,
     /// Asks what a server is and allows. The text is the value of `--at`.
     Examine(String),
@@ -79,7 +81,7 @@ pub(crate) enum Request {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Reply {
     Heartbeat,
-    Pong(Nanos),
+    Clock(Nanos, clock::Answer),
     Environment(Box<Environment>),
     Examined(Vec<(String, String)>),
     Probed(Box<Probed>),

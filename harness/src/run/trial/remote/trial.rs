@@ -1,17 +1,16 @@
 //! One trial on other machines: starts its shards, measures their clocks and fetches their results.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
 use futures_util::future::join_all;
-use queuebench_model::histograms::Histograms;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::clock::{Offset, uncertainty_ns};
+use super::clock::{ClockWatch, Uncertainty, read_through_runner};
 use super::link::Link;
 use super::protocol::{CpuUse, Reply, Request, Start, Target};
 use super::{Machines, figures};
@@ -20,7 +19,7 @@ use crate::event::{Event, Order};
 use crate::plan::Shard;
 use crate::run::trial::process::ShardEvent;
 use crate::run::trial::shards::Finished;
-use crate::shard::{self, HISTOGRAMS_FILE, Input, OWN_LATENCIES_FILE, RECORD_FILE, ShardSpec};
+use crate::shard::{HISTOGRAMS_FILE, Input, RECORD_FILE, ShardSpec};
 use crate::subject::SubjectRequest;
 
 /// How far ahead a segment is announced, beyond two round trips to the farthest shard.
@@ -32,10 +31,13 @@ pub(crate) struct RemoteTrial {
     specs: Vec<serde_json::Value>,
     target: Option<Target>,
     tolerance: Option<Duration>,
-    /// All shards' offsets: at the start, before each segment, and at the end.
-    offsets: RefCell<Vec<Vec<Offset>>>,
-    /// How many phases each segment has.
-    segment_lengths: Vec<usize>,
+    /// Whether a message may begin on one shard's clock and end on another's.
+    crosses_clocks: bool,
+    /// By shard: how far its clock was ahead of ours when the last segment was announced.
+    offsets_ns: RefCell<Vec<i64>>,
+    /// Present from the first segment to the end, if messages cross clocks.
+    watch: Cell<Option<ClockWatch>>,
+    uncertainty: Cell<Option<Uncertainty>>,
     /// By shard, once its results are here.
     cpu: RefCell<Vec<CpuUse>>,
 }
@@ -57,17 +59,17 @@ impl Machines {
             Ok(spec)
         };
         let specs = async { join_all(links.iter().map(with_files)).await.into_iter().collect() };
-        let trial = RemoteTrial {
+        Ok(RemoteTrial {
             specs: self.unless_stopped(specs).await?,
+            offsets_ns: read_through_runner(&links).await?.offsets_ns().into(),
+            crosses_clocks: links.len() > 1 && !spec.profile.shards_follow_own_messages(),
             links,
             target: subject.map(|(request, queue)| self.target(request, queue)),
             tolerance: self.placement.clock_tolerance,
-            offsets: RefCell::default(),
-            segment_lengths: spec.profile.segments().iter().map(ExactSizeIterator::len).collect(),
+            watch: Cell::default(),
+            uncertainty: Cell::default(),
             cpu: RefCell::default(),
-        };
-        trial.measure_clocks().await?;
-        Ok(trial)
+        })
     }
 }
 
@@ -79,7 +81,7 @@ impl RemoteTrial {
         events: mpsc::Sender<ShardEvent>,
     ) -> RemoteShard<'_> {
         let index = usize::from(shard.index);
-        let (link, offsets_ns) = (Arc::clone(&self.links[index]), self.offsets_ns());
+        let (link, offsets_ns) = (Arc::clone(&self.links[index]), self.offsets_ns.borrow().clone());
         let offset_ns = offsets_ns[index];
         let start = Start { spec: self.specs[index].clone(), shard, target: self.target.clone(), offsets_ns };
         link.tell(Request::Start(Box::new(start)));
@@ -96,52 +98,40 @@ impl RemoteTrial {
 
     /// Measures the clocks before an order goes out, and moves a segment's start to when all shards will have heard of it.
     pub(crate) async fn synchronise(&self, order: Order) -> anyhow::Result<Order> {
-        let round_trip_ns = self.measure_clocks().await?;
-        let Order::Begin { phase, .. } = order else { return Ok(order) };
-        for link in &self.links {
-            link.tell(Request::Input(Input::Clocks { offsets_ns: self.offsets_ns() }));
+        let Order::Begin { phase, .. } = order else { return self.end_watch().await.map(|()| order) };
+        let reading = if self.crosses_clocks {
+            let watch = match self.watch.take() {
+                Some(watch) => watch,
+                None => ClockWatch::start(&self.links).await?,
+            };
+            let reading = watch.update().await?;
+            self.watch.set(Some(watch));
+            reading
+        } else {
+            read_through_runner(&self.links).await?
+        };
+        self.offsets_ns.replace(reading.offsets_ns());
+        Ok(Order::Begin { phase, at_ns: clock::now() + LEAD_NS + 2 * reading.round_trip_ns() })
+    }
+
+    async fn end_watch(&self) -> anyhow::Result<()> {
+        if let Some(watch) = self.watch.take() {
+            self.uncertainty.set(Some(watch.finish().await?));
         }
-        Ok(Order::Begin { phase, at_ns: clock::now() + LEAD_NS + 2 * round_trip_ns })
+        Ok(())
     }
 
-    /// Returns the longest round trip.
-    async fn measure_clocks(&self) -> anyhow::Result<Nanos> {
-        // As tasks, the pings run on the streams' thread. A hop between threads would widen the bounds.
-        let measure =
-            |link: &Arc<Link>| AbortOnDropHandle::new(tokio::spawn(Arc::clone(link).measure_clock()));
-        let measured = join_all(self.links.iter().map(measure)).await;
-        let offsets = measured.into_iter().map(|offset| offset?).collect::<anyhow::Result<Vec<_>>>()?;
-        let longest = offsets.iter().map(|offset| offset.round_trip_ns()).max().unwrap_or(0);
-        self.offsets.borrow_mut().push(offsets);
-        Ok(longest)
-    }
-
-    fn offsets_ns(&self) -> Vec<i64> {
-        self.offsets.borrow().last().into_iter().flatten().map(|offset| offset.estimate_ns()).collect()
-    }
-
-    /// Adds what is known of the machines and their clocks to the merged results of `folders`.
-    pub(crate) async fn complete(&self, finished: &mut Finished, folders: &[PathBuf]) -> anyhow::Result<()> {
+    /// Adds what is known of the machines and their clocks to the merged results.
+    pub(crate) async fn complete(&self, finished: &mut Finished) -> anyhow::Result<()> {
         for (link, cpu) in self.links.iter().zip(self.cpu.take()) {
             finished.warnings.extend(figures::add_cpu(&mut finished.result.trial, &cpu, link.name()));
         }
-        if self.links.len() == 1 {
-            return Ok(());
+        // An interrupted trial got no order to end.
+        self.end_watch().await?;
+        if let Some(uncertainty) = self.uncertainty.get() {
+            figures::add_clocks(&mut finished.result.trial, uncertainty, self.tolerance);
         }
-        // An interrupted trial got no order to end, and so no last measurement.
-        if finished.result.partial {
-            self.measure_clocks().await?;
-        }
-        let mut own = Histograms::default();
-        for folder in folders {
-            own.merge(&shard::read_histograms(&folder.join(OWN_LATENCIES_FILE))?)?;
-        }
-        let offsets = self.offsets.borrow();
-        let by_segment = offsets[1..].windows(2).map(|around| uncertainty_ns(&around[0], &around[1]));
-        let by_phase = by_segment
-            .zip(&self.segment_lengths)
-            .flat_map(|(uncertainty, phases)| std::iter::repeat_n(uncertainty, *phases));
-        figures::add_clocks(finished, by_phase, &own, self.links.len(), self.tolerance)
+        Ok(())
     }
 }
 
@@ -186,7 +176,7 @@ impl RemoteShard<'_> {
 
     pub(crate) fn order(&self, mut order: Order) {
         if let Order::Begin { at_ns, .. } = &mut order {
-            *at_ns = at_ns.saturating_add_signed(self.trial.offsets_ns()[self.index]);
+            *at_ns = at_ns.saturating_add_signed(self.trial.offsets_ns.borrow()[self.index]);
         }
         self.link().tell(Request::Input(Input::Order(order)));
     }
@@ -203,8 +193,7 @@ impl RemoteShard<'_> {
 
     /// Fetches the results, and returns their folder. Call it in the order of the shards.
     pub(crate) async fn results(self) -> anyhow::Result<PathBuf> {
-        let own = (self.trial.links.len() > 1).then_some(OWN_LATENCIES_FILE);
-        for name in [RECORD_FILE, HISTOGRAMS_FILE].into_iter().chain(own) {
+        for name in [RECORD_FILE, HISTOGRAMS_FILE] {
             self.link().download(name, &self.out).await?;
         }
         self.trial.cpu.borrow_mut().push(self.cpu.unwrap_or_default());

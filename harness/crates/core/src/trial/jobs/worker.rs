@@ -110,10 +110,7 @@ pub(in crate::trial) async fn run(
     stop.cancelled().await;
     // A call may hang although another consumer has finished its job. Its time limit ends this.
     while workers.handling.next().await.is_some() {}
-    let Workers { spec: ConsumerSpec { ledger, recorder, clock, .. }, failed_acks, .. } = workers;
-    if let Some(clock) = clock {
-        clock.finish();
-    }
+    let Workers { spec: ConsumerSpec { ledger, recorder, .. }, failed_acks, .. } = workers;
     Ok(ConsumerResult::new(ledger.take(), recorder, failed_acks))
 }
 

@@ -1,0 +1,179 @@
+//! Agents ping each other over UDP, to compare their clocks by a shorter way than through the runner.
+//!
+//! The port answers only a ping with the trial's token, and with no more bytes than it got. It never answers an answer.
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::{Duration, Instant};
+
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::clock::{self, Nanos};
+use crate::run::trial::remote::protocol::clock::{Offset, Port, Token};
+
+/// The answers that make one measurement. The first few wake both threads up.
+const PINGS: usize = 32;
+/// After this long without an answer, a ping is sent again. An open port also looks this often whether to close.
+const PATIENCE: Duration = Duration::from_millis(100);
+/// How long a measurement may take.
+const TIME_LIMIT: Duration = Duration::from_millis(600);
+/// The most addresses of a peer that get a ping.
+const ADDRESSES_MAX: usize = 8;
+const PACKET_BYTES: usize = 32;
+
+/// On the wire, the token comes before these.
+#[derive(Clone, Copy)]
+struct Packet {
+    sent: Nanos,
+    /// Zero in a ping.
+    theirs: Nanos,
+}
+
+impl Packet {
+    fn encode(self, token: &Token) -> Vec<u8> {
+        [&token[..], &self.sent.to_be_bytes(), &self.theirs.to_be_bytes()].concat()
+    }
+
+    /// `None` if what came is not of this trial.
+    fn receive(socket: &UdpSocket, token: &Token) -> io::Result<Option<(Self, SocketAddr)>> {
+        // One more byte shows a packet that is too long.
+        let mut bytes = [0; PACKET_BYTES + 1];
+        let (length, sender) = socket.recv_from(&mut bytes)?;
+        let Some((&[sent, theirs], [])) = bytes[..length].strip_prefix(token).map(<[u8]>::as_chunks) else {
+            return Ok(None);
+        };
+        Ok(Some((Self { sent: Nanos::from_be_bytes(sent), theirs: Nanos::from_be_bytes(theirs) }, sender)))
+    }
+}
+
+/// Answers pings on a thread, until the guard is dropped.
+pub(super) fn open_port(token: Token) -> io::Result<(Port, DropGuard)> {
+    let (socket, closing) = (bind()?, CancellationToken::new());
+    let port = Port { addresses: own_addresses(), number: socket.local_addr()?.port(), token };
+    let guard = closing.clone().drop_guard();
+    std::thread::Builder::new().spawn(move || {
+        while !closing.is_cancelled() {
+            match Packet::receive(&socket, &token) {
+                Ok(Some((Packet { sent, theirs: 0 }, sender))) => {
+                    let _ = socket.send_to(&Packet { sent, theirs: clock::now() }.encode(&token), sender);
+                }
+                Err(error) if !is_silence(&error) => return,
+                _ => {}
+            }
+        }
+    })?;
+    Ok((port, guard))
+}
+
+/// The peer's clock minus ours; `None` if it does not answer.
+pub(super) fn ping(port: &Port) -> Option<Offset> {
+    let (socket, begun) = (bind().ok()?, Instant::now());
+    let (mut addresses, mut offsets) = (ways_to(&port.addresses, &own_addresses()), Vec::new());
+    let mut is_due = true;
+    while offsets.len() < PINGS && begun.elapsed() < TIME_LIMIT {
+        for address in addresses.iter().filter(|_| is_due) {
+            let ping = Packet { sent: clock::now(), theirs: 0 };
+            // This machine may have no route to some of them.
+            let _ = socket.send_to(&ping.encode(&port.token), (*address, port.number));
+        }
+        is_due = match Packet::receive(&socket, &port.token) {
+            Ok(Some((Packet { sent, theirs: theirs @ 1.. }, sender))) => {
+                offsets.push(Offset::of_ping(sent, theirs, clock::now()));
+                addresses = vec![sender.ip().to_canonical()];
+                true
+            }
+            Ok(_) => false,
+            Err(error) if is_silence(&error) => true,
+            Err(_) => break,
+        };
+    }
+    offsets.into_iter().reduce(Offset::narrowed)
+}
+
+fn is_silence(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+}
+
+/// A free port for both families of addresses, or for IPv4 where the kernel has no other.
+fn bind() -> io::Result<UdpSocket> {
+    let for_both = || -> io::Result<UdpSocket> {
+        let socket =
+            rustix::net::socket_with(AddressFamily::INET6, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
+        sockopt::set_ipv6_v6only(&socket, false)?;
+        rustix::net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)))?;
+        Ok(socket.into())
+    };
+    let socket = for_both().or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
+    socket.set_read_timeout(Some(PATIENCE))?;
+    Ok(socket)
+}
+
+/// Where to ping a peer. An address that both machines have, like that of Docker's bridge, would not lead to it.
+fn ways_to(theirs: &[IpAddr], ours: &[IpAddr]) -> Vec<IpAddr> {
+    let only_theirs = theirs.iter().copied().filter(|address| !ours.contains(address));
+    let ways = Vec::from_iter(only_theirs.take(ADDRESSES_MAX));
+    if ways.is_empty() { vec![Ipv4Addr::LOCALHOST.into()] } else { ways }
+}
+
+fn own_addresses() -> Vec<IpAddr> {
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    addresses_in(&read("/proc/net/fib_trie"), &read("/proc/net/if_inet6"))
+}
+
+/// Those that another machine may reach, from the kernel's lists.
+fn addresses_in(fib_trie: &str, if_inet6: &str) -> Vec<IpAddr> {
+    let (mut addresses, mut leaf) = (Vec::new(), None);
+    for line in fib_trie.lines().map(str::trim) {
+        if let Some(address) = line.strip_prefix("|-- ") {
+            leaf = address.parse::<Ipv4Addr>().ok().filter(|it| !it.is_loopback() && !it.is_link_local());
+        } else if line == "/32 host LOCAL" {
+            addresses.extend(leaf.map(IpAddr::V4));
+        }
+    }
+    let of_ipv6 = if_inet6.lines().filter_map(|line| u128::from_str_radix(line.get(..32)?, 16).ok());
+    let of_ipv6 = of_ipv6.map(Ipv6Addr::from).filter(|it| !it.is_loopback() && !it.is_unicast_link_local());
+    addresses.extend(of_ipv6.map(IpAddr::V6));
+    addresses.sort_unstable();
+    addresses.dedup();
+    addresses
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_port_answers_only_pings_with_its_token_and_only_while_it_is_open() {
+        let (port, guard) = open_port([7; 16]).unwrap();
+        let client = UdpSocket::bind("127.0.0.1:0").unwrap();
+        client.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        let packet = |sent, theirs, token| Packet { sent, theirs }.encode(&[token; 16]);
+        let too_long = [packet(3, 0, 7), vec![0; 8]].concat();
+        for bytes in [packet(1, 0, 8), packet(2, 5, 7), too_long, vec![7; 16], Vec::new(), packet(4, 0, 7)] {
+            client.send_to(&bytes, ("127.0.0.1", port.number)).unwrap();
+        }
+        assert_eq!(Packet::receive(&client, &port.token).unwrap().unwrap().0.sent, 4);
+
+        // Both ends read one clock.
+        let offset = (0..20).find_map(|_| ping(&port)).unwrap();
+        assert!((offset.low_ns..=offset.high_ns).contains(&0), "{offset:?}");
+        drop(guard);
+        assert!((0..1_000).any(|_| ping(&port).is_none()));
+    }
+
+    #[test]
+    fn a_peer_is_pinged_at_the_addresses_that_only_it_has() {
+        let fib_trie = "Local:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 10.0.0.0\n        /24 link UNICAST\n     |-- 10.0.0.7\n        \
+                        /32 host LOCAL\n     |-- 10.0.0.255\n        /32 link BROADCAST\n     |-- 127.0.0.1\n        \
+                        /32 host LOCAL\n     |-- 169.254.1.1\n        /32 host LOCAL\n     |-- 172.17.0.1\n        \
+                        /32 host LOCAL\n";
+        let if_inet6 = "00000000000000000000000000000001 01 80 10 80       lo\n\
+                        fd000000000000000000000000000007 04 40 00 82     eth0\n\
+                        fe800000000000000000000000000007 04 40 20 80     eth0\n";
+        let theirs = addresses_in(&fib_trie.repeat(2), if_inet6);
+        let ways = |ours: &[IpAddr]| format!("{:?}", ways_to(&theirs, ours));
+        assert_eq!(ways(&["172.17.0.1".parse().unwrap()]), "[10.0.0.7, fd00::7]");
+        assert_eq!(ways(&theirs), "[127.0.0.1]");
+    }
+}
