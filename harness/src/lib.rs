@@ -141,6 +141,7 @@ pub mod exit;
 mod harness;
 mod load_test;
 pub mod merge;
+mod metrics;
 mod own_servers;
 mod program;
 pub mod run;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use queuebench_harness::counts::Counters;
 use queuebench_harness::user_code::UserCode;
 use queuebench_model::Durability;
 use queuebench_model::histograms::Histograms;
@@ -151,6 +152,7 @@ pub(crate) fn run_with(
     let share = if orders.is_some() { 0 } else { shard.index };
     let topics = profile.workload.topics;
     let first_topic = share.saturating_mul(topics);
+    let counters = Arc::new(Counters::new(profile.phases.len()));
     let trial = TrialConfig {
         subject: spec.subject.clone(),
         index: spec.index,
@@ -165,10 +167,11 @@ pub(crate) fn run_with(
         user_code,
         load_end,
         live: Arc::default(),
+        counters,
     };
     let emit: &dyn Fn(&Event) = &|event| {
-        let live = matches!(event, Event::Progress(_)).then(|| *trial.live.lock());
-        send(&Update { event: event.clone(), live });
+        let live = matches!(event, Event::Progress(_) | Event::Waiting { .. }).then(|| *trial.live.lock());
+        send(&Update { event: event.clone(), live, counts: trial.counters.take() });
     };
     let client = ClientSettings::from_json(&spec.config).context("`config` does not describe a subject")?;
     let operated = match &client {

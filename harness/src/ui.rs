@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use queuebench_reports::so_far::Column;
 use queuebench_testcontainers::{Progress, Running};
 
+use crate::metrics::Metrics;
 use heartbeat::Heartbeat;
 use screen::Screen;
 use table::Table;
@@ -30,6 +31,8 @@ pub struct Ui {
     log: Arc<Mutex<Option<File>>>,
     /// Present while a run measures on a terminal. Outside a run, a trial has a bar of its own.
     screen: Arc<Mutex<Option<Screen>>>,
+    /// Present with `--metrics`.
+    metrics: Option<Metrics>,
 }
 
 /// The progress of a slow step before the load begins.
@@ -57,12 +60,21 @@ impl Ui {
         let target = ProgressDrawTarget::stderr_with_hz(8);
         // A terminal that cannot move its cursor is hidden too.
         let bars = (!target.is_hidden()).then(|| MultiProgress::with_draw_target(target));
-        Self { bars, log: Arc::default(), screen: Arc::default() }
+        Self { bars, log: Arc::default(), screen: Arc::default(), metrics: None }
     }
 
     /// Plain lines, also on a terminal.
     pub(crate) fn plain() -> Self {
         Self { bars: None, ..Self::detect() }
+    }
+
+    /// The trials also feed these.
+    pub(crate) fn with_metrics(self, metrics: Option<Metrics>) -> Self {
+        Self { metrics, ..self }
+    }
+
+    pub(crate) fn metrics(&self) -> Option<&Metrics> {
+        self.metrics.as_ref()
     }
 
     /// From now on, lines also go to `file`.

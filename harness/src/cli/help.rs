@@ -15,7 +15,7 @@ const TOPICS: [(&str, &str); 9] = [
     ("Trials", "trials budget curve no-curve hold"),
     ("Servers", "at via durability replicas require data-dir allow-harm allow-programs"),
     ("Gates", "gate baseline any-baseline strict"),
-    ("Output", "name out json dry-run"),
+    ("Output", "name out json metrics dry-run"),
     (
         "Other machines",
         "on image context namespace secret pod-template start-timeout ssh-config remote-program clock-tolerance",

@@ -9,6 +9,7 @@ use super::backends::missing;
 use super::flags::Command;
 use super::{print, stop_on_signal, whole_command};
 use crate::exit::Exit;
+use crate::metrics::Endpoint;
 use crate::program::runtime;
 use crate::run::experiment::{Remarks, Resolved, faults, forecast, placement, preview, programs};
 use crate::run::{self, RunReport};
@@ -39,11 +40,16 @@ pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
         return Ok(Exit::Done);
     }
     let baseline = experiment.spec.gates.baseline.clone();
-    let ui = Ui::detect();
-    let report = runtime.block_on(async { run::run_resolved(resolved, &ui, &stop_on_signal()).await })?;
+    let endpoint = resolved.options.metrics.as_deref().map(Endpoint::open).transpose()?;
+    let ui = Ui::detect().with_metrics(endpoint.as_ref().map(Endpoint::metrics));
+    let stop = runtime.block_on(async { stop_on_signal() });
+    let report = runtime.block_on(run::run_resolved(resolved, &ui, &stop))?;
     let Some(report) = report else { return Ok(Exit::Interrupted) };
     let sweep = Sweep::open(&RunFolder::open(&report.folder)?)?;
     show(&report, sweep.as_ref(), baseline.as_ref(), output.json)?;
+    if let Some(endpoint) = endpoint {
+        endpoint.close(&stop);
+    }
     Ok(report.exit(sweep.as_ref()))
 }
 

@@ -10,14 +10,16 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{print, stop_on_signal};
-use crate::event::Order;
+use crate::event::{Order, Update};
 use crate::exit::Exit;
 use crate::merge::Merged;
+use crate::metrics::{Endpoint, parse_address};
 use crate::plan;
 use crate::profile::LoadEnd;
 use crate::program::runtime;
 use crate::run::experiment::{Usage, quoted};
 use crate::shard::{self, Coordination, Input, ShardResult, ShardSpec};
+use crate::subject::ClientSettings;
 use crate::trial::ShardClocks;
 
 /// One shard of one trial.
@@ -34,6 +36,9 @@ pub(super) struct Shard {
     /// Where the record, the histograms and the ledger go
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
+    /// Serve counts and latencies to Prometheus while the load runs, on an address of this machine like `127.0.0.1:9464`
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
+    metrics: Option<String>,
     /// Exit when the parent process exits
     #[arg(long, hide = true)]
     with_parent: bool,
@@ -85,9 +90,29 @@ impl Shard {
             has_runner: self.with_parent,
             ..Coordination::default()
         };
-        shard::run_with(spec, shard, &self.out, coordination, &stop, &shard::print_event)?;
-        Ok(if stop.is_cancelled() && !self.with_parent { Exit::Interrupted } else { Exit::Done })
+        let endpoint = self.metrics.as_deref().map(Endpoint::open).transpose()?;
+        let metrics = endpoint.as_ref().map(|endpoint| {
+            endpoint.metrics().begin_trial(&spec.subject, has_consumers(&spec), &spec.profile)
+        });
+        let send = |update: &Update| {
+            metrics.iter().for_each(|metrics| metrics.observe(0, update));
+            shard::print_event(update);
+        };
+        shard::run_with(spec, shard, &self.out, coordination, &stop, &send)?;
+        let exit = if stop.is_cancelled() && !self.with_parent { Exit::Interrupted } else { Exit::Done };
+        if let (Some(endpoint), Some(metrics)) = (endpoint, metrics) {
+            let (output, histograms) = shard::read_output(&self.out)?;
+            metrics.complete(output.trial.index, &output.trial.phases, &histograms);
+            drop(metrics);
+            endpoint.close(&stop);
+        }
+        Ok(exit)
     }
+}
+
+fn has_consumers(spec: &ShardSpec) -> bool {
+    use ClientSettings::{Cluster, Function, Store};
+    !matches!(ClientSettings::from_json(&spec.config), Ok(Function | Store { .. } | Cluster(_)))
 }
 
 /// Runs the client process that a fault kills.

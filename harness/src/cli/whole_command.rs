@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Cli, flags, stop_on_signal};
 use crate::clock;
 use crate::exit::Exit;
+use crate::metrics::Metrics;
 use crate::program::runtime;
 use crate::run::experiment::{Remarks, Resolved};
 use crate::run::testbed::command_folder::CommandFolder;
@@ -21,6 +22,7 @@ use crate::run::{self, RunReport};
 use crate::ui::Ui;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const METRICS_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the results wait for a runner that is late.
 const KEEPING: Duration = Duration::from_secs(30);
 
@@ -57,13 +59,17 @@ pub(super) fn run(folder: &CommandFolder, is_in_pod: bool) -> anyhow::Result<Exi
     let _pod = is_in_pod.then(|| runtime.block_on(pod::join())).transpose()?;
     let stop = runtime.block_on(async { stop_on_signal() });
     let measured = resolve(folder).and_then(|resolved| {
-        runtime.block_on(async {
-            let ui = Ui::plain();
+        // The address of `--metrics` is the runner's. Nothing listens here.
+        let ui = Ui::plain().with_metrics(resolved.options.metrics.is_some().then(Metrics::default));
+        let report = runtime.block_on(async {
             tokio::select! {
                 report = Box::pin(run::run_resolved(resolved, &ui, &stop)) => report,
                 never = watch(folder, &stop) => match never {},
+                never = pass_on_metrics(folder, &ui) => match never {},
             }
-        })
+        });
+        write_metrics(folder, &ui);
+        report
     });
     let written = folder.end(&ending(measured, folder));
     let ended = clock::now();
@@ -101,6 +107,20 @@ async fn watch(folder: &CommandFolder, stop: &CancellationToken) -> std::convert
             stop.cancel();
         }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn pass_on_metrics(folder: &CommandFolder, ui: &Ui) -> std::convert::Infallible {
+    loop {
+        write_metrics(folder, ui);
+        sleep(METRICS_INTERVAL).await;
+    }
+}
+
+fn write_metrics(folder: &CommandFolder, ui: &Ui) {
+    // The run matters more than its dashboard, and the next write has all values again.
+    if let Some(Err(error)) = ui.metrics().map(|metrics| folder.write_metrics(metrics)) {
+        tracing::warn!(%error, "the runner gets no metrics");
     }
 }
 

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::turn::{self, Turn};
 use super::{Error, ErrorKind, LoadTest, Report, clock, own_subjects};
+use crate::metrics::Endpoint;
 use crate::run::experiment::{Isolation, Remarks, Resolved, Usage};
 use crate::ui::{Ui, say};
 use crate::{program, run};
@@ -123,7 +124,12 @@ fn run_blocking(
     let _turn = test.turn.wait(&root, &clients, stop)?;
     // The test harness captures lines, but it would not capture progress bars.
     let ui = if program::is_host() { Ui::detect() } else { Ui::plain() };
+    let endpoint = resolved.options.metrics.as_deref().map(Endpoint::open).transpose()?;
+    let ui = ui.with_metrics(endpoint.as_ref().map(Endpoint::metrics));
     let report = program::runtime()?.block_on(Box::pin(run::run_resolved(resolved, &ui, stop)))?;
+    if let Some(endpoint) = endpoint {
+        endpoint.close(stop);
+    }
     let report = report.context("the load test was dropped")?;
     let missing =
         report.run.skipped.iter().filter(|it| required.contains(&it.subject) || report.missing.contains(it));

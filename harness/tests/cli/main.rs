@@ -18,6 +18,7 @@ mod kafka;
 mod kubernetes;
 mod machines;
 mod merging;
+mod metrics;
 mod nats;
 mod objectives;
 mod pipelines;

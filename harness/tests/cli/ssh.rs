@@ -17,6 +17,7 @@ use super::{
 use crate::folder::Folder;
 
 mod clocks;
+mod metrics;
 mod one_host;
 
 const SSHD: &str = "/usr/sbin/sshd";

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::counts::Counts;
+
 /// Something the runner shows or records.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
@@ -102,15 +104,18 @@ impl Live {
     }
 }
 
-/// An event on its way to the runner. A reader of plain events skips the further key.
+/// An event on its way to the runner. A reader of plain events skips the further keys.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Update {
     #[serde(flatten)]
     pub event: Event,
-    /// Present with [`Event::Progress`].
+    /// Present with [`Event::Progress`] and [`Event::Waiting`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<Live>,
+    /// What the phases have counted since the last update, each with its index.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub counts: Vec<(usize, Counts)>,
 }
 
 #[cfg(test)]
@@ -120,11 +125,15 @@ mod tests {
     #[test]
     fn an_update_and_a_plain_event_read_as_each_other() {
         let event = Event::Progress(Snapshot { sent: u64::MAX, p95_us: Some(1.5), ..Snapshot::default() });
-        let update = Update { event: event.clone(), live: Some(Live { p95_us: Some(9.0), backlog: -3 }) };
+        let live = Some(Live { p95_us: Some(9.0), backlog: -3 });
+        let update = Update { event: event.clone(), live, counts: vec![(1, Counts::default())] };
         let line = serde_json::to_string(&update).unwrap();
         assert_eq!(serde_json::from_str::<Update>(&line).unwrap(), update);
         assert_eq!(serde_json::from_str::<Event>(&line).unwrap(), event);
         let plain = serde_json::to_string(&event).unwrap();
-        assert_eq!(serde_json::from_str::<Update>(&plain).unwrap(), Update { event, live: None });
+        assert_eq!(
+            serde_json::from_str::<Update>(&plain).unwrap(),
+            Update { event, live: None, counts: Vec::new() }
+        );
     }
 }

@@ -36,6 +36,8 @@ mod client;
 pub mod clock;
 pub mod cluster;
 pub mod consistency;
+#[doc(hidden)]
+pub mod counts;
 mod description;
 pub mod envelope;
 pub mod event;

@@ -13,10 +13,12 @@ use queuebench_model::histograms::{HIGHEST_NS, new_histogram};
 use crate::clock::Nanos;
 
 mod by_due_time;
+mod handover;
 mod routes;
 mod waits;
 mod windows;
 
+pub(crate) use handover::Handover;
 pub(crate) use routes::RouteRecorder;
 pub(crate) use waits::{Bin, Grid, Slicing, WaitRecorder};
 pub use windows::{WindowClock, WindowCounts, WindowSeries, Windows};
@@ -132,6 +134,17 @@ impl AckRecorder {
     pub fn reject(&mut self, phase: usize, now: Nanos) {
         self.rejected[phase] += 1;
         self.windows.fail(now);
+        if let Some(counters) = self.windows.counters_of(phase) {
+            counters.rejected.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The outcome of `count` messages of `phase` stays unknown.
+    pub(crate) fn leave_unknown(&mut self, phase: usize, count: u64) {
+        self.unknown[phase] += count;
+        if let Some(counters) = self.windows.counters_of(phase) {
+            counters.unknown.fetch_add(count, Ordering::Relaxed);
+        }
     }
 
     /// The same for a message that was due at `due`.
@@ -174,8 +187,13 @@ impl ReceiveRecorder {
     }
 
     /// As [`receive`](Self::receive), for a message that belongs into no phase's latencies.
+    pub(crate) fn receive_uncounted(&mut self, phase: usize, due: Nanos, now: Nanos) {
+        self.count_over_time(phase, due, now);
+        self.windows.leave_out(phase);
+    }
+
     #[inline]
-    pub(crate) fn count_over_time(&mut self, phase: usize, due: Nanos, now: Nanos) {
+    fn count_over_time(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.windows.count(now, now.saturating_sub(due));
         self.windows.note_wait(phase, due, now);
         if let Some(by_due_time) = &mut self.windows.by_due_time {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::counts::Counters;
 use crate::event::Live;
 use crate::plan::Shard;
 use crate::profile::{LoadEnd, MessageIds, Profile};
@@ -28,4 +29,6 @@ pub struct TrialConfig {
     pub load_end: LoadEnd,
     /// The trial sets them before each report of its progress.
     pub live: Arc<Mutex<Live>>,
+    /// Whoever passes on the progress takes their counts.
+    pub counters: Arc<Counters>,
 }

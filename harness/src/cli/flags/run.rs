@@ -9,6 +9,7 @@ use queuebench_reports::run::parse_name;
 use super::placement::PlacementFlags;
 use super::servers::{ServerFlags, ViaArg};
 use super::{Output, set, set_value};
+use crate::metrics::parse_address;
 use crate::run::experiment::gate_options::GateOptions;
 use crate::run::experiment::options::{RunOptions, parse_trials};
 use crate::run::experiment::scenario::Scenario;
@@ -76,6 +77,9 @@ pub(crate) struct RunFlags {
     /// Print the record's summary as JSON, and nothing else, on standard output
     #[arg(long)]
     json: bool,
+    /// Serve counts and latencies to Prometheus while the load runs, on an address of this machine like `127.0.0.1:9464`
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
+    metrics: Option<String>,
     #[command(flatten)]
     gates: GateFlags,
     #[command(flatten)]
@@ -91,6 +95,7 @@ impl RunFlags {
         set(&mut options.curve, (self.curve || self.no_curve).then_some(self.curve));
         set(&mut options.shards, self.shards);
         set(&mut options.upgrade_to, self.upgrade_to);
+        set(&mut options.metrics, self.metrics);
         options.faults.extend(self.faults);
         options.sweep.extend(self.sweep);
         options.require.extend(self.require);

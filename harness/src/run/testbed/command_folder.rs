@@ -6,6 +6,7 @@
 //! | `lease` | agent | the time at which the command gives up its runner |
 //! | `stop` | agent | why the command is to stop |
 //! | `said`, `runs/` | command | its standard error, and its `--out` |
+//! | `metrics` | command | the values of `--metrics`, which the runner serves |
 //! | `ending` | command | how it ended |
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use anyhow::Context as _;
 use queuebench_reports::folder::RunFolder;
 
 use crate::clock::{self, Nanos};
+use crate::metrics::Metrics;
 use crate::profile::RunnerFiles;
 use crate::run::trial::remote::protocol::command::{
     Command, Ending, Listing, OUT_FOLDER, RETURN_LIMIT, State, Version,
@@ -78,6 +80,10 @@ impl CommandFolder {
         self.0.join(OUT_FOLDER)
     }
 
+    pub(crate) fn write_metrics(&self, metrics: &Metrics) -> anyhow::Result<()> {
+        self.write("metrics", &serde_json::to_vec(&metrics.values())?)
+    }
+
     pub(crate) fn end(&self, ending: &Ending) -> anyhow::Result<()> {
         self.write("ending", &serde_json::to_vec(ending)?)
     }
@@ -114,6 +120,7 @@ impl CommandFolder {
             heard: heard + said.len() as u64,
             said: String::from_utf8_lossy(&said).into_owned(),
             run,
+            metrics: fs::read_to_string(self.0.join("metrics")).ok(),
             ending: ending.filter(|_| !has_more),
         })
     }

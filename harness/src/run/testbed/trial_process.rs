@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::benchmark::{Benchmark, RunOutput};
 use super::{Testbed, external, reserve};
+use crate::metrics::Metrics;
 use crate::plan::mix;
 use crate::profile::Profile;
 use crate::run::trial::extension::LoadExtension;
@@ -145,8 +146,12 @@ async fn run(
     // A short load is not worth the second that the idle rate takes.
     let is_long = !pass.is_warm_up && pass.profile.planned_duration() >= LONG_LOAD;
     let device = servers.data_device(request, is_long && remote.is_none()).await;
+    let begin = if pass.is_warm_up { Metrics::begin_warm_up } else { Metrics::begin_trial };
+    let has_consumers = request.backend.traits().has_consumers;
+    let metrics = testbed.ui.metrics().map(|all| begin(all, &spec.subject, has_consumers, &spec.profile));
     let trial_context = TrialContext {
         bar,
+        metrics: metrics.as_ref(),
         pids: &pids,
         tasks,
         device,
@@ -163,6 +168,9 @@ async fn run(
         || Meter::start(own_servers(testbed, request, pass.profile, pids()), spec.profile.window_ns());
     let meter = testbed.machines.is_none().then(start_meter).transpose().context("starting the meter")?;
     let mut finished = run_shards(&spec, shards, &scratch, &trial_context).await;
+    if let (Some(metrics), Ok(finished)) = (&metrics, &finished) {
+        metrics.complete(spec.index, &finished.trial().phases, &finished.histograms);
+    }
     if finished.is_err() {
         external::clean_up(testbed, request, &spec, &name).await;
     }

@@ -183,6 +183,7 @@ async fn measure(
     let trial_context = TrialContext {
         user_code: UserCode::default(),
         bar: &ui.hidden(),
+        metrics: None,
         pids: &Vec::<i32>::new,
         tasks: None,
         device: None,

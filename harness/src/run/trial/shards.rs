@@ -30,6 +30,7 @@ use super::timeline::Timeline;
 use crate::clock;
 use crate::event::{Event, Live, Order, Update};
 use crate::merge::Merged;
+use crate::metrics::TrialMetrics;
 use crate::plan::Shard;
 use crate::profile::EndOrder;
 use crate::run::experiment::{Isolation, time_limit};
@@ -59,6 +60,7 @@ impl Finished {
 /// What the runner needs while the shards work.
 pub(crate) struct TrialContext<'a> {
     pub(crate) bar: &'a TrialBar,
+    pub(crate) metrics: Option<&'a TrialMetrics>,
     /// The subject's processes; asked again while faults change them.
     pub(crate) pids: &'a dyn Fn() -> Vec<i32>,
     /// Tasks of the subject's services, if they are watched.
@@ -104,6 +106,7 @@ pub(crate) async fn run_shards(
 ) -> anyhow::Result<Finished> {
     let &TrialContext {
         bar,
+        metrics,
         pids,
         ref tasks,
         ref device,
@@ -158,6 +161,7 @@ pub(crate) async fn run_shards(
     // The first failure is the cause of all later ones.
     let mut failure = None;
     let mut started_ns = 0;
+    let mut is_draining = false;
     let mut live_by_shard = BTreeMap::new();
     // The first shard removes what it created, so it ends when the others have.
     let mut last_order = None;
@@ -175,7 +179,10 @@ pub(crate) async fn run_shards(
         }
         tokio::select! {
             Some((index, event)) = events.recv() => {
-                let Some(Update { event, live }) = event else {
+                if let (Some(metrics), Some(update)) = (metrics, &event) {
+                    metrics.observe(index, update);
+                }
+                let Some(Update { event, live, .. }) = event else {
                     running -= 1;
                     let is_early = !stopping && coordinator.as_ref().is_some_and(|it| !it.has_ended());
                     failure = failure.or(shards[index].wait().await.err()).or_else(|| {
@@ -225,9 +232,11 @@ pub(crate) async fn run_shards(
                         sampler.sample();
                         let outstanding = coordinator.as_ref().map_or(outstanding, ShardCoordinator::outstanding);
                         if index == 0 {
+                            is_draining = true;
                             bar.event(&Event::Draining { outstanding });
                         }
                     }
+                    Event::Progress(_) if is_draining => {}
                     Event::Progress(_) | Event::Waiting { .. } => match &coordinator {
                         Some(coordinator) => bar.event(&Event::Progress(coordinator.totals())),
                         None => bar.event(&event),

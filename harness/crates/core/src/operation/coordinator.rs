@@ -123,7 +123,8 @@ async fn spawn<O: Operate>(
     for index in 0..of {
         let (answer, answered) = oneshot::channel();
         let id = spec.shard.index * of + index;
-        let worker = WorkerSpec { id, index, of, lanes, windows: windows.clone() };
+        let counters = Arc::clone(&spec.counters);
+        let worker = WorkerSpec { id, index, of, lanes, windows: windows.clone(), counters };
         let (handle, thread) = worker::start(Arc::clone(subject), Arc::clone(plan), worker, answer)?;
         pool.workers.push(handle);
         threads.push(thread);

@@ -14,9 +14,10 @@ use tokio::time::timeout;
 use super::lanes::Lanes;
 use super::{Leaves, Operate, Operation, OperationStatus, SETTLE_DEADLINE, Worker};
 use crate::clock::{self, Nanos};
+use crate::counts::Counters;
 use crate::ledger::ProducerLedger;
 use crate::plan::{Plan, Schedule};
-use crate::recorder::{AckRecorder, Progress, RouteRecorder, SendRecorder, WindowClock, Windows};
+use crate::recorder::{AckRecorder, Handover, Progress, RouteRecorder, SendRecorder, WindowClock, Windows};
 use crate::runtime::{block_on_local, spawn_thread};
 use crate::trial::TrialError;
 use crate::trial::parts::{Inbox, Orders, Pacer, PhaseOrder, ProducerResult, ReplySender, client_runtime};
@@ -51,6 +52,7 @@ pub(super) struct WorkerSpec {
     /// The most operations in flight in any phase.
     pub(super) lanes: u32,
     pub(super) windows: WindowClock,
+    pub(super) counters: Arc<Counters>,
 }
 
 /// Starts a worker, which reports on `ready` when it has connected.
@@ -60,7 +62,8 @@ pub(super) fn start<O: Operate>(
     spec: WorkerSpec,
     ready: ReplySender,
 ) -> std::io::Result<(WorkerHandle, WorkerThread<Leaves<O>>)> {
-    let ack = AckRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()));
+    let handover = Handover::of_acknowledgements(&spec.counters);
+    let ack = AckRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()).with_handover(handover));
     let live =
         Arc::new(LiveCounters { recent_p95_ns: ack.windows.recent_p95_ns(), ..LiveCounters::default() });
     let (orders, inbox) = mpsc::channel(1);
@@ -197,7 +200,7 @@ impl<W: Worker> Shared<W> {
                 Progress::add(&self.live.settled.failed, 1);
             }
             OperationStatus::Unknown => {
-                ack.unknown[phase] += 1;
+                ack.leave_unknown(phase, 1);
                 Progress::add(&self.live.settled.unknown, 1);
             }
         }
@@ -208,7 +211,7 @@ impl<W: Worker> Shared<W> {
         let mut ack = self.ack.borrow_mut();
         let ended = ack.response[phase].len() + ack.rejected[phase] + ack.unknown[phase];
         let open = self.send.borrow().sent[phase].saturating_sub(ended);
-        ack.unknown[phase] += open;
+        ack.leave_unknown(phase, open);
         Progress::add(&self.live.settled.unknown, open);
     }
 }

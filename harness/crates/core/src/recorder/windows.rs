@@ -11,10 +11,12 @@ use hdrhistogram::Histogram;
 use queuebench_model::{PartRecorder, Parts, Route};
 
 use super::by_due_time::{ByDueTime, Detail};
+use super::handover::Handover;
 use super::routes::{self, RouteRecorder};
 use super::waits::{Grid, WaitRecorder};
 use super::window_histogram;
 use crate::clock::Nanos;
+use crate::counts::PhaseCounters;
 use crate::profile::Profile;
 
 /// The origin until a trial's load begins. A faster shard's message may arrive before that, and then counts as at the start.
@@ -97,6 +99,7 @@ pub struct Windows {
     failed: u64,
     finished: Vec<Finished>,
     recent_p95_ns: Arc<AtomicU64>,
+    handover: Option<Handover>,
     /// Present in a trial with faults.
     pub(crate) by_due_time: Option<Box<ByDueTime>>,
     pub(crate) waits: Option<WaitRecorder>,
@@ -142,6 +145,23 @@ impl Windows {
             failed: 0,
             finished: Vec::new(),
             recent_p95_ns: Arc::default(),
+            handover: None,
+        }
+    }
+
+    /// Also adds each finished window to the counters of the trial.
+    pub(crate) fn with_handover(self, handover: Handover) -> Self {
+        Self { handover: Some(handover), ..self }
+    }
+
+    pub(super) fn counters_of(&self, phase: usize) -> Option<&PhaseCounters> {
+        self.handover.as_ref()?.counters_of(phase)
+    }
+
+    /// Keeps the last message, which is of `phase`, out of the counters.
+    pub(super) fn leave_out(&mut self, phase: usize) {
+        if let Some(handover) = &mut self.handover {
+            handover.leave_out(phase);
         }
     }
 
@@ -224,7 +244,11 @@ impl Windows {
         if !self.live.is_empty() {
             self.recent_p95_ns.store(self.live.value_at_quantile(0.95), Ordering::Relaxed);
         }
-        let values = self.live.iter_recorded().map(|v| (v.value_iterated_to(), v.count_at_value())).collect();
+        let values =
+            Vec::from_iter(self.live.iter_recorded().map(|v| (v.value_iterated_to(), v.count_at_value())));
+        if let (Some(handover), Some(waits)) = (&mut self.handover, &self.waits) {
+            handover.add(&values, self.live.len(), waits);
+        }
         self.finished.push(Finished { index: self.index, values, failed: self.failed });
         self.live.reset();
         self.failed = 0;

@@ -24,7 +24,7 @@ use crate::recorder::{WindowSeries, Windows};
 /// slack comes on top.
 const LAG_LIMIT_NS: u64 = 1_000_000;
 /// A stop overtakes the slots that fell due just before it. The subject did not hold those up.
-const STOP_MARGIN: Duration = Duration::from_millis(100);
+pub(super) const STOP_MARGIN: Duration = Duration::from_millis(100);
 /// Share of all cores above which the harness itself counts as saturated.
 const SATURATED: f64 = 0.9;
 

@@ -93,6 +93,7 @@ impl From<TrialSpec> for TrialConfig {
             user_code: UserCode::default(),
             load_end: LoadEnd::default(),
             live: Arc::default(),
+            counters: Arc::default(),
         }
     }
 }

@@ -15,7 +15,7 @@ use super::assemble::{self, Collected};
 use super::barrier::Barrier;
 use super::bounds::Clients;
 use super::drain::{self, Drain, QUEUE_POLL_INTERVAL};
-use super::driver::{Driven, Driver};
+use super::driver::{Driven, Driver, TICK};
 use super::holdings::Holdings;
 use super::jobs::Jobs;
 use super::queue_phases::QueuePhases;
@@ -192,8 +192,10 @@ impl Coordinator<'_> {
         let mut passed_for_all = None;
         if !has_failed {
             let emptied = AtomicBool::new(false);
-            let totals =
-                || Snapshot { emptied: emptied.load(Ordering::Relaxed), ..pool.totals(driven.origin) };
+            let totals = || {
+                *self.spec.live.lock() = pool.live();
+                Snapshot { emptied: emptied.load(Ordering::Relaxed), ..pool.totals(driven.origin) }
+            };
             passed_for_all = tokio::select! {
                 passed = barrier.end(profile.phases.len(), totals, self.stop, events) => passed,
                 never = drain.watch(&emptied) => never,
@@ -220,7 +222,10 @@ impl Coordinator<'_> {
         if has_failed || is_nothing_owed {
             cut_short.cancel();
         }
-        let ended = cut_short.run_until_cancelled(ending).await;
+        let ended = tokio::select! {
+            ended = cut_short.run_until_cancelled(ending) => ended,
+            never = self.report_drain(pool, driven.origin, events) => never,
+        };
         let (deadline_passed, doubt) = match ended {
             Some(ended) => ended,
             // This shard's counts say nothing about what the others miss.
@@ -231,6 +236,15 @@ impl Coordinator<'_> {
             None => (!drain.wait(BRIEF_DRAIN.min(deadline)).await, None),
         };
         Drained { deadline_passed, doubt, gone: drain.gone() }
+    }
+
+    /// A service may take minutes to catch up, and a dashboard should show that.
+    async fn report_drain(&self, pool: &WorkerPool, origin: Nanos, events: &mut dyn FnMut(Event)) -> ! {
+        loop {
+            tokio::time::sleep(TICK).await;
+            *self.spec.live.lock() = pool.live();
+            events(Event::Progress(pool.totals(origin)));
+        }
     }
 
     /// Adds what only the clients know: their limits, their jobs and their errors.

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::assemble::PhaseMark;
+use super::assemble::{PhaseMark, STOP_MARGIN};
 use super::barrier::Barrier;
 use super::bottleneck::ThreadTimes;
 use super::phase::{Halt, Orders, PhaseOrder, ReplyReceiver, SegmentOrder, all_answered};
@@ -29,7 +29,7 @@ use crate::recorder::WindowClock;
 #[doc(hidden)]
 pub const LEAD_NS: u64 = 5_000_000;
 /// How often progress is reported to the runner.
-const TICK: Duration = Duration::from_millis(200);
+pub(super) const TICK: Duration = Duration::from_millis(200);
 /// A sending thread waits for the last answers of a segment, and has as long again to reply.
 const REPLY_DEADLINE: Duration = SETTLE_DEADLINE.saturating_mul(2);
 
@@ -155,9 +155,16 @@ impl<T: Threads> Driver<'_, T> {
             result
         };
         let origin = driven.origin;
+        let begun = RefCell::new(Vec::new());
+        let sent_before = self.threads.totals(origin).sent;
+        let count_offered = || {
+            let sent = self.threads.totals(origin).sent - sent_before;
+            begun.borrow().iter().copied().for_each(|order| self.count_offered(order, sent));
+        };
         let following = async {
             let mut orders = segment.phases().peekable();
             while let Some(order) = orders.next() {
+                begun.borrow_mut().push(order);
                 let is_followed = async {
                     order.until_planned_end().await;
                     let is_followed = orders.peek().is_some();
@@ -168,10 +175,11 @@ impl<T: Threads> Driver<'_, T> {
                 };
                 driven.marks.push(self.phase(order, origin, is_followed, &emit).await);
             }
+            count_offered();
         };
         tokio::select! {
             (result, ()) = async { tokio::join!(sending, following) } => result,
-            never = self.report_progress(origin, &emit) => never,
+            never = self.report_progress(origin, &count_offered, &emit) => never,
             never = segment.end_extension() => never,
         }
     }
@@ -226,8 +234,25 @@ impl<T: Threads> Driver<'_, T> {
         result.inspect_err(|_| self.threads.halt().trigger())
     }
 
+    /// An open phase offers what is due, also if the subject holds the senders up. A closed phase is a segment of its own, and offers
+    /// what that has `sent`.
+    fn count_offered(&self, order: &PhaseOrder, sent: u64) {
+        let index = usize::from(order.index);
+        let until = clock::now().min(order.halt.triggered_at());
+        let offered = match &self.plan.phases[index].schedule {
+            None => sent,
+            Some(schedule) if until >= order.planned_end => schedule.slots_within(schedule.span()),
+            // After a stop, the record may leave out the last slots.
+            Some(schedule) => {
+                let elapsed = Duration::from_nanos(until.saturating_sub(order.start));
+                schedule.slots_within(elapsed.saturating_sub(STOP_MARGIN))
+            }
+        };
+        self.spec.counters.offer(index, offered);
+    }
+
     /// Reports the totals several times a second, and halts the load after a stop signal.
-    async fn report_progress(&self, origin: Nanos, emit: &dyn Fn(Event)) -> ! {
+    async fn report_progress(&self, origin: Nanos, count_offered: &dyn Fn(), emit: &dyn Fn(Event)) -> ! {
         let halt = self.threads.halt();
         let mut stopped = pin!(self.stop.cancelled());
         let mut tick = tokio::time::interval(TICK);
@@ -246,6 +271,7 @@ impl<T: Threads> Driver<'_, T> {
                     last_at = now;
                     last_acknowledged = totals.acknowledged;
                     *self.spec.live.lock() = self.threads.live();
+                    count_offered();
                     emit(Event::Progress(Snapshot { rate_per_s, ..totals }));
                 }
             }

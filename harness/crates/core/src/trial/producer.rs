@@ -18,7 +18,7 @@ use super::settlement::Settlement;
 use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError, users};
 use crate::ledger::ProducerLedger;
 use crate::plan::{Plan, Schedule};
-use crate::recorder::{AckRecorder, Progress, SendRecorder, WindowClock, Windows};
+use crate::recorder::{AckRecorder, Handover, Progress, SendRecorder, WindowClock, Windows};
 use crate::runtime;
 
 /// A producer's results.
@@ -60,7 +60,8 @@ pub(super) fn start(
     ready: ReplySender,
 ) -> std::io::Result<ProducerHandle> {
     let phases = plan.phases.len();
-    let recorder = AckRecorder::new(phases, Windows::new(spec.windows.clone()));
+    let handover = Handover::of_acknowledgements(&trial.counters);
+    let recorder = AckRecorder::new(phases, Windows::new(spec.windows.clone()).with_handover(handover));
     let own_topic = trial.first_topic + spec.index / trial.profile.workload.producers;
     let route = spec.windows.route(Route::Publishing { topic: own_topic });
     let settlement = Arc::new(Settlement::new(spec.capacity, &plan, recorder, route));

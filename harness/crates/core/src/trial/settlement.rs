@@ -115,7 +115,7 @@ impl Settlement {
                 if reason == UnknownReason::TimedOut {
                     records.recorder.time_out(phase, message.due, now);
                 }
-                records.recorder.unknown[phase] += 1;
+                records.recorder.leave_unknown(phase, 1);
                 Progress::add(&self.progress.unknown, 1);
             }
         }

@@ -70,6 +70,7 @@ pub(crate) fn run_beside(
         user_code: UserCode::default(),
         load_end: LoadEnd::default(),
         live: Arc::default(),
+        counters: Arc::default(),
         ..spec.clone()
     };
     let load_end = own.load_end.clone();

@@ -26,7 +26,7 @@ use crate::event::{Live, Snapshot};
 use crate::ledger::{ConsumerLedger, SeqSet};
 use crate::plan::Plan;
 use crate::profile::Consumers;
-use crate::recorder::{Progress, ReceiveRecorder, WindowClock, Windows};
+use crate::recorder::{Handover, Progress, ReceiveRecorder, WindowClock, Windows};
 
 /// The polling interval while waiting for the threads.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -109,12 +109,16 @@ impl WorkerPool {
                 let ledger = ConsumerLedger::of_topic(topic, group, all_producers, keys, sends)
                     .with_keyless(keyless)
                     .with_name(consumer_name(trial, topic, group, index));
+                let mut own_windows = Windows::new(windows.clone());
+                if !has_dead_letters {
+                    own_windows = own_windows.with_handover(Handover::of_deliveries(&trial.counters));
+                }
                 let spec = ConsumerSpec {
                     topic,
                     group,
                     index,
                     ledger: SharedLedger::new(ledger),
-                    recorder: ReceiveRecorder::new(phases, Windows::new(windows.clone())),
+                    recorder: ReceiveRecorder::new(phases, own_windows),
                     route: windows.route(Route::Delivering { topic: trial.first_topic + topic, group }),
                     first_receipts: first_receipts[usize::from(group)].clone(),
                     clock: clocks

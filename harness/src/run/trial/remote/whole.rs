@@ -105,7 +105,10 @@ impl Followed<'_> {
         let Reply::State(state) = self.link.ask(Request::Look { heard: self.heard }).await? else {
             bail!("{} answered out of turn", self.link.name())
         };
-        let State { said, heard, run, ending } = *state;
+        let State { said, heard, run, metrics, ending } = *state;
+        if let (Some(served), Some(values)) = (self.machines.ui.metrics(), metrics) {
+            served.replace(serde_json::from_str(&values).context("cannot read the command's metrics")?);
+        }
         let there = self.folder.join(OUT_FOLDER).display().to_string();
         for line in said.lines() {
             self.machines.ui.say(&line.replace(&there, &self.out.display().to_string()));
@@ -121,6 +124,9 @@ impl Followed<'_> {
     async fn reconnect(&self, lost: anyhow::Error) -> anyhow::Result<Arc<Link>> {
         let Machines { ui, stop, .. } = self.machines;
         ui.say(&format!("warning: {lost:#}; trying for {} to reach its run again", Span(RETURN_LIMIT)));
+        if let Some(metrics) = ui.metrics() {
+            metrics.forget_backlogs();
+        }
         let deadline = Instant::now() + RETURN_LIMIT;
         let mut last = None;
         let attempts = async {

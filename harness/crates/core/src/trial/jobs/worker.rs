@@ -367,7 +367,7 @@ impl<'a> Workers<'a> {
                 if ending == Ending::Done {
                     spec.recorder.receive(message.phase.into(), message.due, now);
                 } else {
-                    spec.recorder.count_over_time(message.phase.into(), message.due, now);
+                    spec.recorder.receive_uncounted(message.phase.into(), message.due, now);
                 }
                 spec.ledger.lock().finish(&message);
                 Progress::add(&self.finished.done, 1);

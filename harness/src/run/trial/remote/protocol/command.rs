@@ -36,6 +36,8 @@ pub(crate) struct State {
     /// How many bytes of its output that makes.
     pub(crate) heard: u64,
     pub(crate) run: Option<Listing>,
+    /// With `--metrics`: their values as JSON, which the agent does not read.
+    pub(crate) metrics: Option<String>,
     /// Present once it has ended, and `said` has its last line.
     pub(crate) ending: Option<Ending>,
 }

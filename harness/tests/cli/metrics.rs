@@ -1,0 +1,244 @@
+//! `--metrics`, as a scraper of our own and a real Prometheus see it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::{
+    COMPARE, QUICK, assert_exit, assert_fails, finish, queuebench, record, start, text, wait_until,
+    with_profile, words,
+};
+
+pub(super) const FLAG: &str = "--metrics 127.0.0.1:0";
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// The values of one scrape, by name and labels.
+pub(super) type Scrape = BTreeMap<String, f64>;
+
+/// Reads standard error up to the address, and no further.
+fn address_of(run: &mut Child) -> String {
+    let mut said = String::new();
+    let mut lines = BufReader::with_capacity(1, run.stderr.as_mut().expect("it is piped"));
+    while !said.ends_with("/metrics\n") {
+        assert!(lines.read_line(&mut said).expect("it is text") > 0, "{said}");
+    }
+    said.rsplit("http://").next().expect("a part").trim_end_matches("/metrics\n").to_owned()
+}
+
+/// The whole response; `None` once nothing listens.
+fn request(address: &str, line: &str) -> Option<String> {
+    let mut socket = TcpStream::connect(address).ok()?;
+    socket.set_read_timeout(Some(LIMIT)).expect("not zero");
+    write!(socket, "{line} HTTP/1.1\r\nHost: test\r\n\r\n").ok()?;
+    let mut response = String::new();
+    socket.read_to_string(&mut response).ok().filter(|length| *length > 0).map(|_| response)
+}
+
+fn exposition(address: &str) -> Option<String> {
+    Some(request(address, "GET /metrics")?.split_once("\r\n\r\n").expect("a body").1.to_owned())
+}
+
+/// Scrapes until the run ends, and checks that no counter goes back.
+pub(super) fn scrape_until_end(mut run: Child) -> (Output, Vec<Scrape>) {
+    let address = address_of(&mut run);
+    let ending = std::thread::spawn(|| finish(run, LIMIT));
+    let mut scrapes: Vec<Scrape> = Vec::new();
+    while let Some(body) = exposition(&address) {
+        let samples =
+            body.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
+        let scrape: Scrape =
+            samples.map(|(name, value)| (name.to_owned(), value.parse().expect("a number"))).collect();
+        for (name, before) in
+            scrapes.last().into_iter().flatten().filter(|(name, _)| !name.contains("backlog"))
+        {
+            assert!(scrape[name] >= *before, "{name} went back from {before} to {}", scrape[name]);
+        }
+        scrapes.push(scrape);
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    (ending.join().expect("the run ends"), scrapes)
+}
+
+/// What the metrics of the first subject must be after the trials of these records.
+fn of_records(records: &[Value]) -> Scrape {
+    let mut sums = Scrape::new();
+    for subject in records.iter().map(|record| &record["subjects"][0]) {
+        let trials = subject["trials"].as_array().expect("a list");
+        for phase in trials.iter().flat_map(|trial| trial["phases"].as_array().expect("a list")) {
+            let labels = format!("subject={},phase={}", subject["name"], phase["name"]);
+            let count = |pointer: &str| phase.pointer(pointer).and_then(Value::as_f64).unwrap_or(0.0);
+            let mut add = |name: &str, label: &str, value: f64| {
+                *sums.entry(format!("queuebench_{name}{{{labels}{label}}}")).or_default() += value;
+            };
+            add("offered_messages_total", "", count("/schedule_lag_us/count") + count("/unsent"));
+            add("acknowledged_messages_total", "", count("/response_us/count"));
+            add("response_seconds_count", "", count("/response_us/count"));
+            add("failed_messages_total", ",outcome=\"rejected\"", count("/errors"));
+            if let delivered @ 1.0.. = count("/end_to_end_us/count") {
+                add("delivered_messages_total", "", delivered);
+                add("end_to_end_seconds_count", "", delivered);
+            }
+        }
+    }
+    sums
+}
+
+/// The last scrape has the counts of the records. An earlier one had latencies of `phase` while its first trial ran.
+#[track_caller]
+pub(super) fn assert_follow(scrapes: &[Scrape], records: &[Value], phase: &str) {
+    let last = scrapes.last().expect("the run was scraped");
+    for (name, sum) in of_records(records) {
+        assert_eq!(last.get(&name), Some(&sum), "{name}");
+    }
+    let subject = &records[0]["subjects"][0];
+    let of = |name: &str| format!("queuebench_{name}{{subject={},phase=\"{phase}\"}}", subject["name"]);
+    let phases = subject["trials"][0]["phases"].as_array().expect("a list");
+    let of_first = phases.iter().find(|known| known["name"] == phase).expect("it ran");
+    let within_first = 1.0..of_first["response_us"]["count"].as_f64().expect("a count");
+    let mut growing = vec![of("offered_messages_total"), of("response_seconds_count")];
+    growing.extend([of("end_to_end_seconds_count")].into_iter().filter(|name| last.contains_key(name)));
+    for name in growing {
+        let is_live = |scrape: &Scrape| scrape.get(&name).is_some_and(|value| within_first.contains(value));
+        assert!(scrapes.iter().any(is_live), "{name} was not seen while the first trial ran");
+    }
+    assert!(scrapes.iter().any(|scrape| scrape.contains_key(&of("backlog_messages"))));
+    assert!(!last.contains_key(&of("backlog_messages")));
+}
+
+fn begin(dir: &Path, flags: &str) -> Child {
+    start(dir, &[&COMPARE[..], &words(FLAG), &words(flags)].concat())
+}
+
+#[test]
+fn the_counters_of_a_sweep_grow_while_it_runs_and_end_at_the_sums_of_its_records() {
+    let dir =
+        with_profile(&QUICK.replace("300ms", "1s").replace("trials = 3", "window = '100ms'\ntrials = 1"));
+    let (run, scrapes) = scrape_until_end(begin(dir.path(), "--sweep consumers=1,2"));
+    assert_exit(&run, 0);
+    let point = |number| {
+        let path = dir.path().join(format!("reports/runs/latest/points/{number}/result.json"));
+        serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
+    };
+    assert_follow(&scrapes, &[point(1), point(2)], "steady");
+}
+
+#[test]
+fn an_address_that_cannot_be_used_is_refused_before_anything_starts() {
+    let dir = with_profile(QUICK);
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = taken.local_addr().unwrap().to_string();
+    for (address, wanted) in [(&*taken, "--metrics: cannot listen on"), (":9464", "want HOST:PORT")] {
+        assert_fails(&queuebench(dir.path(), &[&COMPARE[..], &["--metrics", address]].concat()), 2, wanted);
+    }
+    assert!(!dir.path().join("reports").exists());
+}
+
+struct Prometheus {
+    process: Child,
+    address: String,
+}
+
+impl Prometheus {
+    fn start(dir: &Path, target: &str) -> Self {
+        let job = format!(
+            "{{ job_name: queuebench, scrape_interval: 1s, static_configs: [{{ targets: ['{target}'] }}] }}"
+        );
+        fs::write(dir.join("prometheus.yml"), format!("scrape_configs: [{job}]")).expect("it is written");
+        let address =
+            TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").to_string();
+        let mut command = Command::new("prometheus");
+        command.args([
+            "--config.file=prometheus.yml",
+            "--storage.tsdb.path=data",
+            "--web.listen-address",
+            &address,
+        ]);
+        Self {
+            process: command.current_dir(dir).stderr(Stdio::null()).spawn().expect("Prometheus starts"),
+            address,
+        }
+    }
+
+    fn ask(&self, query: &str) -> Option<f64> {
+        let server = format!("http://{}", self.address);
+        let mut promtool = Command::new("promtool");
+        let answer =
+            promtool.args(["query", "instant", "--format=json", &server, query]).output().expect("it starts");
+        serde_json::from_slice::<Value>(&answer.stdout).ok()?[0]["value"][1].as_str()?.parse().ok()
+    }
+}
+
+impl Drop for Prometheus {
+    fn drop(&mut self) {
+        let _ = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
+#[test]
+#[ignore = "needs Prometheus"]
+fn prometheus_gets_the_counts_and_the_p95_of_a_run_that_ends_before_its_first_scrape() {
+    let dir = with_profile(QUICK);
+    let mut run = begin(dir.path(), "--trials 1");
+    let address = address_of(&mut run);
+    // Prometheus takes five seconds to its first scrape. So long do these hold all connections.
+    let idle = Vec::from_iter((0..32).map(|_| TcpStream::connect(&address).unwrap()));
+    let prometheus = Prometheus::start(dir.path(), &address);
+    assert!(request(&address, "GET /").unwrap().starts_with("HTTP/1.1 404"));
+    assert_eq!((&idle[0]).read(&mut [0]).unwrap(), 0, "the server has closed it");
+    assert_exit(&finish(run, LIMIT), 0);
+
+    let record = record(dir.path());
+    for (name, sum) in of_records(std::slice::from_ref(&record)) {
+        let query = format!("last_over_time({name}[5m])");
+        wait_until(&format!("{name} is {sum}"), || prometheus.ask(&query) == Some(sum));
+    }
+    for phase in record["subjects"][0]["trials"][0]["phases"].as_array().unwrap() {
+        for kind in ["response", "end_to_end"] {
+            let buckets = format!("queuebench_{kind}_seconds_bucket{{phase={}}}", phase["name"]);
+            let theirs =
+                prometheus.ask(&format!("histogram_quantile(0.95, last_over_time({buckets}[5m]))")).unwrap();
+            let ours = phase[format!("{kind}_us")]["p95"].as_f64().unwrap() / 1e6;
+            // The lowest bucket begins at 0, and no other ends above 5/3 of its beginning.
+            let ratio = theirs.max(1e-5) / ours.max(1e-5);
+            assert!((0.6..=5.0 / 3.0).contains(&ratio), "{buckets}: {theirs} and {ours}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs Prometheus"]
+fn promtool_accepts_the_metrics_of_a_subject_with_quotes_in_its_name() {
+    let dir =
+        with_profile(&format!("{}[subjects.'a \"b\" \\']\nbackend = 'memory'", QUICK.replace("300ms", "1h")));
+    let mut run = start(dir.path(), &words(&format!("run quick.toml {FLAG}")));
+    let address = address_of(&mut run);
+    let mut body = String::new();
+    wait_until("the load runs", || {
+        body = exposition(&address).unwrap();
+        body.contains(r#"backlog_messages{subject="a \"b\" \\","#)
+    });
+    crate::signal(run.id(), rustix::process::Signal::INT);
+    assert_exit(&finish(run, LIMIT), 130);
+    fs::write(dir.path().join("metrics"), body).unwrap();
+    let file = fs::File::open(dir.path().join("metrics")).unwrap();
+    let checked = Command::new("promtool").args(["check", "metrics"]).stdin(file).output().unwrap();
+    assert_exit(&checked, 0);
+    assert_eq!(text(&checked.stderr), "");
+}
+
+#[test]
+#[ignore = "needs a store"]
+fn a_store_has_requests_and_no_deliveries() {
+    let dir = with_profile("");
+    let load = "compare kv --backends kv --via native --replicas 1 --rate 100/s --duration 2s --trials 1";
+    let (run, scrapes) = scrape_until_end(start(dir.path(), &words(&format!("{load} {FLAG}"))));
+    assert_exit(&run, 0);
+    assert_follow(&scrapes, &[record(dir.path())], "steady");
+    assert!(!scrapes.iter().flatten().any(|(name, _)| name.contains("delivered")));
+}
