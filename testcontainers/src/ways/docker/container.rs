@@ -38,7 +38,10 @@ pub(crate) async fn request(
     endpoint: Option<&NetworkEndpoint>,
     options: &StartOptions,
 ) -> Result<ContainerRequest<GenericImage>, StartError> {
-    let program = image.program.as_ref();
+    let mut own_binds = Vec::new();
+    if let Some(program) = &image.program {
+        own_binds = Box::pin(own::mounts(engine, image, program.location(), &workspace.config_dir)).await?;
+    }
     let ContainerSpec { entrypoint, arguments, environment } = contained;
     let mut image = image::generic(&image.reference);
     if let Some(entrypoint) = entrypoint {
@@ -79,9 +82,7 @@ pub(crate) async fn request(
             request = request.with_label(ownership::LENT, "true");
         }
     }
-    if let Some(program) = program {
-        binds.extend(own::mounts(program.location()).await?);
-    }
+    binds.extend(own_binds);
     let cores = layout.cores()?.map(|cores| cores.to_string());
     let memory = layout.needs.setup.memory_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
     // Podman gives all that it can. One limit in a request would also cancel the others of its `containers.conf`.

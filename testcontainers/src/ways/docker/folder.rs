@@ -1,4 +1,4 @@
-//! Finds a folder for a server's files that the engine sees too.
+//! Finds out which of our files the engine sees, and a folder for a server's files that it sees too.
 //!
 //! Docker's snap has a `/tmp` of its own. Asked to bind a folder that it lacks, Docker creates an empty one, and the
 //! server then ends for lack of its configuration.
@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use queuebench_queue::with_causes;
+use tempfile::TempDir;
 use testcontainers::bollard::models::{ContainerCreateBody, HostConfig, Mount};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -44,6 +45,24 @@ pub(super) async fn with_shared_root(
     Err(StartError::FolderHidden { folder: wanted })
 }
 
+/// Whether `files` are ours for the engine too. From within a container, the same path may name another file of its host, so an
+/// engine with a temporary folder of its own does not count.
+pub(super) async fn sees_files(engine: &Engine, image: &Image, files: &[PathBuf]) -> bool {
+    static KNOWN: Mutex<BTreeMap<Vec<PathBuf>, bool>> = Mutex::const_new(BTreeMap::new());
+    if engine.is_podman {
+        return !["/.dockerenv", "/run/.containerenv"].iter().any(|mark| Path::new(mark).exists());
+    }
+    let mut known = KNOWN.lock().await;
+    if let Some(&sees) = known.get(files) {
+        return sees;
+    }
+    let temporary = probe_in(&std::env::temp_dir());
+    let paths = files.iter().map(PathBuf::as_path).chain(temporary.as_ref().map(TempDir::path));
+    let sees = !lacks_any(engine, image, &Vec::from_iter(paths)).await;
+    known.insert(files.to_vec(), sees);
+    sees
+}
+
 /// Asks once for each folder. In doubt it is not hidden: the start then fails with its own error.
 async fn is_hidden(engine: &Engine, image: &Image, folder: &Path) -> bool {
     static KNOWN: Mutex<BTreeMap<PathBuf, bool>> = Mutex::const_new(BTreeMap::new());
@@ -55,22 +74,36 @@ async fn is_hidden(engine: &Engine, image: &Image, folder: &Path) -> bool {
     if let Some(&is_hidden) = known.get(folder) {
         return is_hidden;
     }
-    let is_hidden = refusal(engine, image, folder).await.is_some_and(|reason| {
-        // The second is Docker Desktop's, for a folder outside its file sharing.
-        reason.contains("bind source path does not exist") || reason.contains("is not shared from the host")
-    });
+    let is_hidden = match probe_in(folder) {
+        Some(probe) => lacks_any(engine, image, &[probe.path()]).await,
+        None => false,
+    };
     known.insert(folder.to_owned(), is_hidden);
     is_hidden
 }
 
-/// Has the engine create a container that mounts a new folder inside `folder`, and returns its error. The container
-/// never runs.
-async fn refusal(engine: &Engine, image: &Image, folder: &Path) -> Option<String> {
+/// A new folder, which the engine sees only if it sees our `folder`.
+fn probe_in(folder: &Path) -> Option<TempDir> {
     std::fs::create_dir_all(folder).ok()?;
-    let probe = tempfile::Builder::new().prefix("queuebench-probe-").tempdir_in(folder).ok()?;
-    // Unlike a bind, a mount must exist. The type of this field has another name in each version of bollard.
-    let mount = serde_json::json!({ "Type": "bind", "Source": probe.path().to_str()?, "Target": "/probe" });
-    let mount: Mount = serde_json::from_value(mount).ok()?;
+    tempfile::Builder::new().prefix("queuebench-probe-").tempdir_in(folder).ok()
+}
+
+async fn lacks_any(engine: &Engine, image: &Image, paths: &[&Path]) -> bool {
+    refusal(engine, image, paths).await.is_some_and(|reason| {
+        // The second is Docker Desktop's, for a folder outside its file sharing.
+        reason.contains("bind source path does not exist") || reason.contains("is not shared from the host")
+    })
+}
+
+/// Has the engine create a container that mounts `paths`, and returns its error. The container never runs.
+async fn refusal(engine: &Engine, image: &Image, paths: &[&Path]) -> Option<String> {
+    let mut mounts: Vec<Mount> = Vec::new();
+    for (number, path) in paths.iter().enumerate() {
+        // Unlike a bind, a mount must exist. The type of this field has another name in each version of bollard.
+        let target = format!("/probe-{number}");
+        let mount = serde_json::json!({ "Type": "bind", "Source": path.to_str()?, "Target": target });
+        mounts.push(serde_json::from_value(mount).ok()?);
+    }
     let name = format!("probe-{:032x}", rand::random::<u128>());
     let body = ContainerCreateBody {
         image: Some(image.reference.clone()),
@@ -79,7 +112,7 @@ async fn refusal(engine: &Engine, image: &Image, folder: &Path) -> Option<String
             (sweep::OWNER.to_owned(), sweep::owner_label()),
             (sweep::SERVER.to_owned(), name.clone()),
         ])),
-        host_config: Some(HostConfig { mounts: Some(vec![mount]), ..HostConfig::default() }),
+        host_config: Some(HostConfig { mounts: Some(mounts), ..HostConfig::default() }),
         ..ContainerCreateBody::default()
     };
     let unfinished = UnfinishedStart::new(&engine.docker, &name);

@@ -1,6 +1,10 @@
 //! Runs our own nodes in containers by mounting the host's executable and its shared libraries into an empty image. The
 //! container runs exactly what was built, and a build needs no new image.
+//!
+//! The engine does not see those files if this program runs in a container itself. It then gets copies, in the server's folder.
 
+use std::collections::BTreeMap;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -11,7 +15,8 @@ use tokio::process::Command;
 use tokio::sync::Mutex;
 
 use super::engine::Engine;
-use super::inspect;
+use super::image::Image;
+use super::{folder, inspect};
 use crate::recipe::MOUNTED_PROGRAM;
 use crate::request::StartError;
 
@@ -38,16 +43,58 @@ pub(crate) async fn image(engine: &Engine) -> Result<&'static str, StartError> {
     }
 }
 
-/// The bind mounts for `program` and its libraries, at the paths where it looks for them.
-pub(crate) async fn mounts(program: &Path) -> Result<Vec<String>, StartError> {
+/// The bind mounts for `program` and its libraries, at the paths where it looks for them. The engine sees `shared`.
+pub(crate) async fn mounts(
+    engine: &Engine,
+    image: &Image,
+    program: &Path,
+    shared: &Path,
+) -> Result<Vec<String>, StartError> {
     let program =
         program.canonicalize().map_err(StartError::io(format!("find the program {}", program.display())))?;
     // `ldd` fails on a static executable, so its exit status is ignored.
     let listed = Command::new("ldd").arg(&program).output().await;
     let listed = listed.map_err(StartError::io(format!("run ldd on {}", program.display())))?;
     let libraries = libraries(&String::from_utf8_lossy(&listed.stdout));
-    let libraries = libraries.iter().map(|path| format!("{0}:{0}:ro", path.display()));
-    Ok(std::iter::once(format!("{}:{MOUNTED_PROGRAM}:ro,z", program.display())).chain(libraries).collect())
+    let mut sources = Vec::from_iter(std::iter::once(program).chain(libraries.iter().cloned()));
+    let are_seen = folder::sees_files(engine, image, &sources).await;
+    if !are_seen {
+        sources = copies(sources, shared).await?;
+    }
+    // SELinux's label is for our own files, and never for the system's libraries.
+    let mode = if are_seen { "ro" } else { "ro,z" };
+    let mut binds = vec![format!("{}:{MOUNTED_PROGRAM}:ro,z", sources[0].display())];
+    for (source, library) in sources[1..].iter().zip(&libraries) {
+        binds.push(format!("{}:{}:{mode}", source.display(), library.display()));
+    }
+    Ok(binds)
+}
+
+/// Copies `files` into `folder`. The members of a cluster get links to one copy, so that they share its pages as they would the
+/// original's.
+async fn copies(files: Vec<PathBuf>, folder: &Path) -> Result<Vec<PathBuf>, StartError> {
+    static LAST_COPIES: Mutex<BTreeMap<PathBuf, PathBuf>> = Mutex::const_new(BTreeMap::new());
+    let mut last_copies = LAST_COPIES.lock().await;
+    let mut copies = Vec::new();
+    for file in files {
+        let copy = folder.join(format!("mounted-{:016x}", rand::random::<u64>()));
+        if last_copies.get(&file).is_none_or(|last| fs::hard_link(last, &copy).is_err()) {
+            let (from, to) = (file.clone(), copy.clone());
+            // Unflushed, its pages would be written during a trial.
+            let copying = tokio::task::spawn_blocking(move || {
+                fs::copy(from, &to).and_then(|_| File::open(to)?.sync_all())
+            });
+            let what = format!(
+                "copy {} to {}, where the container engine sees it",
+                file.display(),
+                folder.display()
+            );
+            copying.await.unwrap_or_else(|error| Err(error.into())).map_err(StartError::io(what))?;
+        }
+        last_copies.insert(file, copy.clone());
+        copies.push(copy);
+    }
+    Ok(copies)
 }
 
 /// The files in a list like `libc.so.6 => /lib/libc.so.6 (0x7f…)`. The kernel looks for the loader at the path that the
