@@ -3,7 +3,7 @@
 //! The second request also makes the broker create its offsets topic, so the first consumer of a run does not pay for
 //! that. The client blocks, so it runs on a blocking thread, which ends within [`ATTEMPT`] after the caller cancels.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use queuebench_queue::kafka::KafkaConfig;
@@ -22,9 +22,13 @@ use crate::request::Credentials;
 
 /// Timeout of one request.
 const ATTEMPT: Duration = Duration::from_secs(1);
+/// Those that a user name and a password are enough for.
+const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
+const ADVICE: &str = "use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or a client certificate";
 
 pub(super) async fn until_ready(target: &Target<'_>, limit: Duration) -> Result<Ready, NotReady> {
     let config = config(target.address, target.credentials, target.kafka_client);
+    check_mechanism(&config).map_err(NotReady::Never)?;
     let is_plain = !is_encrypted(&config);
     let identity = target.identity.map(str::to_owned);
     let cancelled = CancellationToken::new();
@@ -35,6 +39,30 @@ pub(super) async fn until_ready(target: &Target<'_>, limit: Duration) -> Result<
     let states_in_log = target.identity.is_some();
     let version = if is_plain && !states_in_log { version::ask(target.address).await } else { None };
     Ok(Ready { version })
+}
+
+/// With OAUTHBEARER, librdkafka would wait for a token, which looks like a silent broker. It makes only unsigned ones by itself.
+fn check_mechanism(config: &ClientConfig) -> Result<(), String> {
+    let Some(name) = config.get("sasl.mechanism").or(config.get("sasl.mechanisms")) else { return Ok(()) };
+    let is_known = MECHANISMS.iter().any(|known| known.eq_ignore_ascii_case(name));
+    if is_known || config.get("enable.sasl.oauthbearer.unsecure.jwt") == Some("true") {
+        return Ok(());
+    }
+    Err(format!("our client cannot log in with {name} (KAFKA_SASL_MECHANISM or `sasl.mechanism`); {ADVICE}"))
+}
+
+/// A broker that lacks the client's mechanism names its own.
+fn refusal(reason: &str) -> String {
+    let offered = reason.split_once("supported mechanisms: ").and_then(|(_, rest)| rest.split(' ').next());
+    match offered {
+        Some(offered) if MECHANISMS.iter().any(|known| offered.contains(known)) => {
+            format!("{LOGIN_REFUSED}, and offers {offered}; name one in KAFKA_SASL_MECHANISM")
+        }
+        Some(offered) => {
+            format!("{LOGIN_REFUSED}, and offers only {offered}, which our client lacks; {ADVICE}")
+        }
+        None => LOGIN_REFUSED.to_owned(),
+    }
 }
 
 /// Brokers, topics and partitions, as any of `brokers` knows them.
@@ -57,7 +85,7 @@ type ProbeConsumer = BaseConsumer<Listener>;
 /// Records authentication failures, and demotes librdkafka's retry messages to debug level.
 #[derive(Default)]
 struct Listener {
-    is_refused: AtomicBool,
+    refusal: OnceLock<String>,
 }
 
 impl ClientContext for Listener {
@@ -70,7 +98,7 @@ impl ClientContext for Listener {
         if let Some(RDKafkaErrorCode::Authentication | RDKafkaErrorCode::SaslAuthenticationFailed) =
             error.rdkafka_error_code()
         {
-            self.is_refused.store(true, Ordering::Relaxed);
+            self.refusal.get_or_init(|| refusal(reason));
         }
     }
 }
@@ -99,8 +127,8 @@ fn ask(
         }
         // The client reports errors only while it is polled. A poll without a timeout would end at a log line.
         while consumer.poll(Duration::from_millis(2)).is_some() {}
-        if consumer.context().is_refused.load(Ordering::Relaxed) {
-            return Err(NotReady::Never(LOGIN_REFUSED.to_owned()));
+        if let Some(refusal) = consumer.context().refusal.get() {
+            return Err(NotReady::Never(refusal.clone()));
         }
         // Some failures return immediately; the pause limits the retry rate.
         std::thread::sleep(Duration::from_millis(50).min(left));
