@@ -51,6 +51,10 @@ if have helm; then
             grep -q "^kind: $kind$" "$work/$queue.yaml" || { echo "error: no $kind over $queue" >&2; exit 1; }
         done
     done
+    if grep ' image: ' "$work"/*.yaml | grep -v ' image: localhost/queuebench/'; then
+        echo "error: by default the chart pulls an image that is not ours" >&2
+        exit 1
+    fi
     # A mistyped key would leave the default, the non-durable memory queue.
     for wrong in queue.type=rabbit queue.typ=nats gateway.replicas=two processor.wrokers=3 replicas=1; do
         if helm template check "$here/helm" --kube-version 1.34.0 --set "$wrong" >/dev/null 2>&1; then

@@ -16,7 +16,7 @@ x-processor: &processor
     context: ../..
     dockerfile: system/deploy/Dockerfile
     args: { PROGRAM: processor }
-  image: queuebench/processor
+  image: localhost/queuebench/processor
   restart: unless-stopped
   networks: { pipeline: { aliases: [processor] } }
   ports: ["127.0.0.1:${PROCESSOR_PORTS:-8082}:8082"]
@@ -154,7 +154,7 @@ services:
       context: ../..
       dockerfile: system/deploy/Dockerfile
       args: { PROGRAM: grpc-server }
-    image: queuebench/grpc-server
+    image: localhost/queuebench/grpc-server
     restart: unless-stopped
     environment:
       <<: [*access, *traces]
@@ -173,7 +173,7 @@ services:
       context: ../..
       dockerfile: system/deploy/Dockerfile
       args: { PROGRAM: ingest }
-    image: queuebench/ingest
+    image: localhost/queuebench/ingest
     restart: unless-stopped
     environment:
       <<: *traces
@@ -190,7 +190,7 @@ services:
       context: ../..
       dockerfile: system/deploy/Dockerfile
       args: { PROGRAM: api-gateway }
-    image: queuebench/api-gateway
+    image: localhost/queuebench/api-gateway
     restart: unless-stopped
     environment:
       <<: [*access, *traces]

@@ -61,7 +61,7 @@ END
 up() {
     # Compose v1 does not support a project name in the file.
     sed -E -e '/^name:/d' -e 's/"127.0.0.1:([0-9]+|\$\{[A-Z_]*(TLS_PORT|PORTS)[^}]*\}):/"127.0.0.1::/g' \
-        -e "s#image: (queuebench/([a-z-]+)|([a-z]+/)?(nats|kafka|jaeger):.*)#image: $project-\2\4#" \
+        -e "s#image: (localhost/queuebench/([a-z-]+)|([a-z]+/)?(nats|kafka|jaeger):.*)#image: $project-\2\4#" \
         "$here/$1" >"$work/compose.yaml"
     compose up --detach --no-build "${@:2}" >"$work/up.log" 2>&1 || { cat "$work/up.log" >&2; exit 1; }
     for service in "${@:2}"; do

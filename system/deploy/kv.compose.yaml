@@ -10,7 +10,7 @@ name: queuebench-kv
 
 x-node: &node
   build: { context: ../.., dockerfile: system/deploy/Dockerfile, target: kv }
-  image: queuebench/kv
+  image: localhost/queuebench/kv
   networks: [kv]
   restart: unless-stopped
   stop_grace_period: 10s

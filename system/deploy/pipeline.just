@@ -104,7 +104,7 @@ scaling BACKENDS="memory,nats" *ARGS:
 [group('pipeline: compose')]
 docker-build:
     {{compose}} --profile memory --profile nats --profile kafka --profile composite build
-    version=$(sed -n 's/^appVersion: //p' system/deploy/helm/Chart.yaml); for name in api-gateway ingest processor grpc-server; do docker tag "queuebench/$name" "queuebench/$name:$version" || exit; done
+    version=$(sed -n 's/^appVersion: //p' system/deploy/helm/Chart.yaml); for name in api-gateway ingest processor grpc-server; do docker tag "localhost/queuebench/$name" "localhost/queuebench/$name:$version" || exit; done
 
 [group('pipeline: compose')]
 docker-up QUEUE=queue:

@@ -2,6 +2,7 @@
 
 mod flags;
 mod generated;
+mod images;
 mod manual;
 mod released_api;
 mod released_types;

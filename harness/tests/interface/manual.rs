@@ -11,12 +11,12 @@ use queuebench::cli::Cli;
 /// Folders that a build or a run fills.
 const GENERATED: [&str; 7] = ["target", "runs", "node_modules", "venv", "vendor", "corpus", "results"];
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().expect("the workspace exists")
 }
 
 /// The text files below `folder`, with their content.
-fn texts(folder: &Path) -> Vec<(PathBuf, String)> {
+pub(crate) fn texts(folder: &Path) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).expect("the folder can be listed").flatten() {
         let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());

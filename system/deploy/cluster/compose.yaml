@@ -12,7 +12,7 @@ x-node: &node
     context: ../../..
     dockerfile: system/deploy/Dockerfile
     args: { PROGRAM: clusternode }
-  image: queuebench/clusternode
+  image: localhost/queuebench/clusternode
   stop_grace_period: 15s
   restart: unless-stopped
   healthcheck:

@@ -1,7 +1,10 @@
 # Three nodes of the coordination library on Kubernetes:
 #
+#   docker build -f system/deploy/Dockerfile --build-arg PROGRAM=clusternode -t localhost/queuebench/clusternode:local .
 #   kubectl create secret generic clusternode --from-literal=secret="$(openssl rand -hex 32)"
 #   kubectl apply -f system/deploy/cluster/statefulset.yaml
+#
+# No registry has that image. Load it into your nodes, or push it to your registry and change its name below.
 #
 # Pods start in parallel and resolve in DNS before they are ready: readiness needs as many members as the
 # replication factor, so the first pod alone is never ready. A restarted pod stays a member; to remove
@@ -70,7 +73,7 @@ spec:
                   matchLabels: { app: clusternode }
       containers:
         - name: clusternode
-          image: queuebench/clusternode
+          image: localhost/queuebench/clusternode:local
           # Pod 0 bootstraps the cluster, unless the other pods already form one.
           command: ["bash", "-c"]
           args:

@@ -14,7 +14,7 @@ queue:
   compositeStrategy: fail-fast
 
 image:
-  registry: ""
+  registry: ""         # empty: localhost, as `just docker-build` names the images; with a prefix of your own, Docker Hub
   prefix: queuebench
   tag: ""              # the chart's appVersion unless given
   pullPolicy: IfNotPresent

@@ -17,7 +17,9 @@ helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version }}
 
 {{- define "pipeline.image" -}}
 {{- $image := .root.Values.image -}}
-{{- if $image.registry }}{{ $image.registry }}/{{ end }}{{ $image.prefix }}/{{ .name }}:{{ $image.tag | default .root.Chart.AppVersion }}
+{{- /* On Docker Hub, the name queuebench is not ours. */ -}}
+{{- $registry := $image.registry | default (ternary "localhost" "" (eq $image.prefix "queuebench")) -}}
+{{- if $registry }}{{ $registry }}/{{ end }}{{ $image.prefix }}/{{ .name }}:{{ $image.tag | default .root.Chart.AppVersion }}
 {{- end -}}
 
 {{/* Client access settings of the gateway and the gRPC server, as variables in JSON. */}}
