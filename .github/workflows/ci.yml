@@ -74,6 +74,7 @@ jobs:
       - uses: actions/checkout@v6
       - run: docker build -f harness/Dockerfile -t queuebench .
       - run: docker run --rm queuebench compare queues --profile smoke --backends memory
+      - run: docker run --rm --entrypoint sh queuebench -c 'kubectl version --client && ssh -G localhost'
       # `.ci/run` has only look-alikes. Here the program pulls the official images, as the runner's ordinary user.
       - run: docker cp "$(docker create queuebench)":/usr/local/bin/queuebench "$RUNNER_TEMP"
       - run: >-

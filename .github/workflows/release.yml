@@ -5,7 +5,17 @@ on:
 permissions:
   contents: read
 jobs:
+  name:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      image: ${{ steps.name.outputs.image }}
+    steps:
+      # The name of an image has no capitals.
+      - id: name
+        run: echo "image=ghcr.io/${GITHUB_REPOSITORY,,}:$GITHUB_REF_NAME" >>"$GITHUB_OUTPUT"
   build:
+    needs: name
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
@@ -19,6 +29,8 @@ jobs:
     env:
       CARGO_HOME: /opt/cargo
       RUSTUP_HOME: /opt/rustup
+      # The program's default for `--image`.
+      QUEUEBENCH_IMAGE: ${{ needs.name.outputs.image }}
     steps:
       - uses: actions/checkout@v6
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
@@ -29,6 +41,10 @@ jobs:
           echo "$CARGO_HOME/bin" >>"$GITHUB_PATH"
       - run: cargo build --release --locked -p queuebench -p queuebench-system --features queuebench/kafka-tls
       - run: target/release/queuebench compare queues --profile smoke --backends memory
+      - name: The pods get the release's image
+        run: |
+          target/release/queuebench compare queues --backends nats --at nats=nats:4222 --on kubernetes --dry-run >"$RUNNER_TEMP/job.json"
+          grep -F "$QUEUEBENCH_IMAGE" "$RUNNER_TEMP/job.json"
       - name: Pack
         run: |
           name=queuebench-$GITHUB_REF_NAME-$(uname -m)-linux
@@ -42,8 +58,51 @@ jobs:
         with:
           name: ${{ matrix.runner }}
           path: dist
+  image:
+    needs: [name, build]
+    strategy:
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, architecture: amd64 }
+          - { runner: ubuntu-24.04-arm, architecture: arm64 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 20
+    permissions:
+      contents: read
+      packages: write
+    env:
+      IMAGE: ${{ needs.name.outputs.image }}-${{ matrix.architecture }}
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v8
+        with:
+          name: ${{ matrix.runner }}
+          path: ${{ runner.temp }}/dist
+      - run: tar -xzf "$RUNNER_TEMP"/dist/*.tar.gz -C "$RUNNER_TEMP/dist" --strip-components 1
+      - run: .ci/pack-image "$RUNNER_TEMP/dist/queuebench" "$IMAGE" --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - run: docker run --rm "$IMAGE" compare queues --profile smoke --trials 1 --backends memory
+      - run: docker run --rm --entrypoint sh "$IMAGE" -c 'kubectl version --client && ssh -G localhost'
+      - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+        env:
+          TOKEN: ${{ github.token }}
+      - run: docker push "$IMAGE"
+  # Gives both images one name.
+  manifest:
+    needs: [name, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      packages: write
+    env:
+      IMAGE: ${{ needs.name.outputs.image }}
+    steps:
+      - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+        env:
+          TOKEN: ${{ github.token }}
+      - run: docker buildx imagetools create --tag "$IMAGE" "$IMAGE-amd64" "$IMAGE-arm64"
   draft:
-    needs: build
+    # The programs name the image, so there is no release without it.
+    needs: manifest
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
