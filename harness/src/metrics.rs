@@ -106,7 +106,9 @@ struct Load {
 
 impl TrialMetrics {
     fn change(&self, change: impl FnOnce(&mut OfSubject)) {
-        self.metrics.0.lock().0.get_mut(&self.subject).map_or((), change);
+        if let Some(subject) = self.metrics.0.lock().0.get_mut(&self.subject) {
+            change(subject);
+        }
     }
 
     pub(crate) fn observe(&self, shard: usize, update: &Update) {
