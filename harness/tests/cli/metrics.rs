@@ -129,6 +129,23 @@ fn the_counters_of_a_sweep_grow_while_it_runs_and_end_at_the_sums_of_its_records
 }
 
 #[test]
+fn rejections_and_the_backlog_of_a_full_queue_show_while_it_is_full() {
+    let dir = with_profile(
+        "name = 'full'\ntrials = 1\nworkload.payload = '128B'\n\
+         window = '100ms'\nsubjects.memory = { capacity = 50, full = 'reject' }\nphase = [\n\
+         { name = 'fill', model = 'open', rate = '500/s', duration = '1s', consumers = 'paused' },\n\
+         { name = 'drain', model = 'open', rate = '100/s', duration = '100ms' }]",
+    );
+    let (run, scrapes) = scrape_until_end(begin(dir.path(), ""));
+    assert_exit(&run, 0);
+    let labels = r#"subject="memory",phase="fill""#;
+    let rejected = format!(r#"queuebench_failed_messages_total{{{labels},outcome="rejected"}}"#);
+    let backlog = format!("queuebench_backlog_messages{{{labels}}}");
+    assert!(scrapes.iter().any(|scrape| scrape.get(&backlog) == Some(&50.0) && scrape[&rejected] > 0.0));
+    assert_eq!(scrapes.last().unwrap()[&rejected], of_records(&[record(dir.path())])[&rejected]);
+}
+
+#[test]
 fn an_address_that_cannot_be_used_is_refused_before_anything_starts() {
     let dir = with_profile(QUICK);
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
