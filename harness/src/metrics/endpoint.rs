@@ -63,8 +63,7 @@ impl Endpoint {
         })?;
         listener.set_nonblocking(true)?;
         say(&format!("serving metrics at http://{}/metrics", listener.local_addr()?));
-        let scrapers = Mutex::new(Scrapers::new(Instant::now()));
-        let served = Arc::new(Served { metrics: Metrics::default(), scrapers });
+        let served = Arc::new(Served { metrics: Metrics::default(), scrapers: Mutex::default() });
         let stop = CancellationToken::new();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let listener = {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// Prometheus's default interval is a minute, and it takes some seconds to find a new target.
+/// Prometheus's default interval is a minute.
 const PATIENCE_MAX: Duration = Duration::from_secs(70);
 const PATIENCE_MIN: Duration = Duration::from_secs(2);
 const SCRAPERS_MAX: usize = 16;
@@ -12,9 +12,8 @@ const SCRAPERS_MAX: usize = 16;
 /// A client's address and the hash of its `User-Agent`. A person's `curl` must not stand in for Prometheus on the same machine.
 pub(super) type Scraper = (IpAddr, u64);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Scrapers {
-    listening_since: Instant,
     known: BTreeMap<Scraper, Habit>,
 }
 
@@ -26,15 +25,12 @@ struct Habit {
 }
 
 impl Scrapers {
-    pub(super) fn new(listening_since: Instant) -> Self {
-        Self { listening_since, known: BTreeMap::new() }
-    }
-
     /// `scraper` has got the values as they were `at` that time.
     pub(super) fn note(&mut self, scraper: Scraper, at: Instant) {
         let patience = match self.known.get(&scraper) {
             Some(habit) => (2 * at.saturating_duration_since(habit.last)).clamp(PATIENCE_MIN, PATIENCE_MAX),
-            None => PATIENCE_MAX,
+            // A person who looks once must not hold up the command.
+            None => Duration::ZERO,
         };
         self.known.insert(scraper, Habit { last: at, overdue: at + patience });
         if self.known.len() > SCRAPERS_MAX
@@ -46,11 +42,8 @@ impl Scrapers {
 
     /// Until when a scraper may still come that lacks the values of a run that `ended` then.
     pub(super) fn awaited_until(&self, ended: Instant) -> Instant {
-        if self.known.is_empty() {
-            return self.listening_since + PATIENCE_MAX;
-        }
         let behind = self.known.values().filter(|habit| habit.last < ended);
-        behind.map(|habit| habit.overdue).max().unwrap_or(ended)
+        behind.map(|habit| habit.overdue).fold(ended, Instant::max)
     }
 }
 
@@ -63,10 +56,10 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let [prometheus, curl] = [1, 2].map(|agent| (IpAddr::from([127, 0, 0, 1]), agent));
-        let mut scrapers = Scrapers::new(start);
-        assert_eq!(scrapers.awaited_until(at(5)), at(70), "nobody may have had the time to come");
+        let mut scrapers = Scrapers::default();
+        assert_eq!(scrapers.awaited_until(at(5)), at(5), "nobody has come");
         scrapers.note(prometheus, at(10));
-        assert_eq!(scrapers.awaited_until(at(20)), at(80), "its interval is not known yet");
+        assert_eq!(scrapers.awaited_until(at(20)), at(20), "it may never come again");
         scrapers.note(prometheus, at(25));
         scrapers.note(curl, at(31));
         assert_eq!(scrapers.awaited_until(at(30)), at(55));

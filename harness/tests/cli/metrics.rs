@@ -164,7 +164,7 @@ struct Prometheus {
 impl Prometheus {
     fn start(dir: &Path, target: &str) -> Self {
         let job = format!(
-            "{{ job_name: queuebench, scrape_interval: 1s, static_configs: [{{ targets: ['{target}'] }}] }}"
+            "{{ job_name: queuebench, scrape_interval: 500ms, static_configs: [{{ targets: ['{target}'] }}] }}"
         );
         fs::write(dir.join("prometheus.yml"), format!("scrape_configs: [{job}]")).expect("it is written");
         let address =
@@ -199,16 +199,13 @@ impl Drop for Prometheus {
 
 #[test]
 #[ignore = "needs Prometheus"]
-fn prometheus_gets_the_counts_and_the_p95_of_a_run_that_ends_before_its_first_scrape() {
-    let dir = with_profile(QUICK);
-    let mut run = begin(dir.path(), "--trials 1");
-    let address = address_of(&mut run);
-    // Prometheus takes five seconds to its first scrape. So long do these hold all connections.
-    let idle = Vec::from_iter((0..32).map(|_| TcpStream::connect(&address).unwrap()));
+fn prometheus_gets_the_last_counts_and_the_p95() {
+    let dir = with_profile(&QUICK.replace("300ms", "1s"));
+    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).unwrap().to_string();
     let prometheus = Prometheus::start(dir.path(), &address);
-    assert!(request(&address, "GET /").unwrap().starts_with("HTTP/1.1 404"));
-    assert_eq!((&idle[0]).read(&mut [0]).unwrap(), 0, "the server has closed it");
-    assert_exit(&finish(run, LIMIT), 0);
+    wait_until("Prometheus scrapes", || prometheus.ask("up").is_some());
+    let flags = ["--trials", "1", "--metrics", &address];
+    assert_exit(&queuebench(dir.path(), &[&COMPARE[..], &flags].concat()), 0);
 
     let record = record(dir.path());
     for (name, sum) in of_records(std::slice::from_ref(&record)) {
@@ -235,6 +232,10 @@ fn promtool_accepts_the_metrics_of_a_subject_with_quotes_in_its_name() {
         with_profile(&format!("{}[subjects.'a \"b\" \\']\nbackend = 'memory'", QUICK.replace("300ms", "1h")));
     let mut run = start(dir.path(), &words(&format!("run quick.toml {FLAG}")));
     let address = address_of(&mut run);
+    // So many hold all connections, until the server closes them.
+    let idle = Vec::from_iter((0..32).map(|_| TcpStream::connect(&address).unwrap()));
+    assert!(request(&address, "GET /").unwrap().starts_with("HTTP/1.1 404"));
+    assert_eq!((&idle[0]).read(&mut [0]).unwrap(), 0);
     let mut body = String::new();
     wait_until("the load runs", || {
         body = exposition(&address).unwrap();
