@@ -185,7 +185,9 @@ impl Merged {
     pub(crate) fn to_run(&self) -> Run {
         let result = &self.result;
         let mut subject = Subject::new(&result.subject, "", Provisioner::External, result.durability);
-        subject.trials.push(result.trial.clone());
+        let mut trial = result.trial.clone();
+        queuebench_reports::conclusion::find_outages(&mut trial);
+        subject.trials.push(trial);
         let quoted = &result.server_settings;
         let version = quoted.iter().find(|(key, _)| *key == "version" || key.ends_with("_version"));
         subject.version = version.map(|(_, version)| version.clone()).unwrap_or_default();

@@ -75,8 +75,8 @@ pub use finding::{Finding, FindingKind};
 pub use run_comparison::RunComparison;
 pub(crate) use statistics::is_mostly_our_delay;
 pub use statistics::{
-    Change, Curve, CurvePoint, add_stall_warnings, attach, behind_in_calm_trials, measure_faults, rate_step,
-    short_of_calm_trials,
+    Change, Curve, CurvePoint, add_stall_warnings, attach, behind_in_calm_trials, find_outages,
+    measure_faults, rate_step, short_of_calm_trials,
 };
 pub use subject::{Counts, StageCounts, SubjectConclusion};
 pub use summarize::{follow_gates, summarize};

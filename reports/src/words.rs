@@ -13,6 +13,7 @@ pub(crate) mod junit;
 pub(crate) mod key_settings;
 pub(crate) mod load;
 pub(crate) mod objective;
+pub(crate) mod outages;
 pub(crate) mod run_comparison;
 mod scaling;
 pub(crate) mod so_far;

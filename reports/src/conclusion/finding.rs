@@ -1,6 +1,6 @@
 //! One thing that a run shows, as typed values.
 
-use queuebench_model::{Drift, Holding, Stage, Subject};
+use queuebench_model::{Drift, Holding, Stage, StageOutage, Subject};
 use serde::Serialize;
 
 use super::{
@@ -45,6 +45,9 @@ pub enum FindingKind {
     Undelivered,
     /// A server reached a limit of its own.
     ServerLimit,
+    /// The subject or its broker served nothing for a while, although the run had no fault. The metric is the longest such
+    /// outage, and the count is their number.
+    Outage,
     /// The subject rejected messages. Those at a rate that the run only tried out do not count.
     Rejections,
     /// A consumer ended by itself and was started again. The count says how often.
@@ -199,6 +202,8 @@ pub(crate) enum Detail {
         end_to_end: bool,
     },
     Unrecovered(Unrecovered),
+    /// In order of time.
+    Outages(Vec<StageOutage>),
     /// What each child of a composite holds, and whether together they have every acknowledged message.
     Children {
         holdings: Vec<Holding>,

@@ -32,6 +32,7 @@ pub(super) fn of_run(run: &Run, table: &Table, subjects: &[SubjectConclusion]) -
         all.extend(finder.children());
         all.extend(finder.undelivered());
         all.extend(finder.server_limits());
+        all.extend(finder.outages());
         all.extend(finder.rejections());
         all.extend(finder.consumer_restarts());
         all.extend(finder.objective());
@@ -282,6 +283,18 @@ impl Finder<'_> {
             ..self.finding(FindingKind::ServerLimit, Some(limit.to_string()))
         });
         limits.collect()
+    }
+
+    fn outages(&self) -> Option<Finding> {
+        let outages = &self.concluded.outages;
+        let longest_s = outages.iter().map(|one| one.outage.length_s).reduce(f64::max)?;
+        let stage = outages[0].stage;
+        Some(Finding {
+            stage: outages.iter().all(|one| one.stage == stage).then_some(stage),
+            count: Some(outages.len() as u64),
+            detail: Detail::Outages(outages.clone()),
+            ..self.outage(FindingKind::Outage, longest_s)
+        })
     }
 
     fn rejections(&self) -> Option<Finding> {

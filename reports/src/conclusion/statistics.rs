@@ -42,7 +42,7 @@ pub use calm::{behind_in_calm_trials, short_of_calm_trials};
 pub use changes::Change;
 pub(crate) use curve::is_mostly_our_delay;
 pub use curve::{Curve, CurvePoint};
-pub use fault_cost::measure_faults;
+pub use fault_cost::{find_outages, measure_faults};
 pub use hold::attach;
 pub(crate) use queuebench_numerics::bootstrap::{self, median};
 pub use rate_step::rate_step;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use indexmap::IndexMap;
 use queuebench_model::{
     Capacity, CapacityLimit, Count, Delivery, HoldResult, Holding, KeepingUp, Outcome, Promise, Stage,
-    Subject, Verdict,
+    StageOutage, Subject, Verdict,
 };
 use serde::Serialize;
 
@@ -30,6 +30,9 @@ pub struct SubjectConclusion {
     pub(crate) phases: IndexMap<String, KeepingUp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) service: Option<Service>,
+    /// The longest that no fault of the run caused, in order of time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) outages: Vec<StageOutage>,
     /// Whether it kept its promise; `None` if it had no trial.
     #[serde(skip)]
     pub outcome: Option<Outcome>,
@@ -218,6 +221,7 @@ impl SubjectConclusion {
         let carried = |phase: String| table.row(subject, &phase).keeping_up.map(|found| (phase, found));
         let mut found = Self {
             errors,
+            outages: subject.outages(),
             service: Service::of(table, subject),
             phases: run.measured_phases().into_iter().filter_map(carried).collect(),
             name: subject.name.clone(),

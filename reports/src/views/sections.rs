@@ -26,6 +26,7 @@ mod failover;
 mod first_screen;
 mod lag;
 mod latency;
+mod outages;
 mod over_time;
 mod rate;
 mod replay;

@@ -7,7 +7,7 @@ use queuebench_model::{FaultKind, Metric, Stage};
 
 use super::{
     answer::{Line, noun},
-    upgrade,
+    outages, upgrade,
 };
 use crate::{
     conclusion::{Detail, Finding, FindingKind, Gathered, StageCount},
@@ -47,6 +47,7 @@ fn place(kind: FindingKind) -> Place {
         | FindingKind::ChildrenDiffer
         | FindingKind::Undelivered
         | FindingKind::ServerLimit
+        | FindingKind::Outage
         | FindingKind::Rejections
         | FindingKind::ConsumerRestarts => Place::First,
         FindingKind::GateFailed | FindingKind::GateUndecided => Place::Gates,
@@ -108,6 +109,7 @@ impl Worded {
             let is_loss = matches!(kind, FindingKind::AllowedLoss | FindingKind::AllowedWitnessLoss);
             match place(kind) {
                 Place::First if is_loss => worded.first.push(Line::from(allowed_losses(&all, spared.take()))),
+                Place::First if kind == FindingKind::Outage => worded.add_outages(&all),
                 Place::First => worded.add_first(kind, &all),
                 Place::Gates => gates.extend(gate_lines(kind, &all)),
                 Place::Results => all.iter().for_each(|one| worded.add_upgrade(one)),
@@ -123,6 +125,18 @@ impl Worded {
         let Some(result) = &one.finding.upgrade else { return };
         self.upgrades.push(format!("{}.", upgrade::outcome(one.name(), result, &one.at)).into());
         self.details.extend(upgrade::latency_sentence(one.name(), result, &one.at));
+    }
+
+    /// The top names a few subjects with their longest outages, and the details have the others.
+    fn add_outages(&mut self, all: &[Located<'_>]) {
+        for (index, one) in all.iter().enumerate() {
+            if index < outages::SUBJECTS_MAX {
+                self.first.push(one.sentence().into());
+            } else {
+                self.details.push(one.sentence());
+            }
+            self.details.extend(outages::list(one.finding, &one.at));
+        }
     }
 
     fn add_first(&mut self, kind: FindingKind, all: &[Located<'_>]) {
@@ -319,6 +333,7 @@ impl Located<'_> {
                 format!("{name} had not yet delivered {share} acknowledged {things}{after_count}")
             }
             FindingKind::ServerLimit => format!("{name} reached {cause}{place}"),
+            FindingKind::Outage => outages::clause(finding, at),
             FindingKind::Rejections if finding.subject_kind.is_behind_broker => {
                 format!("The broker of {name} rejected {share} {things}{after_count}")
             }

@@ -1,7 +1,7 @@
 //! Records latencies and counts while the load runs.
 //!
 //! Each producer and each consumer has recorders of its own; nothing is shared but the counters in
-//! [`Progress`] and, in a trial with faults, the gaps of each topic and partition. All is merged after the trial.
+//! [`Progress`] and what shows an outage, such as the gaps of each topic and partition. All is merged after the trial.
 //! Histograms hold nanoseconds at three digits for the
 //! phases, two digits for the windows of the time series.
 
@@ -14,11 +14,13 @@ use crate::clock::Nanos;
 
 mod by_due_time;
 mod handover;
+mod outage_watch;
 mod routes;
 mod waits;
 mod windows;
 
 pub(crate) use handover::Handover;
+pub(crate) use outage_watch::Heartbeat;
 pub(crate) use routes::RouteRecorder;
 pub(crate) use waits::{Bin, Grid, Slicing, WaitRecorder};
 pub use windows::{WindowClock, WindowCounts, WindowSeries, Windows};
@@ -63,7 +65,7 @@ impl SendRecorder {
         self.last_sent[phase] = now;
         self.windows.count(now, lag);
         if let Some(by_due_time) = &mut self.windows.by_due_time {
-            by_due_time.send(due);
+            by_due_time.send(due, now, self.blocked[phase]);
         }
     }
 

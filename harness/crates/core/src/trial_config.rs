@@ -8,6 +8,7 @@ use crate::counts::Counters;
 use crate::event::Live;
 use crate::plan::Shard;
 use crate::profile::{LoadEnd, MessageIds, Profile};
+use crate::recorder::WindowClock;
 use crate::user_code::UserCode;
 
 /// [`TrialSpec`](crate::trial::TrialSpec) explains the first fields.
@@ -31,4 +32,15 @@ pub struct TrialConfig {
     pub live: Arc<Mutex<Live>>,
     /// Whoever passes on the progress takes their counts.
     pub counters: Arc<Counters>,
+}
+
+impl TrialConfig {
+    /// An embedded subject stops only with our process, so it has no outage unless a fault causes one.
+    pub(crate) fn window_clock(&self) -> WindowClock {
+        if self.embedded {
+            WindowClock::of(&self.profile, self.first_topic)
+        } else {
+            WindowClock::of_server(&self.profile, self.first_topic)
+        }
+    }
 }

@@ -331,7 +331,8 @@ impl Journal {
     }
 
     pub(crate) fn take_warm_up(&mut self, name: &str, warm_up: WarmUp) {
-        let WarmUp { took_s, is_settled, is_conclusive, broken } = warm_up;
+        let WarmUp { took_s, is_settled, is_conclusive, broken, outages } = warm_up;
+        self.subject(name).stages.add_outages(Stage::WarmUp, false, &outages);
         self.subject(name).warm_up = Some(((took_s * 10.0).round() / 10.0, is_settled));
         if let Some(mut finished) = broken {
             self.explain_loss(name, &mut finished);

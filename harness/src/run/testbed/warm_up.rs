@@ -97,6 +97,8 @@ pub(crate) struct WarmUp {
     pub(crate) is_conclusive: bool,
     /// The pass in which the subject broke its promise.
     pub(crate) broken: Option<Box<Finished>>,
+    /// Those of its other passes.
+    pub(crate) outages: Vec<queuebench_model::UnplannedOutage>,
 }
 
 /// Runs passes until the subject has settled, the limit is reached or `enough` is cancelled. `others` get a warm-up too.
@@ -117,6 +119,7 @@ pub(crate) async fn passes(
     let stable_passes = if *is_brief { fewest_stable_passes(request, others) } else { STABLE_PASSES };
     let (begun, mut settling) = (Instant::now(), SteadyStateDetector::new(stable_passes));
     let (mut passes, mut broken) = (0, None);
+    let mut outages = Vec::new();
     while (passes == 0 || !settling.is_settled() && begun.elapsed() < *limit) && !enough.is_cancelled() {
         let pass = TrialParams {
             label: format!("{label}-{passes}"),
@@ -133,6 +136,7 @@ pub(crate) async fn passes(
             broken = Some(Box::new(finished));
             break;
         }
+        outages.extend_from_slice(&trial.outages);
         if let Some(cause) = trial.cut_short.clone() {
             bar.fail(&cause);
             return None;
@@ -155,6 +159,7 @@ pub(crate) async fn passes(
         is_settled,
         is_conclusive: passes >= STABLE_PASSES && !enough.is_cancelled(),
         broken,
+        outages,
     })
 }
 

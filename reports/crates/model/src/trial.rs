@@ -19,6 +19,7 @@ mod program;
 mod resources;
 mod series;
 mod service;
+mod unplanned_outage;
 mod upgrade;
 mod violation;
 
@@ -38,6 +39,7 @@ pub use program::ProgramFigures;
 pub use resources::{Resources, Usage};
 pub use series::{Backlog, Series, Window};
 pub use service::{GroupFigures, ResultFigures, ServiceFigures};
+pub use unplanned_outage::{OutageWatch, Side, StageOutage, UnplannedOutage};
 pub use upgrade::{Upgrade, UpgradeLatency, UpgradeStep};
 pub use violation::{Violation, ViolationKind};
 
@@ -86,10 +88,12 @@ pub struct Trial {
     pub program: Option<ProgramFigures>,
     /// `None` unless the subject is a service.
     pub service: Option<ServiceFigures>,
-    /// Only from a shard with faults, until the runner has measured `fault_costs` from them.
+    /// Only from a shard, until the runner has measured `fault_costs` or `outages` from them.
     pub message_times: Option<MessageTimes>,
     /// In order of time. Empty in a record before 0.1.5, whose figures are estimates from the series.
     pub fault_costs: Vec<FaultCost>,
+    /// In order of time. Only a trial without faults has any.
+    pub outages: Vec<UnplannedOutage>,
     pub upgrades: Vec<Upgrade>,
     /// How much longer than planned the load went on, until the last member of a rolling fault was back.
     pub extension_s: Option<f64>,
@@ -131,6 +135,7 @@ impl Trial {
             service: None,
             message_times: None,
             fault_costs: Vec::new(),
+            outages: Vec::new(),
             upgrades: Vec::new(),
             extension_s: None,
             disk_writes: Vec::new(),
@@ -173,6 +178,7 @@ impl Trial {
             service,
             message_times,
             fault_costs,
+            outages,
             upgrades,
             extension_s,
             disk_writes,
@@ -211,6 +217,7 @@ impl Trial {
             (known, of_shard) => known.or(of_shard),
         };
         merge::replace(&mut self.fault_costs, fault_costs);
+        merge::add_new(&mut self.outages, outages);
         merge::replace(&mut self.upgrades, upgrades);
         merge::replace(&mut self.extension_s, extension_s);
         merge::replace(&mut self.disk_writes, disk_writes);

@@ -392,6 +392,8 @@ pub struct Stack {
     pub panels: Vec<StackPanel>,
     /// In order of time.
     pub phases: Vec<Band>,
+    /// In order of time.
+    pub events: Vec<Band>,
     pub end_s: f64,
 }
 

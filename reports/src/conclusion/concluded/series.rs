@@ -1,7 +1,7 @@
 //! What a chart or a list shows of one trial. It has no ledger.
 
 use queuebench_model::{
-    Backlog, Counterexample, Evidence, Fault, Moment, Phase, Series, Trial, Window, moments,
+    Backlog, Counterexample, Evidence, Fault, Moment, Phase, Series, Trial, UnplannedOutage, Window, moments,
 };
 
 use super::Progress;
@@ -18,6 +18,7 @@ pub(crate) struct TrialSeries {
     /// `None` unless it is a trial of a service.
     pub(crate) progress: Option<Progress>,
     pub(crate) faults: Vec<Fault>,
+    pub(crate) outages: Vec<UnplannedOutage>,
     pub(crate) evidence: Option<Evidence>,
     pub(crate) counterexample: Option<Counterexample>,
     pub(crate) backlog: Option<Backlog>,
@@ -35,6 +36,7 @@ impl TrialSeries {
             moments: trial.phases.iter().flat_map(of_phase).collect(),
             progress: trial.service.is_some().then(|| Progress::of(trial)),
             faults: trial.faults.clone(),
+            outages: trial.outages.clone(),
             evidence: trial.evidence.clone(),
             counterexample: trial.counterexample.clone(),
             backlog: trial.backlog,

@@ -65,7 +65,12 @@ pub(crate) fn trend_of(run: &Run, subject: &Subject, trial: &Trial, phase: &Phas
             .filter_map(|it| strongest(&steps, &beginnings, it))
             .collect()
     });
-    Trend { phase: phase.name.clone(), length_s: run.length_s(phase), end_to_end, steps, drift }
+    let mut outages = trial.outages.clone();
+    outages.retain(|outage| (phase.start_s..phase.end_s).contains(&outage.start_s));
+    for outage in &mut outages {
+        outage.start_s -= phase.start_s;
+    }
+    Trend { phase: phase.name.clone(), length_s: run.length_s(phase), end_to_end, steps, drift, outages }
 }
 
 /// Whether a phase is long enough to show if its figures last.

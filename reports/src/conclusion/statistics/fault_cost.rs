@@ -3,20 +3,22 @@
 //! A message belongs to the moment at which it was due, whenever it arrived. Faults that overlap form one *episode* with
 //! one cost, and each moment and each message belongs to one episode at most. `usual` finds the delay threshold in the
 //! calm time before an episode, `outage` finds the part of the load that was away longest, and `recovery` the end of the trouble.
-//! `latency` measures what a fault cost that only slows.
+//! `latency` measures what a fault cost that only slows. `unplanned` finds the outages of a trial without faults.
 
 use queuebench_model::{
-    Delays, DueBin, Fault, FaultCost, MessageTimes, MessagesHit, Model, Outage, Phase, Trial,
+    Delays, DueBin, Fault, FaultCost, MessageTimes, MessagesHit, Model, Outage, Phase, Side, Trial,
 };
 
 use super::bootstrap::median;
 use crate::sort::sort_by;
-use outage::{Away, Gaps, Side};
+use outage::{Away, Gaps};
+pub use unplanned::find_outages;
 use usual::Usual;
 
 mod latency;
 mod outage;
 mod recovery;
+mod unplanned;
 mod usual;
 
 /// Trouble belongs to a fault if it begins within this time after the fault's end, or after earlier trouble.
@@ -33,8 +35,10 @@ const HIT_SHARE_MAX: f64 = 0.05;
 /// A start and an end, in seconds since the trial's start.
 type Period = [f64; 2];
 
-/// Replaces the times of a trial's messages with the cost of its faults, which must be in order of time.
+/// Replaces the times of a trial's messages with the cost of its faults, which must be in order of time. A trial without
+/// faults gets its outages.
 pub fn measure_faults(trial: &mut Trial) {
+    find_outages(trial);
     let Some(times) = trial.message_times.take() else { return };
     let Some(load_end_s) = trial.phases.last().map(|phase| phase.end_s) else { return };
     let load = Load { groups: times.groups, bins: bins(&times), gaps: Gaps::new(&times, trial, load_end_s) };

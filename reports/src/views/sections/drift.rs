@@ -6,7 +6,7 @@ use queuebench_outputs::{
     chart::{Chart, Line, Timeline},
 };
 
-use super::Sections;
+use super::{Sections, outages};
 use crate::{
     conclusion::{Subject, Trends},
     text::{Scale, bounds, capitalized, distinct, significant},
@@ -49,6 +49,8 @@ impl Sections<'_> {
         });
         let end_s = bounds(trends.subjects.iter().map(|(_, trend)| trend.length_s)).1;
         let mut timeline = Timeline::new(lines.collect(), end_s, tick);
+        timeline.bands =
+            outages::bands(trends.subjects.iter().map(|(subject, trend)| (&*subject.name, &*trend.outages)));
         let first = &trends.subjects[0].1;
         let mut title =
             format!("{}{unit} {}", capitalized(quantity_title(quantity, first.end_to_end)), trends.place());

@@ -1,4 +1,4 @@
-//! The timeline of a run with faults, consumer events or a backlog.
+//! The timeline of a run with faults, outages, consumer events or a backlog.
 
 use queuebench_model::{Fate, Phase, Quantity, Unit, Window};
 use queuebench_outputs::{
@@ -6,7 +6,7 @@ use queuebench_outputs::{
     chart::{Band, Ink, Line, Marks, Timeline},
 };
 
-use super::Sections;
+use super::{Sections, outages};
 use crate::{
     conclusion::{Subject, TrialSeries},
     run::Counted,
@@ -27,7 +27,7 @@ const SMOOTHED_SHARE: f64 = 0.1;
 const SAME_WITHIN_S: f64 = 1.0;
 
 impl Sections<'_> {
-    /// Each subject's trial with the gravest fate of a message, or else the one with the median p95.
+    /// Each subject's trial with the gravest fate of a message, or else with the longest outage, or else with the median p95.
     pub(super) fn eventful_trials(&self) -> Vec<(&Subject, &TrialSeries)> {
         let mut shown = self.shown_trials();
         for (subject, trial) in &mut shown {
@@ -35,7 +35,9 @@ impl Sections<'_> {
             *trial = [*trial]
                 .into_iter()
                 .chain(&subject.trials)
-                .min_by_key(|other| gravity(other))
+                .min_by(|a, b| {
+                    gravity(a).cmp(&gravity(b)).then(longest_outage_s(b).total_cmp(&longest_outage_s(a)))
+                })
                 .unwrap_or(trial);
         }
         shown
@@ -95,7 +97,10 @@ impl Sections<'_> {
         };
         let text = "Each subject's trial with the median p95. Rates are moving averages. A grey band is an event, until it was over for the first subject. A pale blue one is before or after the measured load.";
         let on_marks = " Where messages went wrong, a trial with such messages is shown instead. Bars below the axis show when lost and held messages were acknowledged, and when repeated and altered ones were sent.";
-        let text = [text, if marks.is_empty() { "" } else { on_marks }].concat();
+        let has_outage = shown.iter().any(|(_, trial)| !trial.outages.is_empty());
+        let on_outages =
+            if has_outage { " Of a subject with outages, the trial with the longest is shown." } else { "" };
+        let text = [text, on_outages, if marks.is_empty() { "" } else { on_marks }].concat();
         let findings = self.run.subjects.iter().filter_map(where_messages_lie).collect();
         let charts = first.into_iter().chain(second).collect();
         Some(Section { findings, ..section("events", "The timeline", &text, "pair", charts)? })
@@ -134,7 +139,7 @@ impl Sections<'_> {
                 }
             }
         }
-        let mut all = Vec::new();
+        let mut all = outages::bands(shown.iter().map(|(subject, trial)| (&*subject.name, &*trial.outages)));
         for (mut band, _, names) in faults {
             if names.len() < shown.len() {
                 band.label = format!("{}: {}", and(&names), band.label);
@@ -190,6 +195,10 @@ fn smooth_between(line: &mut Line, bands: &[Band]) {
             }
         }
     }
+}
+
+fn longest_outage_s(trial: &TrialSeries) -> f64 {
+    trial.outages.iter().map(|outage| outage.length_s).fold(0.0, f64::max)
 }
 
 /// Orders trials by the gravest fate of their messages. A trial without any comes last.

@@ -6,7 +6,7 @@ use queuebench_outputs::{
     chart::{Area, Band, Chart, Ink, Line, Plot, Stack, StackPanel, Width},
 };
 
-use super::{Sections, replay::middle_s};
+use super::{Sections, outages, replay::middle_s};
 use crate::{
     conclusion::{Progress, Service, Subject, TrialSeries},
     run::Proof,
@@ -65,7 +65,7 @@ impl Sections<'_> {
             text.push("The run did not see all that was done, so the true lag may be lower.");
         }
         if shown.iter().any(|one| one.subject.trials.len() > 1) {
-            text.push("Each service's trial with the median p95, or one in which messages went wrong.");
+            text.push("Each service's trial with the median p95, or one with an outage or in which messages went wrong.");
         }
         if panels[0].lines.iter().flat_map(Line::values).any(|per_s| per_s > panels[0].axis.high) {
             text.push("The highest rates are cut off.");
@@ -79,12 +79,16 @@ impl Sections<'_> {
         if end_s > load_end_s + longest.trial.series.window_s {
             phases.push(Band::new(load_end_s, end_s, "no load", Ink::Dim));
         }
-        let description = format!(
-            "One line per service in three panels. {}; {}; {}.",
-            titles.rate, titles.lag, titles.latency
+        let events = outages::bands(shown.iter().map(|one| (&*one.subject.name, &*one.trial.outages)));
+        let mut parts = vec![titles.rate, titles.lag, titles.latency];
+        parts.extend(events.iter().map(|band| band.label.as_str()));
+        let description = format!("One line per service in three panels. {}.", parts.join("; "));
+        let chart = Chart::new(
+            "chart-lag",
+            TITLE,
+            &description,
+            Plot::Stack(Stack { panels, phases, events, end_s }),
         );
-        let chart =
-            Chart::new("chart-lag", TITLE, &description, Plot::Stack(Stack { panels, phases, end_s }));
         let head = ["Service", "Figure", "At s", "Value"];
         let chart =
             chart.with_caption("").with_widths(Width::BOTH).with_data(&head, shown.iter().flat_map(rows));

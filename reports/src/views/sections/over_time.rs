@@ -1,6 +1,6 @@
 //! What happened over time: small multiples of latency, cores and backlog.
 
-use queuebench_model::{Fault, Metric, Phase, Window};
+use queuebench_model::{Fault, Metric, Phase, UnplannedOutage, Window};
 use queuebench_outputs::{
     axis::{Axis, Tick, count_tick, latency_tick, trimmed},
     chart::{Band, Chart, Ink, Line, Panel, Plot},
@@ -242,6 +242,8 @@ impl Sections<'_> {
             )
         };
         let fault = |fault: &Fault| Band::new(fault.start_s, fault.until_s(), fault.name(), Ink::Fault);
+        let outage =
+            |outage: &UnplannedOutage| Band::new(outage.start_s, outage.end_s(), "outage", Ink::Fault);
         let head: Vec<_> =
             ["From s"].into_iter().chain(theme.columns.iter().map(|(name, _)| *name)).collect();
         let mut charts = Vec::new();
@@ -251,7 +253,7 @@ impl Sections<'_> {
                 ink: self.ink(subject),
                 lines,
                 phases: trial.phases.iter().map(phase).collect(),
-                faults: trial.faults.iter().map(fault).collect(),
+                faults: trial.faults.iter().map(fault).chain(trial.outages.iter().map(outage)).collect(),
                 end_s,
                 axis: (theme.axis)(&values),
                 tick: theme.tick,

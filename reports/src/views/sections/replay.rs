@@ -62,7 +62,13 @@ impl Sections<'_> {
 
         let mut text = vec!["Rates are moving averages.".to_owned()];
         if shown.iter().any(|(subject, _)| subject.trials.len() > 1) {
-            let choice = if plot.marks.is_empty() { "" } else { ", or one in which messages went wrong" };
+            let choice = if !plot.marks.is_empty() {
+                ", or one in which messages went wrong"
+            } else if shown.iter().any(|(_, trial)| !trial.outages.is_empty()) {
+                ", or the one with its longest outage"
+            } else {
+                ""
+            };
             text.push(format!("Each subject's trial with the median p95{choice}."));
         }
         if plot.lines.iter().any(|line| line.backlog.is_some()) {

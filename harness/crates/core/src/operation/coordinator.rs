@@ -11,7 +11,7 @@ use super::{Leaves, Operate};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Live, Snapshot};
 use crate::plan::Plan;
-use crate::recorder::{Progress, WindowClock};
+use crate::recorder::{Heartbeat, Progress, WindowClock};
 use crate::trial::parts::{self, Barrier, Collected, Driver, Halt, Orders, OwnUsage, Threads, all_answered};
 use crate::trial::{Measurement, TrialConfig, TrialError};
 
@@ -73,7 +73,8 @@ pub(super) async fn run_phases<O: Operate>(
 ) -> Result<(Measurement, Vec<Leaves<O>>), TrialError> {
     let profile = &spec.profile;
     let window_ns = profile.window_ns();
-    let windows = WindowClock::of(profile, 0);
+    let windows = spec.window_clock();
+    let heartbeat = Heartbeat::start(&windows)?;
     let (pool, threads) = spawn(subject, plan, spec, &windows).await?;
     let driver = Driver { threads: &pool, plan, spec, windows: &windows, stop };
     let driven = driver.run(&mut Barrier::new(None), events).await;
@@ -89,6 +90,7 @@ pub(super) async fn run_phases<O: Operate>(
         producers.push(result);
         leaves.push(left);
     }
+    drop(heartbeat);
     if let Some(error) = driven.failure {
         return Err(error);
     }

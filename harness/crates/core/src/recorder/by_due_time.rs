@@ -1,4 +1,4 @@
-//! What a thread records by the due time of each message, in a trial with faults.
+//! What a thread records by the due time of each message, in a trial with faults and in one that looks for outages.
 //!
 //! The windows of the time series count by arrival. There, a message that a fault held up for half a minute shows half a
 //! minute too late, or after the load.
@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use queuebench_model::MessageTimes;
 
+use super::outage_watch::ThreadTimes;
 use super::windows::{WindowClock, WindowSeries, counts_at};
 use crate::clock::Nanos;
 
@@ -16,12 +17,19 @@ const LATENCY_BITS: u32 = 8;
 #[derive(Debug)]
 pub(crate) struct ByDueTime {
     clock: WindowClock,
-    times: MessageTimes,
+    times: Times,
     /// How often each latency occurred in each window. Only the percentiles of an upgrade need it.
     latencies: Option<BTreeMap<(u64, Nanos), u64>>,
 }
 
-/// What a trial records by due time.
+#[derive(Debug)]
+enum Times {
+    OfFaults(Box<MessageTimes>),
+    /// Without the latencies, which cost more.
+    OfOutages(ThreadTimes),
+}
+
+/// What a trial with faults records by due time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Detail {
     Times,
@@ -31,28 +39,49 @@ pub(super) enum Detail {
 impl ByDueTime {
     pub(super) fn new(clock: WindowClock, detail: Detail) -> Self {
         let latencies = (detail == Detail::TimesAndLatencies).then(BTreeMap::new);
-        Self { clock, times: MessageTimes::default(), latencies }
+        Self { clock, times: Times::OfFaults(Box::default()), latencies }
     }
 
+    pub(super) fn of_outages(clock: WindowClock, times: ThreadTimes) -> Self {
+        Self { clock, times: Times::OfOutages(times), latencies: None }
+    }
+
+    /// `blocked` counts the messages that the subject has held up so far.
     #[inline(never)]
-    pub(super) fn send(&mut self, due: Nanos) {
-        self.times.send(self.clock.since_origin(due));
+    pub(super) fn send(&mut self, due: Nanos, now: Nanos, blocked: u64) {
+        let due = self.clock.since_origin(due);
+        match &mut self.times {
+            Times::OfFaults(times) => times.send(due),
+            Times::OfOutages(times) => times.send(due, self.clock.since_origin(now), blocked),
+        }
     }
 
     #[inline(never)]
     pub(super) fn reject(&mut self, due: Nanos) {
-        self.times.reject(self.clock.since_origin(due));
+        let due = self.clock.since_origin(due);
+        match &mut self.times {
+            Times::OfFaults(times) => times.reject(due),
+            Times::OfOutages(times) => times.bin(due).rejected += 1,
+        }
     }
 
     #[inline(never)]
     pub(super) fn acknowledge(&mut self, due: Nanos, now: Nanos) {
-        self.times.acknowledge(self.clock.since_origin(due), self.clock.since_origin(now));
+        let due_in_trial = self.clock.since_origin(due);
+        match &mut self.times {
+            Times::OfFaults(times) => times.acknowledge(due_in_trial, self.clock.since_origin(now)),
+            Times::OfOutages(times) => times.bin(due_in_trial).responses.add(now.saturating_sub(due)),
+        }
         self.count_latency(due, now);
     }
 
     #[inline(never)]
     pub(super) fn deliver(&mut self, due: Nanos, now: Nanos) {
-        self.times.deliver(self.clock.since_origin(due), self.clock.since_origin(now));
+        let due_in_trial = self.clock.since_origin(due);
+        match &mut self.times {
+            Times::OfFaults(times) => times.deliver(due_in_trial, self.clock.since_origin(now)),
+            Times::OfOutages(times) => times.bin(due_in_trial).deliveries.add(now.saturating_sub(due)),
+        }
         self.count_latency(due, now);
     }
 
@@ -66,7 +95,10 @@ impl ByDueTime {
 
     /// Adds what this thread recorded to that of the others.
     pub(crate) fn merge_into(self, times: &mut MessageTimes, latencies: &mut WindowSeries) {
-        times.absorb(self.times);
+        match self.times {
+            Times::OfFaults(own) => times.absorb(*own),
+            Times::OfOutages(mut own) => own.hand_over(),
+        }
         for ((window, latency), count) in self.latencies.into_iter().flatten() {
             counts_at(latencies, window).latency.saturating_record_n(latency, count);
         }

@@ -18,7 +18,7 @@ pub(super) fn recorder(workload: &Workload, first_topic: u16) -> PartRecorder {
     PartRecorder::new(routes, workload.partitions)
 }
 
-/// One route of the shard's [`PartRecorder`]. Its methods stay out of line, so that a trial without faults has small loops.
+/// One route of the shard's [`PartRecorder`]. Its methods stay out of line, so that a trial without one has small loops.
 #[derive(Debug)]
 pub(crate) struct RouteRecorder {
     clock: WindowClock,

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use hdrhistogram::Histogram;
-use queuebench_model::{PartRecorder, Parts, Route};
+use queuebench_model::{MessageTimes, PartRecorder, Parts, Route};
 
 use super::by_due_time::{ByDueTime, Detail};
 use super::handover::Handover;
+use super::outage_watch::{SharedTimes, ThreadTimes};
 use super::routes::{self, RouteRecorder};
 use super::waits::{Grid, WaitRecorder};
 use super::window_histogram;
@@ -30,7 +31,9 @@ pub struct WindowClock {
     length_ns: u64,
     /// `None` in a trial without faults, which needs no fine record by due time.
     by_due_time: Option<Detail>,
-    /// Present in a trial with faults.
+    /// Present in a trial without faults that looks for outages.
+    outage_watch: Option<Arc<SharedTimes>>,
+    /// Present with either of those two.
     parts: Option<Arc<PartRecorder>>,
     /// `None` unless it was made from a profile.
     grid: Option<Grid>,
@@ -39,7 +42,14 @@ pub struct WindowClock {
 impl WindowClock {
     /// Windows of this length; the first begins with [`start`](Self::start).
     pub fn new(length_ns: u64) -> Self {
-        Self { origin: Arc::new(AtomicU64::new(0)), length_ns, by_due_time: None, parts: None, grid: None }
+        Self {
+            origin: Arc::new(AtomicU64::new(0)),
+            length_ns,
+            by_due_time: None,
+            outage_watch: None,
+            parts: None,
+            grid: None,
+        }
     }
 
     /// The windows of a trial with this profile, in a shard whose topics begin at `first_topic`.
@@ -54,7 +64,47 @@ impl WindowClock {
         }
     }
 
-    /// `None` in a trial without faults, and for a queue of dead letters.
+    /// As [`of`](Self::of), for a subject that can stop while we go on. Without faults, the trial looks for its outages.
+    pub(crate) fn of_server(profile: &Profile, first_topic: u16) -> Self {
+        let mut clock = Self::of(profile, first_topic);
+        if !profile.has_faults() {
+            clock.outage_watch = Some(Arc::default());
+            clock.parts = Some(Arc::new(routes::recorder(&profile.workload, first_topic).thinned()));
+        }
+        clock
+    }
+
+    pub(super) fn watches_for_outages(&self) -> bool {
+        self.outage_watch.is_some()
+    }
+
+    /// This process did not run between two times.
+    pub(crate) fn note_own_pause(&self, from: Nanos, to: Nanos) {
+        if let Some(watch) = &self.outage_watch {
+            watch.note_own_pause([self.since_origin(from), self.since_origin(to)]);
+        }
+    }
+
+    /// We could not see between two times what a service finished.
+    pub(crate) fn note_unseen(&self, from: Nanos, to: Nanos) {
+        if let Some(watch) = &self.outage_watch {
+            watch.note_unseen([self.since_origin(from), self.since_origin(to)]);
+        }
+    }
+
+    /// `None` unless the trial looks for outages. Call it after the records of all threads are merged.
+    pub(crate) fn take_watched_times(&self) -> Option<MessageTimes> {
+        self.outage_watch.as_ref().map(|watch| watch.take())
+    }
+
+    fn by_due_time(&self) -> Option<ByDueTime> {
+        match &self.outage_watch {
+            Some(watch) => Some(ByDueTime::of_outages(self.clone(), ThreadTimes::new(Arc::clone(watch)))),
+            None => self.by_due_time.map(|detail| ByDueTime::new(self.clone(), detail)),
+        }
+    }
+
+    /// `None` in a trial that records no gaps, and for a queue of dead letters.
     pub(crate) fn route(&self, route: Route) -> Option<RouteRecorder> {
         RouteRecorder::new(self.clone(), Arc::clone(self.parts.as_ref()?), route)
     }
@@ -72,6 +122,9 @@ impl WindowClock {
     /// The first window begins at `origin`.
     pub fn start(&self, origin: Nanos) {
         self.origin.store(origin, Ordering::Relaxed);
+        if let Some(watch) = &self.outage_watch {
+            watch.start(origin);
+        }
     }
 
     /// Length of a window.
@@ -100,7 +153,7 @@ pub struct Windows {
     finished: Vec<Finished>,
     recent_p95_ns: Arc<AtomicU64>,
     handover: Option<Handover>,
-    /// Present in a trial with faults.
+    /// Present in a trial with faults, and in one that looks for outages.
     pub(crate) by_due_time: Option<Box<ByDueTime>>,
     pub(crate) waits: Option<WaitRecorder>,
     /// Present once a worker of this thread has begun a job.
@@ -135,7 +188,7 @@ impl Windows {
     /// An empty series of windows.
     pub fn new(clock: WindowClock) -> Self {
         Self {
-            by_due_time: clock.by_due_time.map(|detail| Box::new(ByDueTime::new(clock.clone(), detail))),
+            by_due_time: clock.by_due_time().map(Box::new),
             waits: clock.grid.as_ref().map(WaitRecorder::new),
             taken: None,
             clock,

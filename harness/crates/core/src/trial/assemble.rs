@@ -18,7 +18,7 @@ use crate::event::Event;
 use crate::ledger::Ledger;
 use crate::plan::Plan;
 use crate::profile::{self, FaultAction, FaultKind};
-use crate::recorder::{WindowSeries, Windows};
+use crate::recorder::{WindowClock, WindowSeries, Windows};
 
 /// The p99 schedule lag above which the harness, not the subject, may have limited a phase. The pacing
 /// slack comes on top.
@@ -145,7 +145,7 @@ pub(crate) fn assemble(
     if let Some(order) = spec.load_end.order() {
         super::upgrade::add(&mut trial, &order.upgrades, &by_due_time.responses, &by_due_time.deliveries);
     }
-    if spec.profile.has_faults() {
+    if spec.profile.has_faults() || by_due_time.times.watch.is_some() {
         trial.message_times = Some(by_due_time.times);
     }
     Ok(Measurement { trial, histograms, ledger, started_ns: collected.origin, partial: collected.partial })
@@ -164,7 +164,7 @@ fn may_stall(profile: &profile::Profile, index: usize) -> bool {
     })
 }
 
-/// What all threads recorded by due time. It is empty in a trial without faults.
+/// What all threads recorded by due time. It is empty in a trial that has no faults and looks for no outages.
 struct AllByDueTime {
     times: MessageTimes,
     responses: WindowSeries,
@@ -195,6 +195,14 @@ impl AllByDueTime {
         let mut deliveries = WindowSeries::new();
         for consumer in &mut collected.consumers {
             add(&mut consumer.recorder.windows, &mut deliveries);
+        }
+        let clock = collected.producers.first().map(|producer| producer.send.windows.clock());
+        if let Some(watched) = clock.and_then(WindowClock::take_watched_times) {
+            times.absorb(watched);
+            // Nobody knows how long a group waits by design after the profile has changed its consumers.
+            if let Some(first) = spec.profile.consumer_events().into_iter().map(|(at, _)| at).min() {
+                times.unread.push([clock::nanos(first), Nanos::MAX]);
+            }
         }
         Self { times, responses, deliveries }
     }

@@ -86,7 +86,7 @@ pub(super) struct ConsumerSpec {
     pub(super) index: u16,
     pub(super) ledger: SharedLedger,
     pub(super) recorder: ReceiveRecorder,
-    /// Present in a trial with faults.
+    /// Present in a trial that records gaps.
     pub(super) route: Option<RouteRecorder>,
     /// Present if another consumer of its group may get the same message.
     pub(super) first_receipts: Option<Arc<FirstReceipts>>,

@@ -26,7 +26,7 @@ use crate::clock::{self, Nanos};
 use crate::event::{Event, Order, Snapshot};
 use crate::ledger::Ledger;
 use crate::plan::Plan;
-use crate::recorder::WindowClock;
+use crate::recorder::Heartbeat;
 use crate::runtime;
 
 /// How long consumers may still receive after an interruption or a failure.
@@ -118,7 +118,8 @@ impl Coordinator<'_> {
         events: &mut dyn FnMut(Event),
     ) -> Result<Measurement, TrialError> {
         let Self { topics, plan, spec, stop, .. } = *self;
-        let windows = WindowClock::of(&spec.profile, spec.first_topic);
+        let windows = spec.window_clock();
+        let heartbeat = Heartbeat::start(&windows)?;
         let holdings = Holdings::watch(topics, spec);
         let pool = WorkerPool::spawn(topics, plan, spec, &windows, self.clocks).await?;
         let jobs = pool.jobs.clone();
@@ -139,6 +140,7 @@ impl Coordinator<'_> {
         let errors: ClientErrors = errors.into_iter().sum();
         let usage_after = OwnUsage::now().with_network();
         let (producers, mut consumers) = pool.join().await?;
+        drop(heartbeat);
         let of_service = consumers.iter_mut().find_map(|consumer| consumer.of_service.take());
         if let Some(error) = driven.failure {
             return Err(error);

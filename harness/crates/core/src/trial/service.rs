@@ -15,7 +15,7 @@ use super::consumer::{ConsumerResult, ConsumerTask, SharedLedger};
 use crate::client::service::{Passed, Sent, Service};
 use crate::clock::{self, Nanos};
 use crate::profile::Profile;
-use crate::recorder::{Progress, ReceiveRecorder};
+use crate::recorder::{Progress, ReceiveRecorder, RouteRecorder};
 
 pub(super) mod group;
 mod outcome;
@@ -39,6 +39,7 @@ pub(crate) struct Seen {
 pub(super) struct Records {
     ledger: SharedLedger,
     recorder: ReceiveRecorder,
+    pub(super) route: Option<RouteRecorder>,
     received: Arc<Progress>,
     last_received: Arc<AtomicU64>,
     pub(super) seen: Seen,
@@ -51,7 +52,7 @@ impl Records {
         if sight.is_some() {
             seen.earliest = recorder.end_to_end.iter().map(|_| new_histogram()).collect();
         }
-        Self { ledger, recorder, received: Arc::default(), last_received: Arc::default(), seen }
+        Self { ledger, recorder, route: None, received: Arc::default(), last_received: Arc::default(), seen }
     }
 
     pub(super) fn into_result(self, ended: Nanos) -> ConsumerResult {
@@ -67,6 +68,9 @@ impl Records {
     fn finish(&mut self, message: Sent, now: Nanos) {
         self.ledger.lock().receive(message.producer, 0, message.sequence, || false);
         self.recorder.receive(message.phase.into(), message.due, now);
+        if let Some(route) = &self.route {
+            route.serve(None, message.due, now);
+        }
         self.last_received.store(now, Ordering::Relaxed);
         Progress::add(&self.received.done, 1);
         self.seen.done += 1;
@@ -94,6 +98,7 @@ pub(super) async fn run(service: &Service, task: ConsumerTask) -> ConsumerResult
     };
     let records = RefCell::new(Records {
         received,
+        route: spec.route,
         last_received: spec.last_received,
         ..Records::new(spec.ledger, spec.recorder, sight)
     });

@@ -22,7 +22,7 @@ pub(super) struct Settlement {
     /// Locked by the thread that learns of an outcome. Only one does at a time, so there is no contention. To read
     /// progress, use the counters above: the producer may be waiting for this lock.
     pub(super) records: Mutex<Records>,
-    /// Present in a trial with faults.
+    /// Present in a trial that records gaps.
     pub(super) route: Option<RouteRecorder>,
 }
 

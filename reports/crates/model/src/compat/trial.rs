@@ -24,6 +24,7 @@ fn trial_keys(trial: &mut Trial, keys: &mut Keys<'_>) {
     keys.detail("server_limits", &mut trial.server_limits);
     keys.detail("message_times", &mut trial.message_times);
     keys.detail("fault_costs", &mut trial.fault_costs);
+    keys.detail("outages", &mut trial.outages);
     keys.detail("evidence", &mut trial.evidence);
     keys.detail("counterexample", &mut trial.counterexample);
     keys.detail("program", &mut trial.program);

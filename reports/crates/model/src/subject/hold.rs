@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use crate::{KeptUp, Metric, Shortfall, Unit};
+use crate::{KeptUp, Metric, Shortfall, Unit, UnplannedOutage};
 
 /// The figures of one long trial after the rounds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -39,6 +39,9 @@ pub struct Trend {
     pub steps: Vec<Step>,
     /// `None` if the phase was too short to tell, or its load changed.
     pub drift: Option<Vec<Drift>>,
+    /// Their `start_s` counts from the start of the phase.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outages: Vec<UnplannedOutage>,
 }
 
 /// A few windows as one. Rates are their mean, and the other figures their median.

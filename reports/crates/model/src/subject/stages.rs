@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::Subject;
-use crate::{Count, Delivery, DeliveryVerdict, Fate, Phase, ServerLimit, Trial};
+use crate::{
+    Count, Delivery, DeliveryVerdict, Fate, Phase, ServerLimit, StageOutage, Trial, UnplannedOutage,
+};
 
 /// A part of a run that tries the subjects in its own way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,9 +87,23 @@ pub struct Stages {
     /// The limits of its own that a server reached in these stages.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub server_limits: Vec<(Stage, ServerLimit)>,
+    /// The longest in these stages, in order of time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outages: Vec<StageOutage>,
 }
 
 impl Stages {
+    /// Adds the outages of one or more trials.
+    pub fn add_outages(&mut self, stage: Stage, is_overload: bool, outages: &[UnplannedOutage]) {
+        let is_strained = is_overload || stage == Stage::WarmUp;
+        for outage in outages {
+            if !is_strained || outage.length_s >= UnplannedOutage::UNDER_STRAIN_MIN_S {
+                self.outages.push(StageOutage { stage, outage: outage.clone() });
+            }
+        }
+        UnplannedOutage::keep_longest(&mut self.outages, UnplannedOutage::KEPT_MAX, |one| &one.outage);
+    }
+
     fn add_server_limits(&mut self, stage: Stage, limits: &[ServerLimit]) {
         for limit in limits {
             if !self.server_limits.iter().any(|(_, known)| known.is_same(limit)) {
@@ -153,6 +169,7 @@ impl Subject {
         }
         stages.add(StageLedger::of(stage, is_overload, trial));
         stages.add_server_limits(stage, &trial.server_limits);
+        stages.add_outages(stage, is_overload, &trial.outages);
         let found =
             trial.evidence.as_ref().and_then(|evidence| evidence.gravest().zip(evidence.file.clone()));
         // An overload leaves a backlog by design.
@@ -189,6 +206,9 @@ impl Subject {
         for (stage, limit) in &later.stages.server_limits {
             self.stages.add_server_limits(*stage, std::slice::from_ref(limit));
         }
+        for StageOutage { stage, outage } in later.outages() {
+            self.stages.add_outages(stage, false, &[outage]);
+        }
         let evidence = later.stages.evidence.as_ref();
         self.stages.add_evidence(evidence.map(|(fate, file)| (*fate, format!("{folder}/{file}"))));
     }
@@ -205,6 +225,17 @@ impl Subject {
             all.add(ledger.clone());
         }
         all.ledgers
+    }
+
+    /// The longest unplanned outages of all stages, in order of time.
+    pub fn outages(&self) -> Vec<StageOutage> {
+        let mut all = Stages { outages: self.stages.outages.clone(), ..Stages::default() };
+        if self.stages.figures_from == Stage::Rounds {
+            for trial in &self.trials {
+                all.add_outages(Stage::Rounds, false, &trial.outages);
+            }
+        }
+        all.outages
     }
 
     /// A count, summed over all stages.

@@ -1,4 +1,4 @@
-//! The times of a trial's messages, from which the cost of its faults is measured.
+//! The times of a trial's messages, from which its outages and the cost of its faults are measured.
 //!
 //! Only the runner knows when a fault came. So each shard hands over its [`MessageTimes`], which merge without loss. The
 //! runner replaces them with a [`FaultCost`](super::FaultCost) for each fault, and only those stay in the record.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{DueLatencies, Parts};
+use super::{DueLatencies, OutageWatch, Parts, merge};
 
 /// When messages were due, and how they fared. Times are in nanoseconds since the trial's start.
 ///
@@ -17,7 +17,8 @@ use super::{DueLatencies, Parts};
 pub struct MessageTimes {
     /// How many consumer groups get each message; 0 for operations.
     pub groups: u16,
-    /// The periods in which the profile keeps consumers away. Their messages wait by design.
+    /// The periods in which the profile keeps consumers away. Their messages wait by design. Of a service, the periods
+    /// in which we could not see what it finished.
     pub unread: Vec<[u64; 2]>,
     /// When a client of a store learnt of a new leader, in no order.
     pub new_leaders: Vec<u64>,
@@ -29,6 +30,9 @@ pub struct MessageTimes {
     pub latencies: BTreeMap<u64, DueLatencies>,
     #[serde(default)]
     pub parts: Parts,
+    /// Present in a trial without faults, which has no `latencies`.
+    #[serde(default)]
+    pub watch: Option<OutageWatch>,
 }
 
 /// The messages that were due within one bin.
@@ -54,7 +58,7 @@ pub struct Delays {
 
 impl Delays {
     #[inline]
-    fn add(&mut self, delay: u64) {
+    pub fn add(&mut self, delay: u64) {
         self.count += 1;
         self.longest = self.longest.max(delay);
         if let Some(doubling) = (delay.saturating_sub(1) / MessageTimes::PRECISION_NS).checked_ilog2() {
@@ -100,6 +104,7 @@ impl Default for MessageTimes {
             bins: BTreeMap::new(),
             latencies: BTreeMap::new(),
             parts: Parts::default(),
+            watch: None,
         }
     }
 }
@@ -157,6 +162,14 @@ impl MessageTimes {
         self.add_slices(&other.latencies);
         self.bound_bins();
         self.parts.absorb(other.parts);
+        self.watch = merge::combine(self.watch.take(), other.watch, OutageWatch::merged);
+    }
+
+    /// Adds messages that were due within the same [`PRECISION_NS`](Self::PRECISION_NS).
+    #[inline]
+    pub fn absorb_bin(&mut self, bin: DueBin) {
+        self.add_bin(bin);
+        self.bound_bins();
     }
 
     #[inline]

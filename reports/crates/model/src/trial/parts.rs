@@ -17,6 +17,8 @@ const GAPS_MAX: usize = 1 << 18;
 const PARTS_MIN: usize = 1 << 14;
 /// The most parts, in some 16 MB. Beyond that, several partitions count as one.
 const PARTS_MAX: usize = 1 << 18;
+/// A thinned recorder notes that a part served a request at most so often.
+const THINNED_NS: u64 = 1_000_000;
 
 /// One way that requests take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,6 +46,7 @@ pub struct Part {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartTimes {
     pub part: Part,
+    /// A thinned recorder counts fewer.
     pub served: u64,
     pub last_served: u64,
     /// From when until when a request was due and none was served. One that never ended has `u64::MAX`. Those of
@@ -123,6 +126,21 @@ impl Waiting {
     }
 }
 
+/// Which requests of a part a thinned recorder may pass over. They change only under the part's lock.
+#[derive(Debug, Default)]
+struct Skips {
+    due_before: AtomicU64,
+    served_before: AtomicU64,
+}
+
+impl Skips {
+    #[inline]
+    fn set(&self, before: u64) {
+        self.due_before.store(before, Relaxed);
+        self.served_before.store(before, Relaxed);
+    }
+}
+
 /// Records the gaps of all parts. It allocates only in [`new`](Self::new) and [`finish`](Self::finish).
 ///
 /// A `route` is a number from [`number_of`](Self::number_of). The methods that a recording thread calls are inlined,
@@ -133,6 +151,8 @@ pub struct PartRecorder {
     /// The places of each route: one for the whole, and then those of its partitions.
     width: usize,
     parts: Box<[Mutex<Waiting>]>,
+    /// One for each part if it is thinned, and otherwise empty.
+    skips: Box<[Skips]>,
     precision_ns: AtomicU64,
     /// Each with the place of its part.
     gaps: Mutex<Vec<(usize, [u64; 2])>>,
@@ -144,11 +164,18 @@ impl PartRecorder {
         let width = (usize::from(partitions) + 1).clamp(PARTS_MIN / count, PARTS_MAX / count).max(2);
         Self {
             parts: (0..count * width).map(|_| Mutex::default()).collect(),
+            skips: Box::default(),
             routes,
             width,
             precision_ns: AtomicU64::new(MessageTimes::PRECISION_NS),
             gaps: Mutex::new(Vec::with_capacity(GAPS_MAX)),
         }
+    }
+
+    /// Passes over the requests that follow a served one within a millisecond, so that most take no lock at a high rate.
+    /// A gap may then seem that much longer.
+    pub fn thinned(self) -> Self {
+        Self { skips: self.parts.iter().map(|_| Skips::default()).collect(), ..self }
     }
 
     /// `None` for a route that is not recorded.
@@ -159,7 +186,20 @@ impl PartRecorder {
     /// A request is sent. Its partition is not known yet.
     #[inline]
     pub fn ask(&self, route: usize, due: u64) {
-        let mut waiting = lock(&self.parts[self.place(route, None)]);
+        let place = self.place(route, None);
+        let skips = self.skips.get(place);
+        let is_skipped = || skips.is_some_and(|skips| due < skips.due_before.load(Relaxed));
+        if is_skipped() {
+            return;
+        }
+        let mut waiting = lock(&self.parts[place]);
+        // Another thread may have served a request meanwhile. The answer to this one could then be passed over.
+        if is_skipped() {
+            return;
+        }
+        if let Some(skips) = skips {
+            skips.due_before.store(u64::MAX, Relaxed);
+        }
         waiting.since.get_or_insert(due);
         waiting.asked.get_or_insert(due);
     }
@@ -172,6 +212,9 @@ impl PartRecorder {
             waiting.since = Some(waiting.since.map_or(due, |since| since.min(due)));
             waiting.last_failed = Some(now);
             waiting.asked = None;
+            if let Some(skips) = self.skips.get(place) {
+                skips.set(0);
+            }
         }
     }
 
@@ -179,10 +222,17 @@ impl PartRecorder {
     #[inline]
     pub fn serve(&self, route: usize, partition: Option<u32>, due: u64, now: u64) {
         for place in self.places(route, partition) {
+            let skips = self.skips.get(place);
+            if skips.is_some_and(|skips| now < skips.served_before.load(Relaxed)) {
+                continue;
+            }
             let mut waiting = lock(&self.parts[place]);
             let gaps = waiting.end(due, now);
             waiting.served += 1;
             waiting.last_served = waiting.last_served.max(now);
+            if let Some(skips) = skips {
+                skips.set(waiting.last_served + THINNED_NS);
+            }
             drop(waiting);
             self.keep(place, gaps);
         }
@@ -268,6 +318,29 @@ mod tests {
         }
         recorder.ask(0, 60_000 * MS);
         assert_eq!(recorder.finish().all[0].gaps, [[9_000 * MS, 9_401 * MS], [60_000 * MS, u64::MAX]]);
+    }
+
+    #[test]
+    fn a_thinned_recorder_has_the_same_gaps_within_a_millisecond() {
+        const US: u64 = 1_000;
+        let exact = PartRecorder::new(vec![TOPIC], 1);
+        let thinned = PartRecorder::new(vec![TOPIC], 1).thinned();
+        for recorder in [&exact, &thinned] {
+            // Three bursts with lulls between them. The second ends in a stall, and nobody answers after the third.
+            for burst in 0..3 {
+                for number in 0..1_005 {
+                    let due = burst * 5_000 * MS + number * 100 * US;
+                    let wait = if (burst, number) == (1, 1_004) { 3_000 * MS } else { 50 * US };
+                    recorder.ask(0, due);
+                    recorder.serve(0, None, due, due + wait);
+                }
+            }
+            recorder.ask(0, 20_000 * MS);
+        }
+        let [exact, thinned] = [exact, thinned].map(|recorder| recorder.finish().all.remove(0));
+        assert_eq!(exact.gaps, [[5_100_400 * US, 8_100_400 * US], [20_000 * MS, u64::MAX]]);
+        assert_eq!(thinned.gaps, exact.gaps);
+        assert!(thinned.served * 9 < exact.served, "{}", thinned.served);
     }
 
     #[test]

@@ -52,7 +52,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &ReplayPlot, width: Width) -> St
         let rates = sheet.panel(top + TITLE_HEIGHT, top + TITLE_HEIGHT + RATE_HEIGHT, plot.rate_axis.clone());
         let latencies = sheet.panel(sheet.bottom - latency_height, sheet.bottom, latency_axis);
         phases(sheet, &plot.phases);
-        events(sheet, plot, size.width.into());
+        events(sheet, &plot.events, size.width.into());
         time_axis(sheet, if is_wide { 12 } else { 4 });
         rates.y_axis(&rates.y.ticks(3), tick);
         latencies.y_axis(&latencies.y.ticks(5), latency_tick);
@@ -116,9 +116,9 @@ pub(super) fn phases(sheet: &Sheet<'_>, phases: &[Band]) {
 }
 
 /// Draws a band for each event, and its label in the row below the phases' names.
-fn events(sheet: &Sheet<'_>, plot: &ReplayPlot, width: f64) {
+pub(super) fn events(sheet: &Sheet<'_>, events: &[Band], width: f64) {
     let mut free_from = 0.0;
-    for event in &plot.events {
+    for event in events {
         sheet.band(event.start_s, event.end_s, Ink::Fault);
         // A label moves along its band to make room for the one before.
         let x = sheet.x_of(event.start_s).max(free_from);

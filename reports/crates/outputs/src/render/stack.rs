@@ -5,7 +5,7 @@ use plotters::style::text_anchor::HPos;
 use super::{
     curves,
     dots::shortened,
-    replay::{phases, time_axis},
+    replay::{events, phases, time_axis},
     sheet::{Caption, Margin, Sheet, Size, bold_width, chart, text_width},
 };
 use crate::{
@@ -16,6 +16,8 @@ use crate::{
 /// The room for the names of the phases, and for the time axis.
 const TOP: f64 = 17.0;
 const BOTTOM: f64 = 24.0;
+/// The room for the labels of events, below the names of the phases.
+const EVENTS_HEIGHT: f64 = 17.0;
 /// The room above a panel for its title.
 const TITLE_HEIGHT: f64 = 38.0;
 const PANEL_HEIGHT: f64 = 84.0;
@@ -26,20 +28,22 @@ const TICKS: usize = 4;
 pub(super) fn draw(caption: &Caption<'_>, stack: &Stack, width: Width) -> String {
     let height_of = |panel: &StackPanel| PANEL_HEIGHT.max(LABEL_HEIGHT * panel.labels.len() as f64);
     let panels_height: f64 = stack.panels.iter().map(|panel| TITLE_HEIGHT + height_of(panel)).sum();
+    let top = if stack.events.is_empty() { TOP } else { TOP + EVENTS_HEIGHT };
     #[expect(clippy::cast_possible_truncation, reason = "a few hundred pixels")]
-    let height = (TOP + panels_height + BOTTOM) as u32;
+    let height = (top + panels_height + BOTTOM) as u32;
     let is_wide = width == Width::Wide;
     let size = Size { width: if is_wide { 1200 } else { 344 }, height };
     let ticks = stack.panels.iter().flat_map(|panel| panel.axis.ticks(TICKS).into_iter().map(panel.tick));
     let left = ticks.map(|tick| text_width(&tick)).fold(30.0, f64::max) + 8.0;
     let right =
         stack.panels.iter().map(|panel| curves::margin(&panel.labels, width).right).fold(0.0, f64::max);
-    let margin = Margin { left, right, top: TOP, bottom: BOTTOM };
+    let margin = Margin { left, right, top, bottom: BOTTOM };
 
     chart(caption, size, margin, (Axis::linear(0.0, stack.end_s), Axis::linear(0.0, 1.0)), |sheet| {
+        events(sheet, &stack.events, size.width.into());
         phases(sheet, &stack.phases);
         time_axis(sheet, if is_wide { 12 } else { 4 });
-        let mut bottom = TOP;
+        let mut bottom = top;
         for panel in &stack.panels {
             let top = bottom + TITLE_HEIGHT;
             bottom = top + height_of(panel);

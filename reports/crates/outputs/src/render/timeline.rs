@@ -53,6 +53,7 @@ impl Timeline {
             // A label moves along its band to make room for the one before.
             let x = x.max(free_from);
             if x <= sheet.x_of(band.end_s) {
+                let x = x.min(width - text_width(&band.label)).max(free_from);
                 let label = shortened(&band.label, width - x);
                 sheet.text((x, sheet.top - 7.0), HPos::Left, Ink::Text, false, &label);
                 free_from = x + text_width(&label) + 2.0;

@@ -1,37 +1,29 @@
 //! Finds the part of the load that was away longest.
 
-use queuebench_model::{MessageTimes, Part, PartKind, PartTimes, Route, Trial};
+use queuebench_model::{MessageTimes, Part, PartKind, PartTimes, Route, Side, Trial};
 
 use super::{BRIEF_S, CALM_S, LASTING_S, Period, Usual, joined, length, seconds};
 use crate::sort::sort_by;
 
-/// The reads and writes of a store count as publishing.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Side {
-    Publishing,
-    Delivering,
-}
-
-impl Side {
-    fn of(part: Part) -> Self {
-        if matches!(part.route, Route::Delivering { .. }) { Self::Delivering } else { Self::Publishing }
-    }
+pub(super) fn side_of(part: Part) -> Side {
+    if matches!(part.route, Route::Delivering { .. }) { Side::Delivering } else { Side::Publishing }
 }
 
 /// When each part had a request due, and served none.
 pub(super) struct Gaps {
-    parts: Vec<PartGaps>,
+    pub(super) parts: Vec<PartGaps>,
     precision_s: f64,
     /// A typical part gets one message in so many.
     sparseness: f64,
 }
 
-struct PartGaps {
-    part: Part,
+pub(super) struct PartGaps {
+    pub(super) part: Part,
+    pub(super) served: u64,
     /// Those of different shards overlap. Short ones do so without any fault, so only the overdue ones may be joined.
-    gaps: Vec<Period>,
+    pub(super) gaps: Vec<Period>,
     /// The longest gap that ends with the load, if nothing was served after it.
-    last_gap: Option<Period>,
+    pub(super) last_gap: Option<Period>,
 }
 
 /// The outage of one side's worst part.
@@ -56,9 +48,9 @@ impl Gaps {
         for part in all {
             let mut gaps: Vec<Period> = part.gaps.iter().map(|gap| gap.map(seconds)).collect();
             let last_served_s = seconds(part.last_served);
-            if Side::of(part.part) == Side::Delivering {
+            if side_of(part.part) == Side::Delivering {
                 keep_while_read(&mut gaps, times, load_end_s);
-                if trial.lacks_messages() && is_stuck(part, all) {
+                if lacks_last_messages(trial) && is_stuck(part, times) {
                     gaps.push([last_served_s, f64::INFINITY]);
                 }
             }
@@ -69,7 +61,7 @@ impl Gaps {
                     last_gap = Some(*gap);
                 }
             }
-            parts.push(PartGaps { part: part.part, gaps, last_gap });
+            parts.push(PartGaps { part: part.part, served: part.served, gaps, last_gap });
         }
 
         let mut served: Vec<u64> = all.iter().map(|part| part.served).filter(|count| *count > 0).collect();
@@ -89,7 +81,7 @@ impl Gaps {
     /// The gaps of all parts that exceed the delay threshold.
     pub(super) fn overdue(&self, usual: Usual) -> impl Iterator<Item = Period> {
         self.parts.iter().flat_map(move |part| {
-            part.gaps.iter().copied().filter(move |gap| length(gap) > usual.limit_s(Side::of(part.part)))
+            part.gaps.iter().copied().filter(move |gap| length(gap) > usual.limit_s(side_of(part.part)))
         })
     }
 
@@ -102,7 +94,7 @@ impl Gaps {
     /// Twice the longest gap of the calm time. The subject has such gaps without any fault.
     fn usual_gap_s(&self, side: Side, usual: Usual) -> f64 {
         let [from_s, to_s] = usual.calm;
-        let gaps = self.parts.iter().filter(|part| Side::of(part.part) == side).flat_map(|part| &part.gaps);
+        let gaps = self.parts.iter().filter(|part| side_of(part.part) == side).flat_map(|part| &part.gaps);
         let in_calm_time = gaps.filter(|[start_s, end_s]| from_s <= *start_s && *end_s <= to_s);
         in_calm_time.map(|gap| 2.0 * length(gap)).fold(0.0, f64::max)
     }
@@ -117,7 +109,7 @@ impl Gaps {
         has_break: &dyn Fn(Period, Period) -> bool,
         follows_lull: &dyn Fn(f64) -> bool,
     ) -> Away {
-        let rivals = || self.parts.iter().filter(|part| Side::of(part.part) == side);
+        let rivals = || self.parts.iter().filter(|part| side_of(part.part) == side);
         let silence_s = self.usual_gap_s(side, usual).max(2.0 * BRIEF_S);
         let limit_s = |start_s: f64| match side {
             // A slow server still answers all the time if it has many requests. Its silence shows before the threshold.
@@ -191,13 +183,20 @@ fn keep_while_read(gaps: &mut Vec<Period>, times: &MessageTimes, load_end_s: f64
     gaps.retain(|[start_s, end_s]| start_s < end_s && *start_s < load_end_s - LASTING_S);
 }
 
+fn lacks_last_messages(trial: &Trial) -> bool {
+    let results = trial.service.as_ref().and_then(|service| service.results.as_ref());
+    trial.lacks_messages() || results.is_some_and(|results| results.missing_at_end > 0)
+}
+
 /// Whether messages went on to reach a part that delivered no more. Its consumers cannot know of those.
-fn is_stuck(delivering: &PartTimes, all: &[PartTimes]) -> bool {
+fn is_stuck(delivering: &PartTimes, times: &MessageTimes) -> bool {
+    let all = &times.parts.all;
+    let is_thinned = times.watch.is_some();
     let Route::Delivering { topic, .. } = delivering.part.route else { return false };
     let source = Part { route: Route::Publishing { topic }, ..delivering.part };
     all.binary_search_by_key(&source, |times| times.part).is_ok_and(|index| {
         let later_s = seconds(all[index].last_served.saturating_sub(delivering.last_served));
-        all[index].served > delivering.served && later_s >= LASTING_S
+        (is_thinned || all[index].served > delivering.served) && later_s >= LASTING_S
     })
 }
 

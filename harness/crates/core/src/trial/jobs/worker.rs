@@ -264,8 +264,10 @@ impl<'a> Workers<'a> {
     fn note_delivery(&mut self, message: &Envelope, partition: Option<u32>, now: Nanos) {
         self.spec.recorder.take(message.phase.into(), message.due, now);
         let Some(route) = &self.spec.route else { return };
+        // Without a fault, nothing but a long job of another partition explains that wait.
+        let is_excuse = |of_job| of_job == partition || !self.trial.profile.has_faults();
         let busy_until =
-            self.busy_until.filter(|(_, of_job)| *of_job == partition).map_or(0, |(until, _)| until);
+            self.busy_until.filter(|(_, of_job)| is_excuse(*of_job)).map_or(0, |(until, _)| until);
         route.serve(partition, message.due.max(busy_until), now);
     }
 

@@ -15,6 +15,8 @@ use crate::description::service::ServiceConfig;
 /// The pause between two polls. A broker that answers slowly gets twice the time of its answer, up to the longest pause.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// After so slow an answer, the time between two polls could pass for an outage of the service.
+const SLOW_ANSWER_NS: Nanos = 150_000_000;
 /// A member that rejoins is away for a moment.
 const NO_MEMBER_NS: Nanos = 2_000_000_000;
 /// When the user first hears that a group does not move, unless it is one that commits.
@@ -41,6 +43,10 @@ pub(super) async fn watch(
             let answer = group.look().await;
             let now = clock::now();
             unseen = answer.as_ref().err().map(|error| Gap::unseen(error));
+            let pause = Duration::from_nanos(2 * (now - asked)).clamp(PAUSE_MIN, PAUSE_MAX);
+            if service.config.results.is_none() && (answer.is_err() || now - asked > SLOW_ANSWER_NS) {
+                records.borrow().recorder.windows.clock().note_unseen(asked, now + clock::nanos(pause));
+            }
             let trouble = match answer {
                 Ok(state) => watcher.take(poll, &state, &mut records.borrow_mut(), now),
                 Err(_) if std::mem::replace(&mut has_failed, true) => None,
@@ -49,7 +55,7 @@ pub(super) async fn watch(
             if let Some(words) = trouble {
                 service.notices.warn(format!("the group `{name}` {words}"));
             }
-            tokio::time::sleep(Duration::from_nanos(2 * (now - asked)).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            tokio::time::sleep(pause).await;
         }
     };
     stop.run_until_cancelled::<_>(polling).await.unwrap_or(());

@@ -68,6 +68,7 @@ pub(super) async fn read(
             break;
         }
         if let Err(error) = received {
+            records.borrow().recorder.windows.clock().note_unseen(now, now + clock::nanos(RETRY_PAUSE));
             if unseen.replace(Gap::unseen(&error)).is_none() {
                 service.notices.warn(format!("some results may have passed unseen: {error}"));
             }

@@ -1,0 +1,168 @@
+//! What a trial without faults records, so that the runner can find the outages that somebody else caused.
+//!
+//! Such a trial measures speed, so a message may cost only a few additions. A thread fills one bin at a time, and hands it
+//! to the shard's [`MessageTimes`] when a message is due in another.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use queuebench_model::{DueBin, MessageTimes, OutageWatch};
+
+use super::WindowClock;
+use crate::clock::{self, Nanos};
+use crate::runtime;
+
+/// A shorter pause of our own cannot pass for an outage.
+const PAUSE_MIN_NS: Nanos = 50_000_000;
+/// A pause seems longer by up to this.
+const HEARTBEAT: Duration = Duration::from_millis(25);
+/// Beyond so many, the last pause grows to cover the later ones. No outage is found in that time.
+const PAUSES_MAX: usize = 1 << 16;
+/// The same for the times in which we did not see a service.
+const UNSEEN_MAX: usize = 256;
+
+/// What all threads of a shard have recorded. Times are since the trial's start.
+#[derive(Debug, Default)]
+pub(super) struct SharedTimes {
+    times: Mutex<MessageTimes>,
+    own_pauses: Mutex<Vec<[Nanos; 2]>>,
+    started_at: Mutex<jiff::Timestamp>,
+}
+
+impl SharedTimes {
+    /// Notes the time of day of `origin`.
+    pub(super) fn start(&self, origin: Nanos) {
+        let ahead_ns = i64::try_from(i128::from(origin) - i128::from(clock::now())).unwrap_or(0);
+        let now = jiff::Timestamp::now();
+        *self.started_at.lock() = now.checked_add(jiff::SignedDuration::from_nanos(ahead_ns)).unwrap_or(now);
+    }
+
+    pub(super) fn note_own_pause(&self, [from, to]: [Nanos; 2]) {
+        let mut all = self.own_pauses.lock();
+        match all.get_mut(PAUSES_MAX - 1) {
+            Some(last) => *last = [last[0].min(from), last[1].max(to)],
+            None => all.push([from, to]),
+        }
+    }
+
+    /// We could not see what a service finished. The periods must come in order of time.
+    pub(super) fn note_unseen(&self, [from, to]: [Nanos; 2]) {
+        let all = &mut self.times.lock().unread;
+        let is_full = all.len() >= UNSEEN_MAX;
+        match all.last_mut() {
+            Some(last) if is_full || from <= last[1] + PAUSE_MIN_NS => last[1] = last[1].max(to),
+            _ => all.push([from, to]),
+        }
+    }
+
+    /// Call it once each thread has handed over its last bin.
+    pub(super) fn take(&self) -> MessageTimes {
+        let watch = OutageWatch {
+            started_at_ms: self.started_at.lock().as_millisecond(),
+            own_pauses: std::mem::take(&mut *self.own_pauses.lock()),
+            shards: 1,
+        };
+        MessageTimes { watch: Some(watch), ..std::mem::take(&mut *self.times.lock()) }
+    }
+}
+
+/// One thread's part of the record. Times are since the trial's start.
+#[derive(Debug)]
+pub(super) struct ThreadTimes {
+    shared: Arc<SharedTimes>,
+    bin: Option<DueBin>,
+    last_sent: Nanos,
+    /// How many messages the subject had held up by then.
+    blocked: u64,
+    /// A time in which this thread owed a message and sent none, with `blocked` as it was before.
+    late: Option<([Nanos; 2], u64)>,
+}
+
+impl ThreadTimes {
+    pub(super) fn new(shared: Arc<SharedTimes>) -> Self {
+        Self { shared, bin: None, last_sent: 0, blocked: 0, late: None }
+    }
+
+    /// The bin of a message.
+    #[inline]
+    pub(super) fn bin(&mut self, due: Nanos) -> &mut DueBin {
+        let index = |at: Nanos| at / MessageTimes::PRECISION_NS;
+        if self.bin.as_ref().is_some_and(|bin| index(bin.first_due) != index(due)) {
+            self.hand_over();
+        }
+        let bin = self.bin.get_or_insert_with(|| DueBin { first_due: due, ..DueBin::default() });
+        bin.first_due = bin.first_due.min(due);
+        bin.last_due = bin.last_due.max(due);
+        bin
+    }
+
+    /// A late send is a pause of our own, unless the subject held up that message or the one before. A producer counts a
+    /// message as `blocked` only after it is sent, so the next send decides.
+    #[inline]
+    pub(super) fn send(&mut self, due: Nanos, now: Nanos, blocked: u64) {
+        self.bin(due).sent += 1;
+        if let Some((period, blocked_before)) = self.late.take()
+            && blocked == blocked_before
+        {
+            self.shared.note_own_pause(period);
+        }
+        let owed_since = due.max(self.last_sent);
+        if now > owed_since + PAUSE_MIN_NS {
+            self.late = Some(([owed_since, now], self.blocked));
+        }
+        self.last_sent = now;
+        self.blocked = blocked;
+    }
+
+    #[cold]
+    pub(super) fn hand_over(&mut self) {
+        if let Some(bin) = self.bin.take() {
+            self.shared.times.lock().absorb_bin(bin);
+        }
+    }
+}
+
+/// A thread that notes when this process did not run: it was stopped, throttled or starved. It ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Heartbeat {
+    stop: mpsc::Sender<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Heartbeat {
+    /// `None` in a trial that does not look for outages.
+    pub(crate) fn start(windows: &WindowClock) -> io::Result<Option<Self>> {
+        if !windows.watches_for_outages() {
+            return Ok(None);
+        }
+        let (stop, stopped) = mpsc::channel();
+        let windows = windows.clone();
+        let beat = move || {
+            let mut before = clock::now();
+            loop {
+                let is_last = stopped.recv_timeout(HEARTBEAT) != Err(RecvTimeoutError::Timeout);
+                let now = clock::now();
+                if now - before > clock::nanos(HEARTBEAT) + PAUSE_MIN_NS {
+                    windows.note_own_pause(before, now);
+                }
+                if is_last {
+                    return;
+                }
+                before = now;
+            }
+        };
+        let thread = runtime::spawn_thread("heartbeat".to_owned(), Box::new(beat))?;
+        Ok(Some(Self { stop, thread: Some(thread) }))
+    }
+}
+
+impl Drop for Heartbeat {
+    fn drop(&mut self) {
+        let _ = self.stop.send(());
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
