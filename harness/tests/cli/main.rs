@@ -21,6 +21,7 @@ mod merging;
 mod metrics;
 mod nats;
 mod objectives;
+mod outages;
 mod pipelines;
 mod process;
 mod programs;

@@ -42,14 +42,20 @@ pub(super) fn shards_of(pid: u32) -> Vec<u32> {
 }
 
 pub(super) fn shard_processes(pid: u32, of_calibration: bool) -> Vec<u32> {
+    let mut children = children_of(pid);
+    children.retain(|id| {
+        let command = std::fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
+        command.contains("\0shard\0") && command.contains("calibration") == of_calibration
+    });
+    children
+}
+
+pub(super) fn children_of(pid: u32) -> Vec<u32> {
     let Ok(processes) = std::fs::read_dir("/proc") else { return Vec::new() };
     let ids = processes.flatten().filter_map(|entry| entry.file_name().to_string_lossy().parse::<u32>().ok());
     ids.filter(|id| {
         let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
-        let command = std::fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
         status.lines().any(|line| line == format!("PPid:\t{pid}"))
-            && command.contains("\0shard\0")
-            && command.contains("calibration") == of_calibration
     })
     .collect()
 }

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 mod case;
 mod check;
 mod exceptions;
+mod outages;
 mod queue;
 mod record;
 mod service;

@@ -1,10 +1,11 @@
 //! Hands simulated times to the real recorder, as the threads of a trial do.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use queuebench_model::{Durability, Fault, FaultKind, Provisioner, Route, Trial, Victim};
+use queuebench_model::{Durability, Fault, FaultKind, Provisioner, Route, Trial, UnplannedOutage, Victim};
 use queuebench_queue::Queue as _;
-use queuebench_reports::conclusion::{measure_faults, summarize};
+use queuebench_reports::conclusion::{find_outages, measure_faults, summarize};
 use queuebench_reports::run::Run;
 
 use super::case::{Case, Subject};
@@ -13,7 +14,7 @@ use crate::client::null::Null;
 use crate::clock::{self, Nanos};
 use crate::ledger::{ConsumerLedger, Ledger, ProducerLedger};
 use crate::plan::Plan;
-use crate::recorder::{AckRecorder, ReceiveRecorder, RouteRecorder, SendRecorder, WindowClock, Windows};
+use crate::recorder::{AckRecorder, ReceiveRecorder, RouteRecorder, SendRecorder, Windows};
 use crate::trial::TrialConfig;
 use crate::trial::assemble::{Collected, PhaseMark, assemble};
 use crate::trial::consumer::ConsumerResult;
@@ -48,7 +49,7 @@ impl Load {
     /// A run of one subject with one trial.
     pub(super) fn run(&self, case: &Case, messages: &[Message]) -> Run {
         let name = if case.subject == Subject::Store { "etcd" } else { "nats" };
-        let mut trial = self.trial(case, messages);
+        let mut trial = self.trial(case, messages, Threads::new(case, &self.config));
         if let Some(fault) = &case.fault {
             trial.faults.push(Fault {
                 kind: FaultKind::Pause,
@@ -67,8 +68,24 @@ impl Load {
         run
     }
 
-    fn trial(&self, case: &Case, messages: &[Message]) -> Trial {
-        let mut threads = Threads::new(case, &self.config);
+    /// What a trial finds whose profile has no fault. Its heartbeat notes that our process was `stopped`.
+    pub(super) fn outages(
+        mut self,
+        case: &Case,
+        messages: &[Message],
+        stopped: Option<&Range<f64>>,
+    ) -> Vec<UnplannedOutage> {
+        self.config.embedded = false;
+        let threads = Threads::new(case, &self.config);
+        if let Some(&Range { start, end }) = stopped {
+            threads.producer.send.windows.clock().note_own_pause(nanos(start), nanos(end));
+        }
+        let mut trial = self.trial(case, messages, threads);
+        find_outages(&mut trial);
+        trial.outages
+    }
+
+    fn trial(&self, case: &Case, messages: &[Message], mut threads: Threads<'_>) -> Trial {
         for (now, step, number) in events(case, messages) {
             threads.note(step, number as u64, &messages[number], now);
         }
@@ -134,7 +151,7 @@ struct Threads<'c> {
 
 impl<'c> Threads<'c> {
     fn new(case: &'c Case, config: &TrialConfig) -> Self {
-        let clock = WindowClock::of(&config.profile, 0);
+        let clock = config.window_clock();
         clock.start(0);
         let phases = case.phases.len();
         let windows = || Windows::new(clock.clone());

@@ -5,11 +5,11 @@
 
 use std::ops::Range;
 
-use queuebench_model::{Doubt, Durability, Metric, Provisioner, Subject, Trial, Verdict};
+use queuebench_model::{Doubt, Durability, Metric, Provisioner, Route, Subject, Trial, Verdict};
 use queuebench_queue::message::Message as Published;
 use queuebench_queue::service::Place;
 use queuebench_queue::{Outcome, Queue as _};
-use queuebench_reports::conclusion::{Conclusion, Ending, summarize};
+use queuebench_reports::conclusion::{Conclusion, Ending, find_outages, summarize};
 use queuebench_reports::objective::Objective;
 use queuebench_reports::run::Run;
 use serde_json::json;
@@ -30,6 +30,7 @@ use crate::trial::service::results::Reader;
 use crate::trial::usage::OwnUsage;
 
 mod case;
+pub(super) mod outages;
 
 use case::{Case, Health, Message, Results};
 
@@ -68,7 +69,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     let plan = crate::trial::tests::plan(&spec);
     let trial_config = TrialConfig::from(spec);
     let config = service_config(case);
-    let window_clock = WindowClock::of(&trial_config.profile, 0);
+    let window_clock = WindowClock::of_server(&trial_config.profile, 0);
     window_clock.start(0);
     let windows = || Windows::new(window_clock.clone());
 
@@ -80,6 +81,8 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     let ledger = SharedLedger::new(ConsumerLedger::new(0, 1, 1));
     let sight = if case.results.is_some() { None } else { case.sight() };
     let mut records = Records::new(ledger, ReceiveRecorder::new(1, windows()), sight);
+    records.route = window_clock.route(Route::Delivering { topic: 0, group: 0 });
+    let publishing = window_clock.route(Route::Publishing { topic: 0 }).unwrap();
     let mut producer = ProducerResult {
         id: 0,
         send: SendRecorder::new(1, windows()),
@@ -100,6 +103,8 @@ fn run(case: &Case, messages: &[Message]) -> Run {
             producer.send.send(0, due, due);
             producer.ledger.acknowledge(sequence);
             producer.ack.acknowledge(0, due, due, due + 500_000);
+            publishing.ask(due);
+            publishing.serve(None, due, due + 500_000);
             let sent = Sent { producer: 0, sequence, phase: 0, due };
             under_way.send(sent);
             under_way.settle(
@@ -152,6 +157,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     outcome.trial.doubt = has_given_up.then(|| Doubt::Unsettled("the deadline passed".to_owned()));
     outcome.ledger.give_verdict(&mut outcome.trial, promise, 1);
     seen.add_to(&mut outcome.trial, &config, &under_way, &trial_config.profile);
+    find_outages(&mut outcome.trial);
     record_of(outcome.trial, &trial_config)
 }
 

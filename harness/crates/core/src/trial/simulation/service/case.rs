@@ -1,5 +1,7 @@
 //! A drawn service, and what its broker shows of it at each moment. Times are in seconds. No code of the judge is used.
 
+use std::ops::Range;
+
 use queuebench_queue::service::{GroupState, OtherPartition, PartitionState, Sight};
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -43,6 +45,8 @@ pub(super) struct Case {
     /// The time between two commits or checkpoints. `None` if each message is acknowledged when it is done.
     pub(super) step_s: Option<f64>,
     pub(super) results: Option<Results>,
+    /// It neither works nor acknowledges meanwhile.
+    pub(super) deployment: Option<Range<f64>>,
     /// When the first step comes, as a share of the time between two.
     offset: f64,
     seed: u64,
@@ -83,6 +87,7 @@ impl Case {
             broker,
             step_s,
             results,
+            deployment: None,
             offset: random.random(),
             seed,
         }
@@ -95,11 +100,16 @@ impl Case {
         })
     }
 
+    /// The first moment from a time on at which it runs.
+    fn running(&self, time: f64) -> f64 {
+        self.deployment.as_ref().filter(|away| away.contains(&time)).map_or(time, |away| away.end)
+    }
+
     /// The first step from a time on.
     fn next_step(&self, time: f64) -> f64 {
         match self.step_s {
             _ if self.health == Health::NeverAcknowledges => f64::INFINITY,
-            Some(step_s) => ((time / step_s - self.offset).ceil() + self.offset) * step_s,
+            Some(step_s) => self.running(((time / step_s - self.offset).ceil() + self.offset) * step_s),
             None => time,
         }
     }
@@ -120,8 +130,8 @@ impl Case {
         let play = |number| {
             let due = f64::from(number) / f64::from(self.rate_per_s) + 1e-6;
             let worker = free_at.iter_mut().min_by(|a, b| a.total_cmp(b)).unwrap();
-            let begun = worker.max(due + 0.001);
-            *worker = begun + work_s * random.random_range(0.8..1.2);
+            let begun = self.running(worker.max(due + 0.001));
+            *worker = self.running(begun + work_s * random.random_range(0.8..1.2));
             let acknowledged = self.next_step(*worker);
             all_acknowledged = all_acknowledged.max(acknowledged);
             Message { due, begun, done: *worker, acknowledged, all_acknowledged }
