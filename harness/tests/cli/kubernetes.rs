@@ -43,8 +43,9 @@ impl Namespace {
             "create secret generic login --from-literal NATS_USER=me --from-literal NATS_PASSWORD=hunter2",
         );
         this.kubectl("wait serviceaccount/default --for create --timeout 2m");
+        // A container's first process ignores SIGSTOP, so `time` takes that place.
         this.kubectl(&format!(
-            "run nats --image {image} --command -- nats-server -js -m 8222 --user me --pass hunter2"
+            "run nats --image {image} --command -- time nats-server -js -m 8222 --user me --pass hunter2"
         ));
         this.kubectl(&format!("label namespace {name} pod-security.kubernetes.io/enforce=restricted"));
         this.kubectl("wait pod/nats --for condition=Ready --timeout 2m");
@@ -184,6 +185,24 @@ fn a_single_pod_that_is_deleted_hands_over_what_it_measured() {
     assert_fails(&finish(run, LIMIT), 1, "ended the run early: it was deleted or evicted");
     let delivery = &record(namespace.dir.path())["subjects"][0]["trials"][0]["delivery"];
     assert!(delivery["lost"] == 0 && delivery["received"].as_u64() > Some(50), "{delivery}");
+    namespace.assert_clean();
+}
+
+#[test]
+#[ignore = "needs Kubernetes"]
+fn a_pod_names_the_outage_of_a_broker_that_is_paused() {
+    let namespace = Namespace::create("10m");
+    let run = namespace.begin("");
+    poll("the load begins", || namespace.streams().have_load());
+    for signal in ["STOP", "CONT"] {
+        std::thread::sleep(Duration::from_secs(3));
+        namespace.kubectl(&format!("exec nats -- killall -{signal} nats-server"));
+    }
+    std::thread::sleep(Duration::from_secs(3));
+    signal(run.id(), Signal::INT);
+    let run = finish(run, LIMIT);
+    assert_exit(&run, 130);
+    assert!(text(&run.stdout).contains("nats was unavailable for"), "{}", text(&run.stdout));
     namespace.assert_clean();
 }
 
