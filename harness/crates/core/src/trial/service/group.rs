@@ -12,7 +12,7 @@ use crate::client::service::{Poll, Service, UnderWay};
 use crate::clock::{self, Nanos};
 use crate::description::service::ServiceConfig;
 
-/// The pause between two polls. A broker that answers slowly gets twice the time of its answer, up to the longest pause.
+/// The bounds of the pause between two polls.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// After so slow an answer, the time between two polls could pass for an outage of the service.
@@ -36,6 +36,7 @@ pub(super) async fn watch(
     let mut has_failed = false;
     // The error of the last poll. A later answer makes up for one.
     let mut unseen = None;
+    let mut pauses = Pauses::default();
     let polling = async {
         loop {
             let asked = clock::now();
@@ -43,7 +44,7 @@ pub(super) async fn watch(
             let answer = group.look().await;
             let now = clock::now();
             unseen = answer.as_ref().err().map(|error| Gap::unseen(error));
-            let pause = Duration::from_nanos(2 * (now - asked)).clamp(PAUSE_MIN, PAUSE_MAX);
+            let pause = pauses.after(now - asked);
             if service.config.results.is_none() && (answer.is_err() || now - asked > SLOW_ANSWER_NS) {
                 records.borrow().recorder.windows.clock().note_unseen(asked, now + clock::nanos(pause));
             }
@@ -64,6 +65,20 @@ pub(super) async fn watch(
         seen.gaps.extend(unseen);
     }
     watcher.finish(seen, clock::now());
+}
+
+/// A broker that answers slowly gets twice the time of its answers between two polls.
+#[derive(Default)]
+struct Pauses {
+    last_answer_ns: Nanos,
+}
+
+impl Pauses {
+    /// One slow answer ends an outage. The lag is largest just then, so the next poll must not wait.
+    fn after(&mut self, answer_ns: Nanos) -> Duration {
+        let before_ns = std::mem::replace(&mut self.last_answer_ns, answer_ns);
+        Duration::from_nanos(2 * answer_ns.min(before_ns)).clamp(PAUSE_MIN, PAUSE_MAX)
+    }
 }
 
 /// Records what the polls of a group show.
@@ -239,5 +254,12 @@ mod tests {
     #[test]
     fn a_group_that_commits_every_five_seconds_moves() {
         assert_eq!(said(Sight::Commits, 1, 5), []);
+    }
+
+    #[test]
+    fn only_a_broker_that_stays_slow_is_polled_less_often() {
+        let mut pauses = Pauses::default();
+        let after = [1, 3_000, 1, 200, 300, 900, 900].map(|ms| pauses.after(ms * 1_000_000).as_millis());
+        assert_eq!(after, [20, 20, 20, 20, 400, 600, 1_000]);
     }
 }
