@@ -62,3 +62,22 @@ fn a_frozen_broker_is_named_with_its_outage_and_a_frozen_shard_is_not() {
     assert!(said.contains("redis was unavailable for ") && said.contains(&time), "{said}");
     assert!(page(dir.path()).contains(">outage of "), "the chart has its band");
 }
+
+#[test]
+#[ignore = "needs Redis"]
+fn long_check_a_broker_that_is_frozen_beyond_the_load_is_unavailable_and_not_only_slow_to_deliver() {
+    let dir = with_profile(&PROFILE.replace("7s", "4s"));
+    let mut up = Up(start(dir.path(), &words("up redis --via native")));
+    let mut lines = BufReader::new(up.0.stdout.take().expect("piped")).lines();
+    let at = lines.next().expect("an address").expect("text").replacen(' ', "=", 1);
+    let run =
+        start(dir.path(), &words(&format!("compare queues --backends redis --profile quick.toml --at {at}")));
+    wait_until("the shard runs", || !shards_of(run.id()).is_empty());
+    std::thread::sleep(PAUSE);
+    let server = children_of(up.0.id())[0];
+    signal(server, Signal::STOP);
+    std::thread::sleep(Duration::from_secs(14));
+    signal(server, Signal::CONT);
+    let said = text(&finish(run, Duration::from_secs(120)).stdout);
+    assert!(said.contains("redis was unavailable for ") && !said.contains("delivered nothing"), "{said}");
+}

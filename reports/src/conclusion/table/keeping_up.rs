@@ -1,7 +1,8 @@
 //! Whether a subject kept up with a phase, over all its trials. The model has the rule for one.
 
 use queuebench_model::{
-    self as model, BacklogPeak, Bottleneck, KeepingUp, KeptUp, LoadVerdict, Phase, Shortfall, Subject, Trial,
+    self as model, BacklogPeak, Bottleneck, KeepingUp, KeptUp, LoadVerdict, Phase, Shortfall, Side, Subject,
+    Trial, UnplannedOutage,
 };
 
 use crate::{
@@ -9,18 +10,16 @@ use crate::{
     run::Run,
 };
 
+/// A service has no chance to catch up if its broker comes back later than this before the end.
+const CATCHING_UP_S: f64 = 1.0;
+
 /// The phase of each trial that counts, with the rule's verdict, whoever is to blame. A closed phase has none.
 pub(super) struct Trials<'r>(Vec<(&'r Phase, Option<KeepingUp>)>);
 
 impl<'r> Trials<'r> {
     pub(super) fn of(run: &Run, subject: &'r Subject, phase: &str) -> Self {
         let groups = reading_groups(run, phase);
-        Self(
-            subject
-                .counted(phase)
-                .map(|(trial, phase)| (phase, model::keeping_up(trial, phase, groups)))
-                .collect(),
-        )
+        Self(subject.counted(phase).map(|(trial, phase)| (phase, judge(trial, phase, groups))).collect())
     }
 
     pub(super) fn each(&self) -> impl Iterator<Item = (&'r Phase, Option<KeepingUp>)> {
@@ -70,7 +69,7 @@ pub(in crate::conclusion) fn keeping_up_in_trial(
     trial: &Trial,
     phase: &Phase,
 ) -> Option<KeepingUp> {
-    Some(without_our_share(model::keeping_up(trial, phase, reading_groups(run, &phase.name))?, phase))
+    Some(without_our_share(judge(trial, phase, reading_groups(run, &phase.name))?, phase))
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
@@ -90,16 +89,29 @@ fn without_our_share(found: KeepingUp, phase: &Phase) -> KeepingUp {
         Some(Shortfall::Consumers) => held_consumers_back(phase),
         Some(Shortfall::Failures) | None => false,
     };
-    if is_ours {
-        KeepingUp {
-            kept_up: KeptUp::NotDecided,
-            shortfall: None,
-            is_only_at_peak: false,
-            behind_by: None,
-            ..found
-        }
-    } else {
-        found
+    if is_ours { not_decided(found) } else { found }
+}
+
+/// A service is not to blame for what is left when a phase ends in an outage of its broker.
+fn judge(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<KeepingUp> {
+    let found = model::keeping_up(trial, phase, groups)?;
+    let ends_phase = |outage: &UnplannedOutage| {
+        outage.side == Side::Publishing
+            && outage.start_s < phase.end_s
+            && outage.end_s() + CATCHING_UP_S >= phase.end_s
+    };
+    let is_excused =
+        trial.service.is_some() && found.kept_up == KeptUp::No && trial.outages.iter().any(ends_phase);
+    Some(if is_excused { not_decided(found) } else { found })
+}
+
+fn not_decided(found: KeepingUp) -> KeepingUp {
+    KeepingUp {
+        kept_up: KeptUp::NotDecided,
+        shortfall: None,
+        is_only_at_peak: false,
+        behind_by: None,
+        ..found
     }
 }
 

@@ -242,6 +242,8 @@ impl Search<'_> {
     fn outages(&self, time: Period) -> Vec<UnplannedOutage> {
         let [publishing, delivering] = self.worst_parts(time);
         let mut found = Vec::new();
+        // Nothing is sent after the load, so we do not know when such a broker came back.
+        let is_broker_gone = publishing.outlasts_load && publishing.length_s() >= LASTING_S;
         if self.trial.service.is_some() {
             // A service finishes nothing while its broker is away. Only what it takes beyond that is its own outage.
             let broker_back_s =
@@ -253,6 +255,7 @@ impl Search<'_> {
                     found.push((Side::Delivering, &delivering, [start_s, end_s]));
                     continue;
                 };
+                let back_s = if is_broker_gone { end_s } else { back_s };
                 for own in [[start_s, end_s.min(broker_left_s)], [start_s.max(back_s), end_s]] {
                     if length(&own) > SERVICE_RESUMES_S {
                         found.push((Side::Delivering, &delivering, own));
@@ -261,7 +264,12 @@ impl Search<'_> {
             }
         } else {
             // A message waits for its delivery from its due time, so a stall in publishing shows on both sides.
-            let is_of_delivering = delivering.length_s() > publishing.length_s() + LASTING_S;
+            let start_s = |away: &Away| away.periods.first().map_or(f64::INFINITY, |first| first[0]);
+            let is_of_delivering = if is_broker_gone {
+                start_s(&delivering) + LASTING_S < start_s(&publishing)
+            } else {
+                delivering.length_s() > publishing.length_s() + LASTING_S
+            };
             let (side, away) = if is_of_delivering {
                 (Side::Delivering, &delivering)
             } else {
