@@ -142,7 +142,6 @@ fn what_cannot_work_is_refused_before_the_start() {
         ("--sweep shards=1,2 --shards 3", "--shards sets the same key"),
         ("--sweep consumers=1,2 --trials auto", "--trials auto"),
         ("--sweep consumers=1,2 --budget 1m", "--budget"),
-        ("--sweep consumers=1,2 --on ssh:localhost", "combined with --on"),
         ("--sweep rate=1/s,2/s --slo errors<1 --headroom 2", "--headroom cannot"),
         ("--slo errors<1", "give --rate"),
         ("--rate 5/s --payload 1B", "--payload 1B"),

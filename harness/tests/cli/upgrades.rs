@@ -14,7 +14,10 @@ fn an_upgrade_that_cannot_be_done_is_refused_with_the_reason() {
         ("--backends nats@2.11.3 --upgrade-to 2.12", "want one like"),
         ("--backends nats,kafka --upgrade-to 2.12.1", "name one, as in nats@2.12.1"),
         ("--backends nats --upgrade-to valkey", "not meant for the server of nats"),
-        ("--backends nats --upgrade-to 2.12.1 --on ssh:a", "has one: upgrade to 2.12.1"),
+        (
+            "--backends nats --upgrade-to 2.12.1 --on ssh:a,b --at nats=127.0.0.1:1",
+            "has one: upgrade to 2.12.1",
+        ),
         ("--backends memory --upgrade-to 2.12.1", "memory has no server"),
         ("--backends nats --upgrade-to 2.12.1 --faults kill-leader", "--faults"),
     ] {
