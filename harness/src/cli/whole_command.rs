@@ -83,6 +83,7 @@ pub(super) fn run(folder: &CommandFolder, is_in_pod: bool) -> anyhow::Result<Exi
 fn resolve(folder: &CommandFolder) -> anyhow::Result<Resolved> {
     let Command { words, at, require, lines, whereabouts, .. } =
         serde_json::from_reader(std::io::stdin().lock()).context("cannot read the runner's command")?;
+    folder.forget_command().context("cannot empty the file of the runner's command")?;
     let (mut request, _) = parse(&words)?.into_request();
     let options = &mut request.options;
     options.place.at.extend(at);

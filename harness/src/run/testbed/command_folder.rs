@@ -2,7 +2,7 @@
 //!
 //! | file | writer | content |
 //! |---|---|---|
-//! | `command` | agent | the runner's command. It is the command's standard input, and locked for as long as that lives |
+//! | `command` | agent | the runner's command, until it is read. It is the command's standard input, and locked for as long as that lives |
 //! | `lease` | agent | the time at which the command gives up its runner |
 //! | `stop` | agent | why the command is to stop |
 //! | `said`, `runs/` | command | its standard error, and its `--out` |
@@ -52,6 +52,11 @@ impl CommandFolder {
         process.stdin(input).stdout(said.try_clone()?).stderr(said).process_group(0);
         // Tokio reaps it, should it end before this agent.
         tokio::process::Command::from(process).spawn().map(drop).context("cannot start the command")
+    }
+
+    /// The command's words may have a password.
+    pub(crate) fn forget_command(&self) -> io::Result<()> {
+        File::create(self.0.join("command")).map(drop)
     }
 
     pub(super) fn exists(&self) -> bool {

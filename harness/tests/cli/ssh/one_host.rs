@@ -9,6 +9,7 @@ use rustix::process::Signal;
 
 use super::{Hosts, LIMIT};
 use crate::nats::{Nats, complete_phase, light_load};
+use crate::process::children_of;
 use crate::{
     assert_exit, assert_fails, finish, is_running, queuebench, record, signal, text, wait_until, words,
 };
@@ -99,7 +100,8 @@ fn a_run_outlives_its_agent_and_ends_with_its_runner() {
         }
         signal(run.id(), way);
         let run = finish(run, LIMIT);
-        wait_until("the topic is removed", || nats.streams().are_gone());
+        // A lease that runs out would take two minutes.
+        crate::process::wait_for("the topic is removed", LIMIT / 3, || nats.streams().are_gone());
         if way == Signal::INT {
             assert_fails(&run, 130, "reached host a again");
             let delivery = &record(hosts.dir.path())["subjects"][0]["trials"][0]["delivery"];
@@ -122,6 +124,21 @@ fn long_check_a_run_survives_a_minute_without_its_runner() {
     assert_fails(&finish(run, LIMIT), 0, "reached host a again");
     complete_phase(&record(hosts.dir.path())["subjects"][0], 32_000);
     assert_eq!(hosts.leftovers(), 0);
+}
+
+#[test]
+#[ignore = "needs NATS and sshd"]
+fn long_check_a_run_survives_a_host_that_closes_the_stream_and_refuses_for_a_while() {
+    let hosts = Hosts::start(&light_load("20s"));
+    let nats = Nats::start();
+    let run = hosts.begin_on_one(&super::compare(&nats));
+    wait_until("the load begins", || nats.streams().have_load());
+    hosts.set_program("exit 255");
+    children_of(run.id()).into_iter().for_each(|child| signal(child, Signal::KILL));
+    std::thread::sleep(std::time::Duration::from_secs(8));
+    hosts.set_program("exec AGENT");
+    assert_fails(&finish(run, LIMIT), 0, "reached host a again");
+    complete_phase(&record(hosts.dir.path())["subjects"][0], 8_000);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use queuebench_queue::with_causes;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::Agent;
 use crate::run::testbed::command_folder::CommandFolder;
@@ -12,31 +12,23 @@ use crate::run::trial::remote::protocol::{Reply, Request};
 
 /// After this much silence the agent leaves the command to its successor. The runner starts that a little later.
 const SILENCE_LIMIT: Duration = Duration::from_secs(10);
-/// A stream that ends while it is in use is that of a runner that was killed, or one that a proxy has cut. The second runner
-/// is back within this time.
-const CUT_LIMIT: Duration = Duration::from_secs(3);
+/// The stream may break in our direction before the runner's last word has come.
+const LAST_WORD_LIMIT: Duration = Duration::from_secs(1);
 
 impl Agent {
     /// Begins with the reply `first`, and ends with the stream.
     pub(super) async fn follow(&mut self, folder: &CommandFolder, first: Reply) -> anyhow::Result<()> {
-        let mut heard_at = Instant::now();
-        let served = self.show(folder, first, &mut heard_at).await;
-        if heard_at.elapsed() < SILENCE_LIMIT && folder.exists() {
-            folder.renew_lease(CUT_LIMIT)?;
+        let served = self.show(folder, first).await;
+        if folder.exists() && matches!(timeout(LAST_WORD_LIMIT, &mut self.runner.ended).await, Ok(Ok(()))) {
+            folder.renew_lease(Duration::ZERO)?;
         }
         served
     }
 
-    async fn show(
-        &mut self,
-        folder: &CommandFolder,
-        first: Reply,
-        heard_at: &mut Instant,
-    ) -> anyhow::Result<()> {
+    async fn show(&mut self, folder: &CommandFolder, first: Reply) -> anyhow::Result<()> {
         folder.renew_lease(RETURN_LIMIT)?;
         self.runner.send(first, Vec::new())?;
         while let Ok(Some(request)) = timeout(SILENCE_LIMIT, self.runner.requests.recv()).await {
-            *heard_at = Instant::now();
             // A pod that is being deleted waits for this agent, so the runner still gets what was measured.
             if self.stop.is_cancelled() {
                 folder.ask_to_stop(self.stop_reason)?;

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::DropGuard;
 
 use super::peers;
 use crate::clock::{self, Nanos};
 use crate::run::trial::remote::frame::{Decoder, Encoder};
 use crate::run::trial::remote::protocol::clock::{Answer, Question};
-use crate::run::trial::remote::protocol::{GREETING, HEARTBEAT, Reply, Request, VERSION};
+use crate::run::trial::remote::protocol::{GREETING, HEARTBEAT, LAST_WORD, Reply, Request, VERSION};
 
 /// The frames that may wait in each direction.
 const QUEUED_MAX: usize = 256;
@@ -28,6 +28,8 @@ type Outgoing = Option<(Reply, Vec<u8>)>;
 
 pub(super) struct Runner {
     pub(super) requests: mpsc::Receiver<Incoming>,
+    /// Gets a value if the stream ends because the runner's process has.
+    pub(super) ended: oneshot::Receiver<()>,
     replies: SyncSender<Outgoing>,
     written: Receiver<io::Result<()>>,
 }
@@ -41,12 +43,13 @@ impl Runner {
         let (incoming, requests) = mpsc::channel(QUEUED_MAX);
         let ((done, written), pongs) = (sync_channel(1), replies.clone());
         std::thread::Builder::new().spawn(move || done.send(write(output, &outgoing)))?;
-        std::thread::Builder::new().spawn(move || {
-            if let Err(error) = read(&incoming, &pongs) {
-                let _ = incoming.blocking_send(Err(error));
-            }
+        let (end, ended) = oneshot::channel();
+        std::thread::Builder::new().spawn(move || match read(&incoming, &pongs) {
+            Ok(rest) if rest.ends_with(LAST_WORD) => _ = end.send(()),
+            Ok(_) => {}
+            Err(error) => _ = incoming.blocking_send(Err(error)),
         })?;
-        Ok(Self { requests, replies, written })
+        Ok(Self { requests, ended, replies, written })
     }
 
     /// Blocks while the stream is full, so it is not for the time of load.
@@ -79,7 +82,8 @@ fn write(mut output: File, outgoing: &Receiver<Outgoing>) -> io::Result<()> {
     }
 }
 
-fn read(incoming: &mpsc::Sender<Incoming>, pongs: &SyncSender<Outgoing>) -> io::Result<()> {
+/// Returns the decoder with what follows the last frame.
+fn read(incoming: &mpsc::Sender<Incoming>, pongs: &SyncSender<Outgoing>) -> io::Result<Decoder> {
     let (mut input, mut decoder) = (io::stdin().lock(), Decoder::default());
     let mut open_port = None;
     while let bytes @ [_, ..] = input.fill_buf()? {
@@ -93,7 +97,7 @@ fn read(incoming: &mpsc::Sender<Incoming>, pongs: &SyncSender<Outgoing>) -> io::
             }
         }
     }
-    Ok(())
+    Ok(decoder)
 }
 
 fn answer(

@@ -1,11 +1,14 @@
 //! Writes into the record what the machine did to the servers: where their data lay, and which did not start as asked.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use queuebench_reports::run::{Run, Warning, WarningCode};
 use queuebench_testcontainers::Storage;
+
+use crate::profile::RunnerFiles;
 
 const LACKS_TOOL: &str = "skipped for lack of a tool: micromamba alone is enough";
 
@@ -118,13 +121,12 @@ pub(super) fn name_shared(run: &mut Run, users: &[&BTreeSet<String>]) {
     }
 }
 
-/// Where a file of the run's folder is once the run has ended.
+/// Where a file of the run's folder is once the run has ended. A runner keeps that folder elsewhere, so its paths begin there.
 pub(super) fn finished(path: &Path) -> PathBuf {
-    path.iter()
-        .map(|part| {
-            part.to_str()
-                .and_then(|name| name.strip_prefix('.')?.strip_suffix(".partial"))
-                .map_or(part, AsRef::as_ref)
-        })
-        .collect()
+    fn final_name(part: &OsStr) -> Option<&str> {
+        part.to_str()?.strip_prefix('.')?.strip_suffix(".partial")
+    }
+    let moves = RunnerFiles::of_process().is_some();
+    let parts = path.iter().skip_while(|part| moves && final_name(part).is_none());
+    parts.map(|part| final_name(part).map_or(part, AsRef::as_ref)).collect()
 }

@@ -46,6 +46,11 @@ impl Decoder {
         self.unread.extend_from_slice(bytes);
     }
 
+    /// Whether the bytes after the last whole frame end with `text`.
+    pub(crate) fn ends_with(&self, text: &str) -> bool {
+        self.unread.ends_with(text.as_bytes())
+    }
+
     /// The next message and its body, once the whole frame is there.
     pub(crate) fn decode<T: DeserializeOwned>(&mut self) -> Result<Option<(T, Bytes)>> {
         let damaged =

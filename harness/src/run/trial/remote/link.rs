@@ -1,6 +1,7 @@
 //! The runner's end of the stream to one agent.
 
 use std::io::{Read as _, Write as _};
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::frame::{Decoder, Encoder};
 use super::protocol::clock::{Answer, Question};
-use super::protocol::{CHUNK_BYTES, GREETING, HEARTBEAT, Reply, Request, VERSION};
+use super::protocol::{CHUNK_BYTES, GREETING, HEARTBEAT, LAST_WORD, Reply, Request, VERSION};
 use crate::clock::{self, Nanos};
 use crate::profile::Profile;
 use crate::run::trial::process::stderr_tail;
@@ -307,10 +308,21 @@ async fn greeting(output: &mut BufReader<ChildStdout>) -> anyhow::Result<()> {
     bail!("no agent of version {VERSION} answered")
 }
 
+/// Starts a shell that writes the last word when its own input ends, as it does with this process, even after SIGKILL. Dropping
+/// the result kills the shell first.
+fn leave_last_word(stream: &ChildStdin) -> std::io::Result<Child> {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", r#"read -r line; printf %s "$0""#, LAST_WORD]);
+    shell.stdin(Stdio::piped()).stdout(stream.as_fd().try_clone_to_owned()?).stderr(Stdio::null());
+    shell.process_group(0).kill_on_drop(true).spawn()
+}
+
 async fn write(
     mut input: ChildStdin,
     requests: &mut mpsc::Receiver<(Request, Vec<u8>)>,
 ) -> std::io::Result<()> {
+    // Without it, a whole command only waits longer for a runner that was killed.
+    let _last_word = leave_last_word(&input).ok();
     let (mut encoder, mut heartbeat) = (Encoder::default(), interval(HEARTBEAT));
     loop {
         let next = tokio::select! {

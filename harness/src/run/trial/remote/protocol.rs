@@ -23,6 +23,8 @@ pub(crate) mod command;
 pub(crate) const GREETING: &str = "queuebench agent ";
 /// Both ends must have the same: another release may plan or judge differently.
 pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (protocol 2)");
+/// What follows the last frame if the runner's process has ended. A stream without it was cut on the way.
+pub(crate) const LAST_WORD: &str = "runner ended";
 /// How often each end shows that it is there.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(500);
 /// Files travel in pieces of this size, so that heartbeats get through a slow stream.

@@ -47,6 +47,10 @@ impl Machines {
         whole: WholeCommand,
         experiment: &Experiment,
     ) -> anyhow::Result<Option<RunReport>> {
+        // No load may go out whose record could not be kept.
+        let out = &experiment.spec.out;
+        let written = std::fs::create_dir_all(out).and_then(|()| tempfile::tempfile_in(out));
+        written.with_context(|| format!("cannot write in {}", out.display()))?;
         let link = self.links().await?.swap_remove(0);
         for (path, limit) in &whole.files {
             self.unless_stopped(link.upload(path, *limit)).await?;
@@ -66,7 +70,6 @@ impl Machines {
         let Reply::Launched(folder) = link.ask(Request::Launch(Box::new(command))).await? else {
             bail!("{} answered out of turn", link.name())
         };
-        let out = &experiment.spec.out;
         let mut followed = Followed { machines: self, link, folder, out, heard: 0, mirror: Mirror::new(out) };
         match followed.until_end().await {
             Ok(ending) => followed.report(ending),
