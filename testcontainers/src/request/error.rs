@@ -178,10 +178,10 @@ impl StartError {
     }
 }
 
-/// Matches the messages of the operating system and of container engines.
+/// Matches the messages of the operating system, of Erlang and of container engines.
 fn is_port_clash(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
-    text.contains("address already in use") || text.contains("port is already allocated")
+    ["address already in use", "eaddrinuse", "port is already allocated"].iter().any(|it| text.contains(it))
 }
 
 fn list(ways: &[(Provisioner, String)]) -> String {
