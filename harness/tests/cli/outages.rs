@@ -1,6 +1,7 @@
 //! Outages that somebody else causes while a load runs.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
 use std::process::Child;
 use std::time::Duration;
 
@@ -25,6 +26,16 @@ impl Drop for Up {
     }
 }
 
+/// By the count of the Redis at `redis=ADDRESS`.
+fn messages_added(at: &str) -> u64 {
+    let mut redis = TcpStream::connect(at.trim_start_matches("redis=")).expect("it listens");
+    let mut info = String::new();
+    redis.write_all(b"INFO commandstats\r\nQUIT\r\n").expect("it is sent");
+    redis.read_to_string(&mut info).expect("it answers");
+    let calls = info.split_once("cmdstat_xadd:calls=").and_then(|(_, rest)| rest.split(',').next());
+    calls.map_or(0, |calls| calls.parse().expect("a number"))
+}
+
 /// Returns when it began, and how long it lasted.
 fn freeze(pid: u32) -> (jiff::Timestamp, f64) {
     let began = jiff::Timestamp::now();
@@ -36,16 +47,15 @@ fn freeze(pid: u32) -> (jiff::Timestamp, f64) {
 
 #[test]
 #[ignore = "needs Redis"]
-fn a_frozen_broker_is_named_with_its_outage_and_a_frozen_shard_is_not() {
+fn timed_a_frozen_broker_is_named_with_its_outage_and_a_frozen_shard_is_not() {
     let dir = with_profile(PROFILE);
     let mut up = Up(start(dir.path(), &words("up redis --via native")));
     let mut lines = BufReader::new(up.0.stdout.take().expect("piped")).lines();
     let at = lines.next().expect("an address").expect("text").replacen(' ', "=", 1);
     let run =
         start(dir.path(), &words(&format!("compare queues --backends redis --profile quick.toml --at {at}")));
-    wait_until("the shard runs", || !shards_of(run.id()).is_empty());
+    wait_until("the load runs", || messages_added(&at) > 200);
 
-    std::thread::sleep(PAUSE);
     let (began, frozen_s) = freeze(children_of(up.0.id())[0]);
     std::thread::sleep(PAUSE);
     freeze(shards_of(run.id())[0]);
@@ -72,8 +82,7 @@ fn long_check_a_broker_that_is_frozen_beyond_the_load_is_unavailable_and_not_onl
     let at = lines.next().expect("an address").expect("text").replacen(' ', "=", 1);
     let run =
         start(dir.path(), &words(&format!("compare queues --backends redis --profile quick.toml --at {at}")));
-    wait_until("the shard runs", || !shards_of(run.id()).is_empty());
-    std::thread::sleep(PAUSE);
+    wait_until("the load runs", || messages_added(&at) > 200);
     let server = children_of(up.0.id())[0];
     signal(server, Signal::STOP);
     std::thread::sleep(Duration::from_secs(14));
