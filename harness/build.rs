@@ -1,5 +1,5 @@
 //! Notes which compiler and commit the program was built from, for the record of every run. Stops a build for
-//! another system than Linux.
+//! Windows.
 
 use std::process::Command;
 
@@ -20,10 +20,9 @@ const SOURCES: [&str; 9] = [
 ];
 
 fn main() {
-    if std::env::var("CARGO_CFG_TARGET_OS").is_ok_and(|system| system != "linux") {
+    if std::env::var_os("CARGO_CFG_UNIX").is_none() {
         println!(
-            "cargo::error=queuebench runs only on Linux: on macOS and Windows, use its container image \
-             (docs/start/install.md)"
+            "cargo::error=queuebench runs on Linux and macOS: on Windows, use WSL (docs/start/install.md)"
         );
         return;
     }

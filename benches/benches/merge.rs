@@ -89,9 +89,8 @@ fn measure(folders: &[PathBuf]) -> Result {
 
     let size = |folder: &PathBuf| Ok(folder.join(shard::RECORD_FILE).metadata()?.len());
     let files_mb = folders.iter().map(size).sum::<Result<u64>>()? / 1_000_000;
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let peak_kib = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).ok_or("no VmHWM")?;
-    let (each_ms, peak_mb) = (seconds * 1e3 / shards as f64, peak_kib.parse::<u64>()? * 1024 / 1_000_000);
+    let peak_bytes = queuebench_os::process::own_peak_bytes().ok_or("the peak of memory is unknown")?;
+    let (each_ms, peak_mb) = (seconds * 1e3 / shards as f64, peak_bytes / 1_000_000);
     println!("{shards:6}  {messages:8}  {files_mb:9}  {seconds:7.2}  {each_ms:10.0}  {peak_mb:15}");
     Ok(())
 }

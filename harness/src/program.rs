@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use queuebench_harness::runtime::text_of_panic;
 use queuebench_testcontainers::{Server, StartOptions, engine_socket};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
 /// The subcommands with which a run starts this program again.
@@ -99,19 +98,17 @@ pub(crate) fn prepare_process() {
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     // A trial's log ends up in the record, so it has no colours. A user's program may have its own subscriber.
     let _ = if std::io::stderr().is_terminal() { log } else { log.with_ansi(false) }.try_init();
-    // Hundreds of consumers, or a thousand clients of a store, need more than the usual 1,024 open files. The servers
-    // have `open_files::raise_limit`, but a slim build lacks its crate.
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+    // Hundreds of consumers, or a thousand clients of a store, need more than the usual 1,024 open files.
+    if let Err(error) = queuebench_os::machine::raise_open_files() {
         tracing::warn!(%error, "limit on open files cannot be raised");
     }
 }
 
-/// The program that runs trials and our servers. A build may replace this program's file during a run; the kernel then
+/// The program that runs trials and our servers. A build may replace this program's file during a run; Linux then
 /// still has the old one.
 pub(crate) fn path() -> std::io::Result<PathBuf> {
     let path = std::env::current_exe()?;
-    Ok(if path.exists() { path } else { format!("/proc/{}/exe", std::process::id()).into() })
+    Ok(if path.exists() { path } else { queuebench_os::process::replaced_program().unwrap_or(path) })
 }
 
 /// The subcommand that runs `server`, if it is one of our nodes.

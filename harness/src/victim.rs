@@ -83,7 +83,7 @@ impl Victim {
 
     /// The main function of the victim's process: starts working, signals that, and waits to be killed.
     pub(crate) async fn serve() -> anyhow::Result<()> {
-        rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+        queuebench_os::process::die_with_parent()?;
         let (this, kind): (Self, FaultKind) = serde_json::from_reader(std::io::stdin())?;
         timeout(START_LIMIT * 2, Box::pin(this.work(kind))).await.context("this client was not killed")?
     }

@@ -1,8 +1,9 @@
 //! Holds a request against the recipe of its server: which release, program, settings and address it means.
 
+use queuebench_os::{LinuxOnly, NeedsLinux};
 use queuebench_queue::Durability;
 
-use crate::request::Server;
+use crate::request::{Server, ServerSetup};
 
 mod program;
 mod release;
@@ -43,6 +44,19 @@ impl Server {
     /// The class that a single server is set up for when none is asked for.
     pub fn default_durability(self) -> Durability {
         self.recipe().default_durability()
+    }
+
+    /// Refuses what this system cannot do with the server as a child process.
+    #[doc(hidden)]
+    pub fn check_as_process(self, durability: Durability, setup: &ServerSetup) -> Result<(), NeedsLinux> {
+        if setup.cores.is_some() || setup.memory_bytes.is_some() {
+            LinuxOnly::ProcessLimits.require()?;
+        }
+        // The stores have no other class, and all of them flush the drive's cache.
+        if durability == Durability::PowerLoss && !self.has_members() {
+            LinuxOnly::PowerLossOfProcesses.require()?;
+        }
+        Ok(())
     }
 
     /// How long a load must last to meet the server's slowest periodic work, with its default settings.

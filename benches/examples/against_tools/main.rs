@@ -178,20 +178,17 @@ fn output_of(command: &mut Command) -> Result<String, BoxError> {
     Ok(text(&output.stdout) + &text(&output.stderr))
 }
 
-/// The user and system time that `/proc/self/stat` gives from the field `first` on, in hundredths of a second.
-fn cpu_s(first: usize) -> Result<f64, BoxError> {
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let ticks = |field: usize| stat.split(' ').nth(field - 1).unwrap_or_default().parse::<f64>();
-    Ok((ticks(first)? + ticks(first + 1)?) / 100.0)
-}
-
 fn own_cpu_s() -> Result<f64, BoxError> {
-    cpu_s(14)
+    Ok(queuebench_os::clock::process_cpu().as_secs_f64())
 }
 
 /// The CPU time of the programs that have ended.
 fn children_cpu_s() -> Result<f64, BoxError> {
-    cpu_s(16)
+    let own = queuebench_os::process::of(queuebench_os::process::own_pid());
+    Ok(own
+        .and_then(|own| own.cpu_of_children)
+        .ok_or("only Linux tells the CPU time of ended programs")?
+        .as_secs_f64())
 }
 
 impl Row {

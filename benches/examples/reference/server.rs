@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::script::{Mishap, Step};
 
@@ -56,7 +55,7 @@ pub(crate) fn serve(
     delay: Duration,
     script: &'static [Step],
 ) -> io::Result<()> {
-    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+    queuebench_os::process::die_with_parent()?;
     queuebench::clock::minimize_timer_slack();
     let mut server = Server {
         cost,
@@ -212,5 +211,5 @@ fn is_connected(consumer: &TcpStream) -> bool {
 }
 
 fn cpu_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+    queuebench_os::clock::thread_cpu()
 }

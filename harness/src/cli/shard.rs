@@ -54,9 +54,7 @@ impl Shard {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         if self.with_parent {
             // Without the parent, no process would collect the results.
-            let kill = rustix::process::Signal::KILL;
-            rustix::process::set_parent_process_death_signal(Some(kill))
-                .context("cannot watch the parent process")?;
+            queuebench_os::process::die_with_parent().context("cannot watch the parent process")?;
         }
         if self.index >= self.of {
             return Err(Usage::new(format!("--index {} is not below --of {}", self.index, self.of)).into());

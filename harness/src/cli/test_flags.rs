@@ -57,8 +57,7 @@ pub(crate) fn wanted(program: &Path, arguments: &[OsString], parent: &[String]) 
 
 /// The words of the command that started this process; none if they cannot be read.
 pub(crate) fn parent_command() -> Vec<String> {
-    let parent = i32::try_from(std::os::unix::process::parent_id()).ok();
-    parent.and_then(|id| procfs::process::Process::new(id).ok()?.cmdline().ok()).unwrap_or_default()
+    queuebench_os::process::command(std::os::unix::process::parent_id().cast_signed())
 }
 
 /// Whether `command` is like `cargo test WORD`, which gives the word to every test. Nobody names a single test with

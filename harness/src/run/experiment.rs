@@ -30,6 +30,7 @@ pub(crate) mod load;
 pub(crate) mod options;
 pub(crate) mod pipeline;
 pub(crate) mod placement;
+mod platform;
 pub(crate) mod preview;
 pub(crate) mod probe;
 pub(crate) mod programs;

@@ -44,25 +44,24 @@ pub(super) fn shards_of(pid: u32) -> Vec<u32> {
 pub(super) fn shard_processes(pid: u32, of_calibration: bool) -> Vec<u32> {
     let mut children = children_of(pid);
     children.retain(|id| {
-        let command = std::fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
+        let command = command_of(*id);
         command.contains("\0shard\0") && command.contains("calibration") == of_calibration
     });
     children
 }
 
+/// Its words, with a null between them.
+pub(super) fn command_of(pid: u32) -> String {
+    queuebench_os::process::command(pid.cast_signed()).join("\0")
+}
+
 pub(super) fn children_of(pid: u32) -> Vec<u32> {
-    let Ok(processes) = std::fs::read_dir("/proc") else { return Vec::new() };
-    let ids = processes.flatten().filter_map(|entry| entry.file_name().to_string_lossy().parse::<u32>().ok());
-    ids.filter(|id| {
-        let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
-        status.lines().any(|line| line == format!("PPid:\t{pid}"))
-    })
-    .collect()
+    let below = queuebench_os::process::of_each(&queuebench_os::process::descendants(pid.cast_signed()));
+    below.iter().filter(|it| it.parent == pid.cast_signed()).map(|it| it.pid.cast_unsigned()).collect()
 }
 
 pub(super) fn is_running(pid: u32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    !status.is_empty() && !status.contains("State:\tZ")
+    queuebench_os::process::of(pid.cast_signed()).is_some_and(|it| !it.has_ended)
 }
 
 pub(super) fn wait_until(what: &str, condition: impl FnMut() -> bool) {

@@ -183,8 +183,7 @@ fn another_host_removes_the_topic_of_one_that_died() {
     let hosts = Hosts::start(&light_load("10m"));
     let nats = Nats::start();
     let run = hosts.under_load(&nats);
-    let is_first =
-        |shard: &u32| fs::read_to_string(format!("/proc/{shard}/cmdline")).unwrap().contains("results/0/");
+    let is_first = |shard: &u32| crate::process::command_of(*shard).contains("results/0/");
     let owner = hosts.agents().into_iter().find(|agent| super::shards_of(*agent).iter().any(is_first));
     signal(owner.unwrap(), Signal::KILL);
     assert_fails(&finish(run, LIMIT), 1, "host a was lost");

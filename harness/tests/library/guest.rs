@@ -1,6 +1,6 @@
 //! A load test leaves the caller's process as it found it.
 
-use procfs::process::{Process, all_processes};
+use queuebench_os::{inspect, process};
 use rustix::process::Signal;
 use tokio_util::sync::CancellationToken;
 
@@ -18,13 +18,13 @@ async fn a_dropped_future_leaves_no_server_and_no_signal_handler() {
     });
     let mut run = Box::pin(test.run());
     assert!(is_loaded.run_until_cancelled(&mut run).await.is_none());
-    let own = Process::myself().unwrap();
-    let is_server = |it: &Process| it.stat().is_ok_and(|it| it.ppid == own.pid && it.comm == "redis-server");
-    let server = all_processes().unwrap().flatten().find(is_server).unwrap();
+    let is_server =
+        |pid: &i32| process::program(*pid).is_some_and(|file| file.to_string_lossy().contains("bin/redis-"));
+    let server = process::descendants(process::own_pid()).into_iter().find(is_server).unwrap();
     drop(run);
-    assert!(!server.is_alive());
+    assert!(!process::exists(server));
     for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
-        assert_eq!(own.status().unwrap().sigcgt & 1 << (signal.as_raw() - 1), 0, "{signal:?}");
+        assert_ne!(inspect::catches(process::own_pid(), signal), Some(true), "{signal:?}");
     }
     assert!(!tracing::dispatcher::has_been_set());
 }

@@ -169,9 +169,7 @@ fn the_page_of_a_service_opens_with_its_lag_and_names_its_broker() {
 
 /// This thread's CPU time in seconds, which other load on the machine does not increase.
 fn cpu_time_s() -> f64 {
-    let figures = fs::read_to_string("/proc/thread-self/schedstat").expect("a Linux system");
-    let nanoseconds = figures.split(' ').next().and_then(|first| first.parse::<f64>().ok());
-    nanoseconds.expect("a number comes first") / 1e9
+    queuebench_os::clock::thread_cpu().as_secs_f64()
 }
 
 #[test]

@@ -64,19 +64,13 @@ async fn fill(cluster: &Cluster, count: u32) {
     futures_util::future::join_all(writers).await;
 }
 
-/// Prints each member's resident memory and its anonymous part; returns the maximum.
+/// Prints each member's resident memory; returns the maximum.
 fn report_memory(cluster: &Cluster, when: &str) -> f64 {
     let mut most = 0.0f64;
     for index in 0..cluster.members.len() {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.pid(index))).unwrap();
-        let field = |name: &str| -> f64 {
-            let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
-            line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() * 1024.0 / 1e6
-        };
-        let (all, own, peak) = (field("VmRSS:"), field("RssAnon:"), field("VmHWM:"));
-        eprintln!(
-            "{when}: member {index} has {all:.1} MB resident, {own:.1} MB its own; at most {peak:.1} MB"
-        );
+        let member = queuebench_os::process::of(cluster.pid(index).cast_signed()).unwrap();
+        let all = member.resident_bytes as f64 / 1e6;
+        eprintln!("{when}: member {index} has {all:.1} MB resident");
         most = most.max(all);
     }
     most

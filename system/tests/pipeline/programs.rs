@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
-use crate::client::{Http, eventually};
+use crate::client::Http;
 use crate::common::ChildProcess;
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
@@ -51,13 +51,6 @@ pub(crate) struct Running {
     stderr: NamedTempFile,
 }
 
-/// Whether the process has a handler for SIGTERM.
-fn handles_sigterm(process: u32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
-    let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
-    u64::from_str_radix(caught.trim(), 16).unwrap() & (1 << 14) != 0
-}
-
 impl Drop for Running {
     fn drop(&mut self) {
         crate::common::show_log_if_panicking(self.stderr.path());
@@ -95,8 +88,7 @@ impl Running {
     }
 
     pub(crate) fn resident_bytes(&self) -> u64 {
-        let memory = std::fs::read_to_string(format!("/proc/{}/statm", self.child.0.id())).unwrap();
-        memory.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4096
+        queuebench_os::process::of(self.child.0.id().cast_signed()).unwrap().resident_bytes
     }
 
     pub(crate) fn url(&self) -> String {
@@ -194,16 +186,15 @@ async fn the_soft_limit_on_open_files_does_not_bound_the_connections() {
 
 #[tokio::test]
 async fn a_program_that_waits_for_its_broker_ends_when_asked() {
-    // Accepts connections and never responds.
-    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = silent.local_addr().unwrap();
-    for (queue_type, variable, value) in
-        [("nats", "NATS_URL", format!("nats://{address}")), ("kafka", "KAFKA_BROKERS", address.to_string())]
-    {
+    for (queue_type, variable, scheme) in [("nats", "NATS_URL", "nats://"), ("kafka", "KAFKA_BROKERS", "")] {
+        // Accepts a connection and never responds.
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("{scheme}{}", silent.local_addr().unwrap());
         let mut command = command("processor");
-        command.env("PROCESSOR_PORT", "0").env("QUEUE_TYPE", queue_type).env(variable, value);
+        command.env("PROCESSOR_PORT", "0").env("QUEUE_TYPE", queue_type).env(variable, address);
         let mut waiting = ChildProcess::spawn(&mut command);
-        eventually("a handler", async || handles_sigterm(waiting.0.id()), |handles| *handles).await;
+        let _connection =
+            tokio::time::timeout(Duration::from_secs(60), silent.accept()).await.unwrap().unwrap();
         waiting.signal("-TERM");
         assert_eq!(waiting.ended(EXIT_TIMEOUT).await.code(), Some(0), "{queue_type}");
     }

@@ -102,7 +102,7 @@ impl Server {
         child.signal(signal);
         // A stop reaches each thread on its own; the server responds until the last one has stopped.
         let deadline = Instant::now() + Duration::from_secs(10);
-        while signal == "-STOP" && !all_threads_stopped(child.0.id()) {
+        while signal == "-STOP" && !queuebench_os::process::is_stopped(child.0.id().cast_signed()) {
             assert!(Instant::now() < deadline, "the server does not stop");
             std::thread::yield_now();
         }
@@ -157,11 +157,4 @@ impl Server {
             ..NatsConfig::default()
         }
     }
-}
-
-/// Whether every thread of a process is stopped.
-fn all_threads_stopped(pid: u32) -> bool {
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    let states = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
-    states.into_iter().all(|status| status.contains("State:\tT"))
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use procfs::process::{MountInfo, Process};
+use queuebench_os::{machine, process};
 
 /// Version 1 writes a number near 2^63 where there is no limit.
 const NO_LIMIT: u64 = 1 << 60;
@@ -18,33 +18,12 @@ pub struct Cgroup {
 impl Cgroup {
     /// The group of this process for a controller such as `memory`, then those above it. The limits of all apply.
     pub fn own(controller: &str) -> Vec<Self> {
-        Self::of(rustix::process::getpid().as_raw_pid(), controller).unwrap_or_default()
+        Self::of(process::own_pid(), controller).unwrap_or_default()
     }
 
     pub(crate) fn of(pid: i32, controller: &str) -> Option<Vec<Self>> {
-        let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
-        Self::among(&groups, &Process::myself().ok()?.mountinfo().ok()?.0, controller)
-    }
-
-    fn among(groups: &str, mounts: &[MountInfo], controller: &str) -> Option<Vec<Self>> {
-        let path_of = |wanted: &str| {
-            let mut all = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-            all.find_map(|(names, path)| {
-                names.split(',').any(|name| name == wanted).then_some(Path::new(path))
-            })
-        };
-        // The line of version 2 names no controller.
-        let is_v2 = path_of(controller).is_none();
-        let path = path_of(if is_v2 { "" } else { controller })?;
-        let has_it = |mount: &&MountInfo| match is_v2 {
-            true => mount.fs_type == "cgroup2",
-            false => mount.fs_type == "cgroup" && mount.super_options.contains_key(controller),
-        };
-        mounts.iter().rev().filter(has_it).find_map(|mount| {
-            // A container sees only its own part of the tree.
-            let visible = path.strip_prefix(&mount.root).ok()?.ancestors();
-            Some(visible.map(|part| Self { folder: mount.mount_point.join(part), is_v2 }).collect())
-        })
+        let groups = machine::cgroups_of(pid, controller)?;
+        Some(groups.into_iter().map(|group| Self { folder: group.path, is_v2: group.is_v2 }).collect())
     }
 
     /// The bytes at which the kernel stalls or kills the group's processes.
@@ -111,21 +90,6 @@ pub(crate) fn pids_in(group: &Path) -> Vec<i32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_controller_is_found_in_either_version_and_inside_a_container() {
-        let mounts = [
-            "40 36 0:36 /docker/abc /cg/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct",
-            "46 36 0:42 / /cg/unified rw - cgroup2 cgroup2 rw",
-        ]
-        .map(|line| MountInfo::from_line(line).unwrap());
-        let folders = |controller| {
-            let groups = Cgroup::among("1:cpu,cpuacct:/docker/abc\n0::/a/b\n", &mounts, controller).unwrap();
-            Vec::from_iter(groups.into_iter().map(|group| group.folder))
-        };
-        assert_eq!(folders("cpu"), [Path::new("/cg/cpu,cpuacct")]);
-        assert_eq!(folders("memory"), ["/cg/unified/a/b", "/cg/unified/a", "/cg/unified"].map(Path::new));
-    }
 
     #[test]
     fn both_versions_give_the_same_figures() {

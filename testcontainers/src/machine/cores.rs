@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::{fmt, io};
 
-use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use queuebench_os::{LinuxOnly, cpu};
 
 use crate::request::StartError;
 
@@ -13,8 +13,7 @@ pub struct Cores(BTreeSet<usize>);
 
 impl Cores {
     fn allowed() -> io::Result<Self> {
-        let allowed = sched_getaffinity(None)?;
-        Ok(Self((0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect()))
+        Ok(Self(cpu::allowed_cores()?.into_iter().collect()))
     }
 
     /// Chooses `count` cores for the member with this number.
@@ -25,7 +24,7 @@ impl Cores {
             return Err(StartError::Option { option: "cores", reason });
         }
         // Hyperthreads of one physical core go together, so that the load does not run on a server's siblings.
-        all.sort_by_cached_key(|core| first_sibling(*core).unwrap_or(*core));
+        all.sort_by_cached_key(|core| cpu::first_sibling(*core).unwrap_or(*core));
         Ok(Self::of_member(&all, count, member))
     }
 
@@ -34,8 +33,10 @@ impl Cores {
         Self(all.iter().copied().cycle().skip(count * member).take(count).collect())
     }
 
-    /// The cores that none of these servers has; `None` if there are no servers, or no such cores.
+    /// The cores that none of these servers has; `None` if there are no servers, or no such cores, or if no thread can be
+    /// kept on them.
     pub fn beside(servers: &[&Self]) -> Option<Self> {
+        LinuxOnly::ProcessLimits.require().ok()?;
         let mut others = Self::allowed().ok().filter(|_| !servers.is_empty())?;
         others.0.retain(|core| servers.iter().all(|server| !server.0.contains(core)));
         (!others.0.is_empty()).then_some(others)
@@ -53,11 +54,10 @@ impl Cores {
     /// When the kernel refuses the cores.
     pub fn start_on<T>(cores: Option<&Self>, start: impl FnOnce() -> T) -> io::Result<T> {
         let Some(cores) = cores else { return Ok(start()) };
-        let (before, mut set) = (sched_getaffinity(None)?, CpuSet::new());
-        cores.0.iter().for_each(|core| set.set(*core));
-        sched_setaffinity(None, &set)?;
+        let before = cpu::allowed_cores()?;
+        cpu::keep_on(cores.0.iter().copied())?;
         let started = start();
-        sched_setaffinity(None, &before)?;
+        cpu::keep_on(before)?;
         Ok(started)
     }
 }
@@ -66,12 +66,6 @@ impl fmt::Display for Cores {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&Vec::from_iter(self.0.iter().map(usize::to_string)).join(","))
     }
-}
-
-fn first_sibling(core: usize) -> Option<usize> {
-    let list =
-        std::fs::read_to_string(format!("/sys/devices/system/cpu/cpu{core}/topology/thread_siblings_list"));
-    list.ok()?.trim().split([',', '-']).next()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -87,6 +81,9 @@ mod tests {
 
     #[test]
     fn a_started_thread_keeps_the_cores_and_its_starter_does_not() {
+        if queuebench_os::IS_PORTABLE {
+            return;
+        }
         let all = Cores::allowed().unwrap();
         let one = Cores(all.0.iter().copied().take(1).collect());
         let thread = Cores::start_on(Some(&one), || std::thread::spawn(Cores::allowed)).unwrap();

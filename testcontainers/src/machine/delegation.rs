@@ -6,7 +6,7 @@
 use std::{fs, io};
 
 use parking_lot::Mutex;
-use queuebench_faults::descendants;
+use queuebench_os::process::{self, descendants};
 
 use crate::machine::Cgroup;
 
@@ -65,8 +65,8 @@ fn leaf(group: &Cgroup) -> Cgroup {
 
 fn vacate(group: &Cgroup) -> io::Result<()> {
     // Our ancestors in the group started the run, as `cargo test` does.
-    let own = rustix::process::getpid().as_raw_pid();
-    let parent_of = |pid: &i32| Some(procfs::process::Process::new(*pid).ok()?.stat().ok()?.ppid);
+    let own = process::own_pid();
+    let parent_of = |pid: &i32| Some(process::of(*pid)?.parent);
     let members = group.pids();
     let ours: Vec<_> = std::iter::successors(Some(own), parent_of).chain(descendants(own)).collect();
     if members.iter().any(|pid| !ours.contains(pid) && parent_of(pid).is_some()) {

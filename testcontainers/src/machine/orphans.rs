@@ -9,7 +9,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use procfs::process::Process;
+use queuebench_os::{machine, process};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
@@ -23,12 +23,12 @@ pub(crate) struct ProcessId {
 impl ProcessId {
     /// The living process of this pid.
     pub(crate) fn of(pid: i32) -> Option<Self> {
-        let stat = Process::new(pid).ok()?.stat().ok()?;
-        (stat.state != 'Z' && stat.state != 'X').then_some(Self { pid, start_ticks: stat.starttime })
+        let found = process::of(pid)?;
+        (!found.has_ended).then_some(Self { pid, start_ticks: found.start })
     }
 
     pub(crate) fn own() -> Option<Self> {
-        Self::of(i32::try_from(std::process::id()).ok()?)
+        Self::of(process::own_pid())
     }
 
     pub(crate) fn is_alive(self) -> bool {
@@ -38,18 +38,7 @@ impl ProcessId {
 
 /// Identifies this boot and pid namespace, the scope in which a [`ProcessId`] is valid.
 pub(crate) fn host() -> String {
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    let namespace = fs::read_link("/proc/self/ns/pid").unwrap_or_default();
-    format!("{} {}", boot.trim(), namespace.display())
-}
-
-/// Whether every thread of this process is stopped, or it is gone.
-pub(crate) fn is_stopped(pid: i32) -> bool {
-    let Ok(tasks) = Process::new(pid).and_then(|process| process.tasks()) else { return true };
-    tasks
-        .flatten()
-        .filter_map(|task| task.stat().ok())
-        .all(|stat| matches!(stat.state, 'T' | 't' | 'Z' | 'X'))
+    machine::scope_of_pids().unwrap_or_default()
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,7 +63,8 @@ impl Record {
     pub(crate) fn new(cache: &Path, run: &str, name: &str, temporary: Option<PathBuf>) -> io::Result<Self> {
         let directory = cache.join("run");
         fs::create_dir_all(&directory)?;
-        let owner = ProcessId::own().ok_or_else(|| io::Error::other("/proc does not show this process"))?;
+        let owner =
+            ProcessId::own().ok_or_else(|| io::Error::other("the system does not show this process"))?;
         let record = Self {
             path: directory.join(format!("{name}.json")),
             entry: Entry { run: run.to_owned(), host: host(), owner, server: None, temporary, cgroup: None },
@@ -109,7 +99,8 @@ impl Drop for Record {
 /// Kills and removes what dead owners left in `cache`; returns one sentence per server found.
 pub(crate) fn sweep(cache: &Path) -> Vec<String> {
     let Ok(entries) = fs::read_dir(cache.join("run")) else { return Vec::new() };
-    let host = host();
+    // Who sees no processes cannot tell a dead owner from a living one.
+    let Some(host) = machine::scope_of_pids() else { return Vec::new() };
     let mut swept = Vec::new();
     for path in entries.flatten().map(|entry| entry.path()) {
         if path.extension().is_none_or(|extension| extension != "json") {
@@ -121,7 +112,9 @@ pub(crate) fn sweep(cache: &Path) -> Vec<String> {
         };
         let same_boot = entry.host.split(' ').next() == host.split(' ').next();
         let foreign_namespace = same_boot && entry.host != host;
-        if foreign_namespace || (same_boot && entry.owner.is_alive()) {
+        // A build with the other side names this boot differently, and counts the start in another unit.
+        let may_live = if same_boot { entry.owner.is_alive() } else { process::exists(entry.owner.pid) };
+        if foreign_namespace || may_live {
             continue;
         }
         if same_boot && let Some(server) = entry.server.filter(|server| server.is_alive()) {
@@ -185,7 +178,7 @@ mod tests {
         let owner = ProcessId { pid: i32::MAX, start_ticks: 1 };
         let entry = Entry {
             run: "elsewhere".to_owned(),
-            host: format!("{}x", host()),
+            host: format!("{} other", host()),
             owner,
             server: None,
             temporary: None,

@@ -63,10 +63,7 @@ fn is_free(number: u16) -> bool {
 }
 
 fn candidates() -> Range<u16> {
-    let lowest_outgoing = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")
-        .ok()
-        .and_then(|range| range.split_whitespace().next()?.parse::<u16>().ok())
-        .unwrap_or(32768);
+    let lowest_outgoing = queuebench_os::network::lowest_outgoing_port().unwrap_or(32768);
     if lowest_outgoing >= 12_000 { 10_000..lowest_outgoing } else { 20_000..60_000 }
 }
 

@@ -1,6 +1,6 @@
 //! One child process, with a thread that watches for its exit.
 //!
-//! The kernel sends the parent-death signal when the *thread* that forked the child ends. So each child has its own
+//! Linux sends the parent-death signal when the *thread* that forked the child ends. So each child has its own
 //! thread, which forks it, waits for its exit and lives exactly as long. That thread also makes signals safe: it reaps
 //! the child under the lock that [`Process::signal`] takes, so a signal never hits a reused pid.
 
@@ -9,11 +9,12 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError, mpsc};
+use std::sync::{Arc, Condvar, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use queuebench_faults::descendants;
+use queuebench_os::process::{self, Tether, descendants, tethered_command};
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 use tokio::sync::{oneshot, watch};
 
@@ -108,7 +109,11 @@ impl Process {
         // Each PostgreSQL child has its own group, so signal descendants too. The parent forwards stop requests itself.
         let is_for_all = [Signal::KILL, Signal::STOP, Signal::CONT].contains(&signal);
         let family = if is_for_all { descendants(self.pid()) } else { Vec::new() };
-        kill_process_group(self.pid, signal)?;
+        match kill_process_group(self.pid, signal) {
+            // The child has just exited. macOS refuses a signal to a group that has only such processes.
+            Err(Errno::PERM | Errno::SRCH) if process::of(self.pid()).is_none_or(|it| it.has_ended) => {}
+            result => result?,
+        }
         for child in family.into_iter().skip(1).filter_map(Pid::from_raw) {
             let _ = kill_process(child, signal);
         }
@@ -147,8 +152,12 @@ fn supervise(
         }
     };
     let pid = Pid::from_child(&child);
-    if started.send(Ok(pid)).is_err() {
-        // The receiver is gone: the start was cancelled.
+    let (tether, outcome) = match Tether::to(&child) {
+        Ok(tether) => (Some(tether), Ok(pid)),
+        Err(error) => (None, Err(error)),
+    };
+    // If the receiver is gone, the start was cancelled.
+    if started.send(outcome).is_err() || tether.is_none() {
         let _ = kill_process_group(pid, Signal::KILL);
     }
     thread::scope(|scope| {
@@ -160,7 +169,7 @@ fn supervise(
             }
         });
         while waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
-            .is_err_and(|error| error == rustix::io::Errno::INTR)
+            .is_err_and(|error| error == Errno::INTR)
         {}
     });
     crate::machine::log::bound(log);
@@ -168,6 +177,9 @@ fn supervise(
         let mut reaped = end.reaped.lock().unwrap_or_else(PoisonError::into_inner);
         // Kill the child's own children too. The group id cannot be reused until the child is reaped.
         let _ = kill_process_group(pid, Signal::KILL);
+        if let Some(tether) = tether {
+            tether.release();
+        }
         let status = child.wait().unwrap_or_default();
         *reaped = true;
         status
@@ -176,25 +188,8 @@ fn supervise(
     ended.send_replace(Some(status));
 }
 
-/// Wraps the command in `setpriv`, if installed, so that the kernel kills it when this process dies.
 fn die_with_parent(invocation: &Invocation) -> Command {
-    static SETPRIV: OnceLock<bool> = OnceLock::new();
-    let available = *SETPRIV.get_or_init(|| {
-        Command::new("setpriv")
-            .args(["--pdeathsig", "KILL", "--", "true"])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status()
-            .is_ok_and(|status| status.success())
-    });
-    let mut command = if available {
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", "--"]).arg(&invocation.program);
-        command
-    } else {
-        Command::new(&invocation.program)
-    };
+    let mut command = tethered_command(Path::new(&invocation.program));
     command.args(&invocation.args);
     command
 }

@@ -4,6 +4,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use queuebench_os::disk::{Mount, mount_of};
 use rustix::fs::Access;
 
 const FLUSHES: usize = 15;
@@ -25,19 +26,10 @@ pub struct Storage {
 impl Storage {
     /// Looks up the mount of `folder`, which need not exist yet.
     pub fn of(folder: &Path) -> Option<Self> {
-        let folder =
-            std::path::absolute(folder).ok()?.ancestors().find_map(|part| part.canonicalize().ok())?;
-        let mounts = procfs::process::Process::myself().ok()?.mountinfo().ok()?;
-        let mount = mounts
-            .into_iter()
-            // The kernel escapes spaces.
-            .filter(|mount| folder.starts_with(mount.mount_point.to_string_lossy().replace("\\040", " ")))
-            // Of several mounts on one point, this takes the last, which hides the others.
-            .max_by_key(|mount| mount.mount_point.as_os_str().len())?;
-        let device = mount.mount_source.unwrap_or_default();
-        let is_memory = ["tmpfs", "ramfs", "devtmpfs", "rootfs"].contains(&mount.fs_type.as_str())
-            || ["/dev/zram", "/dev/ram"].iter().any(|name| device.starts_with(name));
-        Some(Self { filesystem: mount.fs_type, is_memory, source: device.into() })
+        let Mount { filesystem, source, .. } = mount_of(folder)?;
+        let is_memory = ["tmpfs", "ramfs", "devtmpfs", "rootfs"].contains(&filesystem.as_str())
+            || ["/dev/zram", "/dev/ram"].iter().any(|name| source.to_string_lossy().starts_with(name));
+        Some(Self { filesystem, is_memory, source })
     }
 
     /// The first of the temporary directory, `/var/tmp` and `cache_dir` that is writable and on a disk. Without any, it

@@ -52,6 +52,13 @@ pub enum StartError {
     )]
     #[non_exhaustive]
     NoHostNetwork {},
+    /// This system cannot start the server in that way.
+    #[error("{reason}")]
+    #[non_exhaustive]
+    NeedsLinux {
+        /// What needs Linux, and what to do instead.
+        reason: String,
+    },
     /// The image is not here and could not be pulled.
     #[error("image {image} is not present and could not be pulled: {reason}")]
     Image {
@@ -164,12 +171,17 @@ impl StartError {
             Self::MissingToolchain { .. }
                 | Self::Engine { .. }
                 | Self::NoHostNetwork { .. }
+                | Self::NeedsLinux { .. }
                 | Self::Image { .. }
         )
     }
 
     pub(crate) fn is_port_clash(&self) -> bool {
         matches!(self, Self::Exited { status, tail, .. } if is_port_clash(status) || tail.is_port_clash())
+    }
+
+    pub(crate) fn needs_linux(refusal: queuebench_os::NeedsLinux) -> Self {
+        Self::NeedsLinux { reason: refusal.to_string() }
     }
 
     pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {

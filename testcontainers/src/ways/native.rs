@@ -1,13 +1,14 @@
 //! One server as a child process: start, fault injection, restart and stop.
 //!
 //! Each child has its own process group, so Ctrl-C in a terminal reaches only this process, which then stops the server
-//! gracefully. If util-linux's `setpriv` is installed, the kernel kills the server when this process dies for any
-//! reason. A record on disk lets the next start clean up the rest.
+//! gracefully. The server is killed when this process dies for any reason, for which Linux needs `setpriv`.
+//! A record on disk lets the next start clean up the rest.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use queuebench_faults::{MemberLinks, descendants};
+use queuebench_faults::MemberLinks;
+use queuebench_os::process::{descendants, is_stopped};
 use rustix::process::Signal;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,7 +17,7 @@ use queuebench_faults::Disk;
 
 use crate::catalog::Release;
 use crate::install::Program;
-use crate::machine::orphans::{ProcessId, is_stopped};
+use crate::machine::orphans::ProcessId;
 use crate::machine::{Cores, Invocation, MemoryGroup, MemoryKills, Ports, Process};
 use crate::recipe::upgrade::{HAND_OVER_LIMIT, Tool};
 use crate::recipe::{Layout, Membership};
@@ -68,6 +69,7 @@ impl NativeServer {
         membership: Option<Membership>,
         link: Option<MemberLinks>,
     ) -> Result<(Self, ServerInfo), StartError> {
+        server.check_as_process(options.durability, &options.needs.setup).map_err(StartError::needs_linux)?;
         let mut workspace = Workspace::new(server, Provisioner::Native, options)?;
         let layout = workspace.layout(options, &ports, membership);
         let configuration = workspace.configure(&layout)?;

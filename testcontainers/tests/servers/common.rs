@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use async_nats::jetstream;
-use procfs::net::TcpState;
-use procfs::process::{FDTarget, Process};
+use queuebench_os::{inspect, process};
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
@@ -124,22 +123,12 @@ pub(crate) fn is_listening(address: &str) -> bool {
 
 /// Whether this process exists and is not a zombie.
 pub(crate) fn is_alive(pid: i32) -> bool {
-    Process::new(pid).and_then(|process| process.stat()).is_ok_and(|stat| stat.state != 'Z')
+    process::of(pid).is_some_and(|it| !it.has_ended)
 }
 
 /// Fails if one of the server's processes listens on another of this machine's addresses than loopback.
 pub(crate) fn assert_listens_on_loopback(running: &Running) {
-    let mut sockets = Vec::new();
-    for process in running.pids().into_iter().filter_map(|pid| Process::new(pid).ok()) {
-        for file in process.fd().into_iter().flatten().flatten() {
-            if let FDTarget::Socket(inode) = file.target {
-                sockets.push(inode);
-            }
-        }
-    }
-    let all = procfs::net::tcp().unwrap().into_iter().chain(procfs::net::tcp6().unwrap_or_default());
-    let listening = all.filter(|socket| socket.state == TcpState::Listen && sockets.contains(&socket.inode));
-    let addresses: Vec<_> = listening.map(|socket| socket.local_address).collect();
+    let Some(addresses) = inspect::listening_addresses(&running.pids()) else { return };
     assert!(!addresses.is_empty() || running.is_published(), "no socket of {} was found", running.backend());
     let is_local = addresses.iter().all(|address| address.ip().to_canonical().is_loopback());
     assert!(is_local, "{} listens on {addresses:?}", running.backend());

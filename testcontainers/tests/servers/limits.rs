@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use procfs::process::Process;
 use queuebench_testcontainers::{Needs, Running, Server, StartError, Via, start_with};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -29,8 +28,7 @@ async fn the_limits_outlast_a_restart_and_a_kill_at_the_limit_is_named() {
         redis.kill().await.unwrap();
         redis.restart().await.unwrap();
         for pid in redis.pids() {
-            let cores = Process::new(pid).unwrap().status().unwrap().cpus_allowed_list.unwrap();
-            assert!(matches!(cores[..], [(first, last)] if first == last), "{cores:?}");
+            assert_eq!(queuebench_os::inspect::core_count(pid), Some(1));
         }
         assert!(redis.take_endings().await.is_empty());
 

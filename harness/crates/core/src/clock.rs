@@ -3,11 +3,9 @@
 //! All processes of one machine share this clock, so a due time written by one is comparable in another.
 //! No wall clock enters a result.
 
-use std::num::NonZeroU64;
 use std::time::Duration;
 
-use rustix::thread::ClockId;
-use rustix::time::Timespec;
+use queuebench_os::clock as os;
 
 mod hiccups;
 mod precise_timer;
@@ -27,9 +25,7 @@ pub type Nanos = u64;
 
 /// The current time.
 pub fn now() -> Nanos {
-    let time = rustix::time::clock_gettime(ClockId::Monotonic);
-    // The monotonic clock starts at boot and is never negative.
-    time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
+    os::now()
 }
 
 /// A span of this clock in seconds.
@@ -71,7 +67,7 @@ pub(crate) const SLICE_NS: u64 = 20_000_000;
 /// Sets this thread's timer slack to 1 ns instead of the kernel's default of 50 µs. If the kernel forbids that, sleeps
 /// end 50 µs later, which shows in the schedule lag.
 pub fn minimize_timer_slack() {
-    if let Err(error) = rustix::thread::set_current_timer_slack(NonZeroU64::new(1)) {
+    if let Err(error) = os::minimize_timer_slack() {
         tracing::warn!(%error, "timer slack stays at the kernel's default");
     }
 }
@@ -92,7 +88,7 @@ pub fn sleep_until(due: Nanos, pacing: Pacing, stopped: impl Fn() -> bool) -> Na
         }
         let wake = (due - early).min(at + SLICE_NS);
         // The loop resumes an interrupted sleep.
-        let _ = rustix::thread::clock_nanosleep_absolute(ClockId::Monotonic, &timespec(wake));
+        os::sleep_until(wake);
     }
     if pacing == Pacing::Spin {
         while now() < due && !stopped() {
@@ -100,14 +96,6 @@ pub fn sleep_until(due: Nanos, pacing: Pacing, stopped: impl Fn() -> bool) -> Na
         }
     }
     now()
-}
-
-pub(crate) fn timespec(at: Nanos) -> Timespec {
-    let at = Duration::from_nanos(at);
-    Timespec {
-        tv_sec: i64::try_from(at.as_secs()).unwrap_or(i64::MAX),
-        tv_nsec: i64::from(at.subsec_nanos()),
-    }
 }
 
 #[cfg(test)]

@@ -61,8 +61,6 @@ pub mod runtime;
 pub mod shard_output;
 pub mod store;
 pub mod subject;
-#[doc(hidden)]
-pub mod traffic;
 pub mod trial;
 mod trial_config;
 pub mod units;

@@ -15,6 +15,11 @@ pub fn on_this_thread() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
+/// The same for a thread that sends or receives load, and so may be the bottleneck of its trial.
+pub(crate) fn of_load_thread() -> io::Result<Runtime> {
+    on_this_thread().inspect(queuebench_os::cpu::watch_this_thread)
+}
+
 /// As [`Runtime::block_on`].
 pub(crate) fn block_on<T>(runtime: &Runtime, future: impl Future<Output = T>) -> T {
     #[inline(never)]

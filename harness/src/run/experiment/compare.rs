@@ -163,6 +163,9 @@ pub(crate) fn check(
     subjects: &[SubjectRequest],
     remarks: Remarks<'_>,
 ) -> anyhow::Result<()> {
+    super::platform::check(profile, subjects, options.via, &|server| {
+        external_server(options, server).is_some()
+    })?;
     faults::check(profile, subjects, options.via)?;
     check_users(profile, subjects)?;
     check_servers(options, subjects)?;

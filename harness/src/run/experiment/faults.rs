@@ -54,7 +54,7 @@ impl Target {
     }
 
     /// `is_given` tells whether a flag or a variable has the address of such a server.
-    fn is_started(&self, is_given: &dyn Fn(Server) -> bool) -> bool {
+    pub(super) fn is_started(&self, is_given: &dyn Fn(Server) -> bool) -> bool {
         let Deployment { at, image, program, .. } = &self.deployment;
         at.is_none() && (image.is_some() || program.is_some() || !is_given(self.server))
     }

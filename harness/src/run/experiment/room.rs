@@ -3,7 +3,6 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use procfs::Current as _;
 use queuebench_testcontainers::{Cgroup, StartOptions, Storage};
 
 /// A larger machine needs no larger reserve.
@@ -50,8 +49,8 @@ impl Space {
                 (disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize))
             }
             Self::Memory => {
-                let memory = procfs::Meminfo::current().ok()?;
-                (memory.mem_total, memory.mem_available?)
+                let memory = queuebench_os::machine::memory()?;
+                (memory.total, memory.available)
             }
             Self::Cgroup(group) => {
                 let limit = group.memory_limit()?;

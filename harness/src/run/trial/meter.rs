@@ -7,18 +7,15 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use queuebench_model::{CoreUse, Disturbance, Metered, MeteredWindow, Model, Phase, Trial};
-use rustix::time::{ClockId, clock_gettime};
+use queuebench_os::clock::thread_cpu;
+use queuebench_os::cpu::{Cores, ForeignCpu};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::clock::{self, Hiccups, Nanos};
 
-mod cores;
-mod foreign;
 mod idle;
 mod pauses;
 
-use cores::Cores;
-use foreign::ForeignCpu;
 use idle::IdleTimes;
 use pauses::PauseClocks;
 
@@ -68,7 +65,7 @@ impl Meter {
     pub(crate) fn start(servers: Option<Vec<i32>>, window_ns: Nanos) -> std::io::Result<Self> {
         let (stop, cores) = (CancellationToken::new(), Cores::allowed()?);
         let stopped = stop.clone();
-        let measure = move || Readings::take(&cores, servers, INTERVAL_MIN_NS.max(window_ns / 2), &stopped);
+        let measure = move || Readings::take(cores, servers, INTERVAL_MIN_NS.max(window_ns / 2), &stopped);
         let thread = std::thread::Builder::new().name("meter".to_owned()).spawn(measure)?;
         Ok(Self { thread, stop: stop.drop_guard() })
     }
@@ -84,30 +81,33 @@ impl Meter {
 }
 
 impl Readings {
-    fn take(cores: &Cores, servers: Option<Vec<i32>>, interval_ns: Nanos, stop: &CancellationToken) -> Self {
-        let own_cpu = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+    fn take(
+        mut cores: Cores,
+        servers: Option<Vec<i32>>,
+        interval_ns: Nanos,
+        stop: &CancellationToken,
+    ) -> Self {
         let (mut foreign, mut hiccups) = (servers.map(ForeignCpu::new), Hiccups::of_this_thread());
         let (mut samples, mut pauses) = (Vec::new(), PauseClocks::new());
         let mut idle = IdleTimes::default();
         loop {
-            let (is_last, before, at) = (stop.is_cancelled(), own_cpu(), clock::now());
-            let ticks = cores.ticks();
-            let foreign = foreign.as_mut().zip(ticks).and_then(|(it, ticks)| it.ticks(cores, ticks.user));
+            let (is_last, before, at) = (stop.is_cancelled(), thread_cpu(), clock::now());
             samples.push(Sample {
                 at,
-                stolen_s: ticks.map(|ticks| cores.seconds_each(ticks.stolen)),
-                foreign_s: foreign.map(|ticks| cores.seconds_each(ticks)),
+                stolen_s: cores.times().and_then(|times| times.stolen_s),
+                foreign_s: foreign.as_mut().and_then(|foreign| foreign.total_s(&cores)),
                 hiccup_s: hiccups.total_s(),
                 throttled_s: pauses.throttled_s(),
                 suspended_s: pauses.suspended_s(),
             });
             if is_last {
-                idle.sample(cores, 0);
+                idle.sample(&mut cores, 0);
                 return Self { samples, idle, cores: cores.count() };
             }
-            let next = at + interval_ns.max(clock::nanos(own_cpu().saturating_sub(before) * PAUSE_PER_COST));
+            let next =
+                at + interval_ns.max(clock::nanos(thread_cpu().saturating_sub(before) * PAUSE_PER_COST));
             while clock::now() < next && !stop.is_cancelled() {
-                idle.sample(cores, interval_ns / IDLE_SAMPLES_PER_INTERVAL);
+                idle.sample(&mut cores, interval_ns / IDLE_SAMPLES_PER_INTERVAL);
                 hiccups.sleep();
             }
         }

@@ -1,13 +1,13 @@
-//! Samples the resource use of the subject's and the harness's processes from `/proc` while a trial runs.
+//! Samples the resource use of the subject's and the harness's processes while a trial runs.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use procfs::process::{Process, Stat};
-use queuebench_harness::traffic::Traffic;
 use queuebench_model::{Cost, Phase, Trial, Usage};
+use queuebench_os::network::Traffic;
+use queuebench_os::process;
 use rustix::process::{Resource, getrlimit};
 
 use crate::clock::{self, Nanos};
@@ -49,7 +49,7 @@ struct Sample {
     at: Nanos,
     cpu_s: f64,
     harness_cpu_s: f64,
-    rss_bytes: u64,
+    rss_bytes: Option<u64>,
     /// Whether we may not read the I/O of one of the subject's processes.
     lacks_io: bool,
     disk: Option<device::Reading>,
@@ -103,34 +103,24 @@ impl Sampler {
 
     pub(crate) fn sample(&mut self) {
         for (pid, last) in &mut self.harness {
-            let Ok(process) = Process::new(*pid) else { continue };
-            if let Ok(stat) = process.stat() {
-                *last = cpu_s(&stat);
-            }
+            let Some(found) = process::of(*pid) else { continue };
+            *last = found.cpu.as_secs_f64();
             let is_reached =
-                |limit: u64| process.fd_count().is_ok_and(|open| open as u64 + FILES_LEFT_MIN > limit);
+                |limit| process::open_files(&[*pid]).is_some_and(|open| open + FILES_LEFT_MIN > limit);
             self.is_out_of_files |= getrlimit(Resource::Nofile).current.is_some_and(is_reached);
         }
         let mut sample = Sample { at: clock::now(), ..Sample::default() };
-        let mut memory = Vec::new();
-        let mut readings = Vec::new();
-        for &pid in &self.pids {
-            let Ok(process) = Process::new(pid) else { continue };
-            if let Ok(stat) = process.stat() {
-                self.last.insert(pid, cpu_s(&stat));
-                readings.extend(charged::Reading::of(&process, &stat));
-                memory.push(memory::Reading::of(&process, &stat, &self.pids));
-            }
-            if let Ok(count) = process.fd_count() {
-                *sample.open_files.get_or_insert(0) += count as u64;
-            }
-        }
+        let found = process::of_each(&self.pids);
+        self.last.extend(found.iter().map(|it| (it.pid, it.cpu.as_secs_f64())));
+        let readings = Vec::from_iter(found.iter().filter_map(charged::Reading::of));
+        let memory = Vec::from_iter(found.iter().map(|it| memory::Reading::of(it, &self.pids)));
         self.has_forks |= memory.iter().any(memory::Reading::is_of_a_fork);
-        sample.rss_bytes = memory::total_pages(&memory) * procfs::page_size();
+        sample.open_files = process::open_files(&self.pids);
+        sample.rss_bytes = memory::total_bytes(&memory);
         sample.tasks = self.tasks.as_ref().map_or(0, |tasks| tasks.load(Ordering::Relaxed));
         sample.cpu_s = self.last.values().sum();
         sample.harness_cpu_s = self.harness.values().sum();
-        let charged = self.writes.total(&readings, |pid| Process::new(pid).is_ok());
+        let charged = self.writes.total(&readings, process::exists);
         sample.lacks_io = charged.is_none();
         sample.disk = self.device.as_ref().and_then(|device| device.read(charged));
         sample.network_bytes = self.traffic.sample(&self.pids);
@@ -160,11 +150,6 @@ fn cut_spikes(samples: &mut [Sample]) {
             disk.taken = disk.taken.min(next.taken);
         }
     }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "CPU ticks of one process stay far below 2^53")]
-fn cpu_s(stat: &Stat) -> f64 {
-    (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64
 }
 
 impl TrialUsage {
@@ -224,7 +209,7 @@ impl TrialUsage {
             window.subject_cpu_cores = cores(|sample| sample.cpu_s);
             let place = |at: Nanos| self.samples.partition_point(|s| s.at < at);
             let within = &self.samples[place(from)..place(from + length_ns)];
-            window.subject_rss_bytes = within.iter().map(|s| s.rss_bytes).max();
+            window.subject_rss_bytes = within.iter().filter_map(|s| s.rss_bytes).max();
             window.subject_open_files = within.iter().filter_map(|s| s.open_files).max();
             window.subject_tasks = within.iter().map(|s| s.tasks).max().filter(|tasks| *tasks > 0);
         }
@@ -262,7 +247,7 @@ impl TrialUsage {
         trial.resources.subject = Usage {
             cpu_s,
             cpu_us_per_message: if messages == 0 { 0.0 } else { cpu_s * 1e6 / messages as f64 },
-            rss_peak_bytes: self.samples.iter().map(|s| s.rss_bytes).max().unwrap_or(0),
+            rss_peak_bytes: self.samples.iter().filter_map(|s| s.rss_bytes).max().unwrap_or(0),
             disk_written_bytes: written.unwrap_or(0.0) as u64,
             network_bytes: last
                 .network_bytes
@@ -380,7 +365,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_window_has_the_highest_of_the_samples_within_it() {
-        let sample = |n: u64| Sample { at: 1_000 + n * 25_000_000, rss_bytes: n, ..Sample::default() };
+        let sample = |n: u64| Sample { at: 1_000 + n * 25_000_000, rss_bytes: Some(n), ..Sample::default() };
         let mut trial = trial(5);
         TrialUsage { samples: (0..=20).map(sample).collect(), subject_observed: true, device: None }
             .fill(&mut trial, 1_000);

@@ -57,7 +57,7 @@ fn nats_after(script: &str) -> (tempfile::TempDir, PathBuf) {
     let real = tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let options = StartOptions { via: Via::Native, ..Default::default() };
         let server = queuebench_testcontainers::start(Server::Nats, options).await.expect("NATS starts");
-        std::fs::read_link(format!("/proc/{}/exe", server.pids()[0])).expect("it runs")
+        queuebench_os::process::program(server.pids()[0]).expect("it runs")
     });
     let tools = tempfile::tempdir().expect("a folder");
     let program = tools.path().join("nats-server");

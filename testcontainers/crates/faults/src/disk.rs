@@ -5,13 +5,12 @@
 //! the plain disk.
 
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
 use parking_lot::{Condvar, Mutex};
-use rustix::mount::{UnmountFlags, unmount};
+use queuebench_os::LinuxOnly;
 
 mod file;
 mod fuse;
@@ -103,6 +102,7 @@ pub struct Mount {
 impl Mount {
     /// Mounts an empty disk on `at`, with its content in `backing`.
     pub fn new(backing: &Path, at: &Path) -> io::Result<Self> {
+        LinuxOnly::DiskFaults.require()?;
         fs::create_dir_all(backing)?;
         let volume = Mutex::new(Volume::new(backing.to_owned()));
         let disk = Arc::new(Disk { volume, fault: Mutex::default(), healed: Condvar::new() });
@@ -126,7 +126,7 @@ impl Drop for Mount {
 /// Removes the mount that a killed run left on `at`, if there is one.
 pub fn unmount_stale(at: &Path) {
     let is_stale = fs::read_dir(at).is_err_and(|error| error.kind() == io::ErrorKind::NotConnected);
-    if is_stale && unmount(at, UnmountFlags::DETACH).is_err() {
-        let _ = Command::new("fusermount3").arg("-uz").arg(at).output();
+    if is_stale {
+        queuebench_os::disk::detach(at);
     }
 }

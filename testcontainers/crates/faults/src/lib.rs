@@ -7,10 +7,12 @@
 mod disk;
 mod link_fault;
 mod links;
-mod processes;
-mod sockets;
 
 pub use disk::{Disk, DiskFault, Mount, unmount_stale};
 pub use link_fault::{Degradation, LinkFault};
 pub use links::{Links, MemberLinks};
-pub use processes::descendants;
+
+/// `root` and all its descendants, as the system shows them now.
+pub fn descendants(root: i32) -> Vec<i32> {
+    queuebench_os::process::descendants(root)
+}

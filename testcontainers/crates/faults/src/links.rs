@@ -10,14 +10,15 @@
 //! immediately.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::ffi::OsStr;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
-use std::{fs, io};
 
 use futures_util::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
+use queuebench_os::LinuxOnly;
+use queuebench_os::network::{Sockets, sockets_of};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -27,7 +28,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::descendants;
 use crate::link_fault::{LinkFault, Wire};
-use crate::sockets::Sockets;
 
 /// Maximum concurrent connections per proxy.
 const CONNECTIONS_MAX: usize = 1024;
@@ -113,6 +113,9 @@ impl Links {
     }
 
     async fn start_proxy(&self, from: Option<usize>, member: usize, port: u16) -> io::Result<SocketAddr> {
+        if from.is_none() {
+            LinuxOnly::LinkFaults.require()?;
+        }
         let dialer = from.map_or_else(OnceLock::new, |from| OnceLock::from(Dialer::Member(from)));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
@@ -150,7 +153,7 @@ impl State {
         if !unknown.is_empty() {
             let state = Arc::clone(self);
             let looked = spawn_blocking(move || state.resolve_dialers(&unknown)).await;
-            looked.expect("looking through /proc does not panic");
+            looked.expect("looking for sockets does not panic");
         }
     }
 
@@ -158,20 +161,14 @@ impl State {
     fn resolve_dialers(&self, connections: &[Arc<Connection>]) {
         let mut members = HashMap::new();
         for (member, pid) in self.processes.lock().clone() {
-            let files = descendants(pid).into_iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")));
-            for file in files.flatten().flatten() {
-                if let Ok(target) = fs::read_link(file.path()) {
-                    members.insert(target.into_os_string(), member);
-                }
-            }
+            members.extend(descendants(pid).into_iter().flat_map(sockets_of).map(|socket| (socket, member)));
         }
-        let sockets = Sockets::new();
+        let sockets = Sockets::default();
         for connection in connections {
             let dialer = match sockets.inode(connection.from, connection.proxy) {
                 None => Dialer::Gone,
-                Some(number) => {
-                    let member = members.get(OsStr::new(&format!("socket:[{number}]")));
-                    member.map_or(Dialer::NonMember, |member| Dialer::Member(*member))
+                Some(socket) => {
+                    members.get(&socket).map_or(Dialer::NonMember, |member| Dialer::Member(*member))
                 }
             };
             let _ = connection.dialer.set(dialer);

@@ -1,7 +1,5 @@
 //! The options of a broker's Java virtual machine.
 
-use procfs::Current as _;
-
 use crate::machine::Cgroup;
 
 /// Garbage collector settings, as in the distribution's start script.
@@ -64,7 +62,7 @@ fn heap_mib(memory_mib: u64) -> u64 {
 
 /// The memory of the machine, or the limit of this process's container if lower.
 fn memory_mib() -> u64 {
-    let machine = procfs::Meminfo::current().ok().map(|memory| memory.mem_total);
+    let machine = queuebench_os::machine::memory().map(|memory| memory.total);
     let container = Cgroup::own("memory").iter().filter_map(Cgroup::memory_limit).min();
     machine.into_iter().chain(container).min().unwrap_or(u64::MAX) >> 20
 }

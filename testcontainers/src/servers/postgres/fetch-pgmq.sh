@@ -8,4 +8,5 @@ copy() {
     return 1
 }
 # `cargo info` unpacks this one crate. As a dependency, it would bring sqlx into our build.
-copy || { timeout 60 "$1" info --registry crates-io "pgmq@$version" && copy; }
+# macOS has no `timeout`, so cargo's own limits must do there.
+copy || { $(command -v timeout >/dev/null && echo timeout 60) "$1" info --registry crates-io "pgmq@$version" && copy; }

@@ -134,8 +134,7 @@ impl Engine {
         let subnet = format!("198.19.{}.{}/30", rand::random::<u8>(), rand::random::<u8>() & !3);
         network.within(network.make(run, true, Some(subnet))).await?;
         let id = network.within(self.docker.inspect_network(&network.name, None)).await?.id;
-        let interfaces = procfs::net::dev_status().unwrap_or_default();
-        Ok(interfaces.contains_key(&format!("br-{:.12}", id.unwrap_or_default())))
+        Ok(queuebench_os::network::has_bridge(&format!("br-{:.12}", id.unwrap_or_default())))
     }
 
     /// Which of the two networks a container gets.

@@ -64,6 +64,7 @@ pub(crate) async fn choose(
     let images = setup.images(server)?;
     let usual: Vec<_> = images.iter().map(String::as_str).collect();
     if usual.is_empty() && options.image.is_none() {
+        queuebench_os::LinuxOnly::OwnNodesInContainers.require().map_err(StartError::needs_linux)?;
         return Program::obtain_usual(server, options).await.map(Choice::Mounted);
     }
     let wanted = options.image.as_deref();

@@ -191,12 +191,7 @@ impl DockerServer {
     async fn find_pid(&self, id: &str) -> i32 {
         let found = self.engine.docker.inspect_container(id, None).await.ok();
         let pid = found.and_then(|found| found.state?.pid).and_then(|pid| i32::try_from(pid).ok());
-        pid.filter(|&pid| {
-            procfs::process::Process::new(pid)
-                .and_then(|process| process.cgroups())
-                .is_ok_and(|groups| groups.0.iter().any(|group| group.pathname.contains(id)))
-        })
-        .unwrap_or(0)
+        pid.filter(|&pid| queuebench_os::machine::is_in_cgroup(pid, id)).unwrap_or(0)
     }
 
     /// The address that bypasses the proxy behind the published port, if there is one.

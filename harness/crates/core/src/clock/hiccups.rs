@@ -5,20 +5,22 @@
 //!
 //! This code runs 500 times a second beside the load, so it lives in a crate that is optimised (decision 48).
 
-use std::fs::File;
-use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
+
+use queuebench_os::cpu::WaitForCore;
 
 use crate::clock::{self, Nanos};
 
 const SLEEP_NS: Nanos = 2_000_000;
+/// Where hiccups cannot be told, frequent wake-ups would only disturb the load.
+const UNMETERED_SLEEP_NS: Nanos = 20_000_000;
 /// Waking an idle core may take this long.
 const WAKE_UP_NS: Nanos = 500_000;
 
 /// Adds up the hiccups of one thread.
 #[derive(Debug)]
 pub struct Hiccups {
-    schedstat: Option<File>,
+    waits: Option<WaitForCore>,
     /// `None` once the kernel has not told the time spent waiting for a core.
     total_ns: Option<Nanos>,
 }
@@ -26,7 +28,8 @@ pub struct Hiccups {
 impl Hiccups {
     /// Only the calling thread may use the result.
     pub fn of_this_thread() -> Self {
-        Self { schedstat: File::open("/proc/thread-self/schedstat").ok(), total_ns: Some(0) }
+        let waits = WaitForCore::of_this_thread();
+        Self { total_ns: waits.is_some().then_some(0), waits }
     }
 
     /// `None` if the kernel does not tell hiccups from waits for a core.
@@ -36,6 +39,9 @@ impl Hiccups {
 
     /// Sleeps once, and adds the hiccup if there was one.
     pub fn sleep(&mut self) {
+        if self.total_ns.is_none() {
+            return std::thread::sleep(Duration::from_nanos(UNMETERED_SLEEP_NS));
+        }
         // In this order, every wait between the two readings of the clock is subtracted.
         let (before, from) = (self.waited_ns(), clock::now());
         std::thread::sleep(Duration::from_nanos(SLEEP_NS));
@@ -48,12 +54,7 @@ impl Hiccups {
 
     /// How long this thread has waited for a core so far.
     fn waited_ns(&self) -> Option<Nanos> {
-        let mut line = [0; 64];
-        let length = self.schedstat.as_ref()?.read_at(&mut line, 0).ok()?;
-        let mut fields = str::from_utf8(&line[..length]).ok()?.split_whitespace();
-        let (waited, time_slices) = (fields.nth(1)?, fields.next()?);
-        // A kernel that does not count writes zeros.
-        waited.parse().ok().filter(|_| time_slices != "0")
+        self.waits.as_ref()?.total_ns()
     }
 }
 

@@ -79,9 +79,9 @@ mod tests {
     use std::sync::{Arc, mpsc};
     use std::time::{Duration, Instant};
 
+    use queuebench_os::cpu;
     use queuebench_queue::memory::FullPolicy;
     use queuebench_queue::{Memory, MemoryConfig};
-    use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
     use super::*;
 
@@ -105,13 +105,8 @@ mod tests {
     fn timed_a_pacer_lets_a_thread_that_it_interrupted_finish_with_the_memory_queue() {
         let config = MemoryConfig { capacity: 10, full: FullPolicy::Reject, ..MemoryConfig::default() };
         let queue = Memory::<u64>::open(config).unwrap();
-        let allowed = sched_getaffinity(None).unwrap();
-        let first = (0..CpuSet::MAX_CPU).find(|cpu| allowed.is_set(*cpu)).unwrap();
-        let share_one_processor = move || {
-            let mut one = CpuSet::new();
-            one.set(first);
-            sched_setaffinity(None, &one).unwrap();
-        };
+        let first = cpu::allowed_cores().unwrap()[0];
+        let share_one_processor = move || cpu::keep_on([first]).unwrap();
         let (ordinary, paced) = (queue.sender().unwrap(), queue.sender().unwrap());
         let done = Arc::new(AtomicBool::new(false));
         let stop = Arc::clone(&done);

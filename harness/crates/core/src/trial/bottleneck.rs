@@ -9,11 +9,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use procfs::process::{Process, Task};
 use queuebench_model::{Bottleneck, Model, Phase, Trial, keeping_up};
+use queuebench_os::cpu::{self, Thread};
 
 use super::TrialConfig;
-use crate::clock::{self, Nanos, Pacing};
+use crate::clock::{self, Pacing};
 use crate::profile::Profile;
 
 /// A thread that runs for this share of a phase has no time left.
@@ -37,11 +37,8 @@ const THREADS: [(&str, Cause); 6] = [
     ("lapin-", |busy_share| Bottleneck::ClientThread { busy_share }),
 ];
 
-/// The CPU ticks of the trial's threads at one moment.
-pub(crate) struct ThreadTimes {
-    at: Nanos,
-    ticks: HashMap<i32, (u64, Cause)>,
-}
+/// The CPU times of the trial's threads at one moment, by their ids.
+pub(crate) struct ThreadTimes(HashMap<u64, (Thread, Cause)>);
 
 impl ThreadTimes {
     /// Leaves out the threads whose work is what the trial measures: an embedded queue, and consumers with jobs. Also
@@ -57,13 +54,11 @@ impl ThreadTimes {
     }
 
     fn of(counts: impl Fn(&str) -> bool) -> Self {
-        let read = |task: Task| {
-            let stat = task.stat().ok().filter(|stat| counts(&stat.comm))?;
-            let (_, cause) = THREADS.iter().find(|(prefix, _)| stat.comm.starts_with(prefix))?;
-            Some((task.tid, (stat.utime + stat.stime, *cause)))
+        let with_cause = |thread: Thread| {
+            let (_, cause) = THREADS.iter().find(|(prefix, _)| thread.name.starts_with(prefix))?;
+            counts(&thread.name).then_some((thread.id, (thread, *cause)))
         };
-        let tasks = Process::myself().and_then(|process| process.tasks());
-        Self { at: clock::now(), ticks: tasks.into_iter().flatten().flatten().filter_map(read).collect() }
+        Self(cpu::threads().into_iter().flatten().filter_map(with_cause).collect())
     }
 
     /// The busiest thread since this moment, if it had no time left.
@@ -72,15 +67,14 @@ impl ThreadTimes {
     }
 
     fn saturated_until(&self, end: &Self) -> Option<Bottleneck> {
-        let used = self
-            .ticks
-            .iter()
-            .filter_map(|(id, (before, cause))| Some((end.ticks.get(id)?.0.saturating_sub(*before), cause)));
-        let (ticks, cause) = used.max_by_key(|(ticks, _)| *ticks)?;
-        let length_s = clock::seconds(end.at.saturating_sub(self.at));
-        let share = ticks as f64 / procfs::ticks_per_second() as f64 / length_s;
-        (length_s >= PHASE_MIN_S && share >= BUSY_SHARE)
-            .then(|| cause((share.min(1.0) * 100.0).round() / 100.0))
+        let shares = self.0.iter().filter_map(|(id, (before, cause))| {
+            let (after, _) = end.0.get(id)?;
+            let length_s = clock::seconds(after.at.saturating_sub(before.at));
+            let used_s = after.cpu.saturating_sub(before.cpu).as_secs_f64();
+            (length_s >= PHASE_MIN_S).then_some((used_s / length_s, cause))
+        });
+        let (share, cause) = shares.max_by(|one, other| one.0.total_cmp(&other.0))?;
+        (share >= BUSY_SHARE).then(|| cause((share.min(1.0) * 100.0).round() / 100.0))
     }
 }
 
@@ -166,9 +160,12 @@ mod tests {
 
     #[test]
     fn one_busy_thread_is_enough_however_many_cores_idle() {
-        let times = |at, ticks: [u64; 2]| ThreadTimes {
-            at,
-            ticks: [(1, (ticks[0], THREADS[0].1)), (2, (ticks[1], THREADS[3].1))].into(),
+        let times = |at, ticks: [u64; 2]| {
+            let thread =
+                |id, ticks| Thread { id, name: String::new(), cpu: Duration::from_millis(ticks * 10), at };
+            ThreadTimes(
+                [(1, (thread(1, ticks[0]), THREADS[0].1)), (2, (thread(2, ticks[1]), THREADS[3].1))].into(),
+            )
         };
         let found = |ticks| times(0, [500, 0]).saturated_until(&times(1_000_000_000, ticks));
         assert_eq!(found([580, 80]), None);
@@ -184,8 +181,13 @@ mod tests {
 
     #[test]
     fn the_threads_of_the_caller_do_not_count() {
-        let is_seen = || ThreadTimes::of(|_| true).ticks.contains_key(&rustix::thread::gettid().as_raw_pid());
-        let producer = crate::runtime::spawn_thread("producer-0".to_owned(), Box::new(is_seen)).unwrap();
-        assert!(producer.join().unwrap() && !is_seen());
+        let is_seen = |name: &'static str| {
+            let look = move || {
+                let _runtime = crate::runtime::of_load_thread().unwrap();
+                ThreadTimes::of(|_| true).0.values().any(|(thread, _)| thread.name == name)
+            };
+            crate::runtime::spawn_thread(name.to_owned(), Box::new(look)).unwrap().join().unwrap()
+        };
+        assert!(is_seen("producer-999") && !is_seen("caller"));
     }
 }

@@ -160,7 +160,7 @@ impl PhaseOrder {
 /// A runtime for a client's thread. If there is none, as at the limit of open files, `ready` gets the cause: a dropped
 /// channel would pass for a panic.
 pub(crate) fn client_runtime(ready: ReplySender) -> std::io::Result<(tokio::runtime::Runtime, ReplySender)> {
-    match crate::runtime::on_this_thread() {
+    match crate::runtime::of_load_thread() {
         Ok(runtime) => Ok((runtime, ready)),
         Err(error) => {
             let kind = error.kind();

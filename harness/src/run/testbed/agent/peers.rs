@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use rustix::net::{AddressFamily, SocketType, sockopt};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::clock::{self, Nanos};
@@ -98,8 +98,9 @@ fn is_silence(error: &io::Error) -> bool {
 /// A free port for both families of addresses, or for IPv4 where the kernel has no other.
 fn bind() -> io::Result<UdpSocket> {
     let for_both = || -> io::Result<UdpSocket> {
-        let socket =
-            rustix::net::socket_with(AddressFamily::INET6, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
+        let socket = rustix::net::socket(AddressFamily::INET6, SocketType::DGRAM, None)?;
+        // macOS cannot set this flag together with the socket.
+        rustix::io::fcntl_setfd(&socket, rustix::io::FdFlags::CLOEXEC)?;
         sockopt::set_ipv6_v6only(&socket, false)?;
         rustix::net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)))?;
         Ok(socket.into())
@@ -117,23 +118,15 @@ fn ways_to(theirs: &[IpAddr], ours: &[IpAddr]) -> Vec<IpAddr> {
 }
 
 fn own_addresses() -> Vec<IpAddr> {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    addresses_in(&read("/proc/net/fib_trie"), &read("/proc/net/if_inet6"))
+    reachable(queuebench_os::network::addresses())
 }
 
-/// Those that another machine may reach, from the kernel's lists.
-fn addresses_in(fib_trie: &str, if_inet6: &str) -> Vec<IpAddr> {
-    let (mut addresses, mut leaf) = (Vec::new(), None);
-    for line in fib_trie.lines().map(str::trim) {
-        if let Some(address) = line.strip_prefix("|-- ") {
-            leaf = address.parse::<Ipv4Addr>().ok().filter(|it| !it.is_loopback() && !it.is_link_local());
-        } else if line == "/32 host LOCAL" {
-            addresses.extend(leaf.map(IpAddr::V4));
-        }
-    }
-    let of_ipv6 = if_inet6.lines().filter_map(|line| u128::from_str_radix(line.get(..32)?, 16).ok());
-    let of_ipv6 = of_ipv6.map(Ipv6Addr::from).filter(|it| !it.is_loopback() && !it.is_unicast_link_local());
-    addresses.extend(of_ipv6.map(IpAddr::V6));
+/// Those that another machine may reach.
+fn reachable(mut addresses: Vec<IpAddr>) -> Vec<IpAddr> {
+    addresses.retain(|address| match address {
+        IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
+        IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
+    });
     addresses.sort_unstable();
     addresses.dedup();
     addresses
@@ -164,14 +157,9 @@ mod tests {
 
     #[test]
     fn a_peer_is_pinged_at_the_addresses_that_only_it_has() {
-        let fib_trie = "Local:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 10.0.0.0\n        /24 link UNICAST\n     |-- 10.0.0.7\n        \
-                        /32 host LOCAL\n     |-- 10.0.0.255\n        /32 link BROADCAST\n     |-- 127.0.0.1\n        \
-                        /32 host LOCAL\n     |-- 169.254.1.1\n        /32 host LOCAL\n     |-- 172.17.0.1\n        \
-                        /32 host LOCAL\n";
-        let if_inet6 = "00000000000000000000000000000001 01 80 10 80       lo\n\
-                        fd000000000000000000000000000007 04 40 00 82     eth0\n\
-                        fe800000000000000000000000000007 04 40 20 80     eth0\n";
-        let theirs = addresses_in(&fib_trie.repeat(2), if_inet6);
+        let all =
+            ["10.0.0.7", "127.0.0.1", "169.254.1.1", "172.17.0.1", "10.0.0.7", "::1", "fd00::7", "fe80::7"];
+        let theirs = reachable(all.map(|address| address.parse().unwrap()).into());
         let ways = |ours: &[IpAddr]| format!("{:?}", ways_to(&theirs, ours));
         assert_eq!(ways(&["172.17.0.1".parse().unwrap()]), "[10.0.0.7, fd00::7]");
         assert_eq!(ways(&theirs), "[127.0.0.1]");

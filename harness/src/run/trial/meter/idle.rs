@@ -2,7 +2,8 @@
 //!
 //! It has samples of its own. The meter's others may lie a second apart, which would mix a phase with its neighbours.
 
-use super::cores::Cores;
+use queuebench_os::cpu::Cores;
+
 use crate::clock::{self, Nanos};
 
 /// The times of the samples, each with the idle seconds of one core until then.
@@ -11,12 +12,12 @@ pub(super) struct IdleTimes(Vec<(Nanos, f64)>);
 
 impl IdleTimes {
     /// Takes a sample, unless the last one is younger than `interval_ns`.
-    pub(super) fn sample(&mut self, cores: &Cores, interval_ns: Nanos) {
-        let now = clock::now();
-        if self.0.last().is_none_or(|(at, _)| now >= at + interval_ns)
-            && let Some(ticks) = cores.ticks()
+    pub(super) fn sample(&mut self, cores: &mut Cores, interval_ns: Nanos) {
+        let last = self.0.last().map(|(at, _)| *at);
+        if last.is_none_or(|at| clock::now() >= at + interval_ns)
+            && let Some(times) = cores.times().filter(|times| Some(times.at) > last)
         {
-            self.0.push((now, cores.seconds_each(ticks.idle)));
+            self.0.push((times.at, times.idle_s));
         }
     }
 

@@ -1,9 +1,7 @@
 //! The time in which the run stood still without a hiccup to show it: under a CPU quota, and in a suspend.
 
-use std::time::Duration;
-
+use queuebench_os::clock::since_boot;
 use queuebench_testcontainers::Cgroup;
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::clock;
 
@@ -27,10 +25,7 @@ impl PauseClocks {
     /// The monotonic clock stands still in a suspend, and the one since boot does not.
     pub(super) fn suspended_s(&mut self) -> f64 {
         // In this order, a delay between the two readings can only shorten the gap.
-        let gap = || {
-            let since_boot = Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default();
-            since_boot.as_secs_f64() - clock::seconds(clock::now())
-        };
+        let gap = || since_boot().as_secs_f64() - clock::seconds(clock::now());
         let gap_s = gap().max(gap());
         if gap_s > self.suspended_s + SUSPEND_MIN_S {
             self.suspended_s = gap_s;

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use procfs::process::{Process, Stat};
+use queuebench_os::process::{self, Process};
 
 /// Running totals in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,14 +52,14 @@ pub(super) struct Reading {
 
 impl Reading {
     /// `None` for a process that is ending: the kernel then refuses its counters to all but root.
-    pub(super) fn of(process: &Process, stat: &Stat) -> Option<Self> {
-        let counters = process.io().ok().map(|io| Counters {
-            charged: io.write_bytes,
-            cancelled: io.cancelled_write_bytes,
-            passed: io.wchar,
+    pub(super) fn of(&Process { pid, parent, .. }: &Process) -> Option<Self> {
+        let counters = process::writes(pid).map(|writes| Counters {
+            charged: writes.dirtied,
+            cancelled: writes.cancelled,
+            passed: writes.passed,
         });
-        let is_running = counters.is_some() || process.stat().is_ok_and(|now| now.vsize > 0);
-        is_running.then_some(Self { pid: stat.pid, parent: stat.ppid, counters })
+        let is_running = counters.is_some() || process::of(pid).is_some_and(|now| now.resident_bytes > 0);
+        is_running.then_some(Self { pid, parent, counters })
     }
 }
 

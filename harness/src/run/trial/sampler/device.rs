@@ -8,18 +8,14 @@
 //! of the subject's processes check the figure from both sides.
 
 use std::ops::RangeInclusive;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use queuebench_testcontainers::Storage;
+use queuebench_os::disk::{BlockDevice, DiskWrites};
 
 use super::charged::Counters;
 use crate::clock::{self, Nanos};
 
-const SECTOR_BYTES: u64 = 512;
-/// The place of the written sectors in a device's `stat`.
-const WRITTEN_FIELD: usize = 6;
 /// An idle Kafka flushes once in this time.
 const IDLE_STEP: Duration = Duration::from_millis(500);
 /// A step may meet the journal's last words about an earlier trial, so the calmest of several counts.
@@ -33,7 +29,7 @@ const OTHERS_SHARE_MAX: f64 = 0.2;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Device {
-    stat: PathBuf,
+    disk: BlockDevice,
     /// A loop device writes to a file, which looks like the work of another process.
     is_loop: bool,
     idle_bytes_per_s: f64,
@@ -57,19 +53,8 @@ pub(super) struct Reading {
 impl Device {
     /// `None` if no device is known for the folder, as in memory or on the network.
     pub(crate) fn under(folder: &Path) -> Option<Self> {
-        let in_sys = |number: u64| {
-            let name = format!("{}:{}", rustix::fs::major(number), rustix::fs::minor(number));
-            Path::new("/sys/dev/block").join(name).canonicalize().ok()
-        };
-        // The files of Btrfs have a number of their own.
-        let of_mount = || in_sys(std::fs::metadata(Storage::of(folder)?.source).ok()?.rdev());
-        let device = in_sys(std::fs::metadata(folder).ok()?.dev()).or_else(of_mount)?;
-        Some(Self {
-            stat: device.join("stat"),
-            is_loop: device.iter().any(|part| part.as_encoded_bytes().starts_with(b"loop")),
-            idle_bytes_per_s: 0.0,
-            idle_measured: None,
-        })
+        let disk = BlockDevice::under(folder)?;
+        Some(Self { is_loop: disk.is_loop(), disk, idle_bytes_per_s: 0.0, idle_measured: None })
     }
 
     /// Takes one to four seconds, unless the idle rate is fresh. No load may run meanwhile.
@@ -96,16 +81,12 @@ impl Device {
     }
 
     pub(super) fn read(&self, of_subject: Option<Counters>) -> Option<Reading> {
-        let pages = procfs::vmstat().ok()?;
-        let bytes = |name: &str| Some(pages.get(name)?.unsigned_abs() * procfs::page_size());
-        let stat = std::fs::read_to_string(&self.stat).ok()?;
-        let sectors: u64 = stat.split_whitespace().nth(WRITTEN_FIELD)?.parse().ok()?;
-        let waiting = bytes("nr_dirty")? + bytes("nr_writeback")?;
+        let DiskWrites { written, waiting, dirtied } = self.disk.writes()?;
         Some(Reading {
             at: clock::now(),
-            taken: sectors * SECTOR_BYTES + waiting,
+            taken: written + waiting,
             waiting,
-            charged_to_all: bytes("nr_dirtied")?,
+            charged_to_all: dirtied,
             of_subject,
         })
     }
@@ -136,7 +117,7 @@ impl Device {
 
     #[cfg(test)]
     pub(super) fn idling_at(idle_bytes_per_s: f64) -> Self {
-        Self { stat: PathBuf::new(), is_loop: false, idle_bytes_per_s, idle_measured: None }
+        Self { disk: BlockDevice::default(), is_loop: false, idle_bytes_per_s, idle_measured: None }
     }
 }
 
@@ -178,10 +159,5 @@ mod tests {
         assert_eq!(written(&device, reading(30_000, 35_200, 5_200)), Some(30_000.0));
         let beside_a_copy = Reading { waiting: 62_000, ..reading(62_000, 62_000, 2_000) };
         assert_eq!(written(&device, beside_a_copy), None, "those pages wait for another device");
-    }
-
-    #[test]
-    fn a_folder_without_a_disk_has_no_device() {
-        assert!(Device::under(Path::new("/proc")).is_none());
     }
 }

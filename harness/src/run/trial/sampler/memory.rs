@@ -1,9 +1,8 @@
 //! Adds up the resident memory of a subject's processes, so that what they share counts once.
 
 use std::collections::HashMap;
-use std::os::unix::fs::MetadataExt as _;
 
-use procfs::process::{Process, Stat};
+use queuebench_os::process::{self, Process};
 
 /// Processes that map the same pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -14,25 +13,25 @@ pub(super) enum Family {
     ThisProgram,
 }
 
-/// The pages of one process.
+/// The resident memory of one process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
-    pages: u64,
-    /// Those of `pages` that its family may have too.
-    shared_pages: u64,
+    bytes: u64,
+    /// Those of `bytes` that its family may have too; `None` if the system does not tell them.
+    shared_bytes: Option<u64>,
     family: Option<Family>,
 }
 
 impl Reading {
     /// `pids` are all processes of the subject.
-    pub(super) fn of(process: &Process, stat: &Stat, pids: &[i32]) -> Self {
-        let family = if pids.contains(&stat.ppid) {
-            Some(Family::ForksOf(stat.ppid))
+    pub(super) fn of(&Process { pid, parent, resident_bytes: bytes, .. }: &Process, pids: &[i32]) -> Self {
+        let family = if pids.contains(&parent) {
+            Some(Family::ForksOf(parent))
         } else {
-            runs_this_program(stat.pid).then_some(Family::ThisProgram)
+            process::runs_this_program(pid).then_some(Family::ThisProgram)
         };
-        let memory = family.and_then(|_| process.statm().ok());
-        Self { pages: stat.rss, shared_pages: memory.map_or(0, |memory| memory.shared.min(stat.rss)), family }
+        let shared_bytes = if family.is_some() { process::shared_bytes(pid) } else { Some(0) };
+        Self { bytes, shared_bytes: shared_bytes.map(|shared| shared.min(bytes)), family }
     }
 
     pub(super) fn is_of_a_fork(&self) -> bool {
@@ -40,20 +39,19 @@ impl Reading {
     }
 }
 
-/// The pages of all together. A family's shared pages are those of the member that has the most.
-pub(super) fn total_pages(readings: &[Reading]) -> u64 {
-    let mut shared = HashMap::new();
+/// The memory of all together. A family's shared bytes are those of the member that has the most. `None` if several members
+/// may share memory, and the system does not tell how much.
+pub(super) fn total_bytes(readings: &[Reading]) -> Option<u64> {
+    let mut families = HashMap::<_, Vec<_>>::new();
     for reading in readings {
-        let most = shared.entry(reading.family).or_insert(0);
-        *most = reading.shared_pages.max(*most);
+        families.entry(reading.family).or_default().push(reading.shared_bytes);
     }
-    let private: u64 = readings.iter().map(|reading| reading.pages - reading.shared_pages).sum();
-    private + shared.values().sum::<u64>()
-}
-
-fn runs_this_program(pid: i32) -> bool {
-    let file = |path: &str| std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    file(&format!("/proc/{pid}/exe")).is_some_and(|program| Some(program) == file("/proc/self/exe"))
+    let mut total: u64 = readings.iter().map(|reading| reading.bytes).sum();
+    for members in families.into_values().filter(|members| members.len() > 1) {
+        let shared = members.into_iter().collect::<Option<Vec<_>>>()?;
+        total -= shared.iter().sum::<u64>() - shared.iter().max()?;
+    }
+    Some(total)
 }
 
 #[cfg(test)]
@@ -62,21 +60,26 @@ mod tests {
 
     #[test]
     fn what_a_family_shares_counts_once() {
-        let member = |family, pages, shared_pages| Reading { pages, shared_pages, family: Some(family) };
-        let copies =
-            [(25, 20), (27, 22), (26, 21)].map(|(all, shared)| member(Family::ThisProgram, all, shared));
-        assert_eq!(total_pages(&copies), 3 * 5 + 22);
-        let forks = [1, 1, 2].map(|parent| member(Family::ForksOf(parent), 30, 20));
-        assert_eq!(total_pages(&forks), 3 * 10 + 2 * 20);
-        assert_eq!(total_pages(&[Reading { pages: 30, shared_pages: 0, family: None }; 2]), 60);
+        let member = |family, bytes, shared| Reading { bytes, shared_bytes: Some(shared), family };
+        let copies = [(25, 20), (27, 22), (26, 21)]
+            .map(|(all, shared)| member(Some(Family::ThisProgram), all, shared));
+        assert_eq!(total_bytes(&copies), Some(3 * 5 + 22));
+        let forks = [1, 1, 2].map(|parent| member(Some(Family::ForksOf(parent)), 30, 20));
+        assert_eq!(total_bytes(&forks), Some(3 * 10 + 2 * 20));
+        assert_eq!(total_bytes(&[member(None, 30, 0); 2]), Some(60));
+    }
+
+    #[test]
+    fn a_family_that_shares_an_unknown_part_has_no_total() {
+        let fork = Reading { bytes: 30, shared_bytes: None, family: Some(Family::ForksOf(1)) };
+        assert_eq!([total_bytes(&[fork]), total_bytes(&[fork; 2])], [Some(30), None]);
     }
 
     #[test]
     fn a_copy_of_this_program_is_recognised() {
-        let reading = |process: Process| Reading::of(&process, &process.stat().unwrap(), &[]);
-        let own = reading(Process::myself().unwrap());
-        assert!(own.family == Some(Family::ThisProgram) && own.shared_pages > 0, "{own:?}");
-        let parent = std::os::unix::process::parent_id().cast_signed();
-        assert_eq!(reading(Process::new(parent).unwrap()).family, None);
+        let reading = |pid| Reading::of(&process::of(pid).unwrap(), &[]);
+        let own = reading(process::own_pid());
+        assert!(own.family == Some(Family::ThisProgram) && own.shared_bytes != Some(0), "{own:?}");
+        assert_eq!(reading(std::os::unix::process::parent_id().cast_signed()).family, None);
     }
 }

@@ -11,7 +11,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    num::NonZeroU64,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -290,7 +289,7 @@ impl DiskFile for MemoryFile {
         if !inner.sync_time.is_zero() {
             let time = inner.sync_time;
             // Otherwise the kernel may wake this thread up to 50 µs late, to save power.
-            let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
+            let _ = queuebench_os::clock::minimize_timer_slack();
             parking_lot::MutexGuard::unlocked(&mut inner, || std::thread::sleep(time));
         }
         inner.syncs += 1;

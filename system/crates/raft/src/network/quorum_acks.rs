@@ -25,9 +25,7 @@ pub(crate) struct BootInstant(Duration);
 impl BootInstant {
     #[cfg(not(test))]
     pub(crate) fn now() -> Self {
-        let now = rustix::time::clock_gettime(rustix::thread::ClockId::Boottime);
-        let (seconds, nanos) = (u64::try_from(now.tv_sec), u32::try_from(now.tv_nsec));
-        Self(Duration::new(seconds.unwrap_or(0), nanos.unwrap_or(0)))
+        Self(queuebench_os::clock::since_boot())
     }
 
     /// Follows the runtime's clock, which a test may simulate.

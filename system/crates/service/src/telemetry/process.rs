@@ -1,7 +1,9 @@
-//! Figures of this process under the names that Prometheus client libraries share, read from `/proc` at each
-//! scrape. Where `/proc` is missing the series are absent.
+//! Figures of this process under the names that Prometheus client libraries share, read at each scrape.
+//! A series that the system does not tell is absent.
 
 use std::time::{SystemTime, UNIX_EPOCH};
+
+use queuebench_os::{clock, process};
 
 use super::metrics::Registry;
 
@@ -15,14 +17,18 @@ pub fn register(registry: &Registry) {
         move || started,
     );
     registry.gauge_fn("process_resident_memory_bytes", "Resident memory.", &[], || {
-        status_field("VmRSS:").map(|kib| kib * 1024.0)
+        process::own_figures().resident_bytes.map(number)
     });
     registry.gauge_fn("process_virtual_memory_bytes", "Virtual memory.", &[], || {
-        status_field("VmSize:").map(|kib| kib * 1024.0)
+        process::own_figures().virtual_bytes.map(number)
     });
-    registry.gauge_fn("process_threads", "Threads.", &[], || status_field("Threads:"));
-    registry.gauge_fn("process_open_fds", "Open file descriptors.", &[], open_files);
-    registry.counter_fn("process_cpu_seconds_total", "Processor time used.", &[], cpu_seconds);
+    registry.gauge_fn("process_threads", "Threads.", &[], || process::own_figures().threads.map(number));
+    registry.gauge_fn("process_open_fds", "Open file descriptors.", &[], || {
+        process::open_files(&[process::own_pid()]).map(number)
+    });
+    registry.counter_fn("process_cpu_seconds_total", "Processor time used.", &[], || {
+        Some(clock::process_cpu().as_secs_f64())
+    });
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         let metrics = runtime.metrics();
         #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
@@ -32,27 +38,9 @@ pub fn register(registry: &Registry) {
     }
 }
 
-fn status_field(name: &str) -> Option<f64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find(|line| line.starts_with(name))?;
-    line.split_whitespace().nth(1)?.parse().ok()
-}
-
 #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]
-fn open_files() -> Option<f64> {
-    // The listing itself holds one descriptor.
-    Some(std::fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1) as f64)
-}
-
-fn cpu_seconds() -> Option<f64> {
-    // Linux reports these fields in units of 1/100 s on every architecture (USER_HZ).
-    const TICKS_PER_SECOND: f64 = 100.0;
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The program's name is in brackets and may hold blanks; the fields after it start with the state.
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    let user: f64 = fields.get(11)?.parse().ok()?;
-    let system: f64 = fields.get(12)?.parse().ok()?;
-    Some((user + system) / TICKS_PER_SECOND)
+fn number(count: u64) -> f64 {
+    count as f64
 }
 
 #[cfg(test)]
@@ -64,9 +52,8 @@ mod tests {
         let registry = Registry::default();
         register(&registry);
         let text = registry.render();
-        for name in
-            ["process_resident_memory_bytes", "process_open_fds", "process_threads", "tokio_alive_tasks"]
-        {
+        assert_eq!(text.contains("\nprocess_threads "), !queuebench_os::IS_PORTABLE);
+        for name in ["process_resident_memory_bytes", "process_open_fds", "tokio_alive_tasks"] {
             let line = text.lines().find(|line| line.starts_with(&format!("{name} "))).expect(name);
             let value: f64 = line.rsplit(' ').next().unwrap().parse().unwrap();
             assert!(value >= 0.0, "{line}");

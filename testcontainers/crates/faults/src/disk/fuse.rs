@@ -21,6 +21,8 @@ use rustix::io::Errno;
 use super::volume::{Name, Volume, name};
 use super::{Disk, DiskFault};
 
+/// `FALLOC_FL_KEEP_SIZE` in FUSE's protocol.
+const KEEP_SIZE: i32 = 1;
 const NO_CACHE: &Duration = &Duration::ZERO;
 const BLOCK: u32 = 4096;
 
@@ -285,7 +287,7 @@ impl Filesystem for Adapter {
         let end = offset + length;
         let allocated = self.change(inode, end, |content| match mode {
             0 => content.set_length(content.length().max(end)),
-            libc::FALLOC_FL_KEEP_SIZE => Ok(()),
+            KEEP_SIZE => Ok(()),
             _ => Err(Errno::OPNOTSUPP.into()),
         });
         reply!(reply, allocated, () => reply.ok());

@@ -165,7 +165,7 @@ fn each_fault_reaches_the_writer_and_ends() {
     assert_eq!(disk.heal(), 2);
 
     disk.inject(DiskFault::Failing);
-    assert_eq!(file.sync_all().unwrap_err().raw_os_error(), Some(libc::EIO));
+    assert_eq!(file.sync_all().unwrap_err().raw_os_error(), Some(rustix::io::Errno::IO.raw_os_error()));
 
     let (delay, begin) = (Duration::from_millis(50), std::time::Instant::now());
     disk.inject(DiskFault::Slow(delay));

@@ -9,11 +9,10 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use procfs::process::{LimitValue, Process, Stat, all_processes};
-use queuebench_testcontainers::descendants;
-use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, kill_process_group, setrlimit};
+use queuebench_os::process::{self, Mark, Process};
+use rustix::process::{Pid, Signal, getpgid, kill_process, kill_process_group};
 
-/// The path of a socket has at most 107 bytes. This leaves room for the folder's name and the socket's.
+/// The path of a socket has at most 103 bytes on macOS, and 107 on Linux. This leaves room for the folder's name and the socket's.
 const TEMP_DIR_BYTES_MAX: usize = 48;
 
 /// A daemon may fork while it is being killed, so the search for orphans is repeated up to so many times.
@@ -66,37 +65,12 @@ impl Scratch {
 pub(super) struct Group {
     /// It leads the process group. The group's id cannot be reused until it is reaped.
     guard: Guard,
-    root: Identity,
+    /// `None` if the system does not show the process. macOS hides one that has exited.
+    root: Option<Identity>,
     /// The descendants that have left the process group.
     detached: Vec<Identity>,
     /// `None` after the kill.
     mark: Option<Mark>,
-}
-
-/// A random number that all descendants inherit as their limit on file locks, which Linux does not enforce. Unlike a
-/// parent, a session or a variable, a daemon keeps it. So it finds the orphans of a command that has exited.
-#[derive(Clone, Copy)]
-struct Mark(u64);
-
-impl Mark {
-    fn new() -> Self {
-        Self((1 << 62) | (rand::random::<u64>() >> 2))
-    }
-
-    /// Under a lower hard limit the process stays unmarked.
-    fn put_on_this_process(self) {
-        let _ = setrlimit(Resource::Locks, Rlimit { current: Some(self.0), maximum: None });
-    }
-
-    fn living_bearers(self) -> Vec<Identity> {
-        let has_it = |process: &Process| {
-            let limit = process.limits().map(|it| it.max_file_locks.soft_limit);
-            matches!(limit, Ok(LimitValue::Value(value)) if value == self.0)
-        };
-        let bearers = all_processes().into_iter().flatten().flatten().filter(has_it);
-        let living = bearers.filter_map(|it| it.stat().ok()).filter(|it| it.state != 'Z');
-        living.map(|it| Identity(it.pid, it.starttime)).collect()
-    }
 }
 
 /// A process id with the start time, which tells its process from a later one.
@@ -104,8 +78,12 @@ impl Mark {
 struct Identity(i32, u64);
 
 impl Identity {
+    fn of(process: &Process) -> Self {
+        Self(process.pid, process.start)
+    }
+
     fn is_current(self) -> bool {
-        stat(self.0).is_some_and(|now| now.starttime == self.1)
+        process::of(self.0).is_some_and(|now| now.start == self.1)
     }
 
     fn signal(self, signal: Signal) {
@@ -115,43 +93,25 @@ impl Identity {
     }
 }
 
-fn stat(pid: i32) -> Option<Stat> {
-    Process::new(pid).ok()?.stat().ok()
-}
-
 impl Group {
     pub(super) fn spawn(mut command: Command) -> io::Result<(Self, tokio::process::Child)> {
         let guard = Guard::start("kill -s KILL $last 0", Path::new(""))?;
         command.process_group(guard.0.id().cast_signed());
-        let mark = Mark::new();
-        // The program adopts its orphans, as it would in a container. So a daemon stays among its descendants.
-        let adopt = move || {
-            mark.put_on_this_process();
-            Ok(rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?)
-        };
-        // SAFETY: `adopt` makes three system calls. It neither allocates nor takes a lock.
-        #[expect(unsafe_code, reason = "the flag must be set between fork and exec")]
-        unsafe {
-            command.pre_exec(adopt);
-        }
+        let mark = Mark::put_on(&mut command, rand::random());
         let child = tokio::process::Command::from(command).spawn()?;
-        let root = child.id().and_then(|pid| stat(pid.cast_signed()));
-        let root = root.ok_or_else(|| io::Error::other("/proc does not show it"))?;
-        Ok((
-            Self { guard, root: Identity(root.pid, root.starttime), detached: Vec::new(), mark: Some(mark) },
-            child,
-        ))
+        let root = child.id().and_then(|pid| process::of(pid.cast_signed())).as_ref().map(Identity::of);
+        Ok((Self { guard, root, detached: Vec::new(), mark: Some(mark) }, child))
     }
 
     /// Finds the processes, and tells the guard of those that a signal to the process group would miss.
-    pub(super) fn survey(&mut self) -> Vec<Stat> {
-        let pids = if self.root.is_current() { descendants(self.root.0) } else { Vec::new() };
-        let members: Vec<_> = pids.into_iter().filter_map(stat).collect();
+    pub(super) fn survey(&mut self) -> Vec<Process> {
+        let pids = self.root.filter(|root| root.is_current()).map(|root| process::descendants(root.0));
+        let members = process::of_each(&pids.unwrap_or_default());
         let mut detached: Vec<_> = self.detached.iter().copied().filter(|it| it.is_current()).collect();
-        let outside = members.iter().filter(|member| member.pgrp != self.guard.0.id().cast_signed());
-        detached.extend(
-            outside.map(|it| Identity(it.pid, it.starttime)).filter(|it| !self.detached.contains(it)),
-        );
+        let group = Pid::from_child(&self.guard.0);
+        let outside =
+            members.iter().filter(|member| getpgid(Pid::from_raw(member.pid)).is_ok_and(|its| its != group));
+        detached.extend(outside.map(Identity::of).filter(|it| !self.detached.contains(it)));
         if detached != self.detached
             && let Some(pipe) = &mut self.guard.0.stdin
         {
@@ -164,21 +124,27 @@ impl Group {
 
     /// Sends SIGTERM to the first process only, as a container engine does.
     pub(super) fn terminate(&self) {
-        self.root.signal(Signal::TERM);
+        match self.root {
+            Some(root) => root.signal(Signal::TERM),
+            // The guard ignores it.
+            None => _ = kill_process_group(Pid::from_child(&self.guard.0), Signal::TERM),
+        }
     }
 
     /// Kills all processes, and returns them as they were last.
-    pub(super) fn kill(&mut self) -> Vec<Stat> {
+    pub(super) fn kill(&mut self) -> Vec<Process> {
         // No SIGSTOP first: a server would go on handing jobs to the frozen worker, and more would be lost.
         let members = self.survey();
         self.detached.iter().for_each(|it| it.signal(Signal::KILL));
         let _ = kill_process_group(Pid::from_child(&self.guard.0), Signal::KILL);
         // The search reads every process of the machine, so a kill during the load does without it.
         if let Some(mark) = self.mark.take()
-            && members.first().is_none_or(|root| root.state == 'Z')
+            && members.first().is_none_or(|root| root.has_ended)
         {
             let searches = (0..SEARCHES_MAX).map(|_| mark.living_bearers());
-            searches.take_while(|found| !found.is_empty()).flatten().for_each(|it| it.signal(Signal::KILL));
+            for bearer in searches.take_while(|found| !found.is_empty()).flatten() {
+                Identity::of(&bearer).signal(Signal::KILL);
+            }
         }
         members
     }
@@ -200,6 +166,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_daemon_ends_with_its_group_although_the_command_has_exited() {
+        if queuebench_os::IS_PORTABLE {
+            return;
+        }
         let mut command = Command::new("sh");
         command.args(["-c", "env -i setsid sh -c 'sleep 60 & echo started'"]).stdout(Stdio::piped());
         let (group, mut child) = Group::spawn(command).unwrap();

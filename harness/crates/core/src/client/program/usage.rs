@@ -7,8 +7,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use procfs::process::{Process, Stat};
 use queuebench_model::Usage;
+use queuebench_os::process::{self, Process};
 
 use super::group::Group;
 
@@ -20,15 +20,15 @@ const MEMORY_EVERY: u64 = 10;
 pub(super) struct Watched {
     /// `None` after the kill.
     group: Option<Group>,
-    ticks: u64,
+    cpu: Duration,
     /// Starting an interpreter is no cost of a job.
-    ticks_when_ready: Option<u64>,
+    cpu_when_ready: Option<Duration>,
 }
 
 impl Watched {
     pub(super) fn mark_ready(&mut self) {
         self.sample();
-        self.ticks_when_ready = Some(self.ticks);
+        self.cpu_when_ready = Some(self.cpu);
     }
 
     pub(super) fn terminate(&mut self) {
@@ -41,16 +41,16 @@ impl Watched {
         }
     }
 
-    pub(super) fn sample(&mut self) -> Vec<Stat> {
+    pub(super) fn sample(&mut self) -> Vec<Process> {
         let members = self.group.as_mut().map(Group::survey).unwrap_or_default();
         self.count(&members);
         members
     }
 
     /// A parent's counters include the children that it has reaped.
-    fn count(&mut self, members: &[Stat]) {
-        let ticks = members.iter().map(|it| it.utime + it.stime + (it.cutime + it.cstime).unsigned_abs());
-        self.ticks = self.ticks.max(ticks.sum());
+    fn count(&mut self, members: &[Process]) {
+        let cpu = members.iter().map(|it| it.cpu + it.cpu_of_children.unwrap_or_default());
+        self.cpu = self.cpu.max(cpu.sum());
     }
 }
 
@@ -61,7 +61,7 @@ struct Samples {
 }
 
 impl Samples {
-    fn sample_cpu(&self) -> Vec<Stat> {
+    fn sample_cpu(&self) -> Vec<Process> {
         self.groups.lock().iter().flat_map(|group| group.lock().sample()).collect()
     }
 
@@ -73,10 +73,8 @@ impl Samples {
 }
 
 /// The proportional set size, which counts once the pages that forked workers share.
-fn memory(process: &Stat) -> u64 {
-    let rollup = Process::new(process.pid).and_then(|it| it.smaps_rollup()).ok();
-    let pss = rollup.and_then(|it| it.memory_map_rollup.iter().next()?.extension.map.get("Pss").copied());
-    pss.unwrap_or(process.rss * procfs::page_size())
+fn memory(member: &Process) -> u64 {
+    process::proportional_bytes(member.pid).unwrap_or(member.resident_bytes)
 }
 
 /// Watches every start of a program. Dropping it kills those that are left.
@@ -104,7 +102,8 @@ impl Sampler {
     }
 
     pub(super) fn watch(&self, group: Group) -> Arc<Mutex<Watched>> {
-        let watched = Arc::new(Mutex::new(Watched { group: Some(group), ticks: 0, ticks_when_ready: None }));
+        let watched =
+            Arc::new(Mutex::new(Watched { group: Some(group), cpu: Duration::ZERO, cpu_when_ready: None }));
         self.samples.groups.lock().push(Arc::clone(&watched));
         watched
     }
@@ -116,8 +115,8 @@ impl Sampler {
     /// What the program has used so far, spread over `jobs`.
     pub(super) fn usage(&self, jobs: u64) -> Usage {
         let groups = self.samples.groups.lock();
-        let ticks = groups.iter().map(|it| it.lock()).filter_map(|it| Some(it.ticks - it.ticks_when_ready?));
-        let cpu_s = ticks.sum::<u64>() as f64 / procfs::ticks_per_second() as f64;
+        let cpu = groups.iter().map(|it| it.lock()).filter_map(|it| Some(it.cpu - it.cpu_when_ready?));
+        let cpu_s = cpu.sum::<Duration>().as_secs_f64();
         Usage {
             cpu_s,
             cpu_us_per_message: if jobs == 0 { 0.0 } else { cpu_s * 1e6 / jobs as f64 },

@@ -23,7 +23,6 @@ use rustix::net::{
 
 /// Accumulates the bytes on the connections of some processes over repeated samples.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Traffic {
     /// The last byte count of each socket, by inode.
     carried: HashMap<u64, u64>,
@@ -32,7 +31,6 @@ pub struct Traffic {
 impl Traffic {
     /// Takes a sample. Returns the bytes sent and received so far on every connection seen for `pids`; `None` if they
     /// cannot be read.
-    #[doc(hidden)]
     pub fn sample(&mut self, pids: &[i32]) -> Option<u64> {
         let sockets = sockets_of(pids)?;
         if !sockets.is_empty() {

@@ -14,24 +14,34 @@ use netlink_packet_sock_diag::{AF_INET, IPPROTO_TCP, SockDiagMessage};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
 /// Looks up sockets. It reads the table at most once, so make a new one for newer sockets.
-pub(crate) struct Sockets {
+#[derive(Debug)]
+pub struct Sockets {
     table: LazyCell<String>,
 }
 
-impl Sockets {
-    pub(crate) fn new() -> Self {
+impl Default for Sockets {
+    fn default() -> Self {
         Self { table: LazyCell::new(read_table) }
     }
+}
 
+impl Sockets {
     /// The inode of the socket from `local` to `remote`; none if no process has it open.
-    pub(crate) fn inode(&self, local: SocketAddr, remote: SocketAddr) -> Option<u32> {
+    pub fn inode(&self, local: SocketAddr, remote: SocketAddr) -> Option<u64> {
         // The proxies listen on IPv4.
         let SocketAddr::V4(local) = local else { return None };
         let SocketAddr::V4(remote) = remote else { return None };
         // The kernel's error for a socket that is gone is also its error for a missing interface.
         let inode = ask_kernel(local, remote).ok().or_else(|| find_in(&self.table, local, remote))?;
-        (inode != 0).then_some(inode)
+        (inode != 0).then_some(inode.into())
     }
+}
+
+/// The inodes of the sockets that a process has open; none if we may not read them.
+pub fn sockets_of(pid: i32) -> Vec<u64> {
+    let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    let inode = |target: &str| target.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok();
+    files.filter_map(|file| inode(fs::read_link(file.path()).ok()?.to_str()?)).collect()
 }
 
 /// This also finds the IPv6 sockets through which Java reaches IPv4 addresses.
@@ -108,12 +118,13 @@ mod tests {
         let remote = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
         let stream = connect(remote).unwrap();
         let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
-        let inode = u32::try_from(rustix::fs::fstat(&stream).unwrap().st_ino).unwrap();
-        assert_eq!(Sockets::new().inode(local.into(), remote.into()), Some(inode));
+        let inode = rustix::fs::fstat(&stream).unwrap().st_ino;
+        assert!(sockets_of(crate::process::own_pid()).contains(&inode));
+        assert_eq!(Sockets::default().inode(local.into(), remote.into()), Some(inode));
         drop(stream);
         // A child that another test starts has the socket too, until it runs its program.
         let deadline = Instant::now() + Duration::from_secs(60);
-        while Sockets::new().inode(local.into(), remote.into()).is_some() {
+        while Sockets::default().inode(local.into(), remote.into()).is_some() {
             assert!(Instant::now() < deadline, "the closed socket is still found");
         }
     }

@@ -15,7 +15,9 @@ const CARRIERS: [&str; 7] =
 /// A process with this scheduling policy gives way to every other.
 const SCHED_IDLE: u32 = 5;
 
-pub(super) struct ForeignCpu {
+/// Adds up the CPU time of other processes.
+#[derive(Debug)]
+pub struct ForeignCpu {
     /// These processes and their descendants belong to the run.
     roots: Vec<i32>,
     /// Remembered so that they are read only once.
@@ -35,17 +37,19 @@ struct Seen {
 }
 
 impl ForeignCpu {
-    pub(super) fn new(mut roots: Vec<i32>) -> Self {
-        roots.push(rustix::process::getpid().as_raw_pid());
+    /// This process, `roots` and their descendants belong to the run.
+    pub fn new(mut roots: Vec<i32>) -> Self {
+        roots.push(crate::process::own_pid());
         Self { roots, kernel_threads: HashSet::new(), last: None, total: 0.0 }
     }
 
-    /// The foreign ticks since the first call. `user_ticks` is the user time of the cores.
-    pub(super) fn ticks(&mut self, cores: &Cores, user_ticks: f64) -> Option<f64> {
+    /// The running total, in seconds of each of `cores`.
+    pub fn total_s(&mut self, cores: &Cores) -> Option<f64> {
+        let user_ticks = cores.ticks()?.user;
         let entries = std::fs::read_dir("/proc").ok()?;
         let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
         let processes = pids.filter_map(|pid| Some((pid, self.read(pid, cores)?))).collect();
-        Some(self.add(&processes, user_ticks))
+        Some(cores.seconds_each(self.add(&processes, user_ticks)))
     }
 
     #[expect(clippy::cast_precision_loss, reason = "CPU ticks stay far below 2^53")]

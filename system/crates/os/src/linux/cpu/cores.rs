@@ -2,26 +2,42 @@
 
 #![expect(clippy::cast_precision_loss, reason = "cores and ticks stay far below 2^53")]
 
-use rustix::thread::{CpuSet, Pid, sched_getaffinity};
+use rustix::thread::{Pid, sched_getaffinity};
 
-pub(super) struct Cores(Vec<usize>);
+use crate::cpu::CoreTimes;
+
+/// The cores that this thread may use.
+#[derive(Debug)]
+pub struct Cores(Vec<usize>);
 
 /// CPU time of these cores since boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Ticks {
     pub(super) user: f64,
-    pub(super) idle: f64,
-    pub(super) stolen: f64,
+    idle: f64,
+    stolen: f64,
 }
 
 impl Cores {
-    pub(super) fn allowed() -> std::io::Result<Self> {
-        let allowed = sched_getaffinity(None)?;
-        Ok(Self((0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect()))
+    /// # Errors
+    /// When the system does not tell them.
+    pub fn allowed() -> std::io::Result<Self> {
+        super::allowed_cores().map(Self)
     }
 
-    pub(super) fn count(&self) -> usize {
+    /// At least 1.
+    pub fn count(&self) -> usize {
         self.0.len()
+    }
+
+    /// Their running totals.
+    pub fn times(&mut self) -> Option<CoreTimes> {
+        let (at, ticks) = (crate::linux::clock::now(), self.ticks()?);
+        Some(CoreTimes {
+            at,
+            idle_s: self.seconds_each(ticks.idle),
+            stolen_s: Some(self.seconds_each(ticks.stolen)),
+        })
     }
 
     /// Ticks of all these cores as seconds of each.

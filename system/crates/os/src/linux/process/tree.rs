@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use crate::common::process::{tree, tree_among};
+
 /// How often a list of children is read while it keeps changing.
 const READS_MAX: usize = 8;
 
-/// `root` and all its descendants, as `/proc` shows them now.
+/// `root` and all its descendants, as the system shows them now.
 pub fn descendants(root: i32) -> Vec<i32> {
     // A trial with faults asks for each server several times a second, so avoid reading every process of the machine.
     // Only kernels with `CONFIG_PROC_CHILDREN` list children.
@@ -15,16 +17,6 @@ pub fn descendants(root: i32) -> Vec<i32> {
     } else {
         among_all_processes(root)
     }
-}
-
-fn tree(root: i32, children_of: impl Fn(i32) -> Vec<i32>) -> Vec<i32> {
-    let mut found = vec![root];
-    let mut next = 0;
-    while let Some(&parent) = found.get(next) {
-        found.extend(children_of(parent));
-        next += 1;
-    }
-    found
 }
 
 /// The kernel may skip a child when another one ends during the read, so this reads until two reads agree.
@@ -57,9 +49,7 @@ fn among_all_processes(root: i32) -> Vec<i32> {
         .filter_map(|process| process.ok()?.stat().ok())
         .map(|stat| (stat.pid, stat.ppid))
         .collect();
-    tree(root, |parent| {
-        parents.iter().filter(|(pid, of)| *of == parent && *pid != parent).map(|(pid, _)| *pid).collect()
-    })
+    tree_among(root, &parents)
 }
 
 #[cfg(test)]

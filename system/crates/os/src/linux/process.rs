@@ -1,0 +1,102 @@
+//! The figures of processes.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+
+use procfs::process::Stat;
+
+use super::of_ticks;
+use crate::process::{OwnFigures, Process, Writes, own_pid};
+
+mod lifetime;
+mod tree;
+
+pub use lifetime::{Mark, Tether, die_with_parent, tethered_command};
+pub use tree::descendants;
+
+fn open(pid: i32) -> Option<procfs::process::Process> {
+    procfs::process::Process::new(pid).ok()
+}
+
+fn of_stat(stat: &Stat) -> Process {
+    Process {
+        pid: stat.pid,
+        parent: stat.ppid,
+        start: stat.starttime,
+        has_ended: matches!(stat.state, 'Z' | 'X'),
+        cpu: of_ticks(stat.utime + stat.stime),
+        cpu_of_children: Some(of_ticks((stat.cutime + stat.cstime).unsigned_abs())),
+        resident_bytes: stat.rss * procfs::page_size(),
+    }
+}
+
+/// Those of `pids` that exist and that we may read, in this order.
+pub fn of_each(pids: &[i32]) -> Vec<Process> {
+    pids.iter().filter_map(|pid| Some(of_stat(&open(*pid)?.stat().ok()?))).collect()
+}
+
+/// The open files of these processes together; `None` if none of them can be read.
+pub fn open_files(pids: &[i32]) -> Option<u64> {
+    pids.iter().filter_map(|pid| Some(open(*pid)?.fd_count().ok()? as u64)).reduce(u64::saturating_add)
+}
+
+/// Whether every thread of this process is stopped, or it is gone.
+pub fn is_stopped(pid: i32) -> bool {
+    let tasks = open(pid).and_then(|process| process.tasks().ok()).into_iter().flatten().flatten();
+    tasks.filter_map(|task| task.stat().ok()).all(|stat| matches!(stat.state, 'T' | 't' | 'Z' | 'X'))
+}
+
+/// The program and its arguments; none if they cannot be read.
+pub fn command(pid: i32) -> Vec<String> {
+    open(pid).and_then(|process| process.cmdline().ok()).unwrap_or_default()
+}
+
+/// The file that a process runs.
+pub fn program(pid: i32) -> Option<PathBuf> {
+    open(pid)?.exe().ok()
+}
+
+/// Whether a process runs the same file as this one.
+pub fn runs_this_program(pid: i32) -> bool {
+    let file = |pid| std::fs::metadata(format!("/proc/{pid}/exe")).ok().map(|file| (file.dev(), file.ino()));
+    file(pid).is_some_and(|program| Some(program) == file(own_pid()))
+}
+
+/// A path that starts this program even after a build has replaced its file.
+pub fn replaced_program() -> Option<PathBuf> {
+    Some(format!("/proc/{}/exe", own_pid()).into())
+}
+
+/// The resident bytes that other processes may have too.
+pub fn shared_bytes(pid: i32) -> Option<u64> {
+    Some(open(pid)?.statm().ok()?.shared * procfs::page_size())
+}
+
+/// The resident bytes, with each shared page divided among its users. The kernel walks the page tables for it.
+pub fn proportional_bytes(pid: i32) -> Option<u64> {
+    let rollup = open(pid)?.smaps_rollup().ok()?;
+    rollup.memory_map_rollup.iter().next()?.extension.map.get("Pss").copied()
+}
+
+/// `None` also for a process that is ending: the kernel then refuses its counters to all but root.
+pub fn writes(pid: i32) -> Option<Writes> {
+    let io = open(pid)?.io().ok()?;
+    Some(Writes { dirtied: io.write_bytes, cancelled: io.cancelled_write_bytes, passed: io.wchar })
+}
+
+/// The most memory that this process has had resident.
+pub fn own_peak_bytes() -> Option<u64> {
+    Some(procfs::process::Process::myself().ok()?.status().ok()?.vmhwm? * 1024)
+}
+
+/// The figures of this process now.
+pub fn own_figures() -> OwnFigures {
+    let Ok(status) = procfs::process::Process::myself().and_then(|process| process.status()) else {
+        return OwnFigures::default();
+    };
+    OwnFigures {
+        resident_bytes: status.vmrss.map(|kib| kib * 1024),
+        virtual_bytes: status.vmsize.map(|kib| kib * 1024),
+        threads: Some(status.threads),
+    }
+}
