@@ -10,11 +10,10 @@ use crate::{
     support::{PATIENCE, eventually, options, until},
 };
 
-#[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewed_lease_survives_a_forward_clock_step() {
     let directory = tempfile::tempdir().unwrap();
-    let library = compile(directory.path());
+    let Some(library) = compile(directory.path()) else { return };
     let seconds = directory.path().join("seconds");
     std::fs::write(&seconds, 0_i64.to_ne_bytes()).unwrap();
     let mut leader = Process::new(1);

@@ -28,11 +28,15 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 "#;
 
-/// Returns the value for `LD_PRELOAD`; `CLOCK_AHEAD` names a file that holds the seconds as an `i64`.
-pub(crate) fn compile(directory: &Path) -> String {
+/// Returns the value for `LD_PRELOAD`; `CLOCK_AHEAD` names a file that holds the seconds as an `i64`. `None` on the
+/// portable side, since macOS has no such preloading.
+pub(crate) fn compile(directory: &Path) -> Option<String> {
+    if queuebench_os::IS_PORTABLE {
+        return None;
+    }
     let (source, library) = (directory.join("ahead.c"), directory.join("ahead.so"));
     std::fs::write(&source, AHEAD).unwrap();
     let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
     assert!(compiled.unwrap().success());
-    library.display().to_string()
+    Some(library.display().to_string())
 }

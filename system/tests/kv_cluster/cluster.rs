@@ -103,7 +103,7 @@ impl Cluster {
             cluster.flags.extend(detours);
         }
         if routing == Routing::Links {
-            cluster.clock = Some(wall_clock::compile(cluster.dir.path()));
+            cluster.clock = wall_clock::compile(cluster.dir.path());
             (0..size).for_each(|index| cluster.set_clock(index, 0));
             for _ in 0..size {
                 let to = ports.iter().map(|port| Link::open(*port));

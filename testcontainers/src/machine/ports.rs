@@ -57,9 +57,12 @@ impl Drop for Port {
     }
 }
 
-/// Whether the port can be bound on all addresses, as a server in a container may do.
+/// Whether the port can be bound on all addresses, as a server in a container may do. macOS allows that although
+/// the port is taken on loopback.
 fn is_free(number: u16) -> bool {
-    TcpListener::bind((Ipv4Addr::UNSPECIFIED, number)).is_ok()
+    [Ipv4Addr::UNSPECIFIED, Ipv4Addr::LOCALHOST]
+        .into_iter()
+        .all(|host| TcpListener::bind((host, number)).is_ok())
 }
 
 fn candidates() -> Range<u16> {

@@ -22,6 +22,8 @@ use crate::machine::{Cores, Invocation};
 
 /// How long a drop waits for a killed child to be gone, so that its files can be removed after it.
 const DROP_LIMIT: Duration = Duration::from_secs(5);
+/// How often a paused child is checked for its exit, where the system does not wait for that.
+const PAUSED_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the length of a child's log is checked.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -168,9 +170,7 @@ fn supervise(
                 crate::machine::log::bound(log);
             }
         });
-        while waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
-            .is_err_and(|error| error == Errno::INTR)
-        {}
+        wait_for_exit(pid);
     });
     crate::machine::log::bound(log);
     let status = {
@@ -186,6 +186,18 @@ fn supervise(
     };
     end.changed.notify_all();
     ended.send_replace(Some(status));
+}
+
+/// Blocks until the child has exited, and leaves it to be reaped.
+fn wait_for_exit(pid: Pid) {
+    loop {
+        match waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) {
+            // macOS also reports a child that is only paused, again and again.
+            Ok(Some(status)) if status.stopped() || status.continued() => thread::sleep(PAUSED_INTERVAL),
+            Err(Errno::INTR) => {}
+            _ => return,
+        }
+    }
 }
 
 fn die_with_parent(invocation: &Invocation) -> Command {

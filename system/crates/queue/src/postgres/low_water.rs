@@ -11,7 +11,7 @@ pub(super) struct LowWaterMark(OwnedFd);
 impl LowWaterMark {
     /// `None` where the mark cannot be used. Only Linux wakes a reader when the mark is lowered to what has arrived.
     pub(super) fn of(socket: &TcpStream) -> Option<Self> {
-        socket.as_fd().try_clone_to_owned().ok().filter(|_| cfg!(target_os = "linux")).map(Self)
+        socket.as_fd().try_clone_to_owned().ok().filter(|_| !queuebench_os::IS_PORTABLE).map(Self)
     }
 
     /// The default mark is 1.
