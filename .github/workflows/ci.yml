@@ -82,3 +82,23 @@ jobs:
           --backends nats,kafka,redis,postgres,pgmq,rabbitmq
       - run: >-
           "$RUNNER_TEMP/queuebench" compare kv --profile kv-smoke --trials 1 --via docker --require all
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    env:
+      CARGO_PROFILE_DEV_DEBUG: "false"
+    steps:
+      - uses: actions/checkout@v6
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Give the tests what Linux has by default
+        run: |
+          for last in 2 3; do sudo ifconfig lo0 alias "127.0.0.$last"; done
+          sudo sysctl kern.ipc.somaxconn=4096
+      - run: ulimit -n 10240 && cargo test --workspace --locked --no-fail-fast
+      # These runners have no container engine.
+      - if: ${{ !cancelled() }}
+        run: >-
+          target/debug/queuebench compare queues --profile smoke --trials 1 --via native --require all
+          --durability process-crash --backends memory,nats,kafka,redis,postgres
+      - if: ${{ !cancelled() }}
+        run: target/debug/queuebench compare kv --profile kv-smoke --trials 1 --via native --require all

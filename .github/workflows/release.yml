@@ -45,18 +45,29 @@ jobs:
         run: |
           target/release/queuebench compare queues --backends nats --at nats=nats:4222 --on kubernetes --dry-run >"$RUNNER_TEMP/job.json"
           grep -F "$QUEUEBENCH_IMAGE" "$RUNNER_TEMP/job.json"
-      - name: Pack
-        run: |
-          name=queuebench-$GITHUB_REF_NAME-$(uname -m)-linux
-          mkdir -p "$name/completions" dist
-          cp target/release/{queuebench,kvnode,kvctl,clusternode} LICENSE README.md CHANGELOG.md "$name"
-          for shell in bash fish zsh; do
-            "$name/queuebench" completions "$shell" >"$name/completions/queuebench.$shell"
-          done
-          tar -czf "dist/$name.tar.gz" "$name"
+      - run: .ci/pack-programs "$GITHUB_REF_NAME-$(uname -m)-linux"
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
+          path: dist
+  macos:
+    needs: name
+    runs-on: macos-15
+    timeout-minutes: 60
+    env:
+      QUEUEBENCH_IMAGE: ${{ needs.name.outputs.image }}
+      # macOS has no OpenSSL, so the program takes the runner's with it.
+      OPENSSL_STATIC: "1"
+    steps:
+      - uses: actions/checkout@v6
+      - run: OPENSSL_DIR=$(brew --prefix openssl@3) cargo build --release --locked -p queuebench -p queuebench-system --features queuebench/kafka-tls
+      - run: target/release/queuebench compare queues --profile smoke --backends memory
+      - name: The program needs only the system's libraries
+        run: "! otool -L target/release/queuebench | grep /opt/homebrew"
+      - run: .ci/pack-programs "$GITHUB_REF_NAME-aarch64-macos"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: macos
           path: dist
   image:
     needs: [name, build]
@@ -101,8 +112,9 @@ jobs:
           TOKEN: ${{ github.token }}
       - run: docker buildx imagetools create --tag "$IMAGE" "$IMAGE-amd64" "$IMAGE-arm64"
   draft:
-    # The programs name the image, so there is no release without it.
-    needs: manifest
+    # The programs name the image, so there is no release without it. The port to macOS does not hold one back.
+    needs: [manifest, macos]
+    if: ${{ !cancelled() && needs.manifest.result == 'success' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
