@@ -131,6 +131,7 @@ impl Cli {
     #[must_use]
     pub fn run(self) -> Exit {
         crate::ui::IS_COMMAND.store(true, std::sync::atomic::Ordering::Relaxed);
+        let _terminal = crate::ui::terminal::CloseOnDrop;
         let result = match self.command {
             Command::Measure(command) => measure::run(*command),
             Command::Verify(verify) => verify.run(),

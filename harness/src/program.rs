@@ -95,7 +95,7 @@ pub(crate) fn prepare_process() {
     let filter = EnvFilter::try_from_env("QUEUEBENCH_LOG").unwrap_or_else(|_| {
         EnvFilter::new("error,rdkafka=off,librdkafka=off,async_nats::connector=off,fuser::reply=off")
     });
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| crate::ui::terminal::Stderr);
     // A trial's log ends up in the record, so it has no colours. A user's program may have its own subscriber.
     let _ = if std::io::stderr().is_terminal() { log } else { log.with_ansi(false) }.try_init();
     // Hundreds of consumers, or a thousand clients of a store, need more than the usual 1,024 open files.

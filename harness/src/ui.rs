@@ -22,6 +22,7 @@ pub use trial_bar::TrialBar;
 mod heartbeat;
 mod screen;
 mod table;
+pub(crate) mod terminal;
 mod trial_bar;
 
 /// The progress output of a run. Clones share the same terminal and log.
@@ -50,6 +51,7 @@ pub struct Step {
 const WIDTH: usize = 100;
 /// The narrowest width that a table fits into.
 const WIDTH_MIN: usize = 40;
+const FRAMES_PER_S: u8 = 8;
 
 /// Whether this process is our command. A library's caller gets no signal when its pipe breaks.
 pub(crate) static IS_COMMAND: AtomicBool = AtomicBool::new(false);
@@ -57,15 +59,23 @@ pub(crate) static IS_COMMAND: AtomicBool = AtomicBool::new(false);
 impl Ui {
     /// Bars if standard error is a terminal, else plain lines.
     pub fn detect() -> Self {
-        let target = ProgressDrawTarget::stderr_with_hz(8);
+        let target = ProgressDrawTarget::stderr_with_hz(FRAMES_PER_S);
         // A terminal that cannot move its cursor is hidden too.
-        let bars = (!target.is_hidden()).then(|| MultiProgress::with_draw_target(target));
-        Self { bars, log: Arc::default(), screen: Arc::default(), metrics: None }
+        let target = if target.is_hidden() {
+            None
+        } else if IS_COMMAND.load(Ordering::Relaxed) {
+            terminal::Frames::open()
+                .map(|frames| ProgressDrawTarget::term_like_with_hz(Box::new(frames), FRAMES_PER_S))
+        } else {
+            // The signals and the terminal's modes belong to the library's caller.
+            Some(target)
+        };
+        Self { bars: target.map(MultiProgress::with_draw_target), ..Self::plain() }
     }
 
     /// Plain lines, also on a terminal.
     pub(crate) fn plain() -> Self {
-        Self { bars: None, ..Self::detect() }
+        Self { bars: None, log: Arc::default(), screen: Arc::default(), metrics: None }
     }
 
     /// The trials also feed these.
@@ -92,11 +102,11 @@ impl Ui {
         let line = &printable(line);
         self.note(line);
         match &self.bars {
-            Some(bars) => {
+            Some(bars) if !IS_COMMAND.load(Ordering::Relaxed) => {
                 // Ignore the error: the terminal may be gone.
                 let _ = bars.println(line);
             }
-            None => say(line),
+            _ => say(line),
         }
     }
 
@@ -141,9 +151,9 @@ impl Ui {
         self.say_routine(line);
     }
 
-    /// A line that a table makes needless.
+    /// A line that a table makes needless. A run in the background shows no table.
     pub(crate) fn say_routine(&self, line: &str) {
-        if self.has_table() { self.note(line) } else { self.say(line) }
+        if self.has_table() && !terminal::is_in_background() { self.note(line) } else { self.say(line) }
     }
 
     /// A line for the log only.
@@ -164,7 +174,7 @@ impl Ui {
         self.note(name);
         let bar = self.bars.as_ref().map(|bars| {
             let bar = bars.add(ProgressBar::new_spinner());
-            bar.set_style(style("{spinner} {msg} {elapsed:.dim}"));
+            bar.set_style(style("{spinner} {msg} {elapsed}"));
             bar.set_message(name.to_owned());
             bar.enable_steady_tick(Duration::from_millis(120));
             bar
@@ -243,7 +253,7 @@ pub(crate) fn say(line: &str) {
         let _ = std::panic::catch_unwind(|| eprintln!("{}", printable(line)));
         return;
     }
-    let written = screen::above_table(|| writeln!(std::io::stderr(), "{}", printable(line)));
+    let written = terminal::above(|| writeln!(std::io::stderr(), "{}", printable(line)));
     let is_gone = written.is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe);
     if is_gone && !SIGNALLED.swap(true, Ordering::Relaxed) {
         // Without a SIGINT handler, the program ends at once, like other programs.

@@ -5,7 +5,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use crate::exit::Exit;
-use crate::ui::say;
+use crate::ui::{say, terminal};
 
 /// Cancels `stop` at the first SIGINT, SIGTERM or SIGHUP. Call within a runtime.
 pub(super) fn cancel_on_signal(stop: CancellationToken) {
@@ -28,6 +28,7 @@ pub(super) fn cancel_on_signal(stop: CancellationToken) {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
         }
+        terminal::close();
         // Child processes and containers either end with this process or are cleaned up by the next start.
         std::process::exit(i32::from(Exit::Interrupted.code()));
     });

@@ -1,15 +1,11 @@
-//! Keeps the table of a run at the bottom of a terminal. Lines that stay are printed above it.
+//! Shows the table of a run as one of the progress bars.
 
 use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar};
-use parking_lot::Mutex;
 
-use super::style;
 use super::table::{self, Table};
-
-/// The terminal while it shows a table. A line that is printed past it would be erased, and leave a row behind.
-static SHOWN_ON: Mutex<Option<MultiProgress>> = Mutex::new(None);
+use super::{style, terminal};
 
 /// Dropping it takes the table off the terminal.
 #[derive(Debug)]
@@ -22,7 +18,6 @@ pub(super) struct Screen {
 
 impl Screen {
     pub(super) fn open(bars: &MultiProgress, forecast: [Duration; 2]) -> Self {
-        *SHOWN_ON.lock() = Some(bars.clone());
         let bar = bars.add(ProgressBar::new_spinner().with_style(style("{msg}")));
         Self { bar, table: Table { forecast, ..Table::default() }, begun: None }
     }
@@ -34,8 +29,8 @@ impl Screen {
             return;
         }
         let elapsed = self.begun.get_or_insert_with(Instant::now).elapsed();
-        let size = rustix::termios::tcgetwinsize(std::io::stderr()).ok().filter(|size| size.ws_col > 0);
-        let width = size.map_or(table::WIDTH, |size| table::WIDTH.min(size.ws_col.into()));
+        let (columns, _) = terminal::size();
+        let width = table::WIDTH.min(columns);
         self.bar.set_message(format!(" \n{}", self.table.lines(elapsed, width).join("\n")));
     }
 }
@@ -43,15 +38,5 @@ impl Screen {
 impl Drop for Screen {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
-        *SHOWN_ON.lock() = None;
-    }
-}
-
-/// Runs `print` while no table is on the terminal.
-pub(super) fn above_table<T>(print: impl FnOnce() -> T) -> T {
-    let bars = SHOWN_ON.lock().clone();
-    match bars {
-        Some(bars) => bars.suspend(print),
-        None => print(),
     }
 }

@@ -136,7 +136,7 @@ fn aligned(rows: &[Vec<String>]) -> Vec<String> {
 }
 
 /// Also keeps a user's text on one line, and from sending commands to the terminal.
-fn cut(text: &str, width: usize) -> String {
+pub(super) fn cut(text: &str, width: usize) -> String {
     let text = text.replace(char::is_control, "\u{fffd}");
     if text.chars().count() <= width {
         return text;
