@@ -1,10 +1,13 @@
 //! `queuebench completions`: prints a shell's completion script.
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Command, CommandFactory as _};
 use clap_complete::Shell;
 
 use super::{Cli, print};
 use crate::exit::Exit;
+use crate::profile::builtin;
+use crate::subject::BackendName;
 
 /// Arguments of `queuebench completions`.
 #[derive(Debug, Args)]
@@ -14,16 +17,118 @@ pub(super) struct Completions {
     shell: Shell,
 }
 
+/// What a shell offers as the value of a flag. The generators know only a choice of one word, so each offer is given to
+/// them as a placeholder, whose code is then replaced.
+#[derive(Debug)]
+struct Offer {
+    placeholder: &'static str,
+    names: Vec<String>,
+    /// A list has commas between its names. Any other value may also be a file.
+    is_list: bool,
+}
+
+const QUEUES: &str = "QUEUE_NAMES";
+const PIPELINE_QUEUES: &str = "PIPELINE_NAMES";
+const STORES: &str = "STORE_NAMES";
+const BACKENDS: &str = "BACKEND_NAMES";
+const PROFILES: &str = "PROFILE_NAMES";
+
+/// Adds the files that begin like the current word. The bash of macOS has neither `compopt` nor `mapfile`.
+const BASH_FILES: &str = r#"compopt -o filenames 2>/dev/null
+                    while IFS= read -r i; do COMPREPLY+=("$i"); done < <(compgen -f -- "${cur}")"#;
+
 impl Completions {
     pub(super) fn run(self) -> Exit {
         // The generators would offer hidden commands too.
         let all = Cli::command();
         let shown = all.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
-        let mut program = Command::new("queuebench").version(env!("CARGO_PKG_VERSION")).subcommands(shown);
+        let mut program = Command::new("queuebench")
+            .version(env!("CARGO_PKG_VERSION"))
+            .subcommands(shown.map(with_placeholders));
         // Into a buffer, because the generators panic on a closed pipe.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut program, "queuebench", &mut script);
-        print(&String::from_utf8_lossy(&script));
+        let script = String::from_utf8_lossy(&script).into_owned();
+        print(&offers().iter().fold(script, |script, offer| offer.fill_in(&script, self.shell)));
         Exit::Done
+    }
+}
+
+/// This copy of the command parses nothing, so the flags still take any value.
+fn with_placeholders(command: Command) -> Command {
+    let backends = match command.get_name() {
+        "queues" => QUEUES,
+        "pipeline" => PIPELINE_QUEUES,
+        "kv" => STORES,
+        _ => BACKENDS,
+    };
+    command.mut_subcommands(with_placeholders).mut_args(|flag| {
+        let placeholder = match flag.get_long() {
+            Some("backends") => backends,
+            Some("profile") => PROFILES,
+            _ => return flag,
+        };
+        flag.value_parser(PossibleValuesParser::new([placeholder])).default_value(None)
+    })
+}
+
+fn offers() -> [Offer; 5] {
+    let backends = |placeholder, is_offered: fn(&BackendName) -> bool| Offer {
+        placeholder,
+        names: BackendName::all().filter(is_offered).map(|word| word.name).collect(),
+        is_list: true,
+    };
+    [
+        backends(QUEUES, |word| word.backend.traits().has_consumers),
+        backends(PIPELINE_QUEUES, |word| word.backend.under_pipeline().is_some()),
+        backends(STORES, |word| word.backend.is_store()),
+        backends(BACKENDS, |_| true),
+        Offer { placeholder: PROFILES, names: builtin::names().map(str::to_owned).collect(), is_list: false },
+    ]
+}
+
+impl Offer {
+    /// The generators for other shells offer no values.
+    fn fill_in(&self, script: &str, shell: Shell) -> String {
+        let placeholder = self.placeholder;
+        let names = self.names.join(" ");
+        let (generated, code) = match shell {
+            Shell::Bash => (
+                format!(r#"COMPREPLY=($(compgen -W "{placeholder}" -- "${{cur}}"))"#),
+                if self.is_list {
+                    // No space follows a name, since a comma or a version may.
+                    format!(
+                        r#"compopt -o nospace +o default +o bashdefault 2>/dev/null
+                    COMPREPLY=($(compgen -P "${{cur%"${{cur##*,}}"}}" -W "{names}" -- "${{cur##*,}}"))"#
+                    )
+                } else {
+                    format!(
+                        r#"COMPREPLY=($(compgen -W "{names}" -- "${{cur}}"))
+                    {BASH_FILES}"#
+                    )
+                },
+            ),
+            Shell::Zsh => (
+                format!("({placeholder})"),
+                if self.is_list {
+                    format!("_sequence compadd - {names}")
+                } else {
+                    format!(r#" _alternative "profiles\:profile\:({names})" files\:file\:_files"#)
+                },
+            ),
+            Shell::Fish => (
+                format!(r#"-f -a "{placeholder}\t''""#),
+                if self.is_list {
+                    format!(
+                        r#"-f -a "(string match -r -- '[^=]*,|\$' (commandline -ct)){{{}}}\t''""#,
+                        self.names.join(",")
+                    )
+                } else {
+                    format!(r#"-F -a "{{{}}}\t''""#, self.names.join(","))
+                },
+            ),
+            _ => return script.to_owned(),
+        };
+        script.replace(&generated, &code)
     }
 }

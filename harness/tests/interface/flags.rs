@@ -165,17 +165,41 @@ fn the_reference_has_every_flag() {
 }
 
 #[test]
-fn bash_completes_commands_and_flags_but_no_hidden_ones() {
+fn bash_completes_commands_flags_and_names_but_no_hidden_ones() {
     let script = r#"source <("$0" completions bash)
         COMP_WORDS=(queuebench "$@") COMP_CWORD=$#
         _queuebench queuebench "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"
         echo -n "${COMPREPLY[@]}""#;
-    for (typed, offered) in
-        [("compare q", "queues"), ("compare queues --back", "--backends"), ("v", "verify")]
-    {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("spiky day.toml"), "").unwrap();
+    for (typed, offered) in [
+        ("compare q", "queues"),
+        ("compare queues --back", "--backends"),
+        ("v", "verify"),
+        ("compare queues --backends k", "kafka"),
+        ("compare queues --backends kafka,nats,r", "kafka,nats,redis kafka,nats,rabbitmq"),
+        ("compare queues --backends sp", ""),
+        ("compare pipeline --backends ", "memory nats kafka composite"),
+        ("compare kv --backends ", "kv etcd"),
+        ("capacity --backends k", "kafka kv"),
+        ("compare queues --profile spi", "spike spiky day.toml"),
+        ("plan --profile fai", "failover"),
+    ] {
         let mut bash = Process::new("bash");
+        bash.current_dir(&folder);
         bash.args(["-c", script, env!("CARGO_BIN_EXE_queuebench")]).args(typed.split(' '));
         assert_eq!(String::from_utf8_lossy(&bash.output().unwrap().stdout), offered, "{typed}");
+    }
+}
+
+/// The names get there by replacing code of the generators, which a new version may change.
+#[test]
+fn every_shell_gets_names_and_no_placeholder() {
+    for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
+        let script = queuebench(&format!("completions {shell}")).unwrap();
+        assert!(!script.contains("_NAMES"), "{shell}");
+        let has_names = script.contains("postgres-stock") && script.contains("leader-kills");
+        assert_eq!(has_names, ["bash", "zsh", "fish"].contains(&shell), "{shell}");
     }
 }
 
