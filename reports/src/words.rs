@@ -11,6 +11,7 @@ mod findings;
 pub(crate) mod hold;
 pub(crate) mod junit;
 pub(crate) mod key_settings;
+mod legend;
 pub(crate) mod load;
 pub(crate) mod objective;
 pub(crate) mod outages;

@@ -41,7 +41,7 @@ fn a_fixed_number_of_disturbed_trials_is_kept_and_named_in_a_caveat() {
         assert_eq!(trials.len(), 3);
         let found = &trials[0]["phases"][0]["extra"]["disturbance"];
         assert!(found["windows"][0]["foreign_share"].as_f64() > Some(0.0), "{found}");
-        assert!(page(dir.path()).contains("too few calm rounds"), "{}", record["warnings"]);
+        assert!(page(dir.path()).contains("Too few trials ran undisturbed"), "{}", record["warnings"]);
     });
 }
 

@@ -61,9 +61,12 @@ fn a_disturbed_calibration_is_repeated_after_the_warm_up() {
     assert_exit(&run, 0);
 
     let said = text(&run.stderr);
-    let lags = said.split("own lag p99 ").skip(1).map(|rest| words(rest)[0].parse::<f64>().expect("a lag"));
+    let lags = said
+        .split("our own delay in sending: p99 ")
+        .skip(1)
+        .map(|rest| words(rest)[0].parse::<f64>().expect("a lag"));
     let lags: Vec<_> = lags.collect();
-    assert!(lags.len() >= 2 && said.contains("△ own lag"), "{said}");
+    assert!(lags.len() >= 2 && said.contains("△ our own delay"), "{said}");
     let recorded = record(dir.path())["calibration"]["schedule_lag_p99_us"].as_f64().expect("a figure");
     assert!((recorded - lags.into_iter().fold(f64::MAX, f64::min)).abs() < 1.0, "{recorded}: {said}");
 }

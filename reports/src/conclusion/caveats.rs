@@ -217,7 +217,7 @@ impl<'r> Question<'r> {
             }
             WarningCode::MachineBusy if self.phases().any(|phase| is_busy(run, phase)) => {
                 return Some(format!(
-                    "There were too few calm rounds, so the figures include disturbed ones. {QUIET}"
+                    "Too few trials ran undisturbed, so the figures include disturbed ones. {QUIET}"
                 ));
             }
             // Where each trial was metered, the figures leave the disturbed ones out.

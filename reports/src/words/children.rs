@@ -38,6 +38,11 @@ pub(super) fn differences(holdings: &[Holding], lost_none: bool) -> String {
     format!("{} ({})", clauses.join("; "), and(&totals))
 }
 
+/// Like `nats and kafka`.
+pub(super) fn names(holdings: &[Holding]) -> String {
+    and(&Vec::from_iter(holdings.iter().map(|holding| holding.child.as_str())))
+}
+
 fn messages(number: u64) -> String {
     if number == 1 { "1 message".to_owned() } else { format!("{} messages", count(number)) }
 }

@@ -322,13 +322,16 @@ impl Located<'_> {
                 Detail::Children { holdings, lost_none, .. } => {
                     format!("{name}{at}: {}", super::children::differences(holdings, *lost_none))
                 }
-                _ => format!("{name} has {number} {things} in only one child{at}"),
+                _ => format!("{name} has {number} {things} in only one of its queues{at}"),
             },
-            FindingKind::ChildrenAgree => {
-                let has_curve = matches!(finding.detail, Detail::Children { has_curve: true, .. });
-                let part = if has_curve { " of the profile's own phases" } else { "" };
-                format!("Each child of {name} holds all {number} {things}{part}{at}")
-            }
+            FindingKind::ChildrenAgree => match &finding.detail {
+                Detail::Children { holdings, has_curve, .. } => {
+                    let queues = super::children::names(holdings);
+                    let part = if *has_curve { ", not counting those for the curve" } else { "" };
+                    format!("{name} wrote all {number} {things} to {queues}{at}{part}")
+                }
+                _ => format!("{name} wrote all {number} {things} to all of its queues{at}"),
+            },
             FindingKind::Undelivered => {
                 format!("{name} had not yet delivered {share} acknowledged {things}{after_count}")
             }

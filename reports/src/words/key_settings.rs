@@ -6,7 +6,7 @@ use crate::{
     text::count,
 };
 
-/// Flushing, replication, batching, ids and the client, as a list in words.
+/// Flushing, replication, batching, deduplication and the client, as a list in words.
 pub(crate) fn key_settings(run: &Concluded, subject: &Subject) -> String {
     facts(run, subject).join(", ")
 }
@@ -48,7 +48,10 @@ fn facts(run: &Concluded, subject: &Subject) -> Vec<String> {
             .or_else(|| others_wait.then(|| "does not wait for a batch".to_owned())),
         tuning.batch_messages.map(batch),
         tuning.compression,
-        subject.setup.has_ids.map(|has_ids| if has_ids { "with ids" } else { "no ids" }.to_owned()),
+        subject
+            .setup
+            .has_ids
+            .map(|has_ids| if has_ids { "deduplication on" } else { "deduplication off" }.to_owned()),
         tuning.client.map(|client| format!("{client} client")),
         tuning.pool_size.map(|size| format!("connection pools of {size}")),
         notifies_in_each_commit.then(|| "a NOTIFY in each commit, so commits take turns".to_owned()),

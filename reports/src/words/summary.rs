@@ -30,6 +30,7 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
     Summary {
         title: title(run),
         lines,
+        legend: super::legend::of(run),
         caveats,
         logs: logs([run]),
         runs: Vec::new(),

@@ -196,7 +196,7 @@ A report shows a warning in one of three ways:
 | On a machine with fewer than four cores, servers and load compete for the cores. Expect more speed where each has its own. | `cores-shared` |
 | In a closed phase, each message waits for the response to an earlier one. Its latency then follows from the number in flight. Read latencies from an open phase instead. | `closed-model-percentiles` |
 | Trials of one subject often differ by half or more. The interval below a figure shows how much. | `unstable-trials` |
-| Other work may [disturb](../method/trials.md#disturbance) some trials. The figures leave those out if enough others were calm. | `disturbed-trials` |
+| Other work may [disturb](../method/trials.md#disturbance) some trials. The figures leave those out if enough others ran undisturbed. | `disturbed-trials` |
 | The harness may be the limit in a few trials. A figure is the median of all trials, so those few hardly move it. | `generator-limited` |
 | The warm-up and the trials each have a time limit. If reaching it could change the answer, the report says \"Not warm\" or \"Not decided\". | `not-warm`, `budget-spent` |
 | The in-process queue promises no durability, and the threads of the harness limit its speed. Its CPU time and memory include those of the harness. | `durability-differs`, `generator-limited`, `embedded-resources` |

@@ -21,9 +21,9 @@ fn each_subject_has_its_own_ids_changed_defaults_and_cost() {
     assert_exit(&queuebench(dir.path(), &run), 0);
     let (page, record) = (page(dir.path()), record(dir.path()));
     for wanted in [
-        "): not flushed, with ids, tuned client; not default: max_payload=1114112, max_ack_pending=10000, \
+        "): not flushed, deduplication on, tuned client; not default: max_payload=1114112, max_ack_pending=10000, \
          ping_interval_ms=2000, longest reconnect pause=500ms.",
-        "): flushed, no ids, tuned client; not default: max_payload=1114112, sync_interval=always, max_ack_pending",
+        "): flushed, deduplication off, tuned client; not default: max_payload=1114112, sync_interval=always, max_ack_pending",
         "Network traffic per message",
     ] {
         assert!(page.contains(wanted), "{wanted}");

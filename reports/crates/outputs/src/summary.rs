@@ -9,6 +9,8 @@ pub struct Summary {
     pub title: String,
     /// The top of every output, the gravest first.
     pub lines: Vec<Line>,
+    /// What the subjects are whose names do not say it.
+    pub legend: Option<String>,
     pub caveats: Vec<Caveat>,
     pub logs: Vec<Log>,
     /// The runs that it compares, the baseline first. Empty for a single run.

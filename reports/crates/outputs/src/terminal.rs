@@ -7,7 +7,7 @@ use indexmap::IndexSet;
 
 use crate::summary::{Summary, SummaryTable, Weight};
 
-/// The lines of one screen. Only findings, caveats, very many subjects or a very narrow terminal make the summary longer.
+/// The lines of one screen. Only findings, caveats, a legend, very many subjects or a very narrow terminal make the summary longer.
 const LINES: usize = 30;
 /// A table is shortened if it leaves fewer lines than this for the notes.
 const NOTE_LINES: usize = 7;
@@ -31,7 +31,8 @@ pub fn of_run(summary: &Summary, tables: &[SummaryTable], report: Option<&Path>,
     let path = report.map(|report| format!("report: {}\n", report.display())).unwrap_or_default();
     // Caveats and logs come on top, so that a doubtful run does not lose its findings.
     let quoted: usize = summary.logs.iter().map(|log| 2 + log.lines.len()).sum();
-    let most = LINES + 3 * summary.caveats.len() + quoted + leading.lines().count();
+    let remarks = summary.caveats.len() + usize::from(summary.legend.is_some());
+    let most = LINES + 3 * remarks + quoted + leading.lines().count();
     let left = |out: &str| most.saturating_sub(out.lines().count() + path.lines().count());
     out += &fitting_table(tables, width, left(&out).saturating_sub(NOTE_LINES));
     if let Some(note) = &summary.burst_note {
@@ -72,14 +73,17 @@ pub fn of_sweep(summary: &Summary, report: &Path, width: usize) -> String {
     out + &format!("report: {}\n", report.display())
 }
 
-/// The lines of the answer, its caveats, and the logs that it quotes.
+/// The lines of the answer, its legend and caveats, and the logs that it quotes.
 fn top(summary: &Summary, width: usize) -> String {
     let mut out = String::new();
     for line in &summary.lines {
         push_wrapped(&mut out, width, "", &line.to_string());
     }
-    if !summary.caveats.is_empty() {
+    if summary.legend.is_some() || !summary.caveats.is_empty() {
         out.push('\n');
+    }
+    if let Some(legend) = &summary.legend {
+        push_wrapped(&mut out, width, "", legend);
     }
     for caveat in &summary.caveats {
         push_wrapped(&mut out, width, "", &format!("△ {}: {}", caveat.title, caveat.text));

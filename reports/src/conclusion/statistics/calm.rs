@@ -127,10 +127,10 @@ pub(crate) fn describe_disturbance(run: &Run) -> Option<String> {
     // That warning has the share already.
     let names_share = run.warnings.iter().any(|warning| warning.is(WarningCode::OtherProcesses));
     let causes = [
-        highest("foreign CPU", |it| it.foreign_share)
-            .map(|words| if names_share { "foreign CPU".to_owned() } else { words }),
+        highest("CPU of other processes", |it| it.foreign_share)
+            .map(|words| if names_share { "CPU of other processes".to_owned() } else { words }),
         highest("stolen CPU", |it| it.stolen_share),
-        highest("hiccups", |it| it.hiccup_share),
+        highest("pauses of the machine", |it| it.hiccup_share),
         hit()
             .any(|found| found.throttled_share >= Some(0.01))
             .then(|| "throttling by a CPU quota".to_owned()),
@@ -141,7 +141,7 @@ pub(crate) fn describe_disturbance(run: &Run) -> Option<String> {
         "The figures leave the disturbed phases out; the record keeps them.".to_owned()
     } else {
         format!(
-            "Too few were calm in {}, so disturbed ones count there. Verdicts on losses hold, and comparisons hold \
+            "Too few ran undisturbed in {}, so disturbed ones count there. Verdicts on losses hold, and comparisons hold \
              for a machine this busy.",
             and(&mixed)
         )

@@ -52,7 +52,7 @@ fn worst_stall(subject: &Subject, phases: &[String], histograms: &Histograms) ->
         let median_us = subject.median(phase, metric)?;
         let pooled_us = pooled(histograms, subject, phase, kind)?.value_at_quantile(quantile) as f64 / 1e3;
         let text = format!(
-            "{} was far slower in some calm trials of {phase}: its {} is {} ms over all of them, and {} ms in \
+            "{} was far slower in some undisturbed trials of {phase}: its {} is {} ms over all of them, and {} ms in \
              the median trial.",
             subject.name,
             metric.title(),

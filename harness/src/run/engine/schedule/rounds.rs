@@ -210,7 +210,7 @@ fn wanted(profile: &Profile, so_far: &Run, open_gates: &[GateResult]) -> Option<
 
 fn too_few_calm(run: &Run, subjects: &[usize]) -> String {
     let names: Vec<&str> = subjects.iter().map(|at| run.subjects[*at].name.as_str()).collect();
-    format!("too few calm trials yet: {}", names.join(", "))
+    format!("too few undisturbed trials yet: {}", names.join(", "))
 }
 
 fn named(pairs: &[Undecided]) -> impl Iterator<Item = String> {

@@ -11,6 +11,9 @@ pub fn of(summary: &Summary) -> String {
         let _ = writeln!(out, "- {text}");
     }
     out.push('\n');
+    if let Some(legend) = &summary.legend {
+        let _ = writeln!(out, "{}\n", escape(legend));
+    }
     for caveat in &summary.caveats {
         let _ = writeln!(out, "> **{}:** {}\n", escape(&caveat.title), with_code(&caveat.text));
     }

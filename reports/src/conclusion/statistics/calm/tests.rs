@@ -83,10 +83,13 @@ fn trials_are_left_out_for_the_machine_and_never_for_their_result() {
     summarize(&mut run);
     assert_eq!(figures(&run), [(500.0, 3), (50_000.0, 3)]);
     let [text] = warnings(&run, "disturbed-trials")[..] else { panic!("{:?}", run.warnings) };
-    assert!(text.starts_with("The machine disturbed 6 of 12 trials (foreign CPU up to 60 %)."), "{text}");
+    assert!(
+        text.starts_with("The machine disturbed 6 of 12 trials (CPU of other processes up to 60 %)."),
+        "{text}"
+    );
     let pair = run.comparisons.iter().find(|it| it.metric == Metric::EndToEndP95.key()).unwrap();
     assert_eq!(pair.verdict, ComparisonVerdict::Better, "although no round was calm for both");
-    assert!(!caveats(&run).contains("calm"));
+    assert!(!caveats(&run).contains("undisturbed"));
 }
 
 #[test]
@@ -115,7 +118,7 @@ fn loss_and_errors_count_in_a_disturbed_trial_but_falling_behind_does_not() {
 fn if_one_subject_lacks_calm_trials_all_count_and_a_caveat_says_so() {
     let run = run_of(["DD...", "DDDD."]);
     assert_eq!(figures(&run), [(500.0, 5), (50_000.0, 5)]);
-    assert!(caveats(&run).contains("too few calm rounds"));
+    assert!(caveats(&run).contains("Too few trials ran undisturbed"));
     assert_eq!(warnings(&run, "machine-busy").len(), 1);
 }
 
@@ -128,7 +131,7 @@ fn bursts_are_left_out_on_a_machine_that_is_never_quite_calm() {
     }
     summarize(&mut run);
     assert_eq!(figures(&run), [(500.0, 3); 2]);
-    assert!(caveats(&run).contains("too few calm rounds"));
+    assert!(caveats(&run).contains("Too few trials ran undisturbed"));
 }
 
 #[test]

@@ -83,7 +83,7 @@ fn the_settings_behind_a_figure_are_named() {
     });
     let page = page(&mut run);
     for wanted in [
-        "nats: not flushed, does not wait for a batch, with ids.",
+        "nats: not flushed, does not wait for a batch, deduplication on.",
         "waits 1 ms for a batch.</p><p>Not default: linger.ms=1.<",
         "a fixed heap, not a need, for kafka (1,024 MiB)",
     ] {
