@@ -7,17 +7,17 @@
 //! # A first test
 //!
 //! Add `tokio` and these lines to `Cargo.toml`, with the path of your clone. They build all queues, without our own
-//! pipeline and servers, and only on Linux:
+//! pipeline and servers, and nothing on Windows:
 //!
 //! ```toml
-//! [target.'cfg(target_os = "linux")'.dev-dependencies]
+//! [target.'cfg(unix)'.dev-dependencies]
 //! queuebench = { path = "../queuebench/harness", default-features = false }
 //!
 //! [profile.dev.package."*"]
 //! debug = false
 //! ```
 //!
-//! Begin a test file with `#![cfg(target_os = "linux")]`, and put this into a `#[tokio::test]`:
+//! Begin a test file with `#![cfg(unix)]`, and put this into a `#[tokio::test]`:
 //!
 //! ```no_run
 //! # async fn test() -> Result<(), queuebench::Error> {

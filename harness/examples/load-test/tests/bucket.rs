@@ -1,6 +1,6 @@
 //! Checks a store that is not ours: a key-value bucket of NATS on three servers, while the links between them are slow.
 
-#![cfg(target_os = "linux")]
+#![cfg(unix)]
 
 use std::sync::Arc;
 use std::time::Duration;

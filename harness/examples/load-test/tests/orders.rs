@@ -1,6 +1,6 @@
 //! The load test of the README.
 
-#![cfg(target_os = "linux")]
+#![cfg(unix)]
 
 #[tokio::test]
 async fn orders_survive_a_broker_crash() -> Result<(), queuebench::Error> {

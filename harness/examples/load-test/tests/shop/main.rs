@@ -1,7 +1,7 @@
 //! Tests a small service on plain async-nats: its handler, the whole service, and its client under our load. A further
 //! test compares two versions of its HTTP checkout.
 
-#![cfg(target_os = "linux")]
+#![cfg(unix)]
 
 mod checkout;
 mod shop;
