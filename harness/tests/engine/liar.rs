@@ -49,6 +49,8 @@ pub(crate) enum Lie {
     RewriteAfterFailover { last: u64 },
     /// Is still recovering when consumers subscribe, and refuses their first `attempts`.
     RefuseConsumers { attempts: u64 },
+    /// Ends a subscription with an error once it has delivered `after` messages.
+    EndSubscription { after: usize },
     /// Has a partition without an owner for the first `looks` at its group, and rejects messages meanwhile.
     Rebalance { looks: u64 },
     /// Reports that it is empty while it recovers, and delivers these messages only afterwards.
@@ -111,7 +113,7 @@ pub(crate) struct LiarPublisher {
 
 impl Queue for Liar {
     type Publisher = LiarPublisher;
-    type Subscriber = Log<NullSubscriber>;
+    type Subscriber = Log<Ending>;
 
     fn backend(&self) -> &'static str {
         "liar"
@@ -152,7 +154,8 @@ impl Queue for Liar {
             self.told.fetch_add(1, Ordering::SeqCst);
             return Err(QueueError::Failed { backend: "liar", reason: "no leader yet".to_owned() });
         }
-        self.inner.subscriber(options).await.map(Log)
+        let left = if let Lie::EndSubscription { after } = self.lie { after } else { usize::MAX };
+        Ok(Log(Ending { inner: self.inner.subscriber(options).await?, left }))
     }
 
     async fn depth(&self) -> Result<Depth, QueueError> {
@@ -369,6 +372,29 @@ impl Publisher for LiarPublisher {
         };
         let _ = tokio::time::timeout(deadline, answered).await;
         usize::try_from(self.open.load(Ordering::SeqCst)).unwrap_or(usize::MAX)
+    }
+}
+
+/// A subscription that fails when no delivery is `left`.
+pub(crate) struct Ending {
+    inner: NullSubscriber,
+    left: usize,
+}
+
+impl Subscriber for Ending {
+    type Delivery = <NullSubscriber as Subscriber>::Delivery;
+
+    async fn recv_batch(
+        &mut self,
+        max: usize,
+        into: &mut Vec<Self::Delivery>,
+    ) -> Result<usize, SubscribeError> {
+        if self.left == 0 {
+            return Err(SubscribeError::Client { backend: "liar", reason: "the group is gone".to_owned() });
+        }
+        let taken = self.inner.recv_batch(max.min(self.left), into).await?;
+        self.left -= taken;
+        Ok(taken)
     }
 }
 

@@ -25,6 +25,7 @@ mod delivery_limit;
 mod drain;
 mod driver;
 mod evidence;
+mod failed_consumers;
 mod first_receipts;
 mod holdings;
 mod in_flight;

@@ -149,6 +149,28 @@ fn a_guest_of_redis_does_no_harm() {
 
 #[test]
 #[ignore = "needs Redis"]
+fn a_full_redis_that_refuses_the_late_group_keeps_its_figures_and_passes_no_gate_on_delivery() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let run = host.begin("", "duration = '4s'\nconsumers = 'absent'", "--gate redis.delivery.lost==0");
+    wait_until("Redis has stored ten messages", || {
+        let statistics = host.tell("INFO commandstats");
+        let calls = statistics.split_once("cmdstat_xadd:calls=").and_then(|(_, rest)| rest.split_once(','));
+        calls.is_some_and(|(calls, _)| calls.parse::<u64>().unwrap() >= 10)
+    });
+    // Right at its limit, Redis takes the group whenever a client has just freed a buffer.
+    host.tell("CONFIG SET maxmemory 1");
+    let run = crate::finish(run, std::time::Duration::from_secs(180));
+    assert_exit(&run, 3);
+    let answer = crate::words(&text(&run.stdout)).join(" ");
+    assert!(answer.contains("could not be read at the end") && answer.contains("OOM"), "{answer}");
+    assert!(!answer.contains("Nothing was measured") && !answer.contains("none lost"), "{answer}");
+    let trial = &host.subject()["trials"][0];
+    assert!(trial["phases"][0]["response_us"]["count"].as_u64() > Some(0), "{trial}");
+    assert_eq!(trial["delivery"]["lost"], 0);
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn a_redis_cluster_is_followed_to_the_stream_also_when_that_moves() {
     let buses = [free_port(), free_port()];
     let nodes = buses.map(|bus| {

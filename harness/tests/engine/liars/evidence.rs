@@ -41,6 +41,35 @@ fn a_server_that_is_gone_at_the_end_is_not_cleared() {
     );
 }
 
+/// The first phase sends 100 messages, and `rest` ends the profile. The trial must not wait for its drain deadline of a minute.
+fn with_failing_consumers(lie: Lie, rest: &str) -> Trial {
+    let profile = PROFILE.replace("20k/s", "500/s").replace("1s", "200ms").replace("20s", "60s") + rest;
+    let begin = Instant::now();
+    let trial = trial(lie, &profile).0.trial;
+    assert!(begin.elapsed() < Duration::from_secs(50));
+    assert_eq!(trial.phases[0].response_us.count, 100);
+    trial
+}
+
+#[test]
+fn a_trial_whose_late_consumers_are_refused_keeps_its_figures() {
+    let jobs = "[consumer]\nwork = '1ms'";
+    let drain = "[[phase]]\nname = 'drain'\nmodel = 'open'\nrate = '100/s'\nduration = '100ms'";
+    for (rest, sent) in [("", 100), (jobs, 100), (drain, 110)] {
+        let lie = Lie::RefuseConsumers { attempts: u64::MAX };
+        let trial = with_failing_consumers(lie, &format!("consumers = 'absent'\n{rest}"));
+        assert_not_verified(&trial, sent, "could not be read at the end: liar: no leader yet");
+        assert_eq!(trial.backlog.map(|backlog| backlog.time_to_parity_s), Some(0.0), "it never drained");
+    }
+}
+
+#[test]
+fn a_trial_whose_subscription_ends_keeps_what_had_arrived() {
+    let trial = with_failing_consumers(Lie::EndSubscription { after: 60 }, "");
+    assert_not_verified(&trial, 40, "the group is gone");
+    assert_eq!(trial.phases[0].end_to_end_us.count, 60);
+}
+
 #[test]
 fn a_short_drain_deadline_hides_no_loss() {
     let trial = hundred_messages(Lie::Lose { every: 30 }, "1s");

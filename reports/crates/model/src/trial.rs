@@ -203,7 +203,10 @@ impl Trial {
         merge::add_new(&mut self.ended_servers, ended_servers);
         merge::add_new(&mut self.server_limits, server_limits);
         merge::replace(&mut self.not_verified, not_verified);
-        merge::replace(&mut self.doubt, doubt);
+        // A milder doubt of a later shard must not turn unread messages into lost ones.
+        if !matches!(self.doubt, Some(Doubt::Unreadable(_))) {
+            merge::replace(&mut self.doubt, doubt);
+        }
         merge::replace(&mut self.cut_short, cut_short);
         merge::replace(&mut self.evidence, evidence);
         merge::replace(&mut self.counterexample, counterexample);

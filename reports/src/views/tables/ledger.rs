@@ -118,13 +118,15 @@ pub(crate) fn backlog(run: &Concluded) -> Option<Table> {
         .flat_map(|subject| subject.trials.iter().map(move |trial| (subject, trial)))
         .filter_map(|(subject, trial)| Some((subject, trial, trial.backlog?)))
         .map(|(subject, trial, backlog)| {
+            let if_drained =
+                |figure: String| if backlog.time_to_parity_s > 0.0 { figure } else { "–".to_owned() };
             vec![
                 subject.name.clone(),
                 (trial.index + 1).to_string(),
                 count(backlog.messages),
                 format!("{} s", significant(backlog.build_s, 3)),
-                format!("{}/s", significant(backlog.drain_per_s, 3)),
-                format!("{} s", significant(backlog.time_to_parity_s, 3)),
+                if_drained(format!("{}/s", significant(backlog.drain_per_s, 3))),
+                if_drained(format!("{} s", significant(backlog.time_to_parity_s, 3))),
             ]
         })
         .collect();

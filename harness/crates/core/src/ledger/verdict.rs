@@ -26,8 +26,10 @@ impl Ledger {
         trial.delivery.drain_deadline_passed &= missing > 0 && unfinished.is_some();
         let in_doubt = limit.filter(|it| unfinished.is_some() || missing > it.used_up);
         let of_limit = in_doubt.map(|it| format!("the server may have dropped them at {}", it.setting));
+        // Even a queue that may lose messages can still hold those that nobody could read.
+        let is_unread = missing > 0 && matches!(doubt, Some(Doubt::Unreadable(_)));
         match unfinished.into_iter().chain(of_limit).reduce(|first, second| format!("{first}; {second}")) {
-            Some(why) if is_owed => {
+            Some(why) if is_owed || is_unread => {
                 trial.withdraw_loss();
                 trial.set_not_verified(format!(
                     "consumers did not receive {missing} of the acknowledged messages, and {why}"

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::clocks::ConsumerClock;
+use super::failed_consumers::FailedConsumers;
 use super::first_receipts::FirstReceipts;
 use super::jobs::Jobs;
 use super::phase::ReplySender;
@@ -100,6 +101,7 @@ pub(super) struct ConsumerSpec {
     /// When any consumer last received a message.
     pub(super) last_received: Arc<AtomicU64>,
     pub(super) resubscriber: Resubscriber,
+    pub(super) failed: FailedConsumers,
 }
 
 /// Starts a consumer, which reports on `ready` when it has subscribed.
@@ -157,6 +159,7 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         stop,
         last_received,
         mut resubscriber,
+        failed,
         ..
     } = spec;
     let mut ready = Some(ready);
@@ -169,21 +172,22 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
         }
     }
     let subscribe = || queue.subscriber(options.clone());
-    let subscribed = if absent && trial.profile.has_faults() {
-        match stop.run_until_cancelled(Box::pin(resubscriber.subscribe(subscribe))).await {
-            Some(subscribed) => subscribed,
-            None => return Ok(ConsumerResult::new(ledger.take(), recorder, 0)),
+    let subscribing = Box::pin(async {
+        if absent && trial.profile.has_faults() {
+            resubscriber.subscribe(subscribe).await
+        } else {
+            subscribe().await
         }
-    } else {
-        subscribe().await
-    };
-    let mut subscriber = match subscribed {
-        Ok(subscriber) => subscriber,
-        Err(error) => {
-            // The coordinator reports the error; this thread has no result.
+    });
+    let mut subscriber = match stop.run_until_cancelled(subscribing).await {
+        Some(Ok(subscriber)) => subscriber,
+        Some(Err(error)) => {
+            // Before the load, the coordinator fails the trial with this error.
             let _ = ready.map(|ready| ready.send(Err(error.clone().into())));
-            return Err(error.into());
+            failed.note(error.into())?;
+            return Ok(ConsumerResult::new(ledger.take(), recorder, 0));
         }
+        None => return Ok(ConsumerResult::new(ledger.take(), recorder, 0)),
     };
     let _ = ready.map(|ready| ready.send(Ok(())));
     let mut batch = Vec::with_capacity(BATCH);
@@ -235,12 +239,23 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Cons
                 Err(error) if resubscriber.forgives(&error) => {
                     drop(subscriber);
                     let subscribing = Box::pin(resubscriber.subscribe(subscribe));
-                    let Some(subscribed) = stop.run_until_cancelled(subscribing).await else { break 'pauses };
-                    subscriber = subscribed?;
+                    subscriber = match stop.run_until_cancelled(subscribing).await {
+                        Some(Ok(subscriber)) => subscriber,
+                        Some(Err(error)) => {
+                            failed.note(error.into())?;
+                            break 'pauses;
+                        }
+                        None => break 'pauses,
+                    };
                     continue 'pauses;
                 }
                 Err(error) => {
-                    return Err(TrialError::Subscribe { group, consumer: index, reason: error.to_string() });
+                    failed.note(TrialError::Subscribe {
+                        group,
+                        consumer: index,
+                        reason: error.to_string(),
+                    })?;
+                    break 'pauses;
                 }
             }
             // Read the clock once for the whole batch.

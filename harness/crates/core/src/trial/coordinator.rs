@@ -139,6 +139,7 @@ impl Coordinator<'_> {
         let errors = [drain::client_errors(topics), pool.subscription_errors.lock().clone()];
         let errors: ClientErrors = errors.into_iter().sum();
         let usage_after = OwnUsage::now().with_network();
+        let failed_consumers = pool.failed_consumers.clone();
         let (producers, mut consumers) = pool.join().await?;
         drop(heartbeat);
         let of_service = consumers.iter_mut().find_map(|consumer| consumer.of_service.take());
@@ -166,7 +167,8 @@ impl Coordinator<'_> {
             outcome.trial.holdings = holdings.count(topics);
         }
         self.describe_clients(&mut outcome, jobs.as_deref(), &errors, events);
-        outcome.trial.doubt = drained.doubt;
+        // A drain that was cut short has not asked, and a consumer may have failed since.
+        outcome.trial.doubt = failed_consumers.doubt().or(drained.doubt);
         outcome.trial.queue_gone = drained.gone;
         outcome.ledger.give_verdict(&mut outcome.trial, promise, groups);
         if let Some(seen) = of_service {
@@ -213,7 +215,8 @@ impl Coordinator<'_> {
                 None => !drain.wait(deadline).await,
             };
             let doubt = drain.doubt(passed, profile).await;
-            if let Some(holdings) = holdings {
+            // What a failed consumer has not read says nothing about a child.
+            if let Some(holdings) = holdings.filter(|_| pool.failed_consumers.count() == 0) {
                 holdings.drain(self.topics, deadline.saturating_sub(begin.elapsed())).await;
             }
             (passed && doubt.is_some(), doubt)

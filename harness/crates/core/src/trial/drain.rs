@@ -68,7 +68,7 @@ impl<'a> Drain<'a> {
     pub(super) async fn wait(&mut self, deadline: Duration) -> bool {
         let arrived = async {
             let begin = Instant::now();
-            loop {
+            while !self.pool.has_no_reader() {
                 let arrival = self.arrival();
                 if arrival.is_complete() && self.is_settled().await || self.poll(arrival).await {
                     return;
@@ -96,6 +96,9 @@ impl<'a> Drain<'a> {
 
     /// Why consumers may not have seen the end of the queue; `None` if they have. Call it while they still receive.
     pub(super) async fn doubt(&mut self, deadline_passed: bool, profile: &Profile) -> Option<Doubt> {
+        if let Some(doubt) = self.pool.failed_consumers.doubt() {
+            return Some(doubt);
+        }
         let totals = self.pool.totals(0);
         // A server that delivered the last message that was sent has shown that it can be read.
         if !deadline_passed && !self.arrival().counts_uncertain && totals.sent == totals.acknowledged {

@@ -180,8 +180,8 @@ impl<'a> QueuePhases<'a> {
     }
 
     async fn time_drain_to(&self, level: u64, resumed: Resumed) {
-        let (messages, at) =
-            self.pool.wait_until_outstanding(level, resumed.received_before, self.stop).await;
+        let drained = self.pool.wait_until_outstanding(level, resumed.received_before, self.stop).await;
+        let Some((messages, at)) = drained else { return };
         if let Some(backlog) = &mut self.found.borrow_mut().backlog {
             backlog.time_to_parity_s = clock::seconds(at.saturating_sub(resumed.at));
             #[expect(clippy::cast_precision_loss, reason = "a count of messages")]

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::arrival::Arrival;
 use super::clocks::{ConsumerClock, ShardClocks};
 use super::consumer::{self, ConsumerHandle, ConsumerResult, ConsumerSpec, SharedLedger};
+use super::failed_consumers::FailedConsumers;
 use super::first_receipts::FirstReceipts;
 use super::jobs::Jobs;
 use super::phase::{Halt, Orders, ReplyReceiver, all_answered};
@@ -43,6 +44,7 @@ pub(super) struct WorkerPool {
     last_received: Arc<AtomicU64>,
     /// Why subscriptions ended or failed after a fault.
     pub(super) subscription_errors: Arc<Mutex<ClientErrors>>,
+    pub(super) failed_consumers: FailedConsumers,
     groups: u64,
     has_faults: bool,
     /// Present if consumers work on their messages.
@@ -83,6 +85,7 @@ impl WorkerPool {
             halt: Halt::new(),
             last_received: Arc::new(AtomicU64::new(clock::now())),
             subscription_errors: Arc::default(),
+            failed_consumers: FailedConsumers::default(),
             groups: u64::from(workload.groups),
             has_faults: trial.profile.has_faults(),
             jobs: Jobs::prepare(topics, plan, trial)?,
@@ -133,6 +136,7 @@ impl WorkerPool {
                         &pool.subscription_errors,
                         &pool.last_received,
                     ),
+                    failed: pool.failed_consumers.clone(),
                 };
                 pool.consumers.push(consumer::start(
                     Arc::clone(queue),
@@ -272,8 +276,14 @@ impl WorkerPool {
         }
     }
 
+    /// Whether every consumer has failed, so that no wait brings another message.
+    pub(super) fn has_no_reader(&self) -> bool {
+        let failed = self.failed_consumers.count();
+        failed > 0 && failed == self.consumers.len()
+    }
+
     pub(super) async fn until_received(&self) {
-        while self.outstanding() > 0 {
+        while self.outstanding() > 0 && !self.has_no_reader() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -286,22 +296,25 @@ impl WorkerPool {
     }
 
     /// Waits until at most `level` messages are outstanding.
-    /// Returns how many were received since the count `before`, and when that was.
+    /// Returns how many were received since the count `before`, and when that was; `None` if no consumer is left.
     pub(super) async fn wait_until_outstanding(
         &self,
         level: u64,
         before: u64,
         stop: &CancellationToken,
-    ) -> (u64, Nanos) {
+    ) -> Option<(u64, Nanos)> {
         let begin = std::time::Instant::now();
         while self.outstanding() > level && !stop.is_cancelled() {
+            if self.has_no_reader() {
+                return None;
+            }
             // Waking often would show in the CPU per message of a slow drain, so the pauses are long while the end is
             // far: a quarter of what is left at the rate so far. If that rate changes, the error is at most 5 %.
             let parts = (self.received() - before) / (self.outstanding().saturating_sub(level) + 1);
             let pause = begin.elapsed() / u32::try_from(4 * parts).unwrap_or(u32::MAX).max(20);
             tokio::time::sleep(POLL_INTERVAL.max(pause)).await;
         }
-        (self.received() - before, clock::now())
+        Some((self.received() - before, clock::now()))
     }
 
     /// Ends all threads and collects what they recorded.

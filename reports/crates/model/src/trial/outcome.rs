@@ -42,7 +42,7 @@ impl Outcome {
 pub enum Doubt {
     /// The server answered, but more messages may come, for this reason.
     Unfinished(String),
-    /// The server did not answer, with this error.
+    /// The server did not answer, or a consumer failed, with this error.
     Unreadable(String),
     /// Nothing arrives any more, but the backend does not count what it holds.
     Uncounted,

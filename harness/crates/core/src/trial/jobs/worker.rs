@@ -70,6 +70,7 @@ pub(in crate::trial) async fn run(
     task: ConsumerTask,
 ) -> Result<ConsumerResult, TrialError> {
     let ConsumerTask { trial, spec, received, ready } = task;
+    let failed = spec.failed.clone();
     let (stop, index) = (spec.stop.clone(), usize::from(spec.index));
     let number =
         usize::from(spec.topic * trial.profile.workload.groups + spec.group) * jobs.members.len() + index;
@@ -101,6 +102,7 @@ pub(in crate::trial) async fn run(
         }
         Ok::<_, TrialError>(())
     };
+    let consuming = async { consuming.await.or_else(|error| failed.note(error)) };
     let transactions = async { if number == 0 { jobs.run_long_transactions(topic).await } else { Ok(()) } };
     let (consumed, held) =
         tokio::join!(stop.run_until_cancelled(Box::pin(consuming)), stop.run_until_cancelled(transactions));
