@@ -92,11 +92,6 @@ cluster-examples:
 bench *ARGS:
     cargo bench "$@"
 
-# Compare our Raft log (`logs`) or key-value state (`states`) with the crates that could replace them.
-[group('measurements')]
-engines *ARGS:
-    cargo run --release --manifest-path benches/engines/Cargo.toml -- "$@"
-
 # Fuzz one parser; `ls harness/fuzz/targets` lists them (needs cargo-fuzz). A panic, a hang or 256 MB is a finding.
 [group('longer checks')]
 fuzz TARGET SECONDS="3600":

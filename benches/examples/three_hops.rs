@@ -12,15 +12,10 @@
 //! `benches/three_hops.sh` alternates that with our own three programs. The third argument sets the threads (default
 //! 2). With `NEXT_HOP_HTTP2` set, a hop calls the next one over a single HTTP/2 connection (prior knowledge). Every hop
 //! serves both protocols.
-//!
-//! The last hop is also the target of the load generators in `benches/generators.sh`. A fourth argument makes it stall
-//! for that many milliseconds at the start of every wall-clock second, so that a load can begin and end between two
-//! stalls.
 #![expect(clippy::print_stderr, reason = "a program for a terminal")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -47,29 +42,21 @@ struct Next {
     port: u16,
 }
 
-/// The last hop.
-struct Last {
-    answered: AtomicU64,
-    /// How long it stalls at the start of every second.
-    stall: Duration,
-}
-
 fn main() {
     let mut arguments = std::env::args().skip(1).map(|argument| argument.parse::<u16>().ok());
     let (Some(Some(port)), next, threads) = (arguments.next(), arguments.next(), arguments.next()) else {
-        eprintln!("usage: three_hops PORT [PORT-OF-THE-NEXT-HOP, 0 for none] [THREADS] [STALL-MS]");
+        eprintln!("usage: three_hops PORT [PORT-OF-THE-NEXT-HOP, 0 for none] [THREADS]");
         std::process::exit(2);
     };
-    let stall = Duration::from_millis(arguments.next().flatten().unwrap_or(0).into());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads.flatten().unwrap_or(2).max(1).into())
         .enable_all()
         .build()
         .expect("a runtime");
-    runtime.block_on(serve(port, next.flatten().filter(|port| *port != 0), stall));
+    runtime.block_on(serve(port, next.flatten().filter(|port| *port != 0)));
 }
 
-async fn serve(port: u16, next: Option<u16>, stall: Duration) {
+async fn serve(port: u16, next: Option<u16>) {
     let app = match next {
         Some(port) => {
             let mut connector = HttpConnector::new();
@@ -80,10 +67,7 @@ async fn serve(port: u16, next: Option<u16>, stall: Duration) {
                 .build(connector);
             Router::new().route("/ingest", post(pass)).with_state(Next { client, port })
         }
-        None => Router::new()
-            .route("/ingest", post(last))
-            .route("/api/v1/ingest", post(last))
-            .with_state(Arc::new(Last { answered: AtomicU64::new(0), stall })),
+        None => Router::new().route("/ingest", post(last)).with_state(Arc::new(AtomicU64::new(0))),
     };
     let listener = TcpListener::bind(("127.0.0.1", port)).await.expect("the port is free").tap_io(|stream| {
         // As our own services do.
@@ -101,15 +85,11 @@ async fn pass(State(next): State<Next>, mut request: Request) -> Response {
     }
 }
 
-async fn last(State(last): State<Arc<Last>>, body: Bytes) -> Response {
-    if !last.stall.is_zero() {
-        let second = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.subsec_nanos());
-        tokio::time::sleep(last.stall.saturating_sub(Duration::from_nanos(second.into()))).await;
-    }
+async fn last(State(answered): State<Arc<AtomicU64>>, body: Bytes) -> Response {
     match serde_json::from_slice::<Record<'_>>(&body) {
         Ok(record) => {
-            let id = last.answered.fetch_add(1, Ordering::Relaxed)
-                + (record.source.len() + record.data.len()) as u64;
+            let id =
+                answered.fetch_add(1, Ordering::Relaxed) + (record.source.len() + record.data.len()) as u64;
             format!("{{\"messageId\":\"{id:036}\",\"status\":\"accepted\"}}").into_response()
         }
         Err(_) => StatusCode::BAD_REQUEST.into_response(),

@@ -74,12 +74,6 @@ yardstick *ARGS: build
     cargo build --release -p queuebench-benches --example three_hops
     benches/three_hops.sh "$@"
 
-# Our HTTP load generator against wrk, oha and goose, in turns on the same server.
-[group('measurements')]
-generators *ARGS:
-    cargo build --release -p queuebench-benches --features goose --example three_hops --example http_generator --example goose_generator
-    benches/generators.sh "$@"
-
 # A steady load for the given minutes: nothing may be lost, and memory, open files and tasks must not grow.
 [group('pipeline')]
 soak MINUTES="10" *ARGS:

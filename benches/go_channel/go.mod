@@ -1,3 +1,0 @@
-module queuebench/gochannel
-
-go 1.21
