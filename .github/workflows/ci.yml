@@ -21,10 +21,19 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - id: list
+        env:
+          # `.ci/kubernetes` needs cgroup v1, which GitHub's own runners lack. The variable names a runner that has it.
+          CGROUP_V1_RUNNER: ${{ vars.CGROUP_V1_RUNNER }}
         run: |
           commands=.ci/run
           if [[ $GITHUB_EVENT_NAME == schedule || $GITHUB_EVENT_NAME == workflow_dispatch ]]; then
-            commands+=$'\n'$(.ci/long --list | sed 's|^|.ci/run --long |')
+            for part in $(.ci/long --list); do
+              if [[ $part == kubernetes && -z $CGROUP_V1_RUNNER ]]; then
+                echo "::notice::The part kubernetes does not run, because the variable CGROUP_V1_RUNNER names no runner."
+              else
+                commands+=$'\n'".ci/run --long $part"
+              fi
+            done
           fi
           echo "list=$(jq --raw-input --null-input --compact-output '[inputs]' <<<"$commands")" >>"$GITHUB_OUTPUT"
   test:
@@ -33,17 +42,24 @@ jobs:
       fail-fast: false
       matrix:
         command: ${{ fromJSON(needs.commands.outputs.list) }}
-    # `.ci/kubernetes` needs cgroup v1, which GitHub's own runners lack. The variable names a runner that has it.
     runs-on: ${{ endsWith(matrix.command, 'kubernetes') && vars.CGROUP_V1_RUNNER || 'ubuntu-24.04' }}
-    timeout-minutes: 75
+    # A private repository's runner has two cores, on which `.ci/run` takes about an hour without its downloads.
+    timeout-minutes: 120
     # `.ci/run` wants Debian and root. It starts a container engine, FUSE and network namespaces of its own.
     container:
       image: rust:1.95.0-bookworm
-      options: --privileged --init --volume /var/lib/docker
-    env:
-      # Not the runner's engine, whose containers would see neither our files nor our loopback.
-      DOCKER_HOST: unix:///run/queuebench-docker.sock
+      # The part `distance` wants over 4 GiB in /dev/shm, which would have 64 MB.
+      options: --privileged --init --shm-size 5g
+      volumes:
+        # Docker, Podman and containerd cannot keep their layers on the container's own overlay.
+        - /var/lib/docker
+        - /var/tmp
+        - /tmp
+        - /usr/local/lib/android:/unused/android
     steps:
+      # GitHub promises 14 GB, and the builds, the tools and the images need about as much.
+      - if: runner.environment == 'github-hosted'
+        run: find /unused/android -mindepth 1 -delete
       - uses: actions/checkout@v6
         with:
           # The part `api` reads the last release from the history.
@@ -51,13 +67,16 @@ jobs:
       # The runner's user owns the clone, and git runs as root in the container.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       # Ubuntu keeps user namespaces from ordinary users. PostgreSQL and the tests of mounts need them.
-      - run: echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+      - if: runner.environment == 'github-hosted'
+        run: echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
       - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: ${{ matrix.command }}
+      # Not the runner's engine, whose containers would see neither our files nor our loopback. Under `env`, the variable
+      # would also reach the `docker exec` with which the runner starts each step.
+      - run: DOCKER_HOST=unix:///run/queuebench-docker.sock ${{ matrix.command }}
   semver:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
