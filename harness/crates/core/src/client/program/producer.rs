@@ -223,6 +223,9 @@ impl Task {
         while is_open || !self.unwritten.is_empty() {
             tokio::select! {
                 biased;
+                // Answers come first, or a backlog of orders here would look like an outage of the server. Each needs an
+                // order, so they cannot starve the orders.
+                heard = self.process.next() => self.hear(heard?)?,
                 order = self.inbox.recv(), if is_open && self.unwritten.len() < UNWRITTEN_MAX => {
                     is_open = self.take(order.unwrap_or(Order::End));
                 }
@@ -230,7 +233,6 @@ impl Task {
                 written = self.writer.write_buf(&mut self.unwritten), if is_writable && !self.unwritten.is_empty() => {
                     is_writable = written.is_ok();
                 }
-                heard = self.process.next() => self.hear(heard?)?,
                 _ = check.tick() => self.check_silence()?,
             }
         }
