@@ -265,7 +265,7 @@ impl Warnings {
                 .map(|(received, acknowledged)| received / run.profile.consumer_groups as f64 / acknowledged);
             let how_far = match table.row(subject, phase).keeping_up.filter(|found| found.is_only_at_peak) {
                 Some(found) => format!("up to {} messages waited at its peak", count(found.largest_backlog)),
-                None => match share.filter(|share| share.is_finite()) {
+                None => match share.filter(|share| *share < 1.0) {
                     Some(share) => format!("they got {:.0} % of what it acknowledged", share * 100.0),
                     None => "its backlog kept growing".to_owned(),
                 },
