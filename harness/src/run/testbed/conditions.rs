@@ -77,10 +77,14 @@ fn crowded(servers: &Servers, Benchmark { request, .. }: &Benchmark) -> Option<W
     let (name, cores) = (&request.name, servers.cores(request));
     (!cores.is_empty() && Cores::beside(&cores).is_none()).then(|| {
         let replicas = if Cores::overlap(&cores) { ", and its replicas shared them with each other" } else { "" };
-        let text = format!(
-            "{name} had all of this machine's cores, so the load ran on them too{replicas}. Lower `cores`, or use a \
-             larger machine."
-        );
+        let text = if queuebench_os::IS_PORTABLE {
+            format!("Only Linux can keep the load off the cores of {name}, so it may have run on them too{replicas}.")
+        } else {
+            format!(
+                "{name} had all of this machine's cores, so the load ran on them too{replicas}. Lower `cores`, or use a \
+                 larger machine."
+            )
+        };
         Warning::new(WarningCode::TooFewCores, Some(name), text)
     })
 }
