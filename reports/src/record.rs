@@ -17,8 +17,8 @@ pub use gate::{AgainstBaseline, GateResult};
 pub use queuebench_model::{
     Backlog, Capacity, CapacityLimit, CapacitySearch, Delivery, DeliveryVerdict, Durability, Failover,
     Interval, Latency, LoadVerdict, Model, Outcome, PhaseSummary, Probe, ProbeKind, Promise, Provisioner,
-    Resources, Series, Settings, Usage, Window,
-    compat::{Fault, Phase, Subject, Trial},
+    Series, Settings, Window,
+    compat::{Fault, Phase, Resources, Subject, Trial, Usage},
 };
 
 /// The `format` of records that this version writes.

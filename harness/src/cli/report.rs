@@ -9,6 +9,7 @@ use indexmap::IndexSet;
 use queuebench_reports::answer::answer;
 use queuebench_reports::export::{self, Format};
 use queuebench_reports::folder::{FolderError, RunFolder};
+use queuebench_reports::gate::Explained;
 use queuebench_reports::render::{self, RenderError};
 use queuebench_reports::run::{Run, WarningCode};
 use queuebench_reports::sweep::Sweep;
@@ -234,11 +235,12 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<bool> {
     }
     let mut run = folder.record()?;
     let results = gates.judge(&mut run).map_err(|e| Usage::new(e.to_string()))?;
+    let decoded = Run::decode(&run);
     for result in &results {
-        say(&result.to_string());
+        say(&Explained::of(&decoded, result).to_string());
     }
     if let Some(baseline) = &gates.baseline
-        && let Some(difference) = Run::decode(&run).pacing_difference(&Run::decode(baseline))
+        && let Some(difference) = decoded.pacing_difference(&Run::decode(baseline))
     {
         say(&difference);
     }

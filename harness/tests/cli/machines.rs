@@ -23,7 +23,7 @@ fn summary(run: &Output) -> String {
 }
 
 /// Runs a script in which `$0` is the program.
-fn with_own_mounts(dir: &Path, script: &str) -> std::io::Result<Output> {
+pub(super) fn with_own_mounts(dir: &Path, script: &str) -> std::io::Result<Output> {
     let mut shell = Command::new("unshare");
     shell.args(["--map-root-user", "--mount", "sh", "-ec", script, PROGRAM]);
     shell.current_dir(dir).env_remove("QUEUEBENCH_REQUIRE").output()

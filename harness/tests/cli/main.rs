@@ -13,6 +13,7 @@ mod experiments;
 mod faults;
 mod folder;
 mod gates;
+mod hidden_proc;
 mod journeys;
 mod kafka;
 mod kubernetes;

@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use queuebench_model::{Direction, Metric, Subject, TRIALS_MIN, Verdict};
 use serde::Serialize;
 
-use super::warnings::bottleneck::what_to_raise;
+use super::warnings::{bottleneck::what_to_raise, not_watched};
 use crate::{
     conclusion::{
         Concluded, Range, SubjectConclusion, Table,
@@ -46,7 +46,9 @@ pub(crate) fn place(run: &Concluded, is_open: bool) -> Placed<'_> {
         let Some(text) = question.caveat(warning) else {
             // The answer itself names these subjects.
             let is_in_answer = warning.is(WarningCode::Skipped) || warning.is(WarningCode::NotVerified);
-            if !is_in_answer && !is_method(run, warning) {
+            let is_in_other = warning.is(WarningCode::SubjectUnobserved)
+                && run.warnings.iter().any(|other| other.is(WarningCode::NotWatched));
+            if !is_in_answer && !is_in_other && !is_method(run, warning) {
                 notes.push(warning);
             }
             continue;
@@ -205,6 +207,9 @@ impl<'r> Question<'r> {
                 ""
             }
 
+            WarningCode::NotWatched if not_watched::may_change_answer(run) => {
+                "To see more, run it on Linux with `/proc`."
+            }
             WarningCode::TooFewTrials
                 if run.capacity.is_none() && !run.partial && run.trials().next().is_some() =>
             {

@@ -107,6 +107,10 @@ impl Concluded {
         &self.conclusion
     }
 
+    pub(crate) fn explained_gates(&self) -> Vec<super::gate::Explained> {
+        super::gate::Explained::all(&self.run)
+    }
+
     pub(crate) fn objective(&self) -> Option<&Objective> {
         self.conclusion.objective.as_ref()
     }

@@ -107,6 +107,9 @@ pub struct Finding {
     pub(crate) value: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
+    /// Why the figure of a gate was not measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) not_measured: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log: Option<LogQuote>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -226,6 +229,7 @@ impl Finding {
             metric: None,
             value: None,
             cause: None,
+            not_measured: None,
             log: None,
             upgrade: None,
             fault: None,

@@ -6,6 +6,7 @@ use super::{
     calls::are_errors_allowed,
     faults::{self, FaultResult},
     finding::{Breach, Detail, Finding, FindingKind, LogQuote, StageCount, WitnessPart},
+    gate::Explained,
     ranking::leaders::Lead,
     upgrade::{self, UpgradeResult},
 };
@@ -366,6 +367,7 @@ fn gates(run: &Run) -> Vec<Finding> {
             metric: Some(result.metric.clone()),
             value: result.value,
             cause: Some(result.gate.clone()),
+            not_measured: Explained::of(run, result).not_measured,
             detail: Detail::Gate(result.clone()),
             ..Finding::new(kind, run, run.subject(&result.subject))
         });

@@ -31,6 +31,7 @@ use reading::Reading;
 
 pub(super) mod allowance;
 mod baseline;
+pub(super) mod explained;
 mod growth;
 mod reading;
 mod slo;
@@ -43,6 +44,8 @@ pub use baseline::differences;
 #[doc(hidden)]
 pub use baseline::differences_between;
 pub(crate) use baseline::{canonical_load, counterpart};
+#[doc(hidden)]
+pub use explained::Explained;
 #[doc(hidden)]
 pub use growth::judge_growth;
 #[doc(inline)]

@@ -15,6 +15,7 @@ use crate::{
 };
 
 pub(super) mod bottleneck;
+pub(super) mod not_watched;
 mod waits;
 
 /// Trials of one subject whose highest figure exceeds the lowest by more than this factor are unstable.
@@ -63,6 +64,9 @@ impl Warnings {
         self.about_differences(run);
         self.about_disturbance(run);
         self.about_cpu_steal(run);
+        if let Some(text) = not_watched::describe(run) {
+            self.push(WarningCode::NotWatched, None, text);
+        }
         let trials = run.subjects.iter().map(|subject| subject.trials.len()).min().unwrap_or(0);
         // Each further trial would make a service act again, and alone it is ranked against nobody.
         let is_one_trial_enough = run.subjects.len() == 1 && run.kind().acts_on_messages;
@@ -228,8 +232,9 @@ impl Warnings {
                 "where the subject may be better than its figures"
             };
             let of = plural(trials.len(), "trial");
+            let was = if bottleneck::is_presumed(subject, phase) { "may have been" } else { "was" };
             let text = format!(
-                "{} in {phase}: the harness itself was the limit in {limited} of {of}, {effect}.{}",
+                "{} in {phase}: the harness itself {was} the limit in {limited} of {of}, {effect}.{}",
                 subject.name,
                 bottleneck::explain(subject, table, phase)
             );
@@ -285,7 +290,7 @@ impl Warnings {
     }
 
     fn about_cost(&mut self, subject: &Subject) {
-        let is_observed = subject.trials.iter().any(|trial| trial.resources.subject_observed);
+        let is_observed = subject.trials.iter().any(|trial| trial.resources.is_subject_observed());
         if subject.trials.is_empty() || is_observed || !SubjectKind::of(subject).sees_its_work {
             return;
         }

@@ -9,7 +9,7 @@ pub struct Environment {
     pub cpu_model: String,
     /// Logical cores this process may use.
     pub cores: u32,
-    /// Physical memory.
+    /// Physical memory; 0 if the system does not show it.
     pub memory_bytes: u64,
     /// Distribution and version.
     pub os: String,

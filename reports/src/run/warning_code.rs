@@ -163,6 +163,8 @@ warning_codes! {
     LoadWaited: "load-waited", "The load waited";
     /// Your test ran side by side with other load tests, so its latencies and rates depend on them.
     SideBySide: "side-by-side", "Side by side";
+    /// The system or a sandbox hid some costs, the threads of the harness, or other work on the machine. The text names them.
+    NotWatched: "not-watched", "Not watched";
 }
 
 impl WarningCode {
@@ -196,7 +198,11 @@ impl WarningCode {
         Self::ALL.contains(&self)
             || matches!(
                 self,
-                Self::NotVerified | Self::ConsumersFellBehind | Self::DisturbedTrials | Self::LoadWaited
+                Self::NotVerified
+                    | Self::ConsumersFellBehind
+                    | Self::DisturbedTrials
+                    | Self::LoadWaited
+                    | Self::NotWatched
             )
     }
 }

@@ -257,9 +257,10 @@ fn meta(run: &Concluded) -> Vec<String> {
     };
     let cores = plural(run.environment.cores as usize, "core");
     let is_shared = run.warnings.iter().any(|warning| warning.is(WarningCode::CoresShared));
-    let machine = match is_shared {
-        true => format!("load and servers share {cores}"),
-        false => format!("{cores}, {}", tables::gib(run.environment.memory_bytes)),
+    let machine = match tables::memory(run) {
+        _ if is_shared => format!("load and servers share {cores}"),
+        Some(memory) => format!("{cores}, {memory}"),
+        None => cores,
     };
     let mut meta = vec![trials, machine, when(&run.started_at)];
     meta.extend(duration(run));

@@ -35,7 +35,7 @@ pub(super) use faults::faults;
 pub(super) use gates::{GateRow, gates};
 pub(super) use ledger::{Ledger, backlog, ledger};
 pub(super) use pairs::{Pairs, comparison_state, pairs};
-pub(super) use settings::{Settings, environment, gib, harness_overhead, settings};
+pub(super) use settings::{Settings, environment, harness_overhead, memory, settings};
 pub(super) use trials::{Trials, trials};
 
 /// The table right below the answer.

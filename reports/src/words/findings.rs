@@ -415,6 +415,12 @@ impl Located<'_> {
         };
         let is_of_phase = is_keeping_up || result.metric.parse::<Metric>().is_ok();
         let phase = if is_of_phase { format!(" in {}", result.phase) } else { String::new() };
+        if let Some(why) = self.finding.not_measured {
+            return Some(format!(
+                "no figure for {}{phase}{} (not measured, as {why})",
+                result.subject, self.at
+            ));
+        }
         let limit = match result.limit {
             None if result.value.is_some() => " (the baseline has no such figure)".to_owned(),
             _ if result.baseline.is_some() => format!(" (limit {limit})"),

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     conclusion::{
         Concluded, DeliveryState, FindingKind, Subject,
-        gate::{GateOutcome, GateResult},
+        gate::{Explained, GateOutcome},
         sweep::{Sweep, label},
     },
     run::{Skipped, Warning, WarningCode},
@@ -36,7 +36,7 @@ const ABOUT_PROMISE: [FindingKind; 7] = [
 ];
 
 pub(crate) fn of_run(run: &Concluded) -> TestSuite {
-    let mut cases = Vec::from_iter(run.gates.iter().map(gate));
+    let mut cases = Vec::from_iter(run.explained_gates().iter().map(gate));
     cases.extend(unfit_gate(run));
     cases.extend(run.subjects.iter().filter_map(|subject| objective(run, subject)));
     cases.extend(run.subjects.iter().map(|subject| promise(run, subject)));
@@ -64,14 +64,15 @@ pub(crate) fn of_sweep(sweep: &Sweep) -> Vec<TestSuite> {
     suites
 }
 
-fn gate(result: &GateResult) -> TestCase {
+fn gate(explained: &Explained) -> TestCase {
+    let result = &explained.result;
     let status = match result.outcome() {
         GateOutcome::Broken => Status::Failure,
         GateOutcome::Holds if !result.is_undecided() => Status::Passed,
         GateOutcome::Holds | GateOutcome::NotEnoughData => Status::Skipped,
     };
     let name = format!("{} in {}: {}", result.subject, result.phase, result.gate);
-    TestCase { class: GATES, name, status, message: result.to_string() }
+    TestCase { class: GATES, name, status, message: explained.to_string() }
 }
 
 /// A gate that fits neither the run nor its baseline fails without a result.

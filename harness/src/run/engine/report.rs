@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use queuebench_reports::comparison::terminal_with_baseline;
 use queuebench_reports::conclusion::{Conclusion, Ending};
 use queuebench_reports::folder::REPORT_FILE;
+use queuebench_reports::gate::Explained;
 use queuebench_reports::record::{Run, Skipped};
 use queuebench_reports::sweep::Sweep;
 use queuebench_reports::terminal::summary_within;
@@ -54,7 +55,8 @@ impl RunReport {
         let missing = self.missing.iter().map(|Skipped { subject, reason }| {
             format!("error: {subject} is required and could not be started: {reason}")
         });
-        self.run.gates.iter().map(ToString::to_string).chain(failures).chain(missing)
+        let gates = Explained::all(&queuebench_reports::run::Run::decode(&self.run));
+        gates.into_iter().map(|gate| gate.to_string()).chain(failures).chain(missing)
     }
 
     /// The exit code of the command.

@@ -151,8 +151,10 @@ impl AnyTestbed for SimulatedTestbed<'_> {
         (trial.index, trial.position) = (params.index, params.position);
         let peak = self.peaks_per_s.entry(subject).or_default();
         *peak = trial.series.windows.iter().map(|it| it.sent).fold(*peak, u64::max);
-        trial.resources.subject.rss_peak_bytes = (20 << 20) + (30 << 20) * *peak / RATE_OF_50_MIB as u64;
-        trial.resources.subject_observed = true;
+        trial.resources.subject.rss_peak_bytes =
+            Some((20 << 20) + (30 << 20) * *peak / RATE_OF_50_MIB as u64);
+        trial.resources.subject.cpu_s = Some(0.0);
+        trial.resources.subject.disk_written_bytes = Some(0);
 
         let (rate_per_s, delivery) = (trial.phases.last().unwrap().offered_per_s, trial.delivery.clone());
         let last_harm = harms.last().copied();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use queuebench_model::{Gauge, Obstacle};
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{Cores, Provisioner};
 use tokio_util::sync::CancellationToken;
@@ -186,8 +187,10 @@ async fn run(
         }
         name_children(&mut result.trial, request);
         usage.fill(&mut result.trial, result.started_ns);
-        if let Some(cause) = usage.why_disk_is_unknown(&result.trial) {
-            bar.note(&format!("the subject's disk writes are not known: {cause}"));
+        usage.list_missing(&mut result.trial, spec.embedded);
+        let of_disk = result.trial.not_measured.obstacle(Gauge::DiskWrites);
+        if let Some(obstacle @ (Obstacle::NoDevice | Obstacle::SharedDisk)) = of_disk {
+            bar.note(&format!("the subject's disk writes are not known: {}", obstacle.words()));
         }
         // A pipeline's client cannot see the queue behind the gateway.
         if services.is_some() && Deployment::of(request).usual_durability() == Durability::NodeLoss {

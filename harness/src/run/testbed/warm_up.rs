@@ -188,7 +188,8 @@ fn figures(trial: &Trial) -> [f64; 2] {
         trial.phases.iter().map(|phase| phase.response_us.p95).filter(|us| *us > 0.0).map(f64::ln).collect();
     #[expect(clippy::cast_precision_loss, reason = "a handful of phases")]
     let mean = logarithms.iter().sum::<f64>() / logarithms.len().max(1) as f64;
-    [mean.exp(), trial.resources.subject.cpu_us_per_message]
+    // A cost that was not measured shows no improvement.
+    [mean.exp(), trial.resources.subject.cpu_us_per_message.unwrap_or(f64::INFINITY)]
 }
 
 /// The measured phases, shortened and at constant rates. `None` if no phase qualifies or the profile has users.

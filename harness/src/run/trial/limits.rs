@@ -102,10 +102,6 @@ impl<'a> LimitWatch<'a> {
                 });
             }
         };
-        if finished.usage.lacks_io() {
-            let text = "the server's network bytes are unknown: this user may not read them from /proc";
-            finished.warnings.push(text.to_owned());
-        }
         let trial = &mut finished.result.trial;
         let evidence = LimitEvidence {
             said: errors_of(trial),

@@ -6,7 +6,7 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use queuebench_model::{CoreUse, Disturbance, Metered, MeteredWindow, Model, Phase, Trial};
+use queuebench_model::{CoreUse, Disturbance, Gauge, Metered, MeteredWindow, Model, Obstacle, Phase, Trial};
 use queuebench_os::clock::thread_cpu;
 use queuebench_os::cpu::{Cores, ForeignCpu};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -41,6 +41,7 @@ const FOREIGN_MAX_OF_MANY_CORES: f64 = 0.25;
 pub(crate) struct Meter {
     thread: JoinHandle<Readings>,
     stop: DropGuard,
+    knows_servers: bool,
 }
 
 /// Running totals in seconds; those of CPU time are per core.
@@ -50,7 +51,7 @@ struct Sample {
     stolen_s: Option<f64>,
     foreign_s: Option<f64>,
     hiccup_s: Option<f64>,
-    throttled_s: f64,
+    throttled_s: Option<f64>,
     suspended_s: f64,
 }
 
@@ -65,9 +66,10 @@ impl Meter {
     pub(crate) fn start(servers: Option<Vec<i32>>, window_ns: Nanos) -> std::io::Result<Self> {
         let (stop, cores) = (CancellationToken::new(), Cores::allowed()?);
         let stopped = stop.clone();
+        let knows_servers = servers.is_some();
         let measure = move || Readings::take(cores, servers, INTERVAL_MIN_NS.max(window_ns / 2), &stopped);
         let thread = std::thread::Builder::new().name("meter".to_owned()).spawn(measure)?;
-        Ok(Self { thread, stop: stop.drop_guard() })
+        Ok(Self { thread, stop: stop.drop_guard(), knows_servers })
     }
 
     /// Writes the disturbance into the record of a trial whose load began at `started`. Blocks for one last sample.
@@ -76,6 +78,23 @@ impl Meter {
         // A panic has been printed, and the trial is valid without readings.
         if let Ok(readings) = self.thread.join() {
             readings.fill(trial, started);
+        }
+        list_missing(trial, self.knows_servers);
+    }
+}
+
+fn list_missing(trial: &mut Trial, knows_servers: bool) {
+    for phase in &trial.phases {
+        let found = phase.disturbance.as_ref().map(|metered| metered.whole).unwrap_or_default();
+        let of_others = if knows_servers { Obstacle::System } else { Obstacle::Unseen };
+        for (gauge, share, obstacle) in [
+            (Gauge::OtherProcesses, found.foreign_share, of_others),
+            (Gauge::StolenTime, found.stolen_share, Obstacle::System),
+            (Gauge::Hiccups, found.hiccup_share, Obstacle::System),
+        ] {
+            if share.is_none() {
+                trial.not_measured.add(gauge, obstacle);
+            }
         }
     }
 }
@@ -128,7 +147,7 @@ impl Readings {
             next = end;
             let whole = self.between(at(phase.start_s), at(phase.end_s));
             let [from, to] = [phase.start_s, phase.end_s].map(at);
-            let throttled_share = self.share(from, to, |sample| Some(sample.throttled_s)).unwrap_or_default();
+            let throttled_share = self.share(from, to, |sample| sample.throttled_s);
             let suspended_share = self.share(from, to, |sample| Some(sample.suspended_s)).unwrap_or_default();
             // What a fault did must be reported, whatever else happened.
             let is_disturbed =
@@ -136,7 +155,7 @@ impl Readings {
             phase.disturbance = Some(Metered {
                 whole,
                 disturbed: is_disturbed,
-                throttled_share: Some(throttled_share),
+                throttled_share,
                 suspended_share: Some(suspended_share),
                 windows,
             });
@@ -163,8 +182,9 @@ impl Readings {
     }
 
     fn between(&self, from: Nanos, to: Nanos) -> Disturbance {
-        let paused =
-            self.share(from, to, |it| Some(it.throttled_s + it.suspended_s)).filter(|share| *share > 0.0);
+        let paused = self
+            .share(from, to, |it| Some(it.throttled_s.unwrap_or(0.0) + it.suspended_s))
+            .filter(|share| *share > 0.0);
         let hiccups = self.share(from, to, |sample| sample.hiccup_s);
         Disturbance {
             stolen_share: self.share(from, to, |sample| sample.stolen_s),
@@ -207,7 +227,7 @@ mod tests {
         let sample = |(second, (throttled_s, suspended_s))| Sample {
             at: second * SECOND,
             hiccup_s: Some(0.0),
-            throttled_s,
+            throttled_s: Some(throttled_s),
             suspended_s,
             ..Sample::default()
         };
@@ -219,7 +239,7 @@ mod tests {
         };
         let found = [0, SECOND, 2 * SECOND].map(|from| readings.between(from, from + SECOND));
         assert_eq!(found.map(|it| readings.exceeds_limits(it, Model::Closed)), [false, true, true]);
-        assert_eq!(readings.share(SECOND, 2 * SECOND, |sample| Some(sample.throttled_s)), Some(0.25));
+        assert_eq!(readings.share(SECOND, 2 * SECOND, |sample| sample.throttled_s), Some(0.25));
     }
 
     #[test]

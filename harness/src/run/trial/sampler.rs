@@ -15,6 +15,7 @@ use crate::clock::{self, Nanos};
 mod charged;
 mod device;
 mod memory;
+mod not_measured;
 
 use charged::ChargedWrites;
 pub(crate) use device::Device;
@@ -34,8 +35,8 @@ pub(crate) struct Sampler {
     device: Option<Device>,
     /// Whether one of the harness's processes has reached the limit of open files.
     is_out_of_files: bool,
-    /// CPU of each of the harness's processes when it was last seen.
-    harness: HashMap<i32, f64>,
+    /// CPU of each of the harness's processes when it was last seen; `None` if it never was.
+    harness: HashMap<i32, Option<f64>>,
     /// Whether one of the subject's processes was seen to be the child of another.
     has_forks: bool,
     traffic: Traffic,
@@ -64,6 +65,10 @@ pub(crate) struct TrialUsage {
     samples: Vec<Sample>,
     /// Whether any of the subject's processes could be read.
     subject_observed: bool,
+    /// Whether the subject has processes, and the system shows none of them.
+    is_subject_hidden: bool,
+    /// The same for the harness.
+    is_harness_hidden: bool,
     device: Option<Device>,
 }
 
@@ -98,13 +103,13 @@ impl Sampler {
 
     /// Watches this process of the harness, too.
     pub(crate) fn watch_harness(&mut self, pid: Option<i32>) {
-        self.harness.extend(pid.map(|pid| (pid, 0.0)));
+        self.harness.extend(pid.map(|pid| (pid, None)));
     }
 
     pub(crate) fn sample(&mut self) {
         for (pid, last) in &mut self.harness {
             let Some(found) = process::of(*pid) else { continue };
-            *last = found.cpu.as_secs_f64();
+            *last = Some(found.cpu.as_secs_f64());
             let is_reached =
                 |limit| process::open_files(&[*pid]).is_some_and(|open| open + FILES_LEFT_MIN > limit);
             self.is_out_of_files |= getrlimit(Resource::Nofile).current.is_some_and(is_reached);
@@ -119,7 +124,7 @@ impl Sampler {
         sample.rss_bytes = memory::total_bytes(&memory);
         sample.tasks = self.tasks.as_ref().map_or(0, |tasks| tasks.load(Ordering::Relaxed));
         sample.cpu_s = self.last.values().sum();
-        sample.harness_cpu_s = self.harness.values().sum();
+        sample.harness_cpu_s = self.harness.values().flatten().sum();
         let charged = self.writes.total(&readings, process::exists);
         sample.lacks_io = charged.is_none();
         sample.disk = self.device.as_ref().and_then(|device| device.read(charged));
@@ -137,7 +142,13 @@ impl Sampler {
 
     pub(crate) fn finish(mut self) -> TrialUsage {
         cut_spikes(&mut self.samples);
-        TrialUsage { samples: self.samples, subject_observed: !self.last.is_empty(), device: self.device }
+        TrialUsage {
+            samples: self.samples,
+            subject_observed: !self.last.is_empty(),
+            is_subject_hidden: self.last.is_empty() && !self.pids.is_empty(),
+            is_harness_hidden: !self.harness.is_empty() && self.harness.values().all(Option::is_none),
+            device: self.device,
+        }
     }
 }
 
@@ -153,23 +164,12 @@ fn cut_spikes(samples: &mut [Sample]) {
 }
 
 impl TrialUsage {
-    /// Whether the subject's processes were seen, but their I/O could not be read.
-    pub(crate) fn lacks_io(&self) -> bool {
-        self.subject_observed && self.samples.last().is_some_and(|last| last.lacks_io)
-    }
-
-    /// Why a phase of `trial` has its other costs, but none for the disk.
-    pub(crate) fn why_disk_is_unknown(&self, trial: &Trial) -> Option<&'static str> {
-        let lacks_figure = |phase: &Phase| phase.cost.cpu_us.is_some() && phase.cost.disk_bytes.is_none();
-        trial.phases.iter().any(lacks_figure).then_some(match self.device {
-            Some(_) => "other processes wrote or deleted much meanwhile",
-            None => "no block device is known under its data",
-        })
-    }
-
-    /// The cores that the harness used in each whole window from `started` on.
+    /// The cores that the harness used in each whole window from `started` on; none if it was not seen.
     pub(crate) fn harness_cores(&self, started: Nanos, window_ns: Nanos) -> Vec<f64> {
-        let used_by = |window: u64| self.at(started + window * window_ns, |sample| sample.harness_cpu_s);
+        let used_by = |window: u64| {
+            self.at(started + window * window_ns, |sample| sample.harness_cpu_s)
+                .filter(|_| !self.is_harness_hidden)
+        };
         (0..)
             .map_while(|window| Some((used_by(window + 1)? - used_by(window)?) / clock::seconds(window_ns)))
             .collect()
@@ -202,7 +202,9 @@ impl TrialUsage {
                 let used = self.at(from + length_ns, of)? - self.at(from, of)?;
                 Some(used.max(0.0) / trial.series.window_s)
             };
-            window.harness_cpu_cores = cores(|sample| sample.harness_cpu_s).or(window.harness_cpu_cores);
+            if !self.is_harness_hidden {
+                window.harness_cpu_cores = cores(|sample| sample.harness_cpu_s).or(window.harness_cpu_cores);
+            }
             if !self.subject_observed {
                 continue;
             }
@@ -238,22 +240,25 @@ impl TrialUsage {
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "counts of bytes")]
-    #[expect(clippy::cast_precision_loss, reason = "counts of messages below 2^53")]
     fn fill_subject(&self, trial: &mut Trial, written: Option<f64>) {
         let (Some(first), Some(last)) = (self.samples.first(), self.samples.last()) else { return };
         let cpu_s = (last.cpu_s - first.cpu_s).max(0.0);
-        let messages = trial.delivery.acknowledged;
-        trial.resources.subject_observed = true;
-        trial.resources.subject = Usage {
-            cpu_s,
-            cpu_us_per_message: if messages == 0 { 0.0 } else { cpu_s * 1e6 / messages as f64 },
-            rss_peak_bytes: self.samples.iter().filter_map(|s| s.rss_bytes).max().unwrap_or(0),
-            disk_written_bytes: written.unwrap_or(0.0) as u64,
+        let usage = Usage {
+            cpu_s: Some(cpu_s),
+            cpu_us_per_message: None,
+            // The peak may lie in a sample that has no figure.
+            rss_peak_bytes: self
+                .samples
+                .iter()
+                .try_fold(0, |peak, s| Some(s.rss_bytes?.max(peak)))
+                .filter(|peak| *peak > 0),
+            disk_written_bytes: written.map(|bytes| bytes as u64),
             network_bytes: last
                 .network_bytes
                 .zip(first.network_bytes)
                 .map(|(now, then)| now.saturating_sub(then)),
         };
+        trial.resources.subject = usage.spread_over(trial.delivery.acknowledged);
     }
 
     /// The subject's usage per message in a phase. Only samples within the phase count: interpolating to its ends would
@@ -319,7 +324,12 @@ pub(crate) mod tests {
         let sample = |(at, bytes)| Sample { at, disk: taken(at, bytes), ..Sample::default() };
         let mut samples = Vec::from_iter((0..).zip([0, 100, 2 << 20, 300, 300, 50]).map(sample));
         cut_spikes(&mut samples);
-        let usage = TrialUsage { samples, subject_observed: true, device: Some(Device::idling_at(0.0)) };
+        let usage = TrialUsage {
+            samples,
+            subject_observed: true,
+            device: Some(Device::idling_at(0.0)),
+            ..TrialUsage::default()
+        };
         assert_eq!(usage.written_in_all(2), Some(300.0));
     }
 
@@ -333,9 +343,9 @@ pub(crate) mod tests {
             trial.resources
         };
         let own = resources(&[i32::try_from(std::process::id()).unwrap()]);
-        assert!(own.subject_observed && own.subject.rss_peak_bytes > 0, "{own:?}");
-        assert!(!resources(&[]).subject_observed);
-        assert!(!resources(&[i32::MAX]).subject_observed, "there is no such process");
+        assert!(own.is_subject_observed() && own.subject.rss_peak_bytes.is_some(), "{own:?}");
+        assert!(!resources(&[]).is_subject_observed());
+        assert!(!resources(&[i32::MAX]).is_subject_observed(), "there is no such process");
     }
 
     #[test]
@@ -356,8 +366,13 @@ pub(crate) mod tests {
         let mut trial = trial(2);
         trial.phases.push(serde_json::from_value::<queuebench_model::compat::Phase>(phase).unwrap().into());
         let samples = [(0, 0), (1, 5), (2, 6), (3, 7), (4, 90)].map(sample).into();
-        TrialUsage { samples, subject_observed: true, device: Some(Device::idling_at(0.0)) }
-            .fill(&mut trial, 0);
+        TrialUsage {
+            samples,
+            subject_observed: true,
+            device: Some(Device::idling_at(0.0)),
+            ..TrialUsage::default()
+        }
+        .fill(&mut trial, 0);
         let wanted = Cost { cpu_us: Some(1_000.0), disk_bytes: Some(300.0), network_bytes: Some(600.0) };
         assert_eq!(trial.phases[0].cost, wanted);
         assert_eq!(trial.disk_writes, [150_000.0, 150_000.0]);
@@ -367,8 +382,12 @@ pub(crate) mod tests {
     fn a_window_has_the_highest_of_the_samples_within_it() {
         let sample = |n: u64| Sample { at: 1_000 + n * 25_000_000, rss_bytes: Some(n), ..Sample::default() };
         let mut trial = trial(5);
-        TrialUsage { samples: (0..=20).map(sample).collect(), subject_observed: true, device: None }
-            .fill(&mut trial, 1_000);
+        TrialUsage {
+            samples: (0..=20).map(sample).collect(),
+            subject_observed: true,
+            ..TrialUsage::default()
+        }
+        .fill(&mut trial, 1_000);
         let highest: Vec<_> = trial.series.windows.iter().map(|window| window.subject_rss_bytes).collect();
         assert_eq!(highest, [3, 7, 11, 15, 19].map(Some));
     }

@@ -8,13 +8,14 @@ use crate::Settings;
 
 mod keys;
 mod record;
+mod resources;
 mod subject;
 #[cfg(test)]
 mod tests;
 mod trial;
 
-pub(crate) use record::WrittenResources;
 pub use record::{Fault, Phase, Subject, Trial};
+pub use resources::{Resources, Usage};
 
 /// The keys of a phase that this version does not know, or cannot read. They are written back as they came.
 #[derive(Clone, Debug, Default, PartialEq)]

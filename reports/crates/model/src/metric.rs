@@ -213,8 +213,10 @@ impl Metric {
                     acknowledged.saturating_sub(phase.end_to_end_us.count) as f64 / acknowledged as f64
                 })
             }
-            Self::CpuPerMessage => usage(provisioner, trial).map(|usage| usage.cpu_us_per_message),
-            Self::RssPeak => usage(provisioner, trial).map(|usage| usage.rss_peak_bytes as f64),
+            Self::CpuPerMessage => {
+                usage(provisioner, trial)?.cpu_us_per_message.filter(|_| trial.delivery.acknowledged > 0)
+            }
+            Self::RssPeak => usage(provisioner, trial)?.rss_peak_bytes.map(|bytes| bytes as f64),
             Self::PhaseCpuPerMessage => {
                 phase.cost.cpu_us.or_else(|| cpu_of_windows(provisioner, trial, phase))
             }
@@ -285,7 +287,7 @@ fn cpu_of_windows(provisioner: Provisioner, trial: &Trial, phase: &Phase) -> Opt
     let (mut cores, mut messages) = (0.0, 0);
     for window in inner {
         cores += if provisioner == Provisioner::Embedded {
-            window.harness_cpu_cores?
+            trial.harness_cores(phase, window)?
         } else {
             window.subject_cpu_cores?
         };
@@ -297,7 +299,7 @@ fn cpu_of_windows(provisioner: Provisioner, trial: &Trial, phase: &Phase) -> Opt
 /// The resource usage that is attributed to the subject.
 fn usage(provisioner: Provisioner, trial: &Trial) -> Option<Usage> {
     let resources = &trial.resources;
-    if resources.subject_observed {
+    if resources.is_subject_observed() {
         Some(resources.subject)
     } else if provisioner == Provisioner::Embedded {
         Some(resources.harness)

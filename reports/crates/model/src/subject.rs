@@ -181,9 +181,11 @@ impl Subject {
         self.provisioner == Provisioner::Embedded
     }
 
-    /// Whether the machine's disturbance was measured during its trials.
+    /// Whether any signal of the machine's disturbance was measured during its trials.
     pub fn is_metered(&self) -> bool {
-        self.phases().any(|phase| phase.disturbance.is_some())
+        self.phases()
+            .flat_map(|phase| &phase.disturbance)
+            .any(|found| found.disturbed || found.whole.shares().next().is_some())
     }
 
     /// The worst of all its trials; `None` if it had none. A trial that failed is not verified.

@@ -13,6 +13,7 @@ mod fault_cost;
 mod holding;
 mod merge;
 mod message_times;
+mod not_measured;
 mod outcome;
 mod parts;
 mod program;
@@ -33,6 +34,7 @@ pub use fault::{Fault, FaultKind, Victim};
 pub use fault_cost::{FaultCost, MessagesHit, Outage, PartKind, RecoveryDoubt, SlowedLatency};
 pub use holding::Holding;
 pub use message_times::{Delays, DueBin, MessageTimes};
+pub use not_measured::{Gauge, NotMeasured, Obstacle};
 pub use outcome::{DeliveryLimit, Doubt, Outcome, Witness};
 pub use parts::{Part, PartRecorder, PartTimes, Parts, Route};
 pub use program::ProgramFigures;
@@ -99,6 +101,8 @@ pub struct Trial {
     pub extension_s: Option<f64>,
     /// The bytes that the subject wrote to disk in each window, from the first on.
     pub disk_writes: Vec<f64>,
+    /// Empty in a record before 0.1.8.
+    pub not_measured: NotMeasured,
 }
 
 impl Trial {
@@ -139,6 +143,7 @@ impl Trial {
             upgrades: Vec::new(),
             extension_s: None,
             disk_writes: Vec::new(),
+            not_measured: NotMeasured::default(),
         }
     }
 
@@ -182,6 +187,7 @@ impl Trial {
             upgrades,
             extension_s,
             disk_writes,
+            not_measured,
         } = shard;
         merge::phases(&mut self.phases, phases);
         self.violation_kinds.resize(self.delivery.violations.len(), ViolationKind::Other);
@@ -224,6 +230,7 @@ impl Trial {
         merge::replace(&mut self.upgrades, upgrades);
         merge::replace(&mut self.extension_s, extension_s);
         merge::replace(&mut self.disk_writes, disk_writes);
+        self.not_measured.absorb(&not_measured);
     }
 
     pub fn phase(&self, name: &str) -> Option<&Phase> {
@@ -233,6 +240,15 @@ impl Trial {
     /// The windows of the series that lie within a phase.
     pub fn windows_within(&self, phase: &Phase) -> impl Iterator<Item = &Window> + use<'_> {
         self.series.within(phase.start_s, phase.end_s)
+    }
+
+    /// The cores that the harness used in a window of a phase. Where windows were not watched, it is the mean of the phase.
+    pub fn harness_cores(&self, phase: &Phase, window: &Window) -> Option<f64> {
+        self.resources.harness.cpu_s?;
+        if self.not_measured.has(Gauge::HarnessCpuSeries) {
+            return Some(phase.harness_cpu?.as_secs_f64() / phase.length_s());
+        }
+        window.harness_cpu_cores
     }
 
     /// Whether acknowledged messages did not arrive and are not proven lost.

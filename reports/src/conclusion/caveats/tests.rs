@@ -199,3 +199,27 @@ fn a_run_that_measured_nothing_is_not_told_to_use_more_trials() {
     assert!(!titles(&mut run).contains(&"Too few trials".to_owned()));
     assert!(!notes(&run).contains(&"too-few-trials".to_owned()));
 }
+
+#[test]
+fn what_the_system_hides_is_one_caveat_if_it_could_change_the_answer() {
+    use queuebench_model::{Gauge, Obstacle, Usage};
+
+    let (mut run, _) = sample::raw(6);
+    let hide = |run: &mut Run, gauge, obstacle| {
+        for trial in &mut run.subjects[1].trials {
+            trial.edit(|trial| {
+                trial.resources.subject = Usage::default();
+                trial.not_measured.add(gauge, obstacle);
+            });
+        }
+        let caveats = titles(run).into_iter().filter(|title| title == "Not watched").count();
+        let mut notes = notes(run);
+        notes.retain(|code| code == "not-watched" || code == "subject-unobserved");
+        (caveats, notes.join(" "))
+    };
+    assert_eq!(hide(&mut run, Gauge::Cpu, Obstacle::Unseen), (0, "subject-unobserved".to_owned()));
+    assert_eq!(hide(&mut run, Gauge::NetworkBytes, Obstacle::Permission), (0, "not-watched".to_owned()));
+    assert_eq!(hide(&mut run, Gauge::StolenTime, Obstacle::System), (1, String::new()));
+    let text = &run.warnings.iter().find(|warning| warning.code == "not-watched").unwrap().text;
+    assert!(text.contains("stolen time; the CPU and network bytes of nats."), "{text}");
+}

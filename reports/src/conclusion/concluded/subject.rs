@@ -141,10 +141,11 @@ impl Subject {
     pub(crate) fn client_cores(&self, phase: &str) -> Option<f64> {
         let trials = self.measured().counted(phase).filter_map(|(trial, phase)| {
             let cores: Vec<f64> =
-                trial.windows_within(phase).filter_map(|window| window.harness_cpu_cores).collect();
-            let of_program = trial
-                .program
-                .map_or(0.0, |program| program.usage.cpu_us_per_message * phase.achieved_per_s / 1e6);
+                trial.windows_within(phase).filter_map(|window| trial.harness_cores(phase, window)).collect();
+            let of_program = match trial.program {
+                Some(program) => program.usage.cpu_us_per_message? * phase.achieved_per_s / 1e6,
+                None => 0.0,
+            };
             (!cores.is_empty()).then(|| cores.iter().sum::<f64>() / cores.len() as f64 + of_program)
         });
         median(&trials.collect::<Vec<_>>())
@@ -164,12 +165,12 @@ impl Subject {
 
     /// The CPU time of the harness and its client for one message.
     pub(crate) fn client_cpu_us(&self) -> Option<f64> {
-        self.median_of(|trial| Some(trial.resources.harness.cpu_us_per_message))
+        self.median_of(|trial| trial.resources.harness.cpu_us_per_message)
     }
 
     /// `None` unless it is a program.
-    pub(crate) fn program_usage(&self, figure: fn(Usage) -> f64) -> Option<f64> {
-        self.median_of(|trial| Some(figure(trial.program?.usage)))
+    pub(crate) fn program_usage(&self, figure: fn(Usage) -> Option<f64>) -> Option<f64> {
+        self.median_of(|trial| figure(trial.program?.usage))
     }
 
     /// How much longer than planned its load went on.

@@ -118,9 +118,14 @@ pub fn differences_between(run: &Run, baseline: &Run) -> Vec<String> {
     let (here, there) = (&run.environment, &baseline.environment);
     let machine = |environment: &Environment| {
         let cores = plural(environment.cores as usize, "core");
-        format!("{}, {cores}, {} MiB", environment.cpu_model, environment.memory_bytes >> 20)
+        match environment.memory_bytes {
+            0 => format!("{}, {cores}", environment.cpu_model),
+            bytes => format!("{}, {cores}, {} MiB", environment.cpu_model, bytes >> 20),
+        }
     };
-    let same_memory = (here.memory_bytes as f64 / there.memory_bytes as f64 - 1.0).abs() <= SAME_MEMORY;
+    let is_memory_known = here.memory_bytes > 0 && there.memory_bytes > 0;
+    let same_memory =
+        !is_memory_known || (here.memory_bytes as f64 / there.memory_bytes as f64 - 1.0).abs() <= SAME_MEMORY;
     let is_known = here.cores > 0 && there.cores > 0;
     if is_known && (here.cpu_model != there.cpu_model || here.cores != there.cores || !same_memory) {
         found.push(format!("it was made on another machine ({}, here {})", machine(there), machine(here)));

@@ -46,6 +46,12 @@ static KINDS: [Kind; 3] = [
     },
 ];
 
+/// Whether this metric of a result is read from the subject's processes. A service counts its tasks itself.
+pub(super) fn is_of_processes(metric: &str) -> bool {
+    let [memory, open_files, _] = &KINDS;
+    metric == memory.metric || metric == open_files.metric
+}
+
 /// Adds a gate result for each subject and resource. A resource that could not be observed fails its gate.
 pub fn judge_growth(run: &mut Run) {
     for subject in &run.subjects {

@@ -2,7 +2,7 @@
 
 use queuebench_model::{KeptUp, Metric, Stage, Subject, condition::LedgerCount};
 
-use super::total;
+use super::{explained::why_not_measured, total};
 use crate::{
     conclusion::{
         statistics::{by_round, median},
@@ -81,7 +81,8 @@ impl Reading {
 
     /// The median over the rounds; `None` unless most of them ran to their end.
     pub(super) fn of_phase(subject: &Subject, row: &Row, phase: &str, metric: Metric) -> Option<Self> {
-        if row.is_cut_short {
+        // The stored summary of an earlier version has 0 for a cost that was not measured.
+        if row.is_cut_short || why_not_measured(subject, phase, metric).is_some() {
             return None;
         }
         // The summary in a stored record lacks the metrics that came with later releases.

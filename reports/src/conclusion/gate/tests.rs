@@ -404,3 +404,36 @@ fn a_gate_asks_who_kept_up_and_fails_if_that_is_not_decided() {
     assert!(headline.contains("with “did not keep up” for nats in steady-2k"), "{headline}");
     assert!("*.sale.kept_up == 2".parse::<Gate>().unwrap_err().expected.contains("1 or 0"));
 }
+
+#[test]
+fn a_gate_on_a_cost_that_was_not_measured_fails_and_says_why() {
+    use queuebench_model::{Gauge, Obstacle};
+
+    let (mut run, _) = sample::run();
+    // An earlier version wrote these zeros where it could not read `/proc`.
+    for trial in &mut run.subjects[0].trials {
+        trial.resources.harness = record::Usage::default();
+    }
+    for trial in &mut run.subjects[1].trials {
+        trial.edit(|trial| {
+            trial.phases.iter_mut().for_each(|phase| phase.cost.disk_bytes = None);
+            trial.not_measured.add(Gauge::DiskWrites, Obstacle::SharedDisk);
+        });
+    }
+    for (gate, why) in [
+        ("memory.steady-2k.rss_peak_bytes < 9GB", "this system does not show it"),
+        ("memory.steady-2k.cpu_us_per_message < 1s", "this system does not show it"),
+        (
+            "memory.steady-2k.network_bytes_per_message < 9GB",
+            "the subject runs in the process of the harness",
+        ),
+        (
+            "nats.steady-2k.disk_bytes_per_message < 9GB",
+            "other processes wrote or deleted much on the same disk",
+        ),
+    ] {
+        let result = gate.parse::<Gate>().unwrap().evaluate(&run, None).unwrap().remove(0);
+        let line = Explained::of(&crate::run::Run::decode(&run), &result).to_string();
+        assert!(!result.holds && line.ends_with(&format!("was not measured, as {why}")), "{line}");
+    }
+}

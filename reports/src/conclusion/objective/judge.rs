@@ -12,6 +12,7 @@ use crate::{
     conclusion::{
         consumers,
         gate::Slo,
+        gate::explained::why_not_measured,
         how_cut,
         statistics::{Vote, by_round, peak_per_s},
         table::{ClockDoubt, Omission, Row, Table},
@@ -136,7 +137,10 @@ impl Objective {
             let is_unknown =
                 |metric: &Metric| phases.iter().all(|phase| subject.median(phase, *metric).is_none());
             let unknown = self.conditions.iter().map(Slo::metric).filter(is_unknown);
-            reasons.extend(unknown.map(|metric| format!("{} was not measured", metric.title())));
+            reasons.extend(unknown.map(|metric| match why_not_measured(subject, &self.phase, metric) {
+                Some(why) => format!("{} was not measured, as {why}", metric.title()),
+                None => format!("{} was not measured", metric.title()),
+            }));
             reasons.extend(self.left_open(table, subject, phases));
             let is_too_fine = |condition: &&Slo| {
                 condition.metric() == Metric::Unavailable

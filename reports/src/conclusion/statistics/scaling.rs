@@ -169,7 +169,7 @@ fn point(subject: &Subject, phase: &str) -> Option<Point> {
 /// The mean over the windows that lie within the phase.
 fn cores_used(trial: &Trial, phase: &str) -> Option<f64> {
     let phase = trial.phase(phase)?;
-    let harness = trial.resources.harness.cpu_s / trial.phases.last()?.end_s.max(1e-9);
+    let harness = trial.resources.harness.cpu_s? / trial.phases.last()?.end_s.max(1e-9);
     let used: Vec<f64> = trial
         .windows_within(phase)
         .filter_map(|window| Some(window.subject_cpu_cores? + window.harness_cpu_cores.unwrap_or(harness)))

@@ -18,6 +18,11 @@ fn usual<'s>(subject: &'s Subject, phase: &'s str) -> Option<&'s Bottleneck> {
     all.iter().copied().max_by_key(|one| all.iter().filter(|other| other.remedy() == one.remedy()).count())
 }
 
+/// Whether the harness counts as the limit only because nothing rules that out.
+pub(super) fn is_presumed(subject: &Subject, phase: &str) -> bool {
+    matches!(usual(subject, phase), Some(Bottleneck::Unwatched { .. }))
+}
+
 /// What the user can do, if the harness was the limit.
 pub(in crate::conclusion) fn what_to_raise(subject: &Subject, table: &Table, phase: &str) -> Option<String> {
     table.row(subject, phase).doubt.is_limited.then(|| match usual(subject, phase) {

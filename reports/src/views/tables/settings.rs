@@ -45,18 +45,24 @@ pub(crate) fn settings(run: &Concluded, palette: &Palette) -> Vec<Settings> {
         .collect()
 }
 
-pub(crate) fn gib(bytes: u64) -> String {
+/// That of the machine; `None` if the system did not show it.
+pub(crate) fn memory(run: &Concluded) -> Option<String> {
+    let bytes = run.environment.memory_bytes;
     let gib = bytes as f64 / 1_073_741_824.0;
-    format!("{} GiB", trimmed((gib * 10.0).round() / 10.0))
+    (bytes > 0).then(|| format!("{} GiB", trimmed((gib * 10.0).round() / 10.0)))
 }
 
 pub(crate) fn environment(run: &Concluded) -> Vec<(String, String)> {
     let environment = &run.environment;
     let cores = plural(environment.cores as usize, "core");
+    let system = match environment.kernel.as_str() {
+        "" => environment.os.clone(),
+        kernel => format!("{}, kernel {kernel}", environment.os),
+    };
     let facts = [
         ("CPU", Some(format!("{}, {cores}", environment.cpu_model))),
-        ("Memory", Some(gib(environment.memory_bytes))),
-        ("System", Some(format!("{}, kernel {}", environment.os, environment.kernel))),
+        ("Memory", memory(run)),
+        ("System", Some(system)),
         ("Virtualization", environment.virtualization.clone()),
         ("Data on", environment.data_filesystem.clone()),
         (
@@ -94,8 +100,14 @@ pub(crate) fn harness_overhead(run: &Concluded) -> Vec<(String, String)> {
         ),
         ("Schedule lag p50".to_owned(), us(own.schedule_lag_p50_us)),
         ("Schedule lag p99".to_owned(), us(own.schedule_lag_p99_us)),
-        ("CPU".to_owned(), format!("{} per {paced}{}", us(own.cpu_us_per_message), run.counted.one())),
     ];
+    // An earlier version wrote 0 where it could not read its CPU time.
+    if own.cpu_us_per_message > 0.0 {
+        facts.push((
+            "CPU".to_owned(),
+            format!("{} per {paced}{}", us(own.cpu_us_per_message), run.counted.one()),
+        ));
+    }
     if run.warnings.iter().any(|warning| warning.is(WarningCode::ShortCalibration)) {
         facts.insert(0, ("Measured".to_owned(), "briefly, so the p99 is rough".to_owned()));
     }

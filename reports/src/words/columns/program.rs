@@ -12,7 +12,7 @@ pub(crate) struct ProgramColumn {
     pub(crate) title: &'static str,
     pub(crate) detail: &'static str,
     unit: Unit,
-    value: fn(Usage) -> f64,
+    value: fn(Usage) -> Option<f64>,
 }
 
 const ALL: [ProgramColumn; 2] = [
@@ -26,7 +26,7 @@ const ALL: [ProgramColumn; 2] = [
         title: "program memory",
         detail: "at peak",
         unit: Unit::Bytes,
-        value: |usage| usage.rss_peak_bytes as f64,
+        value: |usage| usage.rss_peak_bytes.map(|bytes| bytes as f64),
     },
 ];
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use queuebench_model::{Fault, ProgramFigures, Trial};
+use queuebench_model::{Fault, Gauge, Obstacle, ProgramFigures, Trial};
 use queuebench_queue::{
     ClientErrors, Completions, Depth, DepthError, Promise, Queue, QueueError, Statistics, SubscribeOptions,
 };
@@ -169,8 +169,12 @@ impl Program {
     pub(crate) fn add_figures(&self, trial: &mut Trial) {
         let mut activity = self.activity.lock();
         let exact = activity.depth.filter(|(_, asked)| activity.changed + clock::nanos(IDLE) <= *asked);
+        let usage = self.launcher.sampler.usage(trial.delivery.acknowledged);
+        if usage.cpu_s.is_none() {
+            trial.not_measured.add(Gauge::ProgramUsage, Obstacle::System);
+        }
         trial.program = Some(ProgramFigures {
-            usage: self.launcher.sampler.usage(trial.delivery.acknowledged),
+            usage,
             final_depth: exact.map(|(depth, _)| depth),
             unended: activity.jobs.unended(),
             done_twice: Some(activity.jobs.done_twice),

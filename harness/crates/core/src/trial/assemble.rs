@@ -5,8 +5,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use queuebench_model::histograms::{Histograms, Key, Kind, Span, new_histogram};
 use queuebench_model::{
-    Backlog, Bottleneck, Delivery, Latency, LoadVerdict, MessageTimes, Model, NOISE_THRESHOLD, PacingFacts,
-    Phase, Resources, Series, Trial, Window,
+    Backlog, Bottleneck, Delivery, Gauge, Latency, LoadVerdict, MessageTimes, Model, NOISE_THRESHOLD,
+    Obstacle, PacingFacts, Phase, Resources, Series, Trial, Window,
 };
 
 use super::consumer::ConsumerResult;
@@ -40,6 +40,7 @@ pub(crate) struct PhaseMark {
     pub(crate) received_while: u64,
     pub(crate) own_cpu_s: f64,
     pub(crate) saturated_thread: Option<Bottleneck>,
+    pub(crate) has_hidden_threads: bool,
 }
 
 impl PhaseMark {
@@ -138,6 +139,10 @@ pub(crate) fn assemble(
         backlog: collected.backlog,
         ..Trial::new(delivery)
     };
+    super::usage::list_missing(&mut trial);
+    if collected.marks.iter().any(|mark| mark.has_hidden_threads) {
+        trial.not_measured.add(Gauge::HarnessThreads, Obstacle::System);
+    }
     for (index, mark) in collected.marks.iter().enumerate() {
         super::bottleneck::judge_thread(&mut trial, index, mark.saturated_thread.clone());
     }

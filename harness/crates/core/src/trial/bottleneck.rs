@@ -16,6 +16,10 @@ use super::TrialConfig;
 use crate::clock::{self, Pacing};
 use crate::profile::Profile;
 
+mod hidden_threads;
+
+pub(crate) use hidden_threads::HiddenThreads;
+
 /// A thread that runs for this share of a phase has no time left.
 const BUSY_SHARE: f64 = 0.9;
 /// The kernel counts CPU time in steps of 10 ms, so a shorter phase shows no share.

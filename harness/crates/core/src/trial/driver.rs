@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::assemble::{PhaseMark, STOP_MARGIN};
 use super::barrier::Barrier;
-use super::bottleneck::ThreadTimes;
+use super::bottleneck::{HiddenThreads, ThreadTimes};
 use super::phase::{Halt, Orders, PhaseOrder, ReplyReceiver, SegmentOrder, all_answered};
 use super::usage::OwnUsage;
 use super::{SETTLE_DEADLINE, TrialConfig, TrialError};
@@ -200,6 +200,7 @@ impl<T: Threads> Driver<'_, T> {
         let load = async {
             let usage = OwnUsage::now();
             let thread_times = ThreadTimes::of_phase(self.spec, index);
+            let hidden_threads = HiddenThreads::of_trial(self.spec);
             let is_followed = until_end.await;
             let mark = PhaseMark {
                 start: order.start,
@@ -207,7 +208,8 @@ impl<T: Threads> Driver<'_, T> {
                 sent_by: if is_followed { order.planned_end } else { clock::now() },
                 received_while: self.threads.totals(origin).received - received_before,
                 own_cpu_s: OwnUsage::now().cpu_s - usage.cpu_s,
-                saturated_thread: thread_times.saturated(),
+                saturated_thread: thread_times.saturated().or_else(|| hidden_threads.as_ref()?.suspected()),
+                has_hidden_threads: hidden_threads.is_some(),
             };
             PhaseEnd { mark, is_followed }
         };

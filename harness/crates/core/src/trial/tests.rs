@@ -319,6 +319,7 @@ fn a_generator_that_skips_is_caught_with_the_exact_count() {
                 received_while: 0,
                 own_cpu_s: 0.0,
                 saturated_thread: None,
+                has_hidden_threads: false,
             }],
             producers: vec![parts::ProducerResult { id: 0, send, ack, ledger }],
             consumers: Vec::new(),

@@ -1,6 +1,6 @@
 //! The resource use of this process.
 
-use queuebench_model::Usage;
+use queuebench_model::{Gauge, Obstacle, Trial, Usage};
 use queuebench_os::network::Traffic;
 use queuebench_os::{clock, process};
 
@@ -31,16 +31,28 @@ impl OwnUsage {
 
     /// What was used since `before`, spread over `messages`.
     pub(crate) fn since(&self, before: &Self, messages: u64) -> Usage {
-        let cpu_s = self.cpu_s - before.cpu_s;
-        #[expect(clippy::cast_precision_loss, reason = "exact below 2^53 messages")]
-        let cpu_us_per_message = if messages == 0 { 0.0 } else { cpu_s * 1e6 / messages as f64 };
         let growth = |now: Option<u64>, then: Option<u64>| Some(now?.saturating_sub(then?));
-        Usage {
-            cpu_s,
-            cpu_us_per_message,
-            rss_peak_bytes: self.rss_peak_bytes.unwrap_or(0),
-            disk_written_bytes: growth(self.disk_written_bytes, before.disk_written_bytes).unwrap_or(0),
+        let usage = Usage {
+            cpu_s: Some(self.cpu_s - before.cpu_s),
+            cpu_us_per_message: None,
+            rss_peak_bytes: self.rss_peak_bytes,
+            disk_written_bytes: growth(self.disk_written_bytes, before.disk_written_bytes),
             network_bytes: growth(self.network_bytes, before.network_bytes),
+        };
+        usage.spread_over(messages)
+    }
+}
+
+/// Lists the figures of this process that the system did not show.
+pub(super) fn list_missing(trial: &mut Trial) {
+    let own = trial.resources.harness;
+    for (gauge, figure) in [
+        (Gauge::HarnessMemory, own.rss_peak_bytes),
+        (Gauge::HarnessDiskWrites, own.disk_written_bytes),
+        (Gauge::HarnessNetworkBytes, own.network_bytes),
+    ] {
+        if figure.is_none() {
+            trial.not_measured.add(gauge, Obstacle::System);
         }
     }
 }

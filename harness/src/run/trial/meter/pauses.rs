@@ -18,8 +18,9 @@ impl PauseClocks {
         Self { groups: Cgroup::own("cpu"), suspended_s: 0.0 }
     }
 
-    pub(super) fn throttled_s(&self) -> f64 {
-        self.groups.iter().map(|group| group.throttled().as_secs_f64()).sum()
+    /// `None` if the system shows no cgroup.
+    pub(super) fn throttled_s(&self) -> Option<f64> {
+        self.groups.iter().map(|group| group.throttled().as_secs_f64()).reduce(|sum, more| sum + more)
     }
 
     /// The monotonic clock stands still in a suspend, and the one since boot does not.

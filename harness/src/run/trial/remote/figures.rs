@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_model::{Clocks, LoadVerdict, Phase, Subject, Trial};
+use queuebench_model::{Clocks, Gauge, LoadVerdict, Obstacle, Phase, Subject, Trial};
 use queuebench_reports::run::{Warning, WarningCode};
 
 use super::clock::Uncertainty;
@@ -16,8 +16,17 @@ const THROTTLED_SHARE_MAX: f64 = 0.01;
 
 /// Adds the CPU use of one machine. Returns a warning for each measured phase in which it was throttled.
 pub(super) fn add_cpu(trial: &mut Trial, cpu: &CpuUse, machine: &str) -> Vec<String> {
-    for (window, cores) in trial.series.windows.iter_mut().zip(&cpu.cores) {
-        *window.harness_cpu_cores.get_or_insert(0.0) += cores;
+    // A load of one window may end before that window does.
+    if cpu.cores.is_empty() && trial.series.windows.len() > 1 {
+        trial.not_measured.add(Gauge::HarnessCpuSeries, Obstacle::System);
+    }
+    if trial.not_measured.has(Gauge::HarnessCpuSeries) {
+        // The sum of the other machines would pass for the whole.
+        trial.series.windows.iter_mut().for_each(|window| window.harness_cpu_cores = None);
+    } else {
+        for (window, cores) in trial.series.windows.iter_mut().zip(&cpu.cores) {
+            *window.harness_cpu_cores.get_or_insert(0.0) += cores;
+        }
     }
     let mut warnings = Vec::new();
     for (phase, throttled_s) in trial.phases.iter_mut().zip(&cpu.throttled_s) {

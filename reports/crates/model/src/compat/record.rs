@@ -3,9 +3,10 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
+use super::Resources;
 use crate::{
-    Backlog, Delivery, Durability, Failover, Latency, LoadVerdict, Model, PhaseSummary, Provisioner,
-    Resources, Series, Settings, Usage,
+    Backlog, Delivery, Durability, Failover, Latency, LoadVerdict, Model, PhaseSummary, Provisioner, Series,
+    Settings,
 };
 
 /// One system under comparison with its settings.
@@ -111,31 +112,4 @@ pub struct Fault {
     /// When the fault ended, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_s: Option<f64>,
-}
-
-/// The serialized form of `Resources`. The subject's figures appear at the top level (`resources.cpu_s`) and again
-/// under `subject`, where readers of earlier records expect them.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct WrittenResources {
-    #[serde(flatten)]
-    direct: Usage,
-    #[serde(default)]
-    subject: Option<Usage>,
-    #[serde(default)]
-    harness: Usage,
-    #[serde(default)]
-    subject_observed: bool,
-}
-
-impl From<Resources> for WrittenResources {
-    fn from(Resources { subject, harness, subject_observed }: Resources) -> Self {
-        Self { direct: subject, subject: Some(subject), harness, subject_observed }
-    }
-}
-
-impl From<WrittenResources> for Resources {
-    fn from(written: WrittenResources) -> Self {
-        let WrittenResources { direct, subject, harness, subject_observed } = written;
-        Self { subject: subject.unwrap_or(direct), harness, subject_observed }
-    }
 }

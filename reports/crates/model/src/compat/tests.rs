@@ -1,7 +1,10 @@
 use pretty_assertions::assert_eq;
 use serde_json::{Value, json};
 
-use crate::{Delivery, Doubt, FaultKind, Outcome, Phase, Subject, Trial, ViolationKind, When, compat};
+use crate::{
+    Delivery, Doubt, FaultKind, Gauge, Obstacle, Outcome, Phase, Resources, Subject, Trial, Usage,
+    ViolationKind, When, compat,
+};
 
 fn released_trial(extras: &[Value]) -> compat::Trial {
     let counts = json!({
@@ -93,4 +96,44 @@ fn only_an_older_record_has_the_kind_of_a_violation_in_its_sentence() {
     trial.edit(|trial| trial.withdraw_violations(|_| true));
     assert_eq!(trial.outcome(), Outcome::Kept);
     assert!(trial.phases[0].extra.is_empty());
+}
+
+fn seen() -> Usage {
+    Usage {
+        cpu_s: Some(0.9),
+        cpu_us_per_message: Some(1e5),
+        rss_peak_bytes: Some(1 << 20),
+        disk_written_bytes: Some(0),
+        network_bytes: Some(7),
+    }
+}
+
+fn trial_with(resources: Resources) -> Trial {
+    Trial { resources, ..released_trial(&[json!({})]).decode() }
+}
+
+#[test]
+fn a_record_tells_a_figure_that_was_not_measured_from_zero() {
+    let only_cpu = Usage { rss_peak_bytes: None, disk_written_bytes: None, network_bytes: None, ..seen() };
+    for usage in [seen(), only_cpu, Usage::default()] {
+        let resources = Resources { subject: usage, harness: usage };
+        let written = json!(compat::Trial::from(trial_with(resources)));
+        assert_eq!(written["resources"]["disk_written_bytes"], 0);
+        assert!(written["resources"]["harness"]["rss_peak_bytes"].is_u64(), "{written}");
+        assert_eq!(serde_json::from_value::<compat::Trial>(written).unwrap().decode().resources, resources);
+    }
+}
+
+#[test]
+fn a_sum_of_shards_is_unknown_if_one_shard_saw_nothing() {
+    let seeing = trial_with(Resources { subject: seen(), harness: seen() });
+    let mut blind = trial_with(Resources::default());
+    blind.not_measured.add(Gauge::Memory, Obstacle::System);
+    blind.not_measured.add(Gauge::HarnessMemory, Obstacle::System);
+    for [mut merged, other] in [[seeing.clone(), blind.clone()], [blind, seeing]] {
+        merged.absorb(other);
+        assert_eq!(merged.resources.harness, Usage::default());
+        assert_eq!(merged.resources.subject.rss_peak_bytes, seen().rss_peak_bytes);
+        assert_eq!(Vec::from_iter(merged.not_measured.each()), [(Gauge::HarnessMemory, Obstacle::System)]);
+    }
 }

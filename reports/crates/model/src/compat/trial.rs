@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     OtherKeys,
     keys::{Keys, Unreadable},
-    record,
+    record, resources,
 };
 use crate::{Fault, FaultKind, Outcome, Phase, Trial, Victim, ViolationKind, Window};
 
@@ -33,6 +33,7 @@ fn trial_keys(trial: &mut Trial, keys: &mut Keys<'_>) {
     keys.detail("upgrades", &mut trial.upgrades);
     keys.detail("overtime_s", &mut trial.extension_s);
     keys.detail("disk_bytes_by_window", &mut trial.disk_writes);
+    keys.detail("not_measured", &mut trial.not_measured);
     keys.pair(["client_errors", "client_error"], &mut trial.client_errors);
     rejection_keys(trial, keys);
     violation_keys(trial, keys);
@@ -108,11 +109,11 @@ pub(super) fn decode(released: record::Trial, unreadable: &mut Unreadable) -> Tr
     let record::Trial { index, position, mut phases, delivery, resources, faults, series, backlog, deaths } =
         released;
     let faults = faults.into_iter().map(Fault::from).collect();
-    let mut trial =
-        Trial { index, position, resources, faults, series, backlog, deaths, ..Trial::new(delivery) };
+    let mut trial = Trial { index, position, faults, series, backlog, deaths, ..Trial::new(delivery) };
     // Any phase may have them, since merged shards may have ended in different ones.
     let maps = phases.iter_mut().map(|phase| &mut phase.extra).collect();
     trial_keys(&mut trial, &mut Keys::Read(maps, unreadable));
+    trial.resources = resources::decode(resources, &trial.not_measured);
     trial.phases = phases.into_iter().map(|phase| decode_phase(phase, unreadable)).collect();
     trial
 }
@@ -126,10 +127,11 @@ impl From<record::Trial> for Trial {
 impl From<Trial> for record::Trial {
     fn from(mut trial: Trial) -> Self {
         let mut phases: Vec<record::Phase> = trial.phases.drain(..).map(Into::into).collect();
+        let resources = resources::encode(trial.resources, &mut trial.not_measured);
         if let Some(last) = phases.last_mut() {
             trial_keys(&mut trial, &mut Keys::Write(&mut last.extra));
         }
-        let Trial { index, position, delivery, resources, faults, series, backlog, deaths, .. } = trial;
+        let Trial { index, position, delivery, faults, series, backlog, deaths, .. } = trial;
         let faults = faults.into_iter().map(Into::into).collect();
         Self { index, position, phases, delivery, resources, faults, series, backlog, deaths }
     }

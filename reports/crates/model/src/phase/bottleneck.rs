@@ -39,6 +39,10 @@ pub enum Bottleneck {
     Machine {
         harness_share: f64,
     },
+    /// Threads that the system does not show used `cores` together. That is enough for one of them to have had no time left.
+    Unwatched {
+        cores: f64,
+    },
 }
 
 impl Bottleneck {
@@ -49,7 +53,8 @@ impl Bottleneck {
             Self::ConsumerThread { .. }
             | Self::ClientThread { .. }
             | Self::Bound { .. }
-            | Self::Machine { .. } => true,
+            | Self::Machine { .. }
+            | Self::Unwatched { .. } => true,
         }
     }
 
@@ -60,6 +65,7 @@ impl Bottleneck {
             Self::ProducerThread { .. } => "raise `producers`",
             Self::ConsumerThread { .. } => "raise `consumers`",
             Self::ClientThread { .. } => "raise `producers` and `consumers`",
+            Self::Unwatched { .. } => "repeat the run on a system that shows threads",
             Self::Linger { .. } => "raise `in_flight` or lower `linger_ms`",
             Self::Window => "raise `in_flight`",
             Self::Machine { .. } => "give the load more cores, or other machines with `--on`",
@@ -96,6 +102,9 @@ impl fmt::Display for Bottleneck {
                     f,
                     "our client's {in_flight} requests in flight made {partitions} partitions take turns"
                 );
+            }
+            Self::Unwatched { cores } => {
+                return write!(f, "threads of ours that could not be watched used {cores:.1} cores");
             }
             Self::Window => {
                 return f.write_str("the window of messages in flight was too small to load the server");

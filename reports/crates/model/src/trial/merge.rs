@@ -112,9 +112,9 @@ fn merge_phase(phase: &mut Phase, mut shard: Phase) {
     let are_together = (phase.start_s - shard.start_s).abs() <= TOGETHER_SHARE * shard.length_s();
     // Each rate covers its own shard's time span, so convert to message counts before adding.
     let messages = |rate: f64, phase: &Phase| rate * phase.length_s();
-    let sum = |pick: fn(&Phase) -> f64| messages(pick(phase), phase) + messages(pick(&shard), &shard);
-    let achieved = sum(|phase| phase.achieved_per_s);
-    let received = sum(|phase| phase.received_per_s);
+    let of_both = |pick: fn(&Phase) -> f64| messages(pick(phase), phase) + messages(pick(&shard), &shard);
+    let achieved = of_both(|phase| phase.achieved_per_s);
+    let received = of_both(|phase| phase.received_per_s);
     phase.start_s = phase.start_s.min(shard.start_s);
     phase.end_s = phase.end_s.max(shard.end_s);
     let seconds = (phase.end_s - phase.start_s).max(f64::MIN_POSITIVE);
@@ -135,7 +135,7 @@ fn merge_phase(phase: &mut Phase, mut shard: Phase) {
     phase.timed_out += shard.timed_out;
     phase.blocked += shard.blocked;
     phase.unassigned = combine(phase.unassigned, shard.unassigned, |a, b| (a.0 + b.0, a.1 + b.1));
-    phase.harness_cpu = combine(phase.harness_cpu, shard.harness_cpu, Add::add);
+    phase.harness_cpu = sum(phase.harness_cpu, shard.harness_cpu);
     phase.is_left_out |= shard.is_left_out;
     replace(&mut phase.bottleneck, shard.bottleneck.clone());
     phase.consumers = combine(phase.consumers.take(), shard.consumers, ConsumerFigures::merged);
@@ -163,27 +163,29 @@ fn worse(a: LoadVerdict, b: LoadVerdict) -> LoadVerdict {
     if rank(b) > rank(a) { b } else { a }
 }
 
+/// A sum is unknown if one of its parts is.
+fn sum<T: Add<Output = T>>(a: Option<T>, b: Option<T>) -> Option<T> {
+    Some(a? + b?)
+}
+
 pub(super) fn resources(resources: &mut Resources, shard: Resources, acknowledged: u64) {
-    resources.harness = Usage {
-        cpu_s: resources.harness.cpu_s + shard.harness.cpu_s,
-        cpu_us_per_message: 0.0,
-        rss_peak_bytes: resources.harness.rss_peak_bytes + shard.harness.rss_peak_bytes,
-        disk_written_bytes: resources.harness.disk_written_bytes + shard.harness.disk_written_bytes,
-        network_bytes: combine(resources.harness.network_bytes, shard.harness.network_bytes, Add::add),
+    let Resources { subject, harness } = *resources;
+    let harness = Usage {
+        cpu_s: sum(harness.cpu_s, shard.harness.cpu_s),
+        cpu_us_per_message: None,
+        rss_peak_bytes: sum(harness.rss_peak_bytes, shard.harness.rss_peak_bytes),
+        disk_written_bytes: sum(harness.disk_written_bytes, shard.harness.disk_written_bytes),
+        network_bytes: sum(harness.network_bytes, shard.harness.network_bytes),
     };
-    let mine = resources.subject;
-    let theirs = shard.subject;
-    resources.subject = Usage {
-        cpu_s: mine.cpu_s.max(theirs.cpu_s),
-        cpu_us_per_message: 0.0,
-        rss_peak_bytes: mine.rss_peak_bytes.max(theirs.rss_peak_bytes),
-        disk_written_bytes: mine.disk_written_bytes.max(theirs.disk_written_bytes),
-        network_bytes: mine.network_bytes.max(theirs.network_bytes),
+    let subject = Usage {
+        cpu_s: combine(subject.cpu_s, shard.subject.cpu_s, f64::max),
+        cpu_us_per_message: None,
+        rss_peak_bytes: subject.rss_peak_bytes.max(shard.subject.rss_peak_bytes),
+        disk_written_bytes: subject.disk_written_bytes.max(shard.subject.disk_written_bytes),
+        network_bytes: subject.network_bytes.max(shard.subject.network_bytes),
     };
-    resources.subject_observed |= shard.subject_observed;
-    let per_message = |cpu_s: f64| if acknowledged == 0 { 0.0 } else { cpu_s * 1e6 / acknowledged as f64 };
-    resources.harness.cpu_us_per_message = per_message(resources.harness.cpu_s);
-    resources.subject.cpu_us_per_message = per_message(resources.subject.cpu_s);
+    *resources =
+        Resources { subject: subject.spread_over(acknowledged), harness: harness.spread_over(acknowledged) };
 }
 
 pub(super) fn series(series: &mut Series, shard: Series) {
@@ -217,7 +219,7 @@ fn merge_window(window: &mut Window, shard: &Window) {
     window.end_to_end_p95_us = highest(window.end_to_end_p95_us, shard.end_to_end_p95_us);
     window.backlog = combine(window.backlog, shard.backlog, Add::add);
     window.subject_cpu_cores = highest(window.subject_cpu_cores, shard.subject_cpu_cores);
-    window.harness_cpu_cores = combine(window.harness_cpu_cores, shard.harness_cpu_cores, Add::add);
+    window.harness_cpu_cores = sum(window.harness_cpu_cores, shard.harness_cpu_cores);
     window.subject_rss_bytes = window.subject_rss_bytes.max(shard.subject_rss_bytes);
     window.subject_open_files = window.subject_open_files.max(shard.subject_open_files);
     window.subject_tasks = window.subject_tasks.max(shard.subject_tasks);

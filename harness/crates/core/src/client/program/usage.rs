@@ -117,12 +117,10 @@ impl Sampler {
         let groups = self.samples.groups.lock();
         let cpu = groups.iter().map(|it| it.lock()).filter_map(|it| Some(it.cpu - it.cpu_when_ready?));
         let cpu_s = cpu.sum::<Duration>().as_secs_f64();
-        Usage {
-            cpu_s,
-            cpu_us_per_message: if jobs == 0 { 0.0 } else { cpu_s * 1e6 / jobs as f64 },
-            rss_peak_bytes: *self.samples.peak_bytes.lock(),
-            ..Usage::default()
-        }
+        // Every process has some memory, so none was seen if there is none.
+        let rss_peak_bytes = Some(*self.samples.peak_bytes.lock()).filter(|bytes| *bytes > 0);
+        let is_seen = cpu_s > 0.0 || rss_peak_bytes.is_some();
+        Usage { cpu_s: is_seen.then_some(cpu_s), rss_peak_bytes, ..Usage::default() }.spread_over(jobs)
     }
 }
 

@@ -96,6 +96,7 @@ impl Load {
             received_while: 0,
             own_cpu_s: 0.0,
             saturated_thread: None,
+            has_hidden_threads: false,
         };
         let groups = u16::from(case.subject != Subject::Store);
         let collected = Collected {

@@ -136,6 +136,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
         received_while: 0,
         own_cpu_s: 0.0,
         saturated_thread: None,
+        has_hidden_threads: false,
     };
     let collected = Collected {
         origin: 0,

@@ -1,0 +1,63 @@
+//! Tells why the samples of a trial lack a figure.
+
+use queuebench_model::{Gauge, Obstacle, Phase, Trial};
+
+use super::TrialUsage;
+
+impl TrialUsage {
+    /// Lists what [`fill`](Self::fill) left without a figure.
+    pub(crate) fn list_missing(&self, trial: &mut Trial, is_embedded: bool) {
+        if self.is_harness_hidden {
+            trial.not_measured.add(Gauge::HarnessCpuSeries, Obstacle::System);
+        }
+        if !self.subject_observed {
+            let obstacle = if is_embedded {
+                Obstacle::Embedded
+            } else if self.is_subject_hidden {
+                Obstacle::System
+            } else {
+                Obstacle::Unseen
+            };
+            for gauge in Gauge::OF_SUBJECT {
+                trial.not_measured.add(gauge, obstacle);
+            }
+            return;
+        }
+        let whole = trial.resources.subject;
+        // A phase without any cost was too short for two samples.
+        let costs =
+            || trial.phases.iter().map(|phase: &Phase| phase.cost).filter(|cost| cost.cpu_us.is_some());
+        let lacks_disk = whole.disk_written_bytes.is_none() || costs().any(|cost| cost.disk_bytes.is_none());
+        let lacks_network = whole.network_bytes.is_none() || costs().any(|cost| cost.network_bytes.is_none());
+        if whole.rss_peak_bytes.is_none() {
+            trial.not_measured.add(Gauge::Memory, Obstacle::System);
+        }
+        if lacks_disk {
+            trial.not_measured.add(Gauge::DiskWrites, self.obstacle_of_disk(trial));
+        }
+        if lacks_network {
+            trial.not_measured.add(Gauge::NetworkBytes, self.obstacle_of_network(trial));
+        }
+    }
+
+    /// A system that hides the writes of our own process hides those of any.
+    fn obstacle_of_disk(&self, trial: &Trial) -> Obstacle {
+        if self.samples.iter().any(|sample| sample.disk.is_some()) {
+            Obstacle::SharedDisk
+        } else if self.device.is_some() || trial.resources.harness.disk_written_bytes.is_none() {
+            Obstacle::System
+        } else {
+            Obstacle::NoDevice
+        }
+    }
+
+    fn obstacle_of_network(&self, trial: &Trial) -> Obstacle {
+        if trial.resources.harness.network_bytes.is_none() {
+            Obstacle::System
+        } else if self.samples.last().is_some_and(|last| last.lacks_io) {
+            Obstacle::Permission
+        } else {
+            Obstacle::OwnNetwork
+        }
+    }
+}
