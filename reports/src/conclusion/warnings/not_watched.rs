@@ -35,7 +35,7 @@ pub(super) fn describe(run: &Run) -> Option<String> {
     }
     let mut text = format!("The run could not watch {}.", parts.join("; "));
     if names(&hidden, &OF_MACHINE).is_some() {
-        text += " A disturbed trial may count as calm.";
+        text += " So it may have missed a disturbance.";
     }
     if hidden.contains(&Gauge::HarnessThreads) {
         text += " Where unwatched threads used a whole core, the harness counts as the limit.";
