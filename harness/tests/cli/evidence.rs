@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+use queuebench_os::IS_PORTABLE;
 use serde_json::Value;
 
 use crate::folder::Folder;
@@ -34,7 +35,7 @@ fn a_fault_that_no_subject_can_get_is_refused() {
     let plan = |flags: &str| queuebench(dir.path(), &words(&format!("compare queues --dry-run {flags}")));
     for (flags, wanted) in [
         ("--backends redis --faults kill-follower", "redis has a single server"),
-        ("--backends nats --faults cut-leader", "add --replicas 3"),
+        ("--backends nats --faults cut-leader", if IS_PORTABLE { "need Linux" } else { "add --replicas 3" }),
         ("--backends memory --profile failover", "memory has no server"),
         ("--backends memory --faults kill-consumer", "memory has no client"),
         ("--backends nats --at nats=127.0.0.1:1 --faults kill-leader", "runs already"),

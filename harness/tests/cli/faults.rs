@@ -118,6 +118,10 @@ fn a_pipeline_over_three_replicas_outlives_their_leader() {
 
 #[test]
 fn a_dry_run_prints_the_timeline_and_starts_nothing() {
+    // A dry run refuses what the run would.
+    if queuebench_os::IS_PORTABLE {
+        return;
+    }
     let dir = with_profile(QUICK);
     let command = "compare queues --backends kafka,redis --replicas 3 --faults cut-leader --dry-run";
     let output = text(&queuebench(dir.path(), &words(command)).stdout);

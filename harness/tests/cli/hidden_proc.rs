@@ -39,7 +39,9 @@ fn what_a_sandbox_hides_is_unknown_and_fails_its_gate() {
     );
     assert_eq!(said.matches("Not watched:").count(), 1, "{said}");
     assert!(
-        said.contains("could not watch other processes, stolen time and hiccups; the harness's"),
+        said.contains(
+            "could not watch other processes, stolen time and pauses of the machine; the harness's"
+        ),
         "{said}"
     );
     assert!(!said.contains(" 0.0 µs CPU"), "{said}");

@@ -450,6 +450,10 @@ fn a_killed_run_ends_its_shards_and_its_folder_still_renders() {
 
 #[test]
 fn a_run_goes_on_when_a_build_replaces_its_program() {
+    // Only Linux can start a file that has been removed.
+    if queuebench_os::IS_PORTABLE {
+        return;
+    }
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let program = dir.path().join("queuebench");
     std::fs::hard_link(PROGRAM, &program).unwrap();

@@ -54,7 +54,9 @@ fn a_soak_checks_for_resource_growth() {
     let names: Vec<_> = gates.iter().map(|gate| gate["gate"].as_str().unwrap_or_default()).collect();
     assert_eq!(names, ["memory does not grow", "open files do not grow", "tasks do not grow"]);
     for gate in gates {
-        assert!(gate["value"].is_number() && gate["limit"].is_number(), "{gate}");
+        // The services share the pages of one program, and only Linux tells how many.
+        let is_known = !(queuebench_os::IS_PORTABLE && gate["metric"] == "rss_growth_bytes");
+        assert_eq!([gate["value"].is_number(), gate["limit"].is_number()], [is_known; 2], "{gate}");
     }
     assert_eq!(record["subjects"][0]["trials"][0]["delivery"]["lost"], 0);
 }

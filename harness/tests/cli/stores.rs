@@ -167,7 +167,9 @@ duration = "1s"
 
 /// The stores stay linearizable under those faults, and the record and the page show it.
 fn holds_while_members_fail(stores: &str, via: &str) {
-    let dir = with_profile(BROKEN);
+    // The portable side cannot cut links.
+    let of_leader = if queuebench_os::IS_PORTABLE { "pause" } else { "cut" };
+    let dir = with_profile(&BROKEN.replace("cut", of_leader));
     let line = format!("compare kv --profile quick.toml --backends {stores} --via {via} --require all");
     assert_exit(&queuebench(dir.path(), &words(&line)), 0);
     let record = record(dir.path());
@@ -179,7 +181,7 @@ fn holds_while_members_fail(stores: &str, via: &str) {
         let trial = &subject["trials"][0];
         let faults = trial["faults"].as_array().expect("a list");
         let kinds: Vec<_> = faults.iter().map(|fault| fault["kind"].as_str().expect("a word")).collect();
-        assert_eq!(kinds, ["cut", "kill"], "both faults were applied");
+        assert_eq!(kinds, [of_leader, "kill"], "both faults were applied");
         assert!(faults[0]["target"].as_str().expect("a name").ends_with("(leader)"), "{faults:?}");
         assert!(faults[1]["target"].as_str().expect("a name").ends_with("(follower)"), "{faults:?}");
         // The leader's clients had to find the next one: they waited, or were refused until there was one.
@@ -191,7 +193,7 @@ fn holds_while_members_fail(stores: &str, via: &str) {
     }
     let page = page(dir.path());
     assert!(
-        stores.split(',').all(|store| page.contains(&format!("cut of {store} node-"))),
+        stores.split(',').all(|store| page.contains(&format!("{of_leader} of {store} node-"))),
         "the chart marks and names the fault"
     );
     // A slash is escaped.

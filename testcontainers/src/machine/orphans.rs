@@ -172,6 +172,19 @@ mod tests {
     }
 
     #[test]
+    fn a_record_that_names_this_boot_differently_stays_while_its_owner_may_live() {
+        for (pid, stays) in [(process::own_pid(), true), (i32::MAX, false)] {
+            let (cache, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+            let mut record = Record::new(cache.path(), "r", "theirs", Some(data.path().to_owned())).unwrap();
+            record.entry.host = "another-boot".to_owned();
+            record.entry.owner = ProcessId { pid, start_ticks: 1 };
+            record.write().unwrap();
+            sweep(cache.path());
+            assert_eq!(data.path().exists(), stays);
+        }
+    }
+
+    #[test]
     fn records_of_another_pid_namespace_are_left_alone() {
         let cache = tempfile::tempdir().unwrap();
         fs::create_dir(cache.path().join("run")).unwrap();

@@ -110,8 +110,8 @@ async fn keeps_its_data(backend: Server, via: Via) {
         }
         _ => Vec::new(),
     };
-    let options =
-        StartOptions { cuttable: true, run_label: label.clone(), arguments, ..common::options(via) };
+    let cuttable = !queuebench_os::IS_PORTABLE;
+    let options = StartOptions { cuttable, run_label: label.clone(), arguments, ..common::options(via) };
     let mut cluster = open(backend, &options).await;
     let provisioner = if via == Via::Docker { Provisioner::Docker } else { Provisioner::Native };
     assert!(cluster.members().iter().all(|member| member.provisioner() == provisioner));
@@ -124,19 +124,23 @@ async fn keeps_its_data(backend: Server, via: Via) {
     assert!(put(&cluster, leader, 'a'));
     agree(&cluster, &[0, 1, 2]).await;
 
-    cluster.members()[leader].cut().await.unwrap();
-    put_somewhere(&cluster, &others, 'b').await;
-    // The isolated member serves local reads, but no request that needs a quorum.
-    assert_eq!(has_key(&cluster, leader, 'a', true), Some(true));
-    assert_eq!(has_key(&cluster, leader, 'b', true), Some(false));
-    assert_ne!(has_key(&cluster, leader, 'b', false), Some(false), "a stale linearizable read");
-    agree(&cluster, &others).await;
-    cluster.members()[leader].heal().await.unwrap();
-    common::eventually("the one that was cut off caught up", async || {
-        has_key(&cluster, leader, 'b', false) == Some(true)
-    })
-    .await;
-    agree(&cluster, &[0, 1, 2]).await;
+    if cuttable {
+        cluster.members()[leader].cut().await.unwrap();
+        put_somewhere(&cluster, &others, 'b').await;
+        // The isolated member serves local reads, but no request that needs a quorum.
+        assert_eq!(has_key(&cluster, leader, 'a', true), Some(true));
+        assert_eq!(has_key(&cluster, leader, 'b', true), Some(false));
+        assert_ne!(has_key(&cluster, leader, 'b', false), Some(false), "a stale linearizable read");
+        agree(&cluster, &others).await;
+        cluster.members()[leader].heal().await.unwrap();
+        common::eventually("the one that was cut off caught up", async || {
+            has_key(&cluster, leader, 'b', false) == Some(true)
+        })
+        .await;
+        agree(&cluster, &[0, 1, 2]).await;
+    } else {
+        put_somewhere(&cluster, &[0, 1, 2], 'b').await;
+    }
 
     cluster.members()[others[0]].kill().await.unwrap();
     put_somewhere(&cluster, &[leader, others[1]], 'c').await;

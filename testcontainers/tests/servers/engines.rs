@@ -119,6 +119,10 @@ fn an_engine_may_take_long_to_describe_itself() {
 
 #[test]
 fn an_image_that_we_make_goes_by_its_id() {
+    // That image is for our own nodes.
+    if queuebench_os::IS_PORTABLE {
+        return;
+    }
     let client = async {
         let options = StartOptions { program: Some("/bin/sh".into()), ..common::options(Via::Docker) };
         failure(Server::Kv, options).await;

@@ -163,16 +163,15 @@ pub(crate) fn check(
     subjects: &[SubjectRequest],
     remarks: Remarks<'_>,
 ) -> anyhow::Result<()> {
-    super::platform::check(profile, subjects, options.via, &|server| {
-        external_server(options, server).is_some()
-    })?;
     faults::check(profile, subjects, options.via)?;
     check_users(profile, subjects)?;
     check_servers(options, subjects)?;
     super::service::check_brokers(options, subjects)?;
     // Find bad files and settings before any server starts.
     let (longest, _) = profile.check_files_verbose(&mut |line| remarks.say(line))?;
-    check_settings(profile, subjects, longest, &|server| external_server(options, server).is_some(), remarks)
+    let is_given = |server| external_server(options, server).is_some();
+    check_settings(profile, subjects, longest, &is_given, remarks)?;
+    Ok(super::platform::check(profile, subjects, options.via, &is_given)?)
 }
 
 /// The subjects and servers that must start: from `--require`, else from `QUEUEBENCH_REQUIRE`. Every entry of the flag

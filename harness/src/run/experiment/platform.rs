@@ -1,4 +1,4 @@
-//! Refuses what this system cannot do, before anything starts.
+//! Refuses what this system cannot do, before anything starts. `faults::check` refuses disk faults, since it tries a mount.
 
 use queuebench_os::{LinuxOnly, NeedsLinux};
 use queuebench_testcontainers::{Server, Via};
@@ -16,20 +16,12 @@ pub(crate) fn check(
     via: Via,
     is_given: &dyn Fn(Server) -> bool,
 ) -> Result<(), Usage> {
-    check_faults(profile).map_err(|refusal| Usage::new(format!("profile {}: {refusal}", profile.name)))?;
+    if profile.cuts() {
+        LinuxOnly::LinkFaults.require().map_err(|refusal| Usage::new(refusal.to_string()))?;
+    }
     for subject in subjects {
         check_servers(subject, via, is_given)
             .map_err(|refusal| Usage::new(format!("{}: {refusal}", subject.name)))?;
-    }
-    Ok(())
-}
-
-fn check_faults(profile: &Profile) -> Result<(), NeedsLinux> {
-    if profile.breaks_disks() {
-        LinuxOnly::DiskFaults.require()?;
-    }
-    if profile.cuts() {
-        LinuxOnly::LinkFaults.require()?;
     }
     Ok(())
 }

@@ -400,7 +400,8 @@ impl Case {
         let names = Vec::from_iter(self.subjects.iter().map(|it| it.name)).join(",");
         let flags = [
             ("--backends", Some(names.as_str())),
-            ("--via", Some("native")),
+            // Nothing starts, but the portable side would refuse PostgreSQL as a child process.
+            ("--via", Some(if queuebench_os::IS_PORTABLE { "docker" } else { "native" })),
             ("--profile", profile.to_str()),
             ("--slo", self.is_judged().then_some(slo)),
             ("--slo", (self.is_judged() && self.limits_memory).then_some("rss_peak_bytes < 50MiB")),

@@ -94,6 +94,6 @@ fn name(gauge: Gauge) -> &'static str {
         Gauge::HarnessDiskWrites | Gauge::HarnessNetworkBytes => "I/O",
         Gauge::OtherProcesses => "other processes",
         Gauge::StolenTime => "stolen time",
-        Gauge::Hiccups => "hiccups",
+        Gauge::Hiccups => "pauses of the machine",
     }
 }

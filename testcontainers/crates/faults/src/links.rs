@@ -316,6 +316,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_cut_silences_a_members_link_and_a_healed_one_reconnects() {
+        if queuebench_os::IS_PORTABLE {
+            return;
+        }
         let (link, proxy) = echo_link().await;
         link.runs_as(i32::try_from(std::process::id()).unwrap());
         let mut stream = TcpStream::connect(proxy).await.unwrap();
@@ -330,6 +333,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_degraded_link_delays_both_directions_and_loses_nothing() {
+        if queuebench_os::IS_PORTABLE {
+            return;
+        }
         let (link, proxy) = echo_link().await;
         link.runs_as(i32::try_from(std::process::id()).unwrap());
         let mut stream = TcpStream::connect(proxy).await.unwrap();
@@ -360,6 +366,9 @@ mod tests {
 
     #[tokio::test]
     async fn non_members_are_not_cut_off() {
+        if queuebench_os::IS_PORTABLE {
+            return;
+        }
         let (link, proxy) = echo_link().await;
         link.cut().await;
         echo(&mut TcpStream::connect(proxy).await.unwrap()).await.unwrap();

@@ -72,6 +72,7 @@ mod tests {
 
     #[test]
     fn a_folder_without_a_disk_has_no_device() {
-        assert!(BlockDevice::under(Path::new("/proc")).is_none());
+        // `mount_of` asks the side of this build, and the portable one does not list `/proc`.
+        assert!(crate::IS_PORTABLE || BlockDevice::under(Path::new("/proc")).is_none());
     }
 }
