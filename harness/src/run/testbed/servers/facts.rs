@@ -5,10 +5,13 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use queuebench_model::{Durability, Provisioner};
+use queuebench_os::LinuxOnly;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 use queuebench_testcontainers::Storage;
 
 use crate::profile::RunnerFiles;
+use crate::subject::Backend;
 
 const LACKS_TOOL: &str = "skipped for lack of a tool: micromamba alone is enough";
 
@@ -94,6 +97,16 @@ impl Facts {
             }
             if memory.is_some() {
                 subject.withdraw_flushing();
+            }
+            // RabbitMQ has the class unasked, so no refusal has kept it from this system.
+            let has_broker =
+                subject.backend.parse().is_ok_and(|it: Backend| !it.is_store() && it != Backend::Cluster);
+            if has_broker
+                && subject.provisioner == Provisioner::Native
+                && subject.durability == Durability::PowerLoss
+                && LinuxOnly::PowerLossOfProcesses.require().is_err()
+            {
+                subject.durability = Durability::ProcessCrash;
             }
         }
         let text = format!(

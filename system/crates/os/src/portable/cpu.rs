@@ -128,13 +128,15 @@ pub struct ForeignCpu {
     cores: Option<Cores>,
     /// The CPU time of the run's processes at the last reading of `cores`.
     last: HashMap<i32, Duration>,
+    /// The foreign share of the cores until that reading.
+    share: f64,
     total_s: f64,
 }
 
 impl ForeignCpu {
     pub fn new(mut roots: Vec<i32>) -> Self {
         roots.push(own_pid());
-        Self { cores: Cores::allowed().ok(), last: cpu_below(&roots), roots, total_s: 0.0 }
+        Self { cores: Cores::allowed().ok(), last: cpu_below(&roots), roots, share: 0.0, total_s: 0.0 }
     }
 
     pub fn total_s(&mut self, _cores: &Cores) -> Option<f64> {
@@ -142,11 +144,13 @@ impl ForeignCpu {
         let (read_at, busy_s) = (cores.at, cores.busy_s);
         if cores.times()?.at > read_at {
             let before = std::mem::replace(&mut self.last, cpu_below(&self.roots));
-            let used = |(pid, cpu): (&i32, &Duration)| {
-                cpu.saturating_sub(before.get(pid).copied().unwrap_or_default())
-            };
-            let of_run: Duration = self.last.iter().map(used).sum();
-            self.total_s += (cores.busy_s - busy_s - of_run.as_secs_f64() / cores.count() as f64).max(0.0);
+            let passed_s = Duration::from_nanos(cores.at - read_at).as_secs_f64();
+            // Without the run's time, the last share is the best guess.
+            if let Some(of_run) = used_between(&before, &self.last) {
+                let foreign_s = cores.busy_s - busy_s - of_run.as_secs_f64() / cores.count() as f64;
+                self.share = foreign_s.max(0.0) / passed_s;
+            }
+            self.total_s += self.share * passed_s;
         }
         Some(self.total_s)
     }
@@ -154,4 +158,28 @@ impl ForeignCpu {
 
 fn cpu_below(roots: &[i32]) -> HashMap<i32, Duration> {
     process::of_each(&process::below(roots)).into_iter().map(|it| (it.pid, it.cpu)).collect()
+}
+
+/// `None` if a process has ended, because what it used last is lost with it. The shards end with every trial.
+fn used_between(before: &HashMap<i32, Duration>, after: &HashMap<i32, Duration>) -> Option<Duration> {
+    let used =
+        |(pid, cpu): (&i32, &Duration)| cpu.saturating_sub(before.get(pid).copied().unwrap_or_default());
+    before.keys().all(|pid| after.contains_key(pid)).then(|| after.iter().map(used).sum())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_work_of_an_ended_process_is_not_left_to_others() {
+        let reading =
+            |all: &[(i32, u64)]| all.iter().map(|(pid, s)| (*pid, Duration::from_secs(*s))).collect();
+        let before = reading(&[(1, 10), (2, 20)]);
+        assert_eq!(
+            used_between(&before, &reading(&[(1, 11), (2, 22), (3, 4)])),
+            Some(Duration::from_secs(7))
+        );
+        assert_eq!(used_between(&before, &reading(&[(1, 11)])), None);
+    }
 }
