@@ -17,6 +17,8 @@ WORK_US = 20_000
 JOBS = f"--backends memory --rate 100/s --work {WORK_US}us --consumers 8 --duration 3s"
 # Large messages give the server much work for each wake-up, so the pacer's rhythm hardly changes its cost.
 SERVER = "--backends redis --via native --durability volatile --rate 1000/s --payload 64KiB --duration 5s"
+# Large messages would leave the peak of memory to chance.
+LIGHT = "--backends redis --via native --rate 200/s --duration 2s"
 
 
 def figures(program: str) -> dict[str, float]:
@@ -26,13 +28,12 @@ def figures(program: str) -> dict[str, float]:
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=300)
             return (Path(out) / "latest/result.json").read_text()
 
-    jobs, server = (json.loads(trial(flags))["subjects"][0]["trials"][0] for flags in (JOBS, SERVER))
-    resources = server["resources"]
+    jobs, server, light = (json.loads(trial(flags))["subjects"][0]["trials"][0] for flags in (JOBS, SERVER, LIGHT))
     return {
         "p95 of a job in µs": jobs["phases"][-1]["end_to_end_us"]["p95"],
-        "the server's CPU in µs": resources["subject"]["cpu_us_per_message"],
-        "the server's memory": resources["subject"]["rss_peak_bytes"],
-        "our memory": resources["harness"]["rss_peak_bytes"],
+        "the server's CPU in µs": server["resources"]["subject"]["cpu_us_per_message"],
+        "the server's memory": light["resources"]["subject"]["rss_peak_bytes"],
+        "our memory": light["resources"]["harness"]["rss_peak_bytes"],
     }
 
 
