@@ -35,12 +35,14 @@ pub struct Writes {
 /// The figures of this process that a server exposes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OwnFigures {
-    /// Now.
+    /// With the pages that it shares.
     pub resident_bytes: Option<u64>,
-    /// Now.
+    /// All that it has mapped.
     pub virtual_bytes: Option<u64>,
-    /// Now.
+    /// With the main thread.
     pub threads: Option<u64>,
+    /// With sockets and pipes.
+    pub open_files: Option<u64>,
 }
 
 /// The id of this process.

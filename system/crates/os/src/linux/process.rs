@@ -98,5 +98,9 @@ pub fn own_figures() -> OwnFigures {
         resident_bytes: status.vmrss.map(|kib| kib * 1024),
         virtual_bytes: status.vmsize.map(|kib| kib * 1024),
         threads: Some(status.threads),
+        // The listing itself holds one descriptor.
+        open_files: std::fs::read_dir("/proc/self/fd")
+            .ok()
+            .map(|files| files.count().saturating_sub(1) as u64),
     }
 }

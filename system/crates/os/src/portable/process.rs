@@ -116,6 +116,7 @@ pub fn own_figures() -> OwnFigures {
         resident_bytes: Some(process.memory()),
         virtual_bytes: Some(process.virtual_memory()),
         threads: None,
+        open_files: process.open_files().map(|count| count as u64),
     };
     read(&[own_pid()], basics().with_memory(), |process| Some(figures(process))).pop().unwrap_or_default()
 }

@@ -24,7 +24,7 @@ pub fn register(registry: &Registry) {
     });
     registry.gauge_fn("process_threads", "Threads.", &[], || process::own_figures().threads.map(number));
     registry.gauge_fn("process_open_fds", "Open file descriptors.", &[], || {
-        process::open_files(&[process::own_pid()]).map(number)
+        process::own_figures().open_files.map(number)
     });
     registry.counter_fn("process_cpu_seconds_total", "Processor time used.", &[], || {
         Some(clock::process_cpu().as_secs_f64())
