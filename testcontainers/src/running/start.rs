@@ -114,6 +114,10 @@ pub(crate) async fn with_first_available<T>(
     }
     match native.await {
         Err(error) if error.is_unavailable() && failure.is_some() => Err(of_docker),
+        // No tool would give this system the child process, so the error keeps its kind.
+        Err(error @ StartError::NeedsLinux { .. }) => {
+            Err(StartError::NeedsLinux { reason: no_way(backend, reason, &error).to_string() })
+        }
         Err(error) if error.is_unavailable() => Err(no_way(backend, reason, &error)),
         other => Ok((other?, failure)),
     }
