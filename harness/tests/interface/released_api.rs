@@ -6,6 +6,9 @@ const _: () = {
     unwind_safe::<queuebench_system::pipeline::config::Env>();
     unwind_safe::<&queuebench_system::pipeline::config::Env>();
     unwind_safe::<queuebench_system::raft::identity::Identity>();
+    unwind_safe::<&queuebench::recorder::SendRecorder>();
+    unwind_safe::<&queuebench::recorder::AckRecorder>();
+    unwind_safe::<&queuebench::recorder::ReceiveRecorder>();
 };
 
 /// This struct has no constructor, so users name all its fields.

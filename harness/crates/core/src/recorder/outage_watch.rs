@@ -33,6 +33,9 @@ pub(super) struct SharedTimes {
     started_at: Mutex<jiff::Timestamp>,
 }
 
+// The locks would take this auto trait from the released recorders. A panic can at most leave a message out of a bin.
+impl std::panic::RefUnwindSafe for SharedTimes {}
+
 impl SharedTimes {
     /// Notes the time of day of `origin`.
     pub(super) fn start(&self, origin: Nanos) {
