@@ -227,11 +227,11 @@ impl<'a> QueuePhases<'a> {
         };
         if is_full.get() {
             self.pool.paused.send_replace(true);
-            let doubt = if profile.has_faults() { ", unless a fault held the producers up" } else { "" };
+            // A server that is dead or frozen looks the same from here.
             let name = &phase.name;
             let text = format!(
-                "phase {name}: the queue was full and took no more until consumers received again; it needs room for \
-                 the whole backlog{doubt}"
+                "phase {name}: the queue stopped taking messages while no consumer received; if it was full, it needs \
+                 room for the whole backlog"
             );
             emit(Event::Warning { text });
         }

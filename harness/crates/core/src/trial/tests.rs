@@ -223,7 +223,10 @@ rate = "1k/s"
 duration = "200ms"
 "#;
     let (outcome, warnings) = run_bounded(100, phases);
-    assert!(warnings.iter().any(|text| text.starts_with("phase build: the queue was full")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|text| text.starts_with("phase build: the queue stopped taking")),
+        "{warnings:?}"
+    );
     assert_eq!(outcome.trial.phases[1].response_us.count, 200, "the next phase is as planned");
     assert_eq!(outcome.trial.delivery.lost, 0);
 }
