@@ -142,6 +142,29 @@ fn a_slow_service_and_a_dead_one_are_caught_by_their_group_alone() {
 
 #[test]
 #[ignore = "needs Redis"]
+fn a_service_that_we_see_no_longer_has_no_outage_and_no_rate() {
+    let host = Host::start("redis", ProcessCrash, "");
+    let service = host.serve(Duration::ZERO, usize::MAX);
+    host.tell("ACL SETUSER app on >hunter2 ~* +@all");
+    let load = format!(
+        "load --at redis=redis://app:hunter2@{} {CARTS} --message cart.json --rate 50/s --duration 4s \
+         --drain-deadline 1s --gate received_per_s>40",
+        host.address.trim_start_matches("redis://")
+    );
+    std::fs::write(host.dir.path().join("cart.json"), "{}").unwrap();
+    let run = crate::start(host.dir.path(), &words(&load));
+    crate::wait_until("it has read 50", || service.read.lock().unwrap().len() >= 50);
+    host.tell("ACL SETUSER app -xinfo -xpending");
+
+    let run = crate::finish(run, Duration::from_secs(120));
+    assert_exit(&run, 3);
+    let answer = words(&text(&run.stdout)).join(" ");
+    assert!(answer.contains("shop is not verified") && answer.contains("with no proven figure"), "{answer}");
+    assert!(!answer.contains("finished no message for at least"), "{answer}");
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn a_gate_allows_a_filter_and_a_wrong_place_of_the_id_ends_the_run_early() {
     let host = Host::start("redis", ProcessCrash, "");
     let _service = host.serve(Duration::ZERO, 2);

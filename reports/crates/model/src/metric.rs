@@ -183,7 +183,7 @@ impl Metric {
         let latency = |of: &Latency, pick: fn(&Latency) -> f64| (of.count > 0).then(|| pick(of));
         match self {
             Self::Throughput => Some(phase.achieved_per_s),
-            Self::Received => Some(phase.received_per_s),
+            Self::Received => (!phase.lost_sight_of_service(trial)).then_some(phase.received_per_s),
             Self::ResponseP50 => latency(&phase.response_us, |l| l.p50),
             Self::ResponseP95 => latency(&phase.response_us, |l| l.p95),
             Self::ResponseP99 => latency(&phase.response_us, |l| l.p99),

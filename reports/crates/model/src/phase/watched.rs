@@ -49,6 +49,12 @@ impl Phase {
         self.end_to_end_us.count < self.acknowledged()
     }
 
+    /// Whether a service may have finished messages of this phase where we could not see it.
+    pub(crate) fn lost_sight_of_service(&self, trial: &Trial) -> bool {
+        self.lacks_own()
+            && trial.service.as_ref().is_some_and(|service| service.has_gap && service.may_be_done)
+    }
+
     /// Whether the backlog of a service could have grown without showing.
     pub fn may_hide_backlog(&self, trial: &Trial) -> bool {
         let Some(service) = &trial.service else { return false };

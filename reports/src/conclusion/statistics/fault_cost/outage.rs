@@ -50,7 +50,7 @@ impl Gaps {
             let last_served_s = seconds(part.last_served);
             if side_of(part.part) == Side::Delivering {
                 keep_while_read(&mut gaps, times, load_end_s);
-                if lacks_last_messages(trial) && is_stuck(part, times) {
+                if lacks_last_messages(trial) && is_read_at(times, load_end_s) && is_stuck(part, times) {
                     gaps.push([last_served_s, f64::INFINITY]);
                 }
             }
@@ -181,6 +181,12 @@ fn keep_while_read(gaps: &mut Vec<Period>, times: &MessageTimes, load_end_s: f64
         }
     }
     gaps.retain(|[start_s, end_s]| start_s < end_s && *start_s < load_end_s - LASTING_S);
+}
+
+/// Whether consumers were meant to read when the load ended, and we could see them.
+fn is_read_at(times: &MessageTimes, load_end_s: f64) -> bool {
+    let mut unread = times.unread.iter().map(|period| period.map(seconds));
+    !unread.any(|[from_s, to_s]| from_s <= load_end_s - LASTING_S && to_s >= load_end_s - LASTING_S)
 }
 
 fn lacks_last_messages(trial: &Trial) -> bool {
