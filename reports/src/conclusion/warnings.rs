@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_model::{LoadVerdict, Metric, Model, Phase, Provisioner, Subject, TRIALS_MIN};
+use queuebench_model::{Doubt, LoadVerdict, Metric, Model, Phase, Provisioner, Subject, TRIALS_MIN};
 
 use crate::{
     conclusion::{
@@ -197,7 +197,10 @@ impl Warnings {
                 format!("{} broke its {} in {broken} of {trials}{why}.", subject.name, counted.promise());
             self.push(WarningCode::DeliveryViolated, Some(subject), text);
         }
-        let late = subject.trials.iter().filter(|trial| trial.delivery.drain_deadline_passed).count();
+        // Nobody knows what an unreadable queue still had, and a longer wait would not help.
+        let readable =
+            subject.trials.iter().filter(|trial| !matches!(trial.doubt, Some(Doubt::Unreadable(_))));
+        let late = readable.filter(|trial| trial.delivery.drain_deadline_passed).count();
         let proof = SubjectKind::of(subject).proof;
         if late > 0 && proof == Proof::Ledger {
             let text = format!(

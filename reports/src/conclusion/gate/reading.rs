@@ -6,7 +6,7 @@ use super::{explained::why_not_measured, total};
 use crate::{
     conclusion::{
         statistics::{by_round, median},
-        table::{Omission, Row},
+        table::Row,
     },
     run::{Proof, SubjectKind},
 };
@@ -16,14 +16,9 @@ fn lacks_trials(subject: &Subject) -> bool {
     subject.stages.failed_trials > 0 || subject.cut_short().is_some()
 }
 
-/// A limit on a latency is about the requests that were served. `error_share` limits the others.
-fn is_lower_bound(row: &Row, metric: Metric) -> bool {
-    row.omission(metric).is_some_and(|omission| omission != Omission::Failures)
-}
-
 /// Whether a figure may be taken as a multiple of the baseline's. The interval of that ratio includes the clocks' doubt.
 pub(super) fn has_ratio(row: &Row, metric: Metric) -> bool {
-    !is_lower_bound(row, metric) && row.range_of_service(metric).is_none()
+    !row.is_lower_bound(metric) && row.range_of_service(metric).is_none()
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +83,7 @@ impl Reading {
         // The summary in a stored record lacks the metrics that came with later releases.
         let of_trials = || median(&Vec::from_iter(by_round(subject, phase, metric).into_values()));
         let value = subject.median(phase, metric).or_else(of_trials)?;
-        let is_lower_bound = is_lower_bound(row, metric);
+        let is_lower_bound = row.is_lower_bound(metric);
         Some(match row.bounds(metric) {
             Some([lowest, highest]) if !is_lower_bound => Self { value, range: Some([lowest, highest]) },
             Some([lowest, _]) => Self { value, range: Some([lowest, f64::INFINITY]) },

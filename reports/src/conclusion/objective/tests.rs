@@ -69,6 +69,20 @@ fn the_answer_names_who_meets_it_and_why_another_does_not() {
 }
 
 #[test]
+fn an_unreadable_queue_has_only_a_lower_bound_and_gets_no_advice_to_wait() {
+    let said = |doubt: queuebench_model::Doubt| {
+        let run = run(|trial| {
+            trial.delivery.drain_deadline_passed = true;
+            trial.edit(|trial| (trial.not_received, trial.doubt) = (800, Some(doubt.clone())));
+        });
+        crate::terminal::summary_within(&run, None, 400)
+    };
+    let unreadable = said(queuebench_model::Doubt::Unreadable("refused".to_owned()));
+    assert!(unreadable.contains("≥10.0 ms") && !unreadable.contains("may only be late"), "{unreadable}");
+    assert!(said(queuebench_model::Doubt::Uncounted).contains("may only be late"));
+}
+
+#[test]
 fn the_reason_in_the_headline_is_not_repeated() {
     let answer = answer(&run(|trial| trial.delivery.lost = 5));
     let all = answer.headline + &answer.details.concat();

@@ -124,6 +124,11 @@ impl Row {
         }
     }
 
+    /// A limit on a latency is about the requests that were served. `error_share` limits the others.
+    pub(crate) fn is_lower_bound(&self, metric: Metric) -> bool {
+        self.omission(metric).is_some_and(|omission| omission != Omission::Failures)
+    }
+
     /// Whether failed requests may have improved a figure. They cannot improve a rate, or a figure that counts them.
     pub(crate) fn gains_by_failures(&self, metric: Metric) -> bool {
         let counts_them =

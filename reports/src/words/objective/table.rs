@@ -85,8 +85,10 @@ impl Objective {
             };
             let range = range_cell(run, subject, phase, metric)
                 .map(|range| if range == "?" { range } else { with_unit(&range, scale.word) });
+            let is_lower_bound = subject.row(phase).is_lower_bound(metric);
+            let bound = if is_lower_bound { "≥" } else { "" };
             row.push((
-                or_dash(range.or(figure.map(|figure| scale.labelled(&figure)))),
+                or_dash(range.or(figure.map(|figure| format!("{bound}{}", scale.labelled(&figure))))),
                 below.unwrap_or_default(),
             ));
             let rate = when_held(subject, metric)
