@@ -41,11 +41,14 @@ impl fmt::Display for Explained {
 fn why(subject: &Subject, result: &GateResult) -> Option<&'static str> {
     match result.metric.parse() {
         Ok(metric) => why_not_measured(subject, &result.phase, metric),
-        Err(()) if growth::is_of_processes(&result.metric) => {
-            let trial = subject.trials.iter().find(|trial| !trial.resources.is_subject_observed())?;
-            Some(trial.not_measured.obstacle(Gauge::Memory).unwrap_or(out_of_sight(subject)).words())
+        Err(()) => {
+            let gauge = growth::gauge(&result.metric)?;
+            let obstacle = |trial: &Trial| {
+                let is_out_of_sight = !trial.resources.is_subject_observed();
+                trial.not_measured.obstacle(gauge).or(is_out_of_sight.then(|| out_of_sight(subject)))
+            };
+            subject.trials.iter().find_map(obstacle).map(Obstacle::words)
         }
-        Err(()) => None,
     }
 }
 

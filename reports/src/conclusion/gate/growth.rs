@@ -3,7 +3,7 @@
 //! This is the detector of drift with stricter limits, and with levels that span a third of the load. Whatever a service
 //! fills once (pools, buffers, allocator caches) is full by then. Only the last level counts: what came back is no leak.
 
-use queuebench_model::{Trial, Window};
+use queuebench_model::{Gauge, Trial, Window};
 
 use crate::{
     conclusion::statistics::{Levels, median, step_ranges},
@@ -21,6 +21,7 @@ struct Kind {
     gate: &'static str,
     metric: &'static str,
     of: fn(&Window) -> Option<u64>,
+    gauge: Option<Gauge>,
     /// The absolute growth that is allowed.
     floor: f64,
 }
@@ -30,26 +31,30 @@ static KINDS: [Kind; 3] = [
         gate: "memory does not grow",
         metric: "rss_growth_bytes",
         of: |window| window.subject_rss_bytes,
+        gauge: Some(Gauge::Memory),
         floor: (8 << 20) as f64,
     },
     Kind {
         gate: "open files do not grow",
         metric: "open_files_growth",
         of: |window| window.subject_open_files,
+        // Both are read from every process that we can see.
+        gauge: Some(Gauge::Cpu),
         floor: 16.0,
     },
     Kind {
         gate: "tasks do not grow",
         metric: "tasks_growth",
         of: |window| window.subject_tasks,
+        // A service counts its tasks itself.
+        gauge: None,
         floor: 16.0,
     },
 ];
 
-/// Whether this metric of a result is read from the subject's processes. A service counts its tasks itself.
-pub(super) fn is_of_processes(metric: &str) -> bool {
-    let [memory, open_files, _] = &KINDS;
-    metric == memory.metric || metric == open_files.metric
+/// The gauge without which a trial lacks this metric of a result.
+pub(super) fn gauge(metric: &str) -> Option<Gauge> {
+    KINDS.iter().find(|kind| kind.metric == metric)?.gauge
 }
 
 /// Adds a gate result for each subject and resource. A resource that could not be observed fails its gate.

@@ -406,6 +406,21 @@ fn a_gate_asks_who_kept_up_and_fails_if_that_is_not_decided() {
 }
 
 #[test]
+fn a_gate_on_growth_says_why_the_memory_of_a_watched_server_was_not_measured() {
+    use queuebench_model::{Gauge, Obstacle};
+
+    let mut run = crate::run::Run::decode(&sample::run().0);
+    for trial in &mut run.subjects[1].trials {
+        trial.series.windows.iter_mut().for_each(|window| window.subject_rss_bytes = None);
+        trial.not_measured.add(Gauge::Memory, Obstacle::System);
+    }
+    judge_growth(&mut run);
+    let lines = Vec::from_iter(Explained::all(&run).iter().map(Explained::to_string));
+    let wanted = "nats.trial.rss_growth_bytes was not measured, as this system does not show it";
+    assert!(lines.iter().any(|line| line.ends_with(wanted)), "{lines:?}");
+}
+
+#[test]
 fn a_gate_on_a_cost_that_was_not_measured_fails_and_says_why() {
     use queuebench_model::{Gauge, Obstacle};
 

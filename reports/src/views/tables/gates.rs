@@ -30,6 +30,7 @@ pub(crate) fn gates(run: &Concluded) -> Vec<GateRow> {
                 GateOutcome::Holds if result.is_undecided() => State::plain("?", "not decided"),
                 GateOutcome::Holds => State::good("holds"),
                 GateOutcome::Broken if not_measured.is_some() => State::bad("not measured"),
+                GateOutcome::Broken if result.value.is_none() => State::bad("not known"),
                 GateOutcome::Broken if result.is_open() => State::bad("not decided"),
                 GateOutcome::Broken => State::bad("broken"),
                 GateOutcome::NotEnoughData => State::plain("?", "too few trials"),
