@@ -28,6 +28,14 @@ fn acknowledgements_alone_do_not_win() {
     assert!(page.contains("nats has the highest throughput: 61,800") && page.contains("△ consumer lag grew"));
     assert_eq!(page.matches("The consumers of kafka fell behind in saturation: they got 17 % of").count(), 1);
 
+    // Acknowledgements that come after their phase are not in its rate.
+    let mut acknowledged_late = run.clone();
+    for trial in &mut acknowledged_late.subjects[1].trials {
+        trial.phases[3].received_per_s = 200_000.0;
+    }
+    let page = self::page(&mut acknowledged_late);
+    assert!(page.contains("The consumers of kafka fell behind in saturation: its backlog kept growing."));
+
     run.profile["phase"] = json!([{ "name": "saturation", "consumers": "absent" }]);
     summarize(&mut run);
     assert!(answer_text(&run).contains("kafka has the highest acked throughput: 118,000/s"));
