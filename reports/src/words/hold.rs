@@ -106,5 +106,5 @@ pub(crate) fn burst_note(run: &Concluded) -> Option<String> {
         "--hold 2m shows whether they last"
     };
     run.is_burst(first)
-        .then(|| format!("{figures} and memory are those of short bursts ({}); {rest}.", span(length_s)))
+        .then(|| format!("{figures} and memory use are those of short bursts ({}); {rest}.", span(length_s)))
 }

@@ -145,7 +145,7 @@ impl Sweep {
                 missed.entry(at).or_default().push(name);
             }
             if let Some(at) = places(Verdict::NotJudged) {
-                open.entry(at).or_default().push(name);
+                open.entry(at.replace("at every point", "at any point")).or_default().push(name);
             }
             if let Some(at) = places(Verdict::CutShort) {
                 cut.entry(at).or_default().push(name);

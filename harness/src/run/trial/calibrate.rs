@@ -119,7 +119,7 @@ pub(crate) async fn calibrate(
         };
         best = least_disturbed(best, Some(calibration));
         let figures = format!(
-            "our own delay in sending: p99 {:.0} µs at 10k/s, {:.1} µs CPU per message without a client",
+            "our own delay in sending: p99 {:.0} µs, and {:.1} µs CPU per message, tried without a broker at 10,000/s",
             calibration.schedule_lag_p99_us, calibration.cpu_us_per_message
         );
         if !is_disturbed(calibration, load) {

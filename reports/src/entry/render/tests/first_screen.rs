@@ -48,7 +48,7 @@ fn everywhere(run: &mut Run) -> [String; 3] {
 fn a_table_names_its_bursts_and_shows_a_hold_beside_them() {
     let (mut run, _) = sample::run();
     for text in everywhere(&mut run) {
-        assert_in_order(&text, &["Throughput and memory are those of short bursts (8 s); --hold"]);
+        assert_in_order(&text, &["Throughput and memory use are those of short bursts (8 s); --hold"]);
     }
     sample::attach(&mut run, &long_run(75, sawtooth));
     for text in everywhere(&mut run) {
