@@ -42,7 +42,11 @@ fn is_control(character: char) -> bool {
 /// Takes the name out of a recorded profile, so that it never counts as a part of the load. A record may have been edited,
 /// so a name that the flag would refuse is dropped.
 pub(super) fn take(profile: &mut Value) -> Option<String> {
-    parse_name(profile.as_object_mut()?.shift_remove(KEY)?.as_str()?).ok()
+    let table = profile.as_object_mut()?;
+    let name = table.get_mut(KEY)?.take();
+    // `remove` would change the order of the other keys.
+    table.retain(|key, _| key != KEY);
+    parse_name(name.as_str()?).ok()
 }
 
 /// The profile as a record has it.
