@@ -3,6 +3,7 @@
 mod flags;
 mod generated;
 mod images;
+mod limits;
 mod manual;
 mod released_api;
 mod released_types;

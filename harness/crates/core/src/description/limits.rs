@@ -24,11 +24,3 @@ pub fn longest_message(backend: Backend, config: &Value, is_given: impl Fn(Serve
         other => other.queue()?.longest_payload(),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_request_limit_is_that_of_our_store() {
-        assert_eq!(super::REQUEST_BYTES_MAX, queuebench_system::kv::service::REQUEST_BYTES_MAX);
-    }
-}
