@@ -1,0 +1,302 @@
+//! The shards of one trial while they work: starts them, passes on their events and orders, and ends them in time.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use queuebench_harness::plan_clock::PlanClock;
+use queuebench_harness::trial::LEAD_NS;
+use queuebench_testcontainers::Cores;
+use tokio::sync::mpsc;
+
+use super::{STOP_LIMIT, ShardFailure, TrialContext};
+use crate::clock::{self, Nanos};
+use crate::event::{Event, Live, Order, Update};
+use crate::plan::Shard;
+use crate::profile::EndOrder;
+use crate::run::experiment::{Isolation, time_limit};
+use crate::run::trial::process::{Clock, ShardEvent, ShardProcess};
+use crate::run::trial::sampler::Sampler;
+use crate::run::trial::shard_coordinator::ShardCoordinator;
+use crate::run::trial::shard_handle::ShardHandle;
+use crate::run::trial::thread::ShardThread;
+use crate::shard::ShardSpec;
+use crate::subject::ClientSettings;
+
+/// How often the coordinator checks whether an order is due.
+const ORDER_INTERVAL: Duration = Duration::from_millis(20);
+/// The capacity of the event channel; when it is full, the shards' listeners wait.
+const EVENTS_MAX: usize = 256;
+
+/// Dropping it ends the shards.
+pub(super) struct Crew<'a> {
+    spec: &'a ShardSpec,
+    /// How many shards the trial has.
+    of: u16,
+    out: &'a Path,
+    context: &'a TrialContext<'a>,
+    pub(super) shards: Vec<ShardHandle<'a>>,
+    running: usize,
+    event_sender: mpsc::Sender<ShardEvent>,
+    events: mpsc::Receiver<ShardEvent>,
+    /// `None` for an only shard.
+    coordinator: Option<ShardCoordinator>,
+    /// The first shard removes what it created, so it gets this order when the others have ended.
+    last_order: Option<Order>,
+    pub(super) sampler: Sampler,
+    pub(super) warnings: Vec<String>,
+    pub(super) started_ns: Nanos,
+    live_by_shard: BTreeMap<usize, Live>,
+    is_draining: bool,
+    is_stopping: bool,
+    /// The first failure is the cause of all later ones.
+    failure: Option<anyhow::Error>,
+}
+
+impl<'a> Crew<'a> {
+    /// Starts the first shard. It creates what the trial needs on the servers, and the others find that there.
+    pub(super) fn start(
+        spec: &'a ShardSpec,
+        of: u16,
+        out: &'a Path,
+        context: &'a TrialContext<'a>,
+    ) -> anyhow::Result<Self> {
+        let (event_sender, events) = mpsc::channel(EVENTS_MAX);
+        let coordinator = (of > 1).then(|| {
+            ShardCoordinator::new(&spec.profile, of, Instant::now())
+                .after_rebalance(&spec.profile, &spec.config)
+        });
+        let mut crew = Self {
+            spec,
+            of,
+            out,
+            context,
+            shards: Vec::new(),
+            running: 0,
+            event_sender,
+            events,
+            coordinator,
+            last_order: None,
+            sampler: Sampler::new((context.pids)(), context.tasks.clone()).on_device(context.device.clone()),
+            warnings: Vec::new(),
+            started_ns: 0,
+            live_by_shard: BTreeMap::new(),
+            is_draining: false,
+            is_stopping: false,
+            failure: None,
+        };
+        crew.start_shard(0)?;
+        Ok(crew)
+    }
+
+    fn start_shard(&mut self, index: u16) -> anyhow::Result<()> {
+        let Self { spec, out, context, .. } = *self;
+        let shard = Shard { index, of: self.of };
+        let events = self.event_sender.clone();
+        let started = Cores::start_on(context.cores.as_ref(), || match context.remote {
+            Some(remote) => Ok(ShardHandle::Remote(remote.start(shard, out, events))),
+            None if context.isolation == Isolation::Threads => {
+                ShardThread::start(spec, &context.user_code, out, events).map(ShardHandle::Thread)
+            }
+            None => ShardProcess::start(spec, shard, Clock::Shared, out, events).map(ShardHandle::Local),
+        })??;
+        self.sampler.watch_harness(started.local_pid());
+        self.shards.push(started);
+        self.running += 1;
+        Ok(())
+    }
+
+    /// Returns when all shards have ended, and the faults are undone.
+    pub(super) async fn supervise(&mut self) -> anyhow::Result<()> {
+        let TrialContext { bar, timeline, extension, stop, remote, .. } = *self.context;
+        // Events must flow while the clocks are measured, so an order waits here meanwhile.
+        let mut due_orders = FuturesUnordered::new();
+        let synchronise = async |order| match remote {
+            Some(remote) => remote.synchronise(order).await,
+            None => Ok(order),
+        };
+        let plan_clock = PlanClock::new(&self.spec.profile);
+        let mut play = std::pin::pin!(timeline.play(&plan_clock, bar));
+        let mut has_played = timeline.is_empty();
+        let of_program = match ClientSettings::from_json(&self.spec.config) {
+            Ok(ClientSettings::Program(program)) => program.longest_wait(),
+            _ => Duration::ZERO,
+        };
+        let mut time_limit = time_limit(&self.spec.profile) + of_program;
+        let mut deadline = std::pin::pin!(tokio::time::sleep(time_limit));
+        let mut sample_tick = tokio::time::interval(Sampler::INTERVAL);
+        let mut order_tick = tokio::time::interval(ORDER_INTERVAL);
+        while self.running > 0 {
+            if !self.is_stopping && (self.failure.is_some() || stop.is_cancelled()) {
+                self.stop();
+                time_limit = STOP_LIMIT;
+                deadline.set(tokio::time::sleep(time_limit));
+            }
+            if self.running == 1
+                && let Some(order) = self.last_order.take()
+            {
+                self.shards[0].order(order).await;
+            }
+            tokio::select! {
+                Some((index, update)) = self.events.recv() => match update {
+                    Some(update) => self.take_update(index, update, &plan_clock)?,
+                    None => self.take_end(index).await,
+                },
+                _ = order_tick.tick(), if self.coordinator.is_some() && !self.is_stopping => {
+                    let coordinator = self.coordinator.as_mut();
+                    let order = coordinator.and_then(|coordinator| coordinator.decide(Instant::now(), clock::now()));
+                    due_orders.extend(order.map(&synchronise));
+                }
+                Some(order) = due_orders.next() => match order {
+                    Ok(order) => self.give(order, &plan_clock).await,
+                    Err(error) => self.fail(error),
+                },
+                due = sample_tick.tick() => {
+                    self.sample();
+                    // On a busy machine, one sample after the other would leave this task no time to inject the faults.
+                    if due.elapsed() > Sampler::INTERVAL / 2 {
+                        sample_tick.reset();
+                    }
+                }
+                result = &mut play, if !has_played => {
+                    has_played = true;
+                    result?;
+                    if let Some(extension) = extension && !self.is_stopping {
+                        let order = EndOrder { last_phase: extension.last_phase, upgrades: timeline.upgrades() };
+                        for shard in &mut self.shards {
+                            shard.end_load(&order).await;
+                        }
+                        time_limit = extension.time_limit + of_program;
+                        deadline.set(tokio::time::sleep(time_limit));
+                    }
+                }
+                () = stop.cancelled(), if !self.is_stopping => {}
+                () = &mut deadline => {
+                    self.shards.clear();
+                    self.fail(ShardFailure::TimeLimit(time_limit).into());
+                    break;
+                }
+            }
+        }
+        self.sampler.sample();
+        while due_orders.next().await.is_some() {}
+        timeline.close();
+        // Undo the faults before the next trial. After a stop there is none, and the servers are about to be stopped.
+        let undone = if has_played || stop.is_cancelled() { Ok(()) } else { play.await };
+        // Report a shard's failure first: it explains why a fault never became due.
+        match self.failure.take() {
+            Some(failure) => Err(self.sampler.explain(failure)),
+            None => Ok(undone?),
+        }
+    }
+
+    fn fail(&mut self, error: anyhow::Error) {
+        self.failure.get_or_insert(error);
+    }
+
+    fn stop(&mut self) {
+        self.is_stopping = true;
+        self.shards.iter().for_each(ShardHandle::terminate);
+        if self.of > 1 {
+            self.last_order.get_or_insert(Order::End { deadline_passed: true });
+        }
+    }
+
+    fn sample(&mut self) {
+        // Finding processes reads many files, so it is done only where they can change: after a fault, and for servers of
+        // several processes. PostgreSQL forks one for each connection.
+        if !self.context.timeline.is_empty() || self.sampler.has_forks() {
+            self.sampler.follow((self.context.pids)());
+        }
+        self.sampler.sample();
+    }
+
+    async fn take_end(&mut self, index: usize) {
+        self.running -= 1;
+        let is_awaited = self.coordinator.as_ref().is_some_and(|coordinator| !coordinator.has_ended());
+        if let Err(error) = self.shards[index].wait().await {
+            self.fail(error);
+        } else if is_awaited && !self.is_stopping {
+            let text = format!("shard {index} on {} was stopped early", self.shards[index].machine());
+            self.fail(ShardFailure::Failed(text).into());
+        }
+    }
+
+    fn take_update(&mut self, index: usize, update: Update, plan_clock: &PlanClock) -> anyhow::Result<()> {
+        if let Some(metrics) = self.context.metrics {
+            metrics.observe(index, &update);
+        }
+        if let Some(live) = update.live {
+            self.live_by_shard.insert(index, live);
+            self.context
+                .bar
+                .set_live(self.live_by_shard.values().copied().fold(Live::default(), Live::merged));
+        }
+        if let Some(coordinator) = &mut self.coordinator {
+            coordinator.observe(index, &update.event, Instant::now());
+            if self.shards.len() == 1 && !self.is_stopping && matches!(update.event, Event::Waiting { .. }) {
+                (1..self.of).try_for_each(|index| self.start_shard(index))?;
+            }
+        }
+        self.take_event(index, update.event, plan_clock);
+        Ok(())
+    }
+
+    fn take_event(&mut self, index: usize, event: Event, plan_clock: &PlanClock) {
+        let bar = self.context.bar;
+        match event {
+            Event::Warning { text } => {
+                bar.warn(&text);
+                self.warnings.push(text);
+            }
+            Event::Started { at_ns, .. } if plan_clock.origin().is_none() => {
+                self.sampler.follow((self.context.pids)());
+                self.sampler.begin();
+                self.started_ns = at_ns;
+                plan_clock.begin(0, at_ns);
+                bar.event(&event);
+            }
+            // A single shard begins a segment by itself, just after it says so.
+            Event::Phase { ref name, .. } if index == 0 => {
+                if let Some(phase) = self.spec.profile.phases.iter().position(|phase| phase.name == *name) {
+                    plan_clock.begin(phase, clock::now() + LEAD_NS);
+                }
+                bar.event(&event);
+            }
+            // Take a last sample while the connections that carried the load are still open.
+            Event::Draining { outstanding } => {
+                self.sampler.sample();
+                let outstanding =
+                    self.coordinator.as_ref().map_or(outstanding, ShardCoordinator::outstanding);
+                if index == 0 {
+                    self.is_draining = true;
+                    bar.event(&Event::Draining { outstanding });
+                }
+            }
+            Event::Progress(_) if self.is_draining => {}
+            Event::Progress(_) | Event::Waiting { .. } => match &self.coordinator {
+                Some(coordinator) => bar.event(&Event::Progress(coordinator.totals())),
+                None => bar.event(&event),
+            },
+            Event::Started { .. } | Event::Phase { .. } => {}
+        }
+    }
+
+    async fn give(&mut self, order: Order, plan_clock: &PlanClock) {
+        let mut shards = &mut self.shards[..];
+        match order {
+            Order::End { .. } if !self.spec.profile.shards_follow_own_messages() => {
+                shards = &mut shards[1..];
+                self.last_order = Some(order);
+            }
+            // The start of the load is noted when the first shard confirms it.
+            Order::Begin { phase, at_ns } if phase > 0 => plan_clock.begin(phase, at_ns),
+            Order::Begin { .. } | Order::End { .. } => {}
+        }
+        for shard in shards {
+            shard.order(order).await;
+        }
+    }
+}
