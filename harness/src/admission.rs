@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_model::{Durability, DurabilityFacts, Settings, Subject, Trial};
+use queuebench_model::{Durability, DurabilityFacts, Fact, Settings, Subject, Trial};
 use queuebench_queue::guest::{self, Findings, Flushing, Proof, Replication};
 use queuebench_queue::service::{self, Observed};
 use queuebench_queue::{QueueConfig, QueueError};
@@ -232,7 +232,7 @@ impl Admission {
     }
 }
 
-/// A server that drops messages as it was told to has not lost them. Withdraws the loss of the subject's trial if
+/// A server that drops messages as it was told to has not lost them. Tells the subject's trial if
 /// such a policy is known, and returns a warning if one is known or possible.
 pub(crate) fn explain_loss(subject: &Subject, trial: &mut Trial) -> Option<Warning> {
     let policies = subject.settings.get(POLICIES)?.as_str()?;
@@ -244,11 +244,7 @@ pub(crate) fn explain_loss(subject: &Subject, trial: &mut Trial) -> Option<Warni
         return Some(warning(WarningCode::ServerPolicy, &subject.name, text));
     }
     let cause = format!("messages are missing, and the server has a policy that drops them ({policies})");
-    if trial.delivery.lost > 0 {
-        crate::ledger::allow_loss(trial);
-        trial.withdraw_loss();
-    }
-    trial.set_not_verified(&cause);
+    trial.add_fact(Fact::DroppingPolicy(cause.clone()));
     Some(warning(WarningCode::ServerPolicy, &subject.name, &cause))
 }
 

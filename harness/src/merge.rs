@@ -79,9 +79,9 @@ impl Merged {
         }
         // An operated subject has no ledger, and the shards of a service have judged their own. Their counts are summed already.
         if trial.service.is_some() {
-            trial.judge_shards_of_service(&Gap::removed().cause);
+            trial.join_shards_of_service(&Gap::removed().cause);
         } else if let Some(promise) = *promise {
-            ledger.give_verdict(trial, promise, *groups);
+            ledger.add_to(trial, promise, *groups);
             // A shard's consumers also receive other shards' messages, so the shards' backlogs cannot be summed.
             trial.series.count_backlog(u64::from(*groups));
         }

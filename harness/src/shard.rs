@@ -13,8 +13,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use queuebench_harness::counts::Counters;
 use queuebench_harness::user_code::UserCode;
-use queuebench_model::Durability;
 use queuebench_model::histograms::Histograms;
+use queuebench_model::{Durability, Fact};
 use queuebench_queue as queue;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -201,10 +201,7 @@ pub(crate) fn run_with(
         ShardOutput { promise: Some(promise), groups: workload.groups, server_settings, ..output };
     let ran_once = check_ran_once(&result);
     if let Err(cause) = &ran_once {
-        let trial = &mut result.trial;
-        trial.withdraw_loss();
-        trial.withdraw_violations(|_| true);
-        trial.set_not_verified(cause.to_string());
+        result.trial.add_fact(Fact::RanTwice(cause.to_string()));
     }
     let started_at =
         jiff::Timestamp::now() - Duration::from_nanos(clock::now().saturating_sub(result.started_ns));

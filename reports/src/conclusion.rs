@@ -6,10 +6,7 @@
 use queuebench_model::{DeliveryVerdict, Verdict};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    record::{self, Verdicts},
-    run::Run,
-};
+use crate::{record::Verdicts, run::Run};
 
 mod calls;
 mod capacity;
@@ -49,7 +46,7 @@ pub(crate) use change::{Difference, Shown};
 pub(crate) use concluded::{Concluded, Progress, Subject, TrialSeries};
 #[cfg(test)]
 pub(crate) use curve::RangeRanking;
-pub(crate) use curve::{Curves, Range, SubjectCurve};
+pub(crate) use curve::{Curves, Range, Reach, SubjectCurve};
 pub(crate) use finding::{Detail, Gathered, LogQuote, StageCount};
 pub(crate) use groups::{Conditions, Group, is_fair};
 pub(crate) use jobs::{ConsumerJobs, LimitedJobs, ProgramJobs};
@@ -119,10 +116,14 @@ pub enum Ending {
 }
 
 impl Conclusion {
-    /// `points` are those of a sweep, and none for another run. The statistics must be filled in.
-    pub fn of(whole: &record::Run, points: &[&record::Run]) -> Self {
-        let whole = Run::decode(whole);
-        Self::of_run(&whole, &Table::of(&whole), points.iter().map(|point| Self::of(point, &[])).collect())
+    /// Of a run that is no sweep. Its statistics must be filled in.
+    pub fn of(run: &Run) -> Self {
+        Self::of_run(run, &Table::of(run), Vec::new())
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of_record(record: &crate::record::Run) -> Self {
+        Self::of(&Run::decode(record))
     }
 
     fn of_run(whole: &Run, table: &Table, points: Vec<Self>) -> Self {
@@ -282,10 +283,10 @@ mod tests {
         ] {
             let (mut run, _) = sample::raw(1);
             summarize(&mut run);
-            assert_eq!(Conclusion::of(&run, &[]).ending, Ending::Done);
+            assert_eq!(Conclusion::of_record(&run).ending, Ending::Done);
             run.subjects[1].settings.insert(key.to_owned(), "in the hold".into());
             summarize(&mut run);
-            assert_eq!(Conclusion::of(&run, &[]).ending, wanted);
+            assert_eq!(Conclusion::of_record(&run).ending, wanted);
             assert!(answer(&run).headline.starts_with(headline), "{:?}", answer(&run));
         }
     }
@@ -296,6 +297,6 @@ mod tests {
         for word in ["linearizable", "violated", "undecided"] {
             run.judge_with(|run| add_consistency(run, Some(word)));
         }
-        assert_eq!(Conclusion::of(&run, &[]).ending, Ending::PromiseBroken);
+        assert_eq!(Conclusion::of_record(&run).ending, Ending::PromiseBroken);
     }
 }

@@ -24,17 +24,17 @@ pub mod terminal;
 
 /// Builds the answer. The run's statistics must be filled in.
 pub fn answer(run: &record::Run) -> Answer {
-    Answer::of(&Concluded::of(run))
+    Answer::of(&concluded(run))
 }
 
 /// The results of a run that is under way. Its statistics must be filled in.
 pub fn so_far(run: &record::Run) -> Vec<so_far::Column> {
-    so_far::columns(&Concluded::of(run))
+    so_far::columns(&concluded(run))
 }
 
 /// The changes of every subject that both runs have. Their statistics must be filled in.
 pub fn since(baseline: &record::Run, new: &record::Run) -> Vec<SubjectChange> {
-    changes_since(&Concluded::of(baseline), &Concluded::of(new))
+    changes_since(&concluded(baseline), &concluded(new))
 }
 
 /// Formats the rows for a terminal: one line per run, with a bar and any change.
@@ -56,7 +56,7 @@ pub fn measured_phases(run: &record::Run) -> Vec<String> {
 
 /// Every key metric that both runs measured for the same subject and phase.
 pub fn compare_runs(first: &record::Run, second: &record::Run) -> Vec<RunComparison> {
-    Concluded::of(first).compared_with(&Concluded::of(second))
+    concluded(first).compared_with(&concluded(second))
 }
 
 /// Lists the pairs of rankable subjects that neither differ for certain nor are within 10 % of each other. The run's
@@ -68,4 +68,9 @@ pub fn undecided(run: &record::Run) -> Vec<Undecided> {
 /// Lists the headline's ratios that are not yet known within a factor of 2.
 pub fn imprecise(run: &record::Run) -> Vec<Undecided> {
     conclusion::undecided::imprecise(&Run::decode(run))
+}
+
+/// The released record goes no further than this folder.
+fn concluded(record: &record::Run) -> Concluded {
+    Concluded::of(Run::decode(record))
 }

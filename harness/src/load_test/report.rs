@@ -66,7 +66,7 @@ impl Report {
             None => lines.join("\n"),
         };
         let points: Vec<_> = sweep.iter().flat_map(Sweep::runs).collect();
-        let findings = Conclusion::of(&report.run, &points).findings;
+        let findings = report.conclusion(sweep.as_ref()).findings;
         let passed = failure.is_none() && report.exit(sweep.as_ref()) == Exit::Done;
         let mut doubts = doubts(&findings, points.first().copied().unwrap_or(&report.run));
         match &sweep {
@@ -190,7 +190,7 @@ fn hidden_by_passing(run: &Run) -> Vec<String> {
     let mut doubts = Vec::new();
     // A search offers too much on purpose.
     if run.capacity.is_none() {
-        for subject in Conclusion::of(run, &[]).subjects {
+        for subject in Conclusion::of(&queuebench_reports::run::Run::decode(run)).subjects {
             for (phase, carried) in subject.phases_behind() {
                 doubts.push(format!(
                     "{} did not keep up in {phase}: it finished {:.0} a second, and its backlog reached {}.",

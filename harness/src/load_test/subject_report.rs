@@ -110,8 +110,8 @@ impl SubjectReport {
     }
 
     pub(super) fn all_of(record: &record::Run, point: &[String]) -> Vec<Self> {
-        let concluded = Conclusion::of(record, &[]).subjects;
         let run = &Run::decode(record);
+        let concluded = Conclusion::of(run).subjects;
         run.subjects
             .iter()
             .zip(concluded)

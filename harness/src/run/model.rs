@@ -87,7 +87,7 @@ impl Played {
         let experiment = request.resolve(Remarks(&|_| ())).unwrap().experiment;
         let (report, tried) = run(experiment, case, folder.path(), is_drawn).unwrap();
         let sweep = Sweep::open(&RunFolder::open(&report.folder).unwrap()).unwrap();
-        let conclusion = Conclusion::of(&report.run, &Vec::from_iter(sweep.iter().flat_map(Sweep::runs)));
+        let conclusion = report.conclusion(sweep.as_ref());
         Self { report, sweep, conclusion, tried, folder }
     }
 

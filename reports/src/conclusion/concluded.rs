@@ -18,7 +18,7 @@ use super::{
     statistics::{self, Rule, Scaling, Trends, bootstrap::seed_of},
 };
 use crate::{
-    record::{self, Calibration, Comparison, Environment, GateResult, Verdicts},
+    record::{Calibration, Comparison, Environment, GateResult, Verdicts},
     run::{Counted, PlannedPhase, Profile, Run, Skipped, SubjectKind, Warning, WarningCode},
 };
 
@@ -30,7 +30,7 @@ pub(crate) use progress::Progress;
 pub(crate) use series::TrialSeries;
 pub(crate) use subject::Subject;
 
-/// [`record::Run`] explains the first fields.
+/// [`record::Run`](crate::record::Run) explains the first fields.
 #[derive(Debug)]
 pub(crate) struct Concluded {
     pub(crate) id: String,
@@ -66,12 +66,17 @@ pub(crate) struct Concluded {
 
 impl Concluded {
     /// The run's statistics must be filled in.
-    pub(crate) fn of(record: &record::Run) -> Self {
-        Self::with_points(record, Vec::new())
+    pub(crate) fn of(run: Run) -> Self {
+        Self::with_points(run, Vec::new())
     }
 
-    pub(super) fn with_points(record: &record::Run, points: Vec<Conclusion>) -> Self {
-        let run = Arc::new(Run::decode(record));
+    #[cfg(test)]
+    pub(crate) fn of_record(record: &crate::record::Run) -> Self {
+        Self::of(Run::decode(record))
+    }
+
+    pub(super) fn with_points(run: Run, points: Vec<Conclusion>) -> Self {
+        let run = Arc::new(run);
         let table = Arc::new(Table::of(&run));
         Self {
             id: run.id.clone(),

@@ -17,9 +17,11 @@ use crate::{
 mod comparisons;
 mod disturbance;
 mod leads;
+mod reach;
 
 pub(super) use comparisons::decide_by_curve;
 pub(crate) use leads::Range;
+pub(crate) use reach::Reach;
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Curves {

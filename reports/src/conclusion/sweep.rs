@@ -17,6 +17,7 @@ use crate::{
         self,
         folder::{FolderError, RunFolder},
     },
+    run::Run,
     text::distinct,
 };
 
@@ -184,11 +185,16 @@ impl Sweep {
         let mut records = vec![whole];
         let mut points = Vec::new();
         for (values, (record, folder)) in combinations(&axes).into_iter().zip(stored) {
-            points.push(Point { values, index: points.len(), folder, run: Concluded::of(&record) });
+            points.push(Point {
+                values,
+                index: points.len(),
+                folder,
+                run: Concluded::of(Run::decode(&record)),
+            });
             records.push(record);
         }
         let of_points = points.iter().map(|point| point.run.conclusion().clone()).collect();
-        Self { whole: Concluded::with_points(&records[0], of_points), axes, points, records }
+        Self { whole: Concluded::with_points(Run::decode(&records[0]), of_points), axes, points, records }
     }
 
     pub fn conclusion(&self) -> &Conclusion {

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use queuebench_outputs::{export, terminal::of_run};
 
+use super::concluded;
 use crate::{
     conclusion::Concluded,
     record,
@@ -13,7 +14,7 @@ use crate::{
 };
 
 fn of_runs(runs: &[&record::Run]) -> Comparison {
-    let runs: Vec<Concluded> = runs.iter().map(|run| Concluded::of(run)).collect();
+    let runs: Vec<Concluded> = runs.iter().map(|run| concluded(run)).collect();
     Comparison::of_runs(&Vec::from_iter(&runs))
 }
 
@@ -36,12 +37,12 @@ pub fn terminal_with_baseline(
     report: Option<&Path>,
     width: usize,
 ) -> String {
-    let run = Concluded::of(run);
-    let summary = Comparison::with_baseline(&run, &Concluded::of(baseline)).summary;
+    let run = concluded(run);
+    let summary = Comparison::with_baseline(&run, &concluded(baseline)).summary;
     of_run(&summary, &narrowing_tables(&run), report, width)
 }
 
 /// The same for a pull request.
 pub fn markdown_with_baseline(run: &record::Run, baseline: &record::Run) -> String {
-    export::markdown::of(&Comparison::with_baseline(&Concluded::of(run), &Concluded::of(baseline)).summary)
+    export::markdown::of(&Comparison::with_baseline(&concluded(run), &concluded(baseline)).summary)
 }

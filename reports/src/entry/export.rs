@@ -25,7 +25,7 @@ use crate::{
 /// # Errors
 /// When encoding fails, which does not happen for a record that was read successfully.
 pub fn to_string(run: &record::Run, histograms: &Histograms, format: Format) -> Result<String, ExportError> {
-    let concluded = || Concluded::of(run);
+    let concluded = || super::concluded(run);
     Ok(match format {
         Format::Html => {
             super::render::html(run, histograms).map_err(|error| ExportError::Render(error.to_string()))?

@@ -9,6 +9,7 @@ use queuebench_outputs::{
     render::{html_page, standalone},
 };
 
+use super::concluded;
 use super::export::ExportError;
 pub use crate::views::runs::RUNS_MAX;
 use crate::{
@@ -61,7 +62,7 @@ impl<E: std::error::Error + Send + Sync> From<plotters::drawing::DrawingAreaErro
 /// # Errors
 /// When the page fails to render, which does not happen for a record that was read successfully.
 pub fn html(run: &record::Run, histograms: &Histograms) -> Result<String, RenderError> {
-    Ok(html_page("page.html", &Page::of(&Concluded::of(run), histograms, embedded(run)?, &[], None))?)
+    Ok(html_page("page.html", &Page::of(&concluded(run), histograms, embedded(run)?, &[], None))?)
 }
 
 /// The same with the search for headroom and the hold, which have their own records in the run's `folder`.
@@ -88,8 +89,8 @@ pub fn html_with_baseline(
     histograms: &Histograms,
     baseline: Option<&record::Run>,
 ) -> Result<String, RenderError> {
-    let baseline = baseline.map(Concluded::of);
-    let page = Page::of(&Concluded::of(run), histograms, embedded(run)?, &stages(folder)?, baseline.as_ref());
+    let baseline = baseline.map(concluded);
+    let page = Page::of(&concluded(run), histograms, embedded(run)?, &stages(folder)?, baseline.as_ref());
     Ok(html_page("page.html", &page)?)
 }
 
@@ -99,7 +100,7 @@ fn stages(folder: &RunFolder) -> Result<Vec<(&'static str, Concluded)>, FolderEr
     for name in [HEADROOM_FOLDER, HOLD_FOLDER] {
         let path = folder.path().join(name);
         if path.join(RECORD_FILE).is_file() {
-            stages.push((name, Concluded::of(&RunFolder::open(&path)?.record()?)));
+            stages.push((name, concluded(&RunFolder::open(&path)?.record()?)));
         }
     }
     Ok(stages)
@@ -119,7 +120,7 @@ fn embedded(run: &record::Run) -> Result<String, RenderError> {
 pub fn html_runs(runs: &[(&record::Run, &Histograms)]) -> Result<String, RenderError> {
     let shown = || runs.iter().take(RUNS_MAX);
     let records = shown().map(|(run, _)| embedded(run)).collect::<Result<_, _>>()?;
-    let concluded: Vec<_> = shown().map(|(run, histograms)| (Concluded::of(run), *histograms)).collect();
+    let concluded: Vec<_> = shown().map(|(run, histograms)| (concluded(run), *histograms)).collect();
     Ok(html_page("runs.html", &views::runs::Page::of(&concluded, records))?)
 }
 
@@ -144,7 +145,7 @@ pub fn html_history(rows: &[Row]) -> Result<String, RenderError> {
 /// # Errors
 /// As [`html`].
 pub fn charts(run: &record::Run, histograms: &Histograms) -> Result<Vec<(String, String)>, RenderError> {
-    Ok(Page::of(&Concluded::of(run), histograms, String::new(), &[], None).chart_files())
+    Ok(Page::of(&concluded(run), histograms, String::new(), &[], None).chart_files())
 }
 
 pub(super) fn html_sweep(sweep: &Sweep) -> Result<String, RenderError> {
@@ -182,8 +183,8 @@ pub fn write_all_with_baseline(
     let histograms = folder.histograms()?;
     // The record of a killed run has no statistics yet.
     record.judge_with(summarize);
-    let run = Concluded::of(&record);
-    let baseline = baseline.map(Concluded::of);
+    let run = concluded(&record);
+    let baseline = baseline.map(concluded);
     let page = Page::of(&run, &histograms, embedded(&record)?, &stages(folder)?, baseline.as_ref());
     let summary = match &baseline {
         Some(baseline) => Comparison::with_baseline(&run, baseline).summary,

@@ -18,8 +18,9 @@ use std::{
 use queuebench_outputs::listings;
 use serde::{Deserialize, Serialize};
 
+use super::concluded;
 use crate::{
-    conclusion::{Concluded, sweep::Sweep},
+    conclusion::sweep::Sweep,
     record::folder::{FolderError, RECORD_FILE, REPORT_FILE, RunFolder},
     sort::sort_by,
     views::listings::listed_run,
@@ -130,7 +131,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
 
 fn read_digest(folder: &Path, name: &str) -> Result<StoredRun, FolderError> {
     let opened = RunFolder::open(folder)?;
-    let mut run = StoredRun::of(&Concluded::of(&opened.record()?), Sweep::open(&opened)?.as_ref());
+    let mut run = StoredRun::of(&concluded(&opened.record()?), Sweep::open(&opened)?.as_ref());
     name.clone_into(&mut run.id);
     run.has_report = folder.join(REPORT_FILE).is_file();
     Ok(run)

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use queuebench_outputs::terminal::of_run;
 
+use super::concluded;
 use crate::{
-    conclusion::Concluded,
     record,
     words::summary::{self, narrowing_tables},
 };
@@ -20,7 +20,7 @@ pub fn summary(run: &record::Run, report: Option<&Path>) -> String {
 
 /// The summary for a terminal of `width` columns.
 pub fn summary_within(run: &record::Run, report: Option<&Path>, width: usize) -> String {
-    let run = Concluded::of(run);
+    let run = concluded(run);
     of_run(&summary::of_run(&run), &narrowing_tables(&run), report, width)
 }
 

@@ -177,7 +177,7 @@ mod tests {
         let mut runs = vec![sample::run().0; 4];
         runs[2].profile["fault"] = serde_json::json!([{ "kind": "kill" }]);
         runs[3].subjects[1].durability = crate::record::Durability::PowerLoss;
-        let runs: Vec<_> = runs.iter().map(|run| StoredRun::of(&Concluded::of(run), None)).collect();
+        let runs: Vec<_> = runs.iter().map(|run| StoredRun::of(&Concluded::of_record(run), None)).collect();
         let mut wanted = HistoryQuery::of(Metric::ResponseP95);
         (wanted.subject, wanted.phase) = (Some("nats".into()), Some("steady-2k".into()));
         let rows = history(&runs, &wanted);
@@ -195,7 +195,7 @@ mod tests {
         wanted.subject = Some("nats".into());
         wanted.phase = Some("steady-2k".into());
         for (run, metric) in [(queues, Metric::EndToEndP95), (without_consumers, Metric::ResponseP95)] {
-            let rows = history(&[StoredRun::of(&Concluded::of(&run), None)], &wanted);
+            let rows = history(&[StoredRun::of(&Concluded::of_record(&run), None)], &wanted);
             assert_eq!(rows[0].metric, metric);
             assert_eq!(rows[0].points[0].interval, run.subjects[1].summary["steady-2k"][metric.key()]);
         }

@@ -369,10 +369,10 @@ mod tests {
     #[test]
     fn subjects_with_different_numbers_of_trials_are_described_as_such() {
         let (mut run, _) = crate::sample::run();
-        assert_eq!(meta(&Concluded::of(&run))[0], "3 interleaved trials");
+        assert_eq!(meta(&Concluded::of_record(&run))[0], "3 interleaved trials");
         run.subjects[1].trials.extend_from_within(..);
-        assert_eq!(meta(&Concluded::of(&run))[0], "3 to 6 interleaved trials");
-        let note = interval_note(&Concluded::of(&run));
+        assert_eq!(meta(&Concluded::of_record(&run))[0], "3 to 6 interleaved trials");
+        let note = interval_note(&Concluded::of_record(&run));
         assert!(note.starts_with("Medians over 3 to 6 trials") && note.contains("bootstrap"), "{note}");
     }
 }

@@ -5,11 +5,10 @@ use queuebench_model::{RateStep, StepLimit, Unit};
 
 use crate::{
     conclusion::{
-        Caveat, Concluded, CurvePoint, Curves, QUIET, Range, SubjectConclusion, SubjectCurve,
+        Caveat, Concluded, CurvePoint, Curves, QUIET, Range, Reach, SubjectConclusion, SubjectCurve,
         is_mostly_our_delay,
     },
     run::WarningCode,
-    sort::sort_by,
     text::{Clause, Scale, and, capitalized, count, rate, span},
 };
 
@@ -64,7 +63,7 @@ fn fastest(curves: &Curves, rivals: &[&SubjectCurve], unit: &str) -> Vec<Clause>
     let Some((first, last)) = ranges.first().zip(ranges.last()) else { return latencies(rivals) };
     let mut leads: Vec<&Range> = ranges.iter().filter(|range| range.is_decided).collect();
     // At the highest rates, the one that carries the most leads because it alone keeps up.
-    let carriers = by_throughput(rivals);
+    let carriers = Reach::ranked(rivals);
     let has_no_rival = last != first && carriers.iter().skip(1).all(|it| it.per_s < Some(last.from_per_s));
     if (leads.len() > 1 || has_no_rival) && leads.last() == Some(&last) && last.best[0] == carriers[0].name {
         leads.pop();
@@ -98,32 +97,7 @@ fn latencies(subjects: &[&SubjectCurve]) -> Vec<Clause> {
     subjects.iter().filter_map(clause).take(NAMED_MAX).collect()
 }
 
-/// What a subject carries. A hold takes the place of the shorter trials.
-struct Throughput<'c> {
-    name: &'c str,
-    /// `None` if it kept up with no rate.
-    per_s: Option<f64>,
-    /// The next rate, if the subject itself fell behind at it.
-    behind_per_s: Option<f64>,
-    held_s: Option<f64>,
-}
-
-impl<'c> Throughput<'c> {
-    fn of(subject: &'c SubjectCurve) -> Self {
-        let end = subject.curve.own_end();
-        let failed_hold = subject.holds.iter().rfind(|hold| !hold.kept_up && !hold.undecided);
-        let per_s = match subject.holds.last() {
-            Some(hold) => hold.kept_up.then_some(hold.offered_per_s),
-            None => subject.curve.last_kept().map(|point| point.offered_per_s),
-        };
-        Self {
-            name: &subject.name,
-            per_s,
-            behind_per_s: failed_hold.map(|hold| hold.offered_per_s).or(end.map(|end| end.offered_per_s)),
-            held_s: subject.holds.last().map(|hold| hold.length_s),
-        }
-    }
-
+impl Reach<'_> {
     /// Like `at least 30,000/s`.
     fn figure(&self) -> Option<String> {
         let bound = if self.behind_per_s.is_none() { "at least " } else { "" };
@@ -141,22 +115,11 @@ impl<'c> Throughput<'c> {
     }
 }
 
-/// The highest first.
-fn by_throughput<'c>(rivals: &[&'c SubjectCurve]) -> Vec<Throughput<'c>> {
-    let mut all: Vec<Throughput<'_>> = rivals.iter().map(|subject| Throughput::of(subject)).collect();
-    sort_by(&mut all, |a, b| b.per_s.unwrap_or(0.0).total_cmp(&a.per_s.unwrap_or(0.0)));
-    all
-}
-
 /// Who carries the most, or else the figures of those that may. With `has_room`, it also gives the next one.
 fn carried(rivals: &[&SubjectCurve], has_room: bool) -> Vec<Clause> {
-    let all = by_throughput(rivals);
+    let all = Reach::ranked(rivals);
     let best = &all[0];
-    // Two runs of one subject often end a step apart. So another is beaten only if it fell behind at a lower rate.
-    let is_beaten =
-        |other: &Throughput<'_>| other.behind_per_s.zip(best.per_s).is_some_and(|(end, best)| end < best);
-    let (beaten, leaders): (Vec<&Throughput<'_>>, Vec<&Throughput<'_>>) =
-        all.iter().partition(|one| is_beaten(one));
+    let (beaten, leaders): (Vec<_>, Vec<_>) = all.iter().partition(|other| best.beats(other));
     match (&leaders[..], beaten.first(), best.figure()) {
         ([_], Some(next), Some(figure)) => {
             let figures = match next.figure().filter(|_| has_room) {

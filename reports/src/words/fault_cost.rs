@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn the_cost_is_a_finding_a_metric_and_a_row_of_the_answer() {
         let run = paused(2, [14_000, 15_270]);
-        let conclusion = Conclusion::of(&run, &[]);
+        let conclusion = Conclusion::of_record(&run);
         let [finding] = &conclusion.findings[..] else { panic!("{:?}", conclusion.findings) };
         assert_eq!((finding.kind(), finding.count()), (FindingKind::FaultCost, Some(631)));
         assert_eq!(finding.value(), Some(run.subjects[0].summary["steady-10k"]["unavailable_us"].median));
@@ -312,7 +312,7 @@ mod tests {
     #[test]
     fn a_missing_recovery_is_a_finding() {
         let run = played(2, [15_000, 16_000], &frozen(&[[15_000, 18_950]]));
-        assert_eq!(Conclusion::of(&run, &[]).findings[0].kind(), FindingKind::NotRecovered);
+        assert_eq!(Conclusion::of_record(&run).findings[0].kind(), FindingKind::NotRecovered);
         assert_eq!(
             answer(&run).headline,
             "A first look: after the fault, nats (unavailable for 4.0 s) had not recovered when the phase ended. No message \
@@ -323,7 +323,7 @@ mod tests {
     #[test]
     fn a_recovery_is_not_decided_if_too_little_load_followed_and_its_gate_does_not_pass() {
         for run in [paused(2, [15_000, 18_950]), played(2, [15_000, 16_000], &frozen(&[[15_000, 18_700]]))] {
-            assert!(!Conclusion::of(&run, &[]).has(FindingKind::NotRecovered));
+            assert!(!Conclusion::of_record(&run).has(FindingKind::NotRecovered));
             let headline = answer(&run).headline;
             assert!(headline.contains("nats was unavailable for 3."), "{headline}");
             assert!(

@@ -127,7 +127,7 @@ mod tests {
         summarize(&mut run);
         let said = answer(&run).headline;
         assert!(said.starts_with("nats was unavailable for 3 s from 14:03:21 UTC. "), "{said}");
-        assert!(Conclusion::of(&run, &[]).passed(), "an outage is no verdict");
+        assert!(Conclusion::of_record(&run).passed(), "an outage is no verdict");
 
         let mut later = Vec::from_iter((30..45).map(|second| outage(second, 0.6, Side::Publishing)));
         later.push(UnplannedOutage { is_lower_bound: true, ..outage(50, 8.0, Side::Delivering) });
@@ -142,7 +142,7 @@ mod tests {
         let list =
             said.details.iter().find(|line| line.starts_with("The 10 longest outages of nats: 3 s from"));
         assert_eq!(list.unwrap().matches(" UTC").count(), 10);
-        let conclusion = serde_json::to_value(Conclusion::of(&run, &[])).unwrap();
+        let conclusion = serde_json::to_value(Conclusion::of_record(&run)).unwrap();
         assert_eq!(conclusion["subjects"][1]["outages"][16]["started_at"], "2026-11-20T14:03:50.250Z");
     }
 }

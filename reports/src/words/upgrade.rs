@@ -168,7 +168,7 @@ mod tests {
             how,
             last_lines: vec!["bad format".to_owned()],
         }));
-        let conclusion = Conclusion::of(&run, &[]);
+        let conclusion = Conclusion::of_record(&run);
         assert_eq!(conclusion.ending, Ending::NotVerified);
         let [finding] = &conclusion.findings[..] else { panic!("{:?}", conclusion.findings) };
         assert_eq!(finding.kind(), FindingKind::UpgradeRefused);

@@ -6,19 +6,18 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_model::{Delivery, DeliveryVerdict, Promise, Trial, Violation, ViolationKind};
+use queuebench_model::{Delivery, DeliveryVerdict, NEVER_RECEIVED, Promise, Violation, ViolationKind};
 use queuebench_queue as queue;
 use serde::{Deserialize, Serialize};
 
 mod consumer;
 mod evidence;
-mod held;
+mod facts;
 mod log_view;
 mod producer;
 mod seq_set;
 mod times;
 mod trail;
-mod verdict;
 
 pub use consumer::ConsumerLedger;
 use log_view::LogView;
@@ -169,7 +168,7 @@ impl Ledger {
             }
         };
         let is_owed = saw_end && promise.delivery != queue::DeliveryPromise::AtMostOnce;
-        check(ViolationKind::Lost, delivery.lost, is_owed, LOST);
+        check(ViolationKind::Lost, delivery.lost, is_owed, NEVER_RECEIVED);
         let is_once = promise.delivery != queue::DeliveryPromise::AtLeastOnce;
         check(ViolationKind::Duplicated, delivery.duplicated, is_once, "messages arrived more than once");
         // No queue promises order for redelivered messages.
@@ -235,28 +234,15 @@ impl Ledger {
     }
 }
 
-const LOST: &str = "acknowledged messages were never received";
 const SKIPPED: &str = "of them were skipped: another group received them";
 const REORDERED: &str = "messages arrived after a later one of their key";
 const RESURRECTED: &str = "messages arrived although they had been refused";
 const DIVERGED: &str = "positions of the log held different messages for different reads";
 
-/// Drops the violations about loss, for a fault beyond the subject's durability class. The lost messages stay counted.
-/// Divergence is allowed too: a log that lost its tail gives those positions to new messages.
-/// So are late repeats: a server that lost its notes on deliveries cannot mark a message as redelivered.
-#[doc(hidden)]
-pub fn allow_loss(trial: &mut Trial) {
-    let Delivery { reordered, reordered_redelivered, duplicated, .. } = trial.delivery;
-    let are_repeats = reordered.saturating_sub(reordered_redelivered) <= duplicated;
-    trial.withdraw_violations(|kind| match kind {
-        ViolationKind::Lost | ViolationKind::Diverged => true,
-        ViolationKind::Reordered => are_repeats,
-        _ => false,
-    });
-}
-
 #[cfg(test)]
 mod tests {
+    use queuebench_model::{Fact, Trial};
+
     use super::*;
 
     const PROMISE: queue::Promise = queue::Promise {
@@ -291,9 +277,9 @@ mod tests {
     fn a_server_that_may_lose_data_may_repeat_a_message_late_but_not_reorder_one() {
         let verdict = |received: &[&[u64]]| {
             let mut trial = Trial::new(Ledger::default().judge(PROMISE, 1));
-            ledger(&[0, 1], received).give_counts(&mut trial, PROMISE, 1, true);
+            ledger(&[0, 1], received).add_to(&mut trial, PROMISE, 1);
             assert_eq!(trial.delivery.verdict, DeliveryVerdict::Violated);
-            allow_loss(&mut trial);
+            trial.add_fact(Fact::FaultBeyondPromise);
             trial.delivery.verdict
         };
         assert_eq!(verdict(&[&[0], &[1, 0]]), DeliveryVerdict::Kept);

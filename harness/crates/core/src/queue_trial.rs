@@ -238,7 +238,7 @@ impl QueueTrial<'_> {
         own_code::check_panics(topics, &self.spec.user_code)?;
         let mut outcome = outcome?;
         own_code::check_headers(&outcome.trial, loaded[0].backend(), &self.spec.profile)?;
-        own_code::judge(&mut outcome, loaded, &self.spec);
+        own_code::add_facts(&mut outcome, loaded, &self.spec);
         Ok((outcome, topics[0].promise(), settings))
     }
 }

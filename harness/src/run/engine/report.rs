@@ -59,14 +59,17 @@ impl RunReport {
         gates.into_iter().map(|gate| gate.to_string()).chain(failures).chain(missing)
     }
 
+    /// `sweep` is the one in its folder, if there is any.
+    pub(crate) fn conclusion(&self, sweep: Option<&Sweep>) -> Conclusion {
+        match sweep {
+            Some(sweep) => sweep.conclusion().clone(),
+            None => Conclusion::of(&queuebench_reports::run::Run::decode(&self.run)),
+        }
+    }
+
     /// The exit code of the command.
     pub(crate) fn exit(&self, sweep: Option<&Sweep>) -> Exit {
-        let concluded = match Conclusion::of(
-            &self.run,
-            &Vec::from_iter(sweep.into_iter().flat_map(Sweep::runs)),
-        )
-        .ending
-        {
+        let concluded = match self.conclusion(sweep).ending {
             Ending::PromiseBroken => Exit::Violated,
             Ending::GateFailed | Ending::ObjectiveNotMet | Ending::ObjectiveNotJudged => Exit::Gate,
             Ending::Incomplete | Ending::NotVerified => Exit::Failed,

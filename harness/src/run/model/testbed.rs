@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use queuebench_model::{
-    Delivery, Durability, Fault, FaultKind, Latency, LoadVerdict, MessageTimes, Metered, PartRecorder,
+    Delivery, Durability, Fact, Fault, FaultKind, Latency, LoadVerdict, MessageTimes, Metered, PartRecorder,
     Provisioner, Route, ServerLimit, Slice, Stage, Subject, Timeline, Track, Trial, Victim, ViolationKind,
     Waits, Window,
 };
@@ -358,10 +358,13 @@ fn strike(truth: &Truth, harm: Harm, trial: &mut Trial) {
         Harm::Loss | Harm::Unreadable => {
             (delivery.lost, delivery.received) = (HARMED, delivery.received - HARMED);
             if harm == Harm::Unreadable {
-                trial.withdraw_loss();
-                trial.set_not_verified("the server did not answer");
+                trial.not_received = std::mem::take(&mut trial.delivery.lost);
+                trial.add_fact(Fact::Unproven("the server did not answer".to_owned()));
             } else if !truth.may_lose {
-                trial.add_violation(ViolationKind::Lost, format!("{HARMED} acknowledged messages were lost"));
+                trial.add_fact(Fact::anomaly(
+                    ViolationKind::Lost,
+                    format!("{HARMED} acknowledged messages were lost"),
+                ));
             }
         }
         Harm::Duplicates => delivery.duplicated = HARMED,

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
+use queuebench_model::Fact;
 use tokio_util::sync::CancellationToken;
 
 use super::servers::Servers;
@@ -85,9 +86,7 @@ pub(super) async fn guard(
     // A load that had reached its end is whole.
     if finished.result.partial {
         let trial = &mut finished.result.trial;
-        if trial.outcome().cause().is_some() {
-            trial.set_not_verified(format!("the load ended early, because {shortage}"));
-        }
+        trial.add_fact(Fact::Shortage(shortage.to_string()));
         trial.cut_short = Some(shortage.0.to_owned());
     }
     Ok(finished)

@@ -1,13 +1,15 @@
 //! One pass of a profile over one subject: prepares the trial's process, runs it and collects its result.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use queuebench_model::{Gauge, Obstacle};
+use queuebench_model::{Fact, Gauge, Obstacle};
 use queuebench_queue::Durability;
 use queuebench_testcontainers::{Cores, Provisioner};
 use tokio_util::sync::CancellationToken;
 
+use self::companions::Companions;
 use super::benchmark::{Benchmark, RunOutput};
 use super::{Testbed, external, reserve};
 use crate::metrics::Metrics;
@@ -16,18 +18,17 @@ use crate::profile::Profile;
 use crate::run::trial::extension::LoadExtension;
 use crate::run::trial::full_machine;
 use crate::run::trial::meter::Meter;
-use crate::run::trial::nodes::Nodes;
 use crate::run::trial::remote::judge_throttling;
-use crate::run::trial::services::{Services, TaskWatch};
+use crate::run::trial::services::TaskWatch;
 use crate::run::trial::shards::{Finished, TrialContext, run_shards};
 use crate::run::trial::timeline::Timeline;
-use crate::shard::ShardSpec;
-use crate::subject::pipeline::witness;
-use crate::subject::{ClientSettings, Configured, Deployment, SubjectRequest, configure_at};
+use crate::shard::{ShardOutput, ShardSpec};
+use crate::subject::{Deployment, SubjectRequest};
 use crate::ui::TrialBar;
 use crate::victim::Victim;
 
 mod aftermath;
+mod companions;
 
 const LONG_LOAD: Duration = Duration::from_secs(5);
 
@@ -69,34 +70,11 @@ async fn run(
     bar: &TrialBar,
     stop: &CancellationToken,
 ) -> anyhow::Result<Finished> {
-    let servers = &testbed.servers;
     let name = format!("qb-{}-{}-{}", output.short_id, short_name(request), pass.label);
-    let Configured { mut client, json: mut config } =
-        configure_at(request, pass.profile, &servers.endpoints(request), &name)?;
     let folder = format!("{}-{}", testbed.file_stem(request), pass.label);
     let logs = output.folder.join("logs");
-    let mut services = None;
-    let mut nodes = None;
-    let mut queue = name.clone();
-    match &mut client {
-        ClientSettings::Pipeline { config: pipeline, strategy, witnesses } => {
-            let endpoints = servers.endpoints(request);
-            services = Some(Services::start(pipeline, *strategy, &endpoints, &name, &logs).await?);
-            *witnesses = witness::queues(pipeline.queue, &endpoints, &name);
-            config = client.to_json();
-        }
-        ClientSettings::Cluster(cluster) => {
-            bar.remark(&format!("starting {} nodes", cluster.nodes));
-            nodes = Some(Nodes::start(cluster, &name, servers.node_options(&name), servers.needs()).await?);
-            config = client.to_json();
-        }
-        ClientSettings::Program(program) => {
-            program.logs = Some(logs.join(&folder));
-            queue.clone_from(&program.queue);
-            config = client.to_json();
-        }
-        _ => {}
-    }
+    let (companions, config) =
+        Companions::start(testbed, request, pass.profile, &name, &logs, &folder, bar).await?;
     let trial_id = trial_id(output, request, &pass.label);
     let mut spec = ShardSpec {
         index: pass.index,
@@ -106,120 +84,15 @@ async fn run(
     if testbed.machines.is_none() {
         spec.profile.fix_pacing_slack();
     }
-    let scratch = output.folder.join("shards").join(&folder);
     let shards = if request.backend.takes_one_shard() { 1 } else { pass.profile.shards };
     if shards == 1 {
         spec.profile.gather_workers();
     }
-    let sets = servers.breakable_children(request);
-    // The last trial's faults may have left a replica behind.
-    for (_, set) in &sets {
-        stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
-    }
-    let seed = mix(testbed.seed, pass.index.into());
-    let mut faults = pass.profile.timeline();
-    let timeline = Timeline::new(&faults, sets, nodes.as_ref(), &queue, seed).stopped_by(stop);
-    // A subject that is spared needs no witness queue and no extension.
-    faults.retain(|fault| !fault.can_wipe() || timeline.has(fault));
-    spec.profile.set_timeline(faults);
-    let extension = LoadExtension::add_to(&mut spec.profile);
-    let mut timeline = timeline.with_calm(extension.map(|extension| extension.calm).unwrap_or_default());
-    timeline.add_own_faults(&pass.profile.timeline(), &testbed.user_code.faults);
-    if Victim::is_possible(request.backend) {
-        timeline.kill_clients(
-            &pass.profile.timeline(),
-            &Victim::new(spec.config.clone(), trial_id, pass.profile),
-        );
-    }
-    let pids = || {
-        let mut pids = servers.pids(request);
-        pids.extend(services.iter().flat_map(Services::pids));
-        pids.extend(nodes.iter().flat_map(Nodes::pids));
-        pids
-    };
-    // Polling the services costs them a little, so only a soak test does it.
-    let watched = pass.profile.judge_growth.then(|| services.as_ref().map(Services::watch_tasks)).flatten();
-    let tasks = watched.as_ref().map(TaskWatch::count);
-    let remote = match &testbed.machines {
-        Some(machines) => Some(machines.prepare(&spec, shards, Some((request, &name))).await?),
-        None => None,
-    };
-    // A short load is not worth the second that the idle rate takes.
-    let is_long = !pass.is_warm_up && pass.profile.planned_duration() >= LONG_LOAD;
-    let device = servers.data_device(request, is_long && remote.is_none()).await;
-    let begin = if pass.is_warm_up { Metrics::begin_warm_up } else { Metrics::begin_trial };
-    let has_consumers = request.backend.traits().has_consumers;
-    let metrics = testbed.ui.metrics().map(|all| begin(all, &spec.subject, has_consumers, &spec.profile));
-    let trial_context = TrialContext {
-        bar,
-        metrics: metrics.as_ref(),
-        pids: &pids,
-        tasks,
-        device,
-        timeline: &timeline,
-        extension,
-        stop,
-        remote: remote.as_ref(),
-        isolation: testbed.isolation,
-        user_code: testbed.user_code.of_trial(&request.name, pass.is_warm_up),
-        cores: Cores::beside(&servers.cores(request)),
-    };
-    // This machine's disturbance says nothing about shards on others.
-    let start_meter =
-        || Meter::start(own_servers(testbed, request, pass.profile, pids()), spec.profile.window_ns());
-    let meter = testbed.machines.is_none().then(start_meter).transpose().context("starting the meter")?;
-    let mut finished = run_shards(&spec, shards, &scratch, &trial_context).await;
-    if let (Some(metrics), Ok(finished)) = (&metrics, &finished) {
-        metrics.complete(spec.index, &finished.trial().phases, &finished.histograms);
-    }
-    if finished.is_err() {
-        external::clean_up(testbed, request, &spec, &name).await;
-    }
-    if let Ok(Finished { result, usage, warnings, .. }) = &mut finished {
-        if let Some(meter) = meter {
-            meter.finish(&mut result.trial, result.started_ns);
-            if trial_context.cores.is_none() {
-                full_machine::judge(&mut result.trial.phases, &spec);
-            }
-        }
-        if let Some(here) = &testbed.whereabouts {
-            warnings.extend(judge_throttling(&mut result.trial, &here.machine));
-        }
-        name_children(&mut result.trial, request);
-        usage.fill(&mut result.trial, result.started_ns);
-        usage.list_missing(&mut result.trial, spec.embedded);
-        let of_disk = result.trial.not_measured.obstacle(Gauge::DiskWrites);
-        if let Some(obstacle @ (Obstacle::NoDevice | Obstacle::SharedDisk)) = of_disk {
-            bar.note(&format!("the subject's disk writes are not known: {}", obstacle.words()));
-        }
-        // A pipeline's client cannot see the queue behind the gateway.
-        if services.is_some() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
-            result.durability = queuebench_model::Durability::NodeLoss;
-        }
-        result.durability = servers.class_with_upgrades(request, pass.profile, result.durability);
-        let may_lose = timeline.hits_replicas()
-            && client.into_queue().is_some_and(|queue| queue.abilities().may_lose_in_failover);
-        if timeline.exceeds(result.durability) || may_lose {
-            crate::ledger::allow_loss(&mut result.trial);
-        }
-    }
-    drop(watched);
-    // Stop services and nodes cleanly, also when the trial failed.
-    let mut problems = match services {
-        Some(services) => services.stop().await,
-        None => Vec::new(),
-    };
-    drop(timeline);
-    // A service that has died explains the failure better than its client can.
-    if let Some(problem) = problems.first() {
-        finished = finished.context(problem.clone());
-    }
-    if let Some(nodes) = nodes {
-        finished = aftermath::name_ended(finished, nodes.cluster().members().iter().collect()).await;
-        problems.extend(nodes.stop().await);
-    }
-    let mut finished = finished?;
-    finished.warnings.extend(problems);
+    let scratch = output.folder.join("shards").join(&folder);
+    let load = Load { testbed, request, pass, companions: &companions, name: &name, shards, bar, stop };
+    let finished = Box::pin(load.run(&mut spec, &scratch)).await;
+
+    let mut finished = companions.stop(finished).await?;
     aftermath::keep_evidence(&mut finished, &spec, shards, &output.folder, &folder);
     if finished.result.store.is_some() {
         keep_history(output, &scratch, &folder)?;
@@ -227,6 +100,133 @@ async fn run(
     // The shards' results are now in the record and the merged histograms.
     let _ = std::fs::remove_dir_all(&scratch);
     Ok(finished)
+}
+
+/// The load of one pass, once all that it needs is running.
+struct Load<'a> {
+    testbed: &'a Testbed,
+    request: &'a SubjectRequest,
+    pass: &'a TrialParams<'a>,
+    companions: &'a Companions,
+    /// That of what it creates on the servers.
+    name: &'a str,
+    shards: u16,
+    bar: &'a TrialBar,
+    stop: &'a CancellationToken,
+}
+
+impl<'a> Load<'a> {
+    async fn run(&self, spec: &mut ShardSpec, scratch: &Path) -> anyhow::Result<Finished> {
+        let Self { testbed, request, pass, companions, name, shards, bar, stop } = *self;
+        let servers = &testbed.servers;
+        let (timeline, extension) = self.plan_faults(spec).await?;
+        let pids = || [servers.pids(request), companions.pids()].concat();
+        // Polling the services costs them a little, so only a soak test does it.
+        let watched = if pass.profile.judge_growth { companions.watch_tasks() } else { None };
+        let remote = match &testbed.machines {
+            Some(machines) => Some(machines.prepare(spec, shards, Some((request, name))).await?),
+            None => None,
+        };
+        // A short load is not worth the second that the idle rate takes.
+        let is_long = !pass.is_warm_up && pass.profile.planned_duration() >= LONG_LOAD;
+        let device = servers.data_device(request, is_long && remote.is_none()).await;
+        let begin = if pass.is_warm_up { Metrics::begin_warm_up } else { Metrics::begin_trial };
+        let has_consumers = request.backend.traits().has_consumers;
+        let metrics = testbed.ui.metrics().map(|all| begin(all, &spec.subject, has_consumers, &spec.profile));
+        let context = TrialContext {
+            bar,
+            metrics: metrics.as_ref(),
+            pids: &pids,
+            tasks: watched.as_ref().map(TaskWatch::count),
+            device,
+            timeline: &timeline,
+            extension,
+            stop,
+            remote: remote.as_ref(),
+            isolation: testbed.isolation,
+            user_code: testbed.user_code.of_trial(&request.name, pass.is_warm_up),
+            cores: Cores::beside(&servers.cores(request)),
+        };
+        // This machine's disturbance says nothing about shards on others.
+        let start_meter =
+            || Meter::start(own_servers(testbed, request, pass.profile, pids()), spec.profile.window_ns());
+        let meter = testbed.machines.is_none().then(start_meter).transpose().context("starting the meter")?;
+        let mut finished = match run_shards(spec, shards, scratch, &context).await {
+            Ok(finished) => finished,
+            Err(failure) => {
+                external::clean_up(testbed, request, spec, name).await;
+                return Err(failure);
+            }
+        };
+        if let Some(metrics) = &metrics {
+            metrics.complete(spec.index, &finished.trial().phases, &finished.histograms);
+        }
+        if let Some(meter) = meter {
+            meter.finish(&mut finished.result.trial, finished.result.started_ns);
+            if context.cores.is_none() {
+                full_machine::judge(&mut finished.result.trial.phases, spec);
+            }
+        }
+        self.add_usage(&mut finished, spec);
+        self.add_promise(&mut finished.result, &timeline);
+        Ok(finished)
+    }
+
+    /// Leaves in `spec` the faults that can hit this subject.
+    async fn plan_faults(
+        &self,
+        spec: &mut ShardSpec,
+    ) -> anyhow::Result<(Timeline<'a>, Option<LoadExtension>)> {
+        let Self { testbed, request, pass, companions, stop, .. } = *self;
+        let sets = testbed.servers.breakable_children(request);
+        // The last trial's faults may have left a replica behind.
+        for (_, set) in &sets {
+            stop.run_until_cancelled(set.until_in_sync()).await.transpose()?;
+        }
+        let seed = mix(testbed.seed, pass.index.into());
+        let mut faults = pass.profile.timeline();
+        let timeline =
+            Timeline::new(&faults, sets, companions.nodes.as_ref(), &companions.queue, seed).stopped_by(stop);
+        // A subject that is spared needs no witness queue and no extension.
+        faults.retain(|fault| !fault.can_wipe() || timeline.has(fault));
+        spec.profile.set_timeline(faults);
+        let extension = LoadExtension::add_to(&mut spec.profile);
+        let mut timeline = timeline.with_calm(extension.map(|extension| extension.calm).unwrap_or_default());
+        timeline.add_own_faults(&pass.profile.timeline(), &testbed.user_code.faults);
+        if Victim::is_possible(request.backend) {
+            let victim = Victim::new(spec.config.clone(), spec.trial_id, pass.profile);
+            timeline.kill_clients(&pass.profile.timeline(), &victim);
+        }
+        Ok((timeline, extension))
+    }
+
+    /// Adds what the runner has seen of the machine.
+    fn add_usage(&self, Finished { result, usage, warnings, .. }: &mut Finished, spec: &ShardSpec) {
+        if let Some(here) = &self.testbed.whereabouts {
+            warnings.extend(judge_throttling(&mut result.trial, &here.machine));
+        }
+        name_children(&mut result.trial, self.request);
+        usage.fill(&mut result.trial, result.started_ns);
+        usage.list_missing(&mut result.trial, spec.embedded);
+        let of_disk = result.trial.not_measured.obstacle(Gauge::DiskWrites);
+        if let Some(obstacle @ (Obstacle::NoDevice | Obstacle::SharedDisk)) = of_disk {
+            self.bar.note(&format!("the subject's disk writes are not known: {}", obstacle.words()));
+        }
+    }
+
+    /// Adds what an acknowledgement survives, and whether the faults went beyond that.
+    fn add_promise(&self, result: &mut ShardOutput, timeline: &Timeline<'_>) {
+        let Self { testbed, request, pass, companions, .. } = *self;
+        // A pipeline's client cannot see the queue behind the gateway.
+        if companions.has_pipeline() && Deployment::of(request).usual_durability() == Durability::NodeLoss {
+            result.durability = queuebench_model::Durability::NodeLoss;
+        }
+        result.durability = testbed.servers.class_with_upgrades(request, pass.profile, result.durability);
+        if timeline.exceeds(result.durability) || timeline.hits_replicas() && companions.may_lose_in_failover
+        {
+            result.trial.add_fact(Fact::FaultBeyondPromise);
+        }
+    }
 }
 
 /// The trial knows the children of a composite only by their backends.
@@ -257,7 +257,7 @@ fn own_servers(
 }
 
 /// The history of a store's trial stays with the run, for `queuebench verify`.
-fn keep_history(output: &RunOutput, scratch: &std::path::Path, name: &str) -> anyhow::Result<()> {
+fn keep_history(output: &RunOutput, scratch: &Path, name: &str) -> anyhow::Result<()> {
     let folder = output.folder.join("histories");
     std::fs::create_dir_all(&folder)?;
     std::fs::rename(scratch.join(crate::store::HISTORY_FILE), folder.join(format!("{name}.jsonl")))
@@ -288,7 +288,7 @@ fn load_seed(of_run: u64, round: u32) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subject::Endpoints;
+    use crate::subject::{Endpoints, configure_at};
 
     #[test]
     fn the_first_round_has_the_seed_of_the_run_and_each_later_one_its_own() {

@@ -7,7 +7,7 @@ use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use queuebench_model::{Outcome, ServerLimit, Trial};
+use queuebench_model::{Fact, ServerLimit, Trial};
 use queuebench_testcontainers::{LimitEvidence, ReachedLimit, Running};
 use rustix::process::{Resource, getrlimit};
 
@@ -109,9 +109,8 @@ impl<'a> LimitWatch<'a> {
             had_fault: !trial.faults.is_empty(),
         };
         for limit in self.of_servers(&evidence).await {
-            // A server that drops what it is told to breaks no promise. But beside a fault, nobody knows what took which.
-            if limit.drops_messages && trial.faults.is_empty() {
-                crate::ledger::allow_loss(trial);
+            if limit.drops_messages {
+                trial.add_fact(Fact::DroppedAtLimit);
             }
             let what = limit.what.to_owned();
             trial.add_server_limit(ServerLimit {
@@ -122,11 +121,7 @@ impl<'a> LimitWatch<'a> {
         }
         if let Some(limit) = self.of_machine() {
             finished.warnings.push(format!("{limit}, so the figures are not those of the subject"));
-            if matches!(trial.outcome(), Outcome::NotVerified(_))
-                || trial.delivery.acknowledged < trial.delivery.attempted
-            {
-                trial.set_not_verified(limit.to_string());
-            }
+            trial.add_fact(Fact::MachineLimit(limit.to_string()));
         }
         Ok(finished)
     }

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use queuebench_harness::plan_clock::PlanClock;
 use queuebench_harness::user_code::OwnFault;
-use queuebench_model::{self as model, Durability, Failover, Fault, Trial, Upgrade};
+use queuebench_model::{self as model, Durability, Fact, Failover, Fault, Trial, Upgrade};
 use queuebench_reports::conclusion::measure_faults;
 use queuebench_testcontainers::{Disk, FaultError, Running, StartError};
 use tokio::time::timeout;
@@ -218,14 +218,15 @@ impl<'a> Timeline<'a> {
         }
         trial.deaths = std::mem::take(&mut *self.deaths.lock());
         trial.deaths.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
-        if let Some(cause) = trial.upgrades.iter().find_map(Upgrade::failure).or(too_late) {
-            trial.set_not_verified(cause);
+        let failed_upgrade = trial.upgrades.iter().find_map(Upgrade::failure);
+        if let Some(fact) = failed_upgrade.map(Fact::Unproven).or(too_late.map(Fact::Incomplete)) {
+            trial.add_fact(fact);
         }
     }
 
     /// Names a fault that met no load, and so proves nothing. It waited for an earlier one, or the machine was too busy.
     fn first_after_the_load(&self, trial: &Trial) -> Option<String> {
-        if self.stop.is_cancelled() || trial.outcome().cause().is_some() {
+        if self.stop.is_cancelled() {
             return None;
         }
         let load_end_s = trial.phases.last()?.end_s;

@@ -7,6 +7,7 @@ mod counterexample;
 mod delivery;
 mod due_latencies;
 mod evidence;
+mod fact;
 mod failover;
 mod fault;
 mod fault_cost;
@@ -22,6 +23,7 @@ mod series;
 mod service;
 mod unplanned_outage;
 mod upgrade;
+mod verdict;
 mod violation;
 
 pub use causes::{EndedServer, ServerLimit};
@@ -29,6 +31,7 @@ pub use counterexample::{Counterexample, CounterexampleOperation};
 pub use delivery::{Count, Delivery, DeliveryVerdict, Promise};
 pub use due_latencies::{DueLatencies, LatencyCounts};
 pub use evidence::{DeliveryEvidence, Evidence, Fate, MessageEvidence, Stretch};
+pub use fact::{Fact, LedgerEnd};
 pub use failover::Failover;
 pub use fault::{Fault, FaultKind, Victim};
 pub use fault_cost::{FaultCost, MessagesHit, Outage, PartKind, RecoveryDoubt, SlowedLatency};
@@ -43,6 +46,7 @@ pub use series::{Backlog, Series, Window};
 pub use service::{GroupFigures, ResultFigures, ServiceFigures};
 pub use unplanned_outage::{OutageWatch, Side, StageOutage, UnplannedOutage};
 pub use upgrade::{Upgrade, UpgradeLatency, UpgradeStep};
+pub use verdict::NEVER_RECEIVED;
 pub use violation::{Violation, ViolationKind};
 
 /// [`compat::Trial`](crate::compat::Trial) explains the first fields.
@@ -58,7 +62,10 @@ pub struct Trial {
     pub backlog: Option<Backlog>,
     pub deaths: Vec<Failover>,
 
-    /// One for each sentence of `delivery.violations`. [`add_violation`](Self::add_violation) keeps the two together.
+    /// What its verdict follows from: the verdict and `lost` in `delivery`, and the next three fields. Change those only
+    /// through [`add_fact`](Self::add_fact).
+    pub facts: Vec<Fact>,
+    /// One for each sentence of `delivery.violations`.
     pub violation_kinds: Vec<ViolationKind>,
     /// Why it proves nothing, if the counts alone do not show that. See [`outcome`](Self::outcome).
     pub not_verified: Option<String>,
@@ -118,6 +125,7 @@ impl Trial {
             series: Series::default(),
             backlog: None,
             deaths: Vec::new(),
+            facts: Vec::new(),
             violation_kinds: Vec::new(),
             not_verified: None,
             not_received: 0,
@@ -162,6 +170,7 @@ impl Trial {
             series,
             backlog,
             deaths,
+            facts: _,
             violation_kinds,
             not_verified,
             not_received,
@@ -189,6 +198,8 @@ impl Trial {
             disk_writes,
             not_measured,
         } = shard;
+        // The sum of the verdicts takes their place.
+        self.facts.clear();
         merge::phases(&mut self.phases, phases);
         self.violation_kinds.resize(self.delivery.violations.len(), ViolationKind::Other);
         self.violation_kinds.extend(violation_kinds);

@@ -14,15 +14,18 @@ use crate::{
 
 fn titles(run: &mut Run) -> Vec<String> {
     summarize(run);
-    place(&Concluded::of(run), sentences(&Concluded::of(run)).lines().iter().any(|line| line.is_open))
-        .caveats
-        .into_iter()
-        .map(|caveat| caveat.title)
-        .collect()
+    place(
+        &Concluded::of_record(run),
+        sentences(&Concluded::of_record(run)).lines().iter().any(|line| line.is_open),
+    )
+    .caveats
+    .into_iter()
+    .map(|caveat| caveat.title)
+    .collect()
 }
 
 fn notes(run: &Run) -> Vec<String> {
-    place(&Concluded::of(run), false).notes.iter().map(|note| note.spelling.clone()).collect()
+    place(&Concluded::of_record(run), false).notes.iter().map(|note| note.spelling.clone()).collect()
 }
 
 fn warn(run: &mut Run, code: &str) {
@@ -185,7 +188,7 @@ fn subjects_share_a_caveat_only_if_the_same_remedy_helps() {
     }
     assert_eq!(titles(&mut run).len(), 2);
     assert!(
-        place(&Concluded::of(&run), false).caveats[1]
+        place(&Concluded::of_record(&run), false).caveats[1]
             .text
             .ends_with("`linger_ms`. This applies to composite too.")
     );

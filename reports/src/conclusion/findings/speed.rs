@@ -105,7 +105,7 @@ mod tests {
     };
 
     fn sentences(run: &record::Run, kind: FindingKind) -> Vec<String> {
-        let conclusion = Conclusion::of(run, &[]);
+        let conclusion = Conclusion::of_record(run);
         assert!(conclusion.passed(), "neither finding fails a run");
         conclusion.findings.iter().filter(|finding| finding.kind == kind).map(Finding::to_string).collect()
     }

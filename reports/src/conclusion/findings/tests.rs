@@ -29,7 +29,7 @@ fn trial(run: &mut Run) -> &mut Trial {
 }
 
 fn kinds(run: &Run) -> Vec<FindingKind> {
-    Conclusion::of(run, &[]).findings.iter().map(Finding::kind).collect()
+    Conclusion::of_record(run).findings.iter().map(Finding::kind).collect()
 }
 
 fn judge(gate: &str, run: &mut Run, baseline: Option<&Run>) {
@@ -46,7 +46,7 @@ fn an_allowed_loss_leads_under_any_fault() {
     let headline = answer(&run).headline;
     let wanted = "With the rolling restart, nats lost 99 of 15,000 acknowledged messages, as allowed. A first look: at 2,000/s, nats has a p95";
     assert!(headline.starts_with(wanted), "{headline}");
-    assert_eq!(Conclusion::of(&run, &[]).ending, Ending::Done);
+    assert_eq!(Conclusion::of_record(&run).ending, Ending::Done);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_loss_is_counted_over_all_stages() {
         hold.count_trial(Stage::Holds, false, &held);
         run.subjects[0].edit(|subject| subject.count_stage(&hold, "hold"));
     });
-    let finding = &Conclusion::of(&run, &[]).findings[0];
+    let finding = &Conclusion::of_record(&run).findings[0];
     assert_eq!((finding.count(), finding.out_of(), finding.stage()), (Some(42), Some(400), None));
     let wanted = "nats lost 42 of 400 acknowledged messages (5 in the rounds, 37 in the hold).";
     assert_eq!(finding.to_string(), wanted);
@@ -105,7 +105,7 @@ fn a_server_that_kept_nothing_has_not_lost_none() {
         "nats came back without its data: it lost 12 of 30 acknowledged messages in the witness queue";
     assert!(summary.starts_with(wanted), "{summary}");
     assert!(!summary.contains("none lost"), "{summary}");
-    assert_eq!(Conclusion::of(&run, &[]).subjects[0].counts.lost, 0, "the user's load lost nothing");
+    assert_eq!(Conclusion::of_record(&run).subjects[0].counts.lost, 0, "the user's load lost nothing");
     judge("nats.delivery.lost == 0", &mut run, None);
     assert_eq!((run.gates[0].value, run.gates[0].holds), (Some(12.0), false));
 }
@@ -130,7 +130,7 @@ fn a_power_cut_tells_the_load_from_the_witness_queue() {
     let wanted = "In a power cut, nats lost 401 of the 1,000 messages that waited in a \
                   witness queue, as allowed.";
     assert!(summary.starts_with(wanted) && summary.contains("△ 401 lost in the witness queue"), "{summary}");
-    let finding = json!(Conclusion::of(&run, &[]).findings[0]);
+    let finding = json!(Conclusion::of_record(&run).findings[0]);
     assert_eq!(
         [&finding["count"], &finding["out_of"], &finding["in_witness"]["out_of"]],
         [401, 1_050, 1_000]
@@ -168,7 +168,7 @@ fn only_a_kill_excuses_requests_without_an_answer_and_only_a_few() {
             trial(run).faults.push(sample::fault(fault, "nats", 5.0, 6.0));
             trial(run).phases[1].unknown = unknown;
         });
-        let concluded = Conclusion::of(&run, &[]).subjects.remove(0);
+        let concluded = Conclusion::of_record(&run).subjects.remove(0);
         assert_eq!(concluded.verdict, Some(wanted), "{fault}: {:?}", concluded.reasons);
         assert!(
             concluded.reasons.iter().all(|reason| reason.ends_with("got no answer")),
@@ -215,7 +215,7 @@ fn a_value_that_does_not_decode_is_named_and_is_not_zero() {
     // The statistics were filled in before the damage.
     let mut run = nats(1, |_| ());
     run.subjects[0].settings.insert("stages".to_owned(), json!({ "ledgers": "many" }));
-    assert_eq!(Conclusion::of(&run, &[]).ending, Ending::NotVerified);
+    assert_eq!(Conclusion::of_record(&run).ending, Ending::NotVerified);
     assert!(
         answer(&run).headline.starts_with("nats is not verified: the record's value `stages` cannot be read")
     );
@@ -231,7 +231,7 @@ fn a_crash_test_without_a_crash_does_not_pass() {
         run.warnings.push(sample::warning(WarningCode::FaultNotApplied, Some("nats"), String::new()))
     });
     assert_eq!(kinds(&run), [FindingKind::NoFaultInjected]);
-    assert!(!Conclusion::of(&run, &[]).passed());
+    assert!(!Conclusion::of_record(&run).passed());
 }
 
 #[test]
@@ -318,7 +318,10 @@ fn each_count_is_said_once() {
     trial.delivery.lost = 774;
     trial.delivery.duplicated = 775;
     trial.edit(|trial| {
-        trial.add_violation(ViolationKind::Lost, "774 acknowledged messages were never received".to_owned())
+        trial.add_fact(queuebench_model::Fact::anomaly(
+            ViolationKind::Lost,
+            "774 acknowledged messages were never received".to_owned(),
+        ))
     });
     let stretches = vec![Stretch { fate: Fate::Lost, count: 774, time_s: Some([13.0, 14.0]) }];
     trial.edit(|trial| trial.add_evidence(Evidence { stretches, ..Evidence::default() }));

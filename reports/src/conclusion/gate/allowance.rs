@@ -35,7 +35,7 @@ pub fn judged<'t>(run: &Run, subject: &str, trial: &'t Trial) -> Cow<'t, Trial> 
         return Cow::Borrowed(trial);
     };
     let mut judged = trial.clone();
-    judged.judge_missing_results(are_allowed(run, subject, trial));
+    judged.allow_missing_results(are_allowed(run, subject, trial));
     // An earlier release keeps its own sentence.
     if judged.is_broken() == trial.is_broken() { Cow::Borrowed(trial) } else { Cow::Owned(judged) }
 }

@@ -6,7 +6,7 @@ use queuebench_model::{Interval, Metric, TRIALS_MIN};
 use super::{MainChange, Outcome, Value};
 use crate::{
     conclusion::{
-        Concluded, CurvePoint, Subject, SubjectCurve,
+        Concluded, Reach, Subject, SubjectCurve,
         table::{Compared, Figure, Pairing},
     },
     run::Counted,
@@ -49,35 +49,33 @@ fn p95_at(sides: [&SubjectCurve; 2], rate_per_s: f64, metric: Metric, load: Stri
     })
 }
 
-/// Two runs of one subject often end a step apart. So one is better only if it kept up with a rate above the one at which
-/// the other fell behind.
 fn throughput(before: &SubjectCurve, after: Option<&SubjectCurve>, metric: Metric) -> Option<MainChange> {
-    let kept = [before.curve.last_kept(), after.and_then(|after| after.curve.last_kept())];
-    let ends = [before.curve.first_behind(), after.and_then(|after| after.curve.first_behind())];
-    let outlasts = |kept: &CurvePoint, end: Option<&CurvePoint>| {
-        end.is_some_and(|end| end.offered_per_s < kept.offered_per_s)
-    };
-    let outcome = match kept {
-        [None, None] => return None,
-        [None, Some(_)] => Outcome::New,
-        [Some(_), None] if ends[1].is_some() => Outcome::FallsBehind,
-        [Some(_), None] => Outcome::Missing,
-        [Some(first), Some(second)] if first.trials.min(second.trials) < TRIALS_MIN => Outcome::TooFewTrials,
-        [_, Some(second)] if outlasts(second, ends[0]) => Outcome::Better,
-        [Some(first), _] if outlasts(first, ends[1]) => Outcome::Worse,
-        // A curve that never fell behind does not show where it ends.
-        _ if ends.iter().any(Option::is_none) => Outcome::OnlyABound,
+    let first = Reach::of(before);
+    let second = after.map(Reach::of);
+    let rates_per_s = [first.per_s, second.as_ref().and_then(|second| second.per_s)];
+    let outcome = match (rates_per_s, &second) {
+        ([None, None], _) => return None,
+        ([None, Some(_)], _) => Outcome::New,
+        ([_, None], _) if after.is_some_and(|after| after.curve.first_behind().is_some()) => {
+            Outcome::FallsBehind
+        }
+        ([_, None], _) | (_, None) => Outcome::Missing,
+        (_, Some(second)) if second.beats(&first) => Outcome::Better,
+        (_, Some(second)) if first.beats(second) => Outcome::Worse,
+        (_, Some(second)) if first.trials.min(second.trials) < TRIALS_MIN => Outcome::TooFewTrials,
+        // A curve that never fell behind by itself does not show where it ends.
+        (_, Some(second)) if first.behind_per_s.and(second.behind_per_s).is_none() => Outcome::OnlyABound,
         _ => Outcome::Alike,
     };
-    let value = |point: &CurvePoint| {
-        let trials = point.trials.try_into().unwrap_or(u32::MAX);
-        Value::exact(Interval { median: point.offered_per_s, ci95: None, trials })
+    let value = |reach: &Reach<'_>| {
+        let trials = reach.trials.try_into().unwrap_or(u32::MAX);
+        Some(Value::exact(Interval { median: reach.per_s?, ci95: None, trials }))
     };
     Some(MainChange {
         metric,
         loads: ["on the curve"; 2].map(str::to_owned),
-        values: kept.map(|point| point.map(value)),
-        ratio: kept[0].zip(kept[1]).map(|(first, second)| second.offered_per_s / first.offered_per_s),
+        values: [value(&first), second.as_ref().and_then(value)],
+        ratio: rates_per_s[0].zip(rates_per_s[1]).map(|(first, second)| second / first),
         ci95: None,
         outcome,
         is_ranked: false,

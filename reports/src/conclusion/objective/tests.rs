@@ -48,7 +48,7 @@ fn set_condition(run: &mut Run, condition: &str) {
 #[track_caller]
 fn assert_kafka(verdict: Verdict, reason: &str, change: impl Fn(&mut Trial)) {
     let run = run(change);
-    let kafka = Concluded::of(&run).conclusion().subjects[1].judgement.clone().unwrap();
+    let kafka = Concluded::of_record(&run).conclusion().subjects[1].judgement.clone().unwrap();
     assert!(
         kafka.verdict == verdict && kafka.reasons.concat().contains(reason),
         "{:?}: {:?}",
@@ -145,7 +145,7 @@ fn a_limit_on_errors_allows_rejections_but_no_request_without_an_answer() {
 #[test]
 fn the_in_process_queue_meets_it_only_for_a_run_without_servers() {
     let mut run = run(|trial| trial.phases[1].end_to_end_us.p99 = 2e5);
-    let passes = |run: &Run| Concluded::of(run).conclusion().passed();
+    let passes = |run: &Run| Concluded::of_record(run).conclusion().passed();
     assert!(passes(&run), "nats meets it");
     run.subjects[0].backend = "memory".to_owned();
     assert!(!passes(&run));
@@ -222,7 +222,7 @@ fn headroom_is_a_lower_bound_unless_the_objective_ended_the_search() {
             probes: Vec::new(),
         };
         run.subjects[0].edit(|subject| subject.headroom = Some((found.highest_per_s, found.limited_by)));
-        assert_eq!(crate::words::summary_table::of(&Concluded::of(&run)).rows[0][3].0, shown);
+        assert_eq!(crate::words::summary_table::of(&Concluded::of_record(&run)).rows[0][3].0, shown);
     }
 }
 
@@ -235,7 +235,7 @@ fn every_measured_open_phase_is_judged() {
 }
 
 fn verdict_of_kafka(run: &Run) -> Verdict {
-    Concluded::of(run).conclusion().subjects[1].verdict.unwrap()
+    Concluded::of_record(run).conclusion().subjects[1].verdict.unwrap()
 }
 
 #[test]

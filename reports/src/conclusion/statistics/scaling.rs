@@ -301,7 +301,7 @@ mod tests {
             subject.backend = backend.to_owned();
             subject.settings.insert("processors".to_owned(), processors.into());
         }
-        let backends: Vec<String> = crate::conclusion::Concluded::of(&run)
+        let backends: Vec<String> = crate::conclusion::Concluded::of_record(&run)
             .scalings()
             .into_iter()
             .map(|scaling| scaling.backend)

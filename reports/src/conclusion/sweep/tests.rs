@@ -239,7 +239,7 @@ fn a_sweep_of_one_subjects_setting_gives_its_change() {
 fn a_trend_says_that_a_point_is_not_verified() {
     let sweep = changed(&sweep(&[("consumers", "1,2")], &[[500.0, 100.0], [500.0, 200.0]]), |index, run| {
         if index == 1 {
-            run.subjects[1].trials[0].edit(|trial| trial.set_not_verified("a reason".to_owned()));
+            run.subjects[1].trials[0].set_not_verified("a reason");
             summarize(run);
         }
     });

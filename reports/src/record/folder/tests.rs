@@ -123,7 +123,7 @@ fn the_counts_of_a_run_of_0_1_2_include_its_hold() {
         folder.write("hold/result.json", hold).unwrap();
         let run = folder.record().unwrap();
         (
-            crate::conclusion::Conclusion::of(&run, &[]).subjects[0].counts.lost,
+            crate::conclusion::Conclusion::of_record(&run).subjects[0].counts.lost,
             run.subjects[0].decode().stages.failed_trials > 0,
         )
     };

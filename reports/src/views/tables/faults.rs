@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn a_row_shows_the_outage_and_the_latency_around_it() {
         let (mut run, _) = crate::sample::raw(1);
-        assert!(faults(&Concluded::of(&run)).is_none());
+        assert!(faults(&Concluded::of_record(&run)).is_none());
         let trial = &mut run.subjects[1].trials[0];
         trial.faults.push(crate::sample::fault("power-cut", "nats", 5.0, 6.0));
         trial.delivery.lost = 1_234;
@@ -119,7 +119,7 @@ mod tests {
             };
             window.backlog = Some(if (6.0..7.0).contains(&window.start_s) { 800 } else { 2 });
         }
-        let row = &faults(&Concluded::of(&run)).unwrap().rows[0];
+        let row = &faults(&Concluded::of_record(&run)).unwrap().rows[0];
         assert_eq!(row[6..], ["1.0", "1.0", "1.5", "2.00", "900", "1.00", "800", "0.0", "2.5"]);
         assert_eq!(row[..2], ["nats: power cut", "1,234"]);
     }

@@ -154,9 +154,9 @@ mod tests {
             });
         }
         assert!(
-            findings(&Concluded::of(&run))[0].starts_with("kafka: p99 until done"),
+            findings(&Concluded::of_record(&run))[0].starts_with("kafka: p99 until done"),
             "{:?}",
-            findings(&Concluded::of(&run))
+            findings(&Concluded::of_record(&run))
         );
     }
 
@@ -167,6 +167,6 @@ mod tests {
         run.subjects[1].trials[0].phases[1].edit(|phase| phase.consumers = Some(figures.clone()));
         let wanted = "The client of nats cannot return the messages on their way to a consumer that leaves, so they \
                       waited 30 s.";
-        assert_eq!(findings(&Concluded::of(&run)), [wanted]);
+        assert_eq!(findings(&Concluded::of_record(&run)), [wanted]);
     }
 }

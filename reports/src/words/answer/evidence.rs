@@ -137,6 +137,9 @@ mod tests {
             hold.edit(|hold| hold.count_trial(Stage::Holds, false, &trial.decode()));
             run.subjects[1].edit(|subject| subject.count_stage(&hold.decode(), "hold"));
         });
-        assert_eq!(findings(&Concluded::of(&run)), ["For lost messages of nats, see hold/evidence/a.jsonl."]);
+        assert_eq!(
+            findings(&Concluded::of_record(&run)),
+            ["For lost messages of nats, see hold/evidence/a.jsonl."]
+        );
     }
 }

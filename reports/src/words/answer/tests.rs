@@ -286,10 +286,10 @@ fn quick_refusals_do_not_win() {
 #[test]
 fn a_varying_rate_is_described_by_its_phase_name() {
     let (mut run, _) = sample::run();
-    let phase = Concluded::of(&run).headline_phase().unwrap();
+    let phase = Concluded::of_record(&run).headline_phase().unwrap();
     run.profile =
         serde_json::json!({ "phase": [{ "name": phase, "rate": { "from": "1k/s", "to": "30k/s" } }] });
-    assert_eq!(Concluded::of(&run).load_of(&phase), format!("in {phase}"));
+    assert_eq!(Concluded::of_record(&run).load_of(&phase), format!("in {phase}"));
 }
 
 #[test]
@@ -339,7 +339,7 @@ fn a_subject_without_its_queue_is_not_called_slow() {
     let said = format!("{:?} {:?}", answer(&run), run.warnings);
     assert!(said.contains("nats came back without its queue"), "{said}");
     assert!(!said.contains("did not keep up") && !said.contains("fell behind"), "{said}");
-    let nats = &Concluded::of(&run).subjects[1];
+    let nats = &Concluded::of_record(&run).subjects[1];
     assert!(
         !nats.row(&nats.trials[0].phases[2].name).producers_fell_behind(),
         "the page's table would flag it"
@@ -432,7 +432,7 @@ proptest! {
     fn every_answer_agrees_with_the_figures(subjects in prop::collection::vec(generated(), 4)) {
         let run = run_of(&subjects);
         let text = answer_text(&run);
-        let run = Concluded::of(&run);
+        let run = Concluded::of_record(&run);
         let reply = joined(&sentences(&run).reply);
         prop_assert!(reply.matches(". ").count() < 2 && reply.split(' ').count() <= 50, "it is short: {reply}");
         for forbidden in ["×", " 1/", "(1/", "NaN", "inf", " 0 times"] {

@@ -35,7 +35,7 @@ fn two(p95_ms: [f64; 3], differ: impl FnOnce(&mut Subject)) -> Run {
 const SLOWER: [f64; 3] = [292.0, 296.0, 300.0];
 
 fn lines(run: &Run) -> Vec<String> {
-    sentences(&Concluded::of(run)).lines().iter().map(Line::to_string).collect()
+    sentences(&Concluded::of_record(run)).lines().iter().map(Line::to_string).collect()
 }
 
 #[track_caller]
@@ -146,7 +146,7 @@ fn a_label_names_only_what_differs() {
         ),
     ] {
         let run = two(SLOWER, |it| it.edit(|subject| subject.deployment = asked.clone()));
-        let run = Concluded::of(&run);
+        let run = Concluded::of_record(&run);
         assert_eq!([0, 1].map(|at| label(&run, &run.subjects[at]).unwrap()), wanted);
     }
     let run = two(SLOWER, |it| it.settings["connections"] = 4.into());

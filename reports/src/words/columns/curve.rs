@@ -134,7 +134,7 @@ mod tests {
         for subject in &mut run.subjects {
             subject.edit(|it| it.curve.steps = [kept, behind].repeat(3));
         }
-        let run = Concluded::of(&run);
+        let run = Concluded::of_record(&run);
         let subject = run.subjects.iter().find(|subject| subject.name == name).unwrap();
         [CurveColumn::KeptUp, CurveColumn::Latency(1e3)].map(|it| it.cell(&run, subject).unwrap().value)
     }
@@ -160,7 +160,7 @@ mod tests {
             subject.curve.steps = vec![step; 3];
             subject.curve.checks = vec![RateStep { length_s: 10.0, ..step }];
         });
-        assert_eq!(Concluded::of(&run).curves().unwrap().step_length_s(), Some(1.0));
+        assert_eq!(Concluded::of_record(&run).curves().unwrap().step_length_s(), Some(1.0));
     }
 
     #[test]
@@ -172,7 +172,7 @@ mod tests {
                 subject.curve.steps = vec![step; 3];
                 subject.curve.holds = vec![RateStep { kept_up: false, undecided, ..step }];
             });
-            let run = Concluded::of(&run);
+            let run = Concluded::of_record(&run);
             let cell = CurveColumn::Held.cell(&run, &run.subjects[1]).unwrap();
             assert_eq!(format!("{}, {}", cell.value, cell.aside.unwrap()), wanted);
         }

@@ -26,7 +26,7 @@ fn with_gate(mut run: Run, gate: &str, baseline: Option<&Run>) -> Run {
 }
 
 fn cases(run: &Run) -> Vec<TestCase> {
-    of_run(&Concluded::of(run)).cases
+    of_run(&Concluded::of_record(run)).cases
 }
 
 /// Exactly one case does not pass.
@@ -103,7 +103,7 @@ fn each_subject_meets_the_objective_or_misses_it() {
     };
     let missed = judged(2e5, |_| {});
     assert_eq!(cases(&missed)[0].message, "nats meets end to end p99 < 100ms.");
-    let finding = Concluded::of(&missed).conclusion().findings[0].to_string();
+    let finding = Concluded::of_record(&missed).conclusion().findings[0].to_string();
     assert_only(&missed, Status::Failure, "kafka: end to end p99 < 100ms", &finding);
 
     let open = &cases(&judged(1e4, |trial| trial.set_not_verified("it hung")))[1];

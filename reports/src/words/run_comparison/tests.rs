@@ -65,7 +65,7 @@ fn each_phase(run: Run, change: impl Fn(&mut Phase)) -> Run {
 }
 
 fn summary(runs: &[&Run]) -> Summary {
-    let runs: Vec<Concluded> = runs.iter().map(|run| Concluded::of(run)).collect();
+    let runs: Vec<Concluded> = runs.iter().map(|run| Concluded::of_record(run)).collect();
     Comparison::of_runs(&Vec::from_iter(&runs)).summary
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use queuebench_model::{LoadVerdict, Promise, Trial};
+use queuebench_model::{Fact, LoadVerdict, Promise, Trial};
 use tokio_util::sync::CancellationToken;
 
 use super::{Operate, Operation, OperationStatus, Worker};
@@ -132,7 +132,7 @@ fn describe(trial: &mut Trial, of_workers: &[Errors]) {
     trial.rejections = errors.into_iter().collect();
     let measured = || trial.phases.iter().filter(|phase| phase.measured);
     if measured().any(|phase| phase.errors > 0) && measured().all(|phase| phase.acknowledged() == 0) {
-        trial.set_not_verified("no call of the measured load succeeded");
+        trial.add_fact(Fact::Unproven("no call of the measured load succeeded".to_owned()));
     }
 }
 

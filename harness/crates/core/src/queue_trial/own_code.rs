@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use queuebench_model::{Doubt, Outcome, Trial};
+use queuebench_model::{Doubt, Fact, Outcome, Trial};
 use queuebench_queue::{ClientErrors, QueueError};
 
 use crate::description::custom;
@@ -49,8 +49,8 @@ pub(super) fn check_headers(
     Err(QueueError::Failed { backend, reason })
 }
 
-/// Withdraws the verdict of a trial in which the user's code mostly failed or stayed broken, and tells a handler's test of lost jobs.
-pub(super) fn judge(outcome: &mut Measurement, loaded: &[Arc<dyn Topic>], spec: &TrialConfig) {
+/// Notes a trial in which the user's code mostly failed or stayed broken, and tells a handler's test of lost jobs.
+pub(super) fn add_facts(outcome: &mut Measurement, loaded: &[Arc<dyn Topic>], spec: &TrialConfig) {
     let TrialConfig { profile, user_code: code, .. } = spec;
     if let Some((handler, messages)) = code.handler.as_ref().zip(code.messages.as_ref()) {
         handler.note_undelivered(messages.undelivered(&outcome.ledger));
@@ -67,7 +67,7 @@ pub(super) fn judge(outcome: &mut Measurement, loaded: &[Arc<dyn Topic>], spec: 
     if let Some(cause) = cause.filter(|_| trial.outcome() == Outcome::Kept) {
         // A merge of shards judges the trial again, and keeps only the doubt.
         trial.doubt = Some(Doubt::Unsettled(cause.clone()));
-        trial.set_not_verified(cause);
+        trial.add_fact(Fact::Unproven(cause));
     }
 }
 

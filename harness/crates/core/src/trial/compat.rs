@@ -108,7 +108,7 @@ impl Ledger {
     /// Gives `trial` its counts and its [outcome](compat::Trial::outcome). Unlike [`judge`](Self::judge), it counts a
     /// message as lost only if a working reader saw the end of the queue without it.
     pub fn judge_trial(&self, trial: &mut compat::Trial, promise: Promise, groups: u16) {
-        trial.edit(|trial| self.give_verdict(trial, promise, groups));
+        trial.edit(|trial| self.add_to(trial, promise, groups));
     }
 }
 

@@ -170,7 +170,7 @@ impl Coordinator<'_> {
         // A drain that was cut short has not asked, and a consumer may have failed since.
         outcome.trial.doubt = failed_consumers.doubt().or(drained.doubt);
         outcome.trial.queue_gone = drained.gone;
-        outcome.ledger.give_verdict(&mut outcome.trial, promise, groups);
+        outcome.ledger.add_to(&mut outcome.trial, promise, groups);
         if let Some(seen) = of_service {
             topics[0].receivers().add_seen(seen, &mut outcome.trial, &spec.profile);
         }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_model::{Trial, Witness};
+use queuebench_model::{Fact, Trial, Witness};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -111,9 +111,7 @@ pub(crate) fn run_beside(
         Ok(witness) => witness.trial,
         Err(error) if is_apart => {
             // The load has its own result, which may well explain this.
-            if outcome.trial.outcome().cause().is_none() {
-                outcome.trial.set_not_verified(format!("in the witness queue, {error}"));
-            }
+            outcome.trial.add_fact(Fact::Incomplete(format!("in the witness queue, {error}")));
             return Ok(outcome);
         }
         Err(error) => return Err(error),
@@ -139,7 +137,7 @@ pub(crate) fn run_beside(
     let violation_kinds = witness.violations().iter().map(|violation| violation.kind).collect();
     outcome.trial.witness =
         Some(Witness { delivery: witness.delivery, not_verified, is_apart, before_fault, violation_kinds });
-    outcome.ledger.give_verdict(
+    outcome.ledger.add_to(
         &mut outcome.trial,
         Ledger::promise_to(workload.has_keys(), loaded.promise()),
         workload.groups,

@@ -8,7 +8,7 @@ use queuebench_harness::operation;
 use queuebench_harness::plan::Plan;
 use queuebench_harness::runtime::{block_on_local, on_this_thread};
 use queuebench_harness::trial::{Measurement, TrialConfig};
-use queuebench_model::ViolationKind;
+use queuebench_model::{Fact, ViolationKind};
 use tokio_util::sync::CancellationToken;
 
 use super::check::{KeysOnNode, held};
@@ -44,7 +44,7 @@ pub fn measure(
     let runtime = on_this_thread()?;
     let found = block_on_local(&runtime, held(config, &written));
     if found.iter().all(|held| matches!(held, KeysOnNode::Unreachable(_))) {
-        trial.trial.set_not_verified("no node could be read at the end");
+        trial.trial.add_fact(Fact::Unproven("no node could be read at the end".to_owned()));
     }
     let mut lost = BTreeSet::new();
     for (endpoint, held) in config.endpoints.iter().zip(found) {
@@ -71,20 +71,20 @@ pub fn measure(
     delivery.corrupted = wrong;
     if !lost.is_empty() {
         let named: Vec<_> = lost.iter().take(NAMED_MAX).map(String::as_str).collect();
-        trial.trial.add_violation(
+        trial.trial.add_fact(Fact::anomaly(
             ViolationKind::Other,
             format!(
                 "{} acknowledged values were missing on some node, {} for instance",
                 lost.len(),
                 named.join(", ")
             ),
-        );
+        ));
     }
     if let Some(example) = leaves.iter().find_map(|left| left.example.as_ref()) {
-        trial.trial.add_violation(
+        trial.trial.add_fact(Fact::anomaly(
             ViolationKind::Other,
             format!("{wrong} lookups named a wrong partition: {example}"),
-        );
+        ));
     }
 
     Ok(trial)

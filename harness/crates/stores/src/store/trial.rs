@@ -11,7 +11,7 @@ use queuebench_harness::operation;
 use queuebench_harness::plan::Plan;
 use queuebench_harness::runtime::{block_on_local, on_this_thread};
 use queuebench_harness::trial::{Measurement, TrialConfig};
-use queuebench_model::{Counterexample, ViolationKind};
+use queuebench_model::{Counterexample, Fact, ViolationKind};
 use tokio_util::sync::CancellationToken;
 
 use super::access::{Access, Members};
@@ -171,7 +171,7 @@ pub(super) fn with_access<A: Access>(
         let of_keys = trial.trial.counterexample.as_ref().map(|first| sentence(first, anomalies.len() - 1));
         let of_history = other_findings.into_iter().filter(|_| is_whole);
         for violation in of_keys.into_iter().chain(of_history).chain(findings.iter().cloned()) {
-            trial.trial.add_violation(ViolationKind::Other, violation);
+            trial.trial.add_fact(Fact::anomaly(ViolationKind::Other, violation));
         }
     }
     if is_whole {
@@ -179,7 +179,7 @@ pub(super) fn with_access<A: Access>(
     }
     if verdict == Verdict::Undecided && spec.shard.of == 1 {
         let undecided = || format!("its history is undecided: {}", findings.join("; "));
-        trial.trial.set_not_verified(takes_no_write.unwrap_or_else(undecided));
+        trial.trial.add_fact(Fact::Unproven(takes_no_write.unwrap_or_else(undecided)));
     }
     let result = StoreResult { consistency: verdict, operations: entries.len(), keys: judged.keys, findings };
     Ok((trial, result))

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use queuebench_model::EndedServer;
+use queuebench_model::{EndedServer, Fact};
 use queuebench_testcontainers::{Ending, Running};
 
 use crate::plan::{Plan, Shard};
@@ -29,9 +29,7 @@ pub(super) async fn name_ended(
     let mut finished =
         finished.map_err(|failure| failure.context(format!("{first} ({})", first.last_words())))?;
     let trial = &mut finished.result.trial;
-    if let Some(cause) = trial.outcome().cause() {
-        trial.set_not_verified(format!("{first}; {cause}"));
-    }
+    trial.add_fact(Fact::ServerEnded(first.to_string()));
     trial.ended_servers = ended;
     Ok(finished)
 }

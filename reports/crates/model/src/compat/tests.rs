@@ -86,16 +86,15 @@ fn a_withdrawn_fact_is_gone_from_every_phase() {
 fn only_an_older_record_has_the_kind_of_a_violation_in_its_sentence() {
     let mut trial = released_trial(&[json!({})]);
     trial.edit(|trial| {
-        trial.add_violation(ViolationKind::Lost, "5 messages arrived altered".to_owned());
+        trial.add_fact(crate::Fact::anomaly(ViolationKind::Lost, "5 messages arrived altered".to_owned()));
         trial.absorb(trial.clone());
     });
     trial.delivery.violations.push("3 messages arrived more than once".to_owned());
     let kinds = [ViolationKind::Lost, ViolationKind::Lost, ViolationKind::Duplicated];
     assert_eq!(trial.decode().violation_kinds, kinds);
 
-    trial.edit(|trial| trial.withdraw_violations(|_| true));
-    assert_eq!(trial.outcome(), Outcome::Kept);
-    assert!(trial.phases[0].extra.is_empty());
+    trial.edit(|trial| trial.add_fact(crate::Fact::RanTwice("it ran twice".to_owned())));
+    assert_eq!(Vec::from_iter(trial.phases[0].extra.keys()), ["not_verified"]);
 }
 
 fn seen() -> Usage {

@@ -254,7 +254,7 @@ impl record::Trial {
 
     /// Records why the trial proves nothing. A violation still counts.
     pub fn set_not_verified(&mut self, cause: impl Into<String>) {
-        self.edit(|trial| trial.set_not_verified(cause));
+        self.edit(|trial| trial.add_fact(crate::Fact::Unproven(cause.into())));
     }
 
     /// Acknowledged messages that did not arrive and are not proven lost, summed over groups.

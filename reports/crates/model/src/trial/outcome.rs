@@ -80,6 +80,20 @@ pub struct Witness {
     pub violation_kinds: Vec<ViolationKind>,
 }
 
+impl Witness {
+    pub(super) fn add_counts_to(&self, delivery: &mut Delivery) {
+        let witness = &self.delivery;
+        delivery.attempted += witness.attempted;
+        delivery.acknowledged += witness.acknowledged;
+        delivery.rejected += witness.rejected;
+        delivery.unknown += witness.unknown;
+        delivery.received += witness.received;
+        delivery.duplicated += witness.duplicated;
+        delivery.corrupted += witness.corrupted;
+        delivery.resurrected += witness.resurrected;
+    }
+}
+
 impl Trial {
     pub fn outcome(&self) -> Outcome {
         if self.is_broken() {
@@ -91,26 +105,6 @@ impl Trial {
 
     pub fn is_broken(&self) -> bool {
         self.delivery.verdict == DeliveryVerdict::Violated
-    }
-
-    /// Records why the trial proves nothing. A violation still counts.
-    pub fn set_not_verified(&mut self, cause: impl Into<String>) {
-        self.not_verified = Some(cause.into());
-    }
-
-    /// Counts the messages in `lost` as not received instead.
-    pub fn withdraw_loss(&mut self) {
-        self.not_received = std::mem::take(&mut self.delivery.lost);
-    }
-
-    /// Replaces the counts, and forgets what was concluded from the old ones.
-    pub fn reset_delivery(&mut self, delivery: Delivery) {
-        if delivery.violations != self.delivery.violations {
-            self.violation_kinds.clear();
-        }
-        self.delivery = delivery;
-        self.not_verified = None;
-        self.not_received = 0;
     }
 
     /// Why it proves nothing, as far as that follows from its counts. So it holds also for a record that names no cause.

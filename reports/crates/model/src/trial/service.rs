@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Trial, ViolationKind};
+use super::Trial;
 
 mod shards;
 
@@ -117,14 +117,5 @@ impl Trial {
     pub fn has_ambiguous_results(&self) -> bool {
         let results = self.service.as_ref().and_then(|service| service.results.as_ref());
         results.is_some_and(|results| results.is_ambiguous)
-    }
-
-    /// Gives a service the verdict on its missing results. The counts stay, so the verdict can be given again.
-    pub fn judge_missing_results(&mut self, are_allowed: bool) {
-        self.withdraw_violations(|kind| kind == ViolationKind::Lost);
-        let missing = self.delivery.lost;
-        if missing > 0 && !are_allowed {
-            self.add_violation(ViolationKind::Lost, format!("{missing} messages had no result"));
-        }
     }
 }

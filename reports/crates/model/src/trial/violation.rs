@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Delivery, DeliveryVerdict, Trial, Witness};
+use super::{Delivery, Trial, Witness};
 
 /// The guarantee that a subject violated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,27 +49,6 @@ impl Witness {
 impl Trial {
     pub fn violations(&self) -> Vec<Violation> {
         violations(&self.delivery, &self.violation_kinds)
-    }
-
-    /// Records a violation, which breaks the promise.
-    pub fn add_violation(&mut self, kind: ViolationKind, sentence: String) {
-        self.violation_kinds.resize(self.delivery.violations.len(), ViolationKind::Other);
-        self.violation_kinds.push(kind);
-        self.delivery.violations.push(sentence);
-        self.delivery.verdict = DeliveryVerdict::Violated;
-    }
-
-    /// Withdraws the violations of these kinds. Without any others, the promise is kept.
-    pub fn withdraw_violations(&mut self, is_withdrawn: impl Fn(ViolationKind) -> bool) {
-        let all = self.violations();
-        self.delivery.violations.clear();
-        self.violation_kinds.clear();
-        self.delivery.verdict = DeliveryVerdict::Kept;
-        for Violation { kind, sentence } in all {
-            if !is_withdrawn(kind) {
-                self.add_violation(kind, sentence);
-            }
-        }
     }
 
     /// Whether a loss may be among its violations.

@@ -70,7 +70,7 @@ fn warnings<'r>(run: &'r Run, code: &str) -> Vec<&'r str> {
 }
 
 fn caveats(run: &Run) -> String {
-    crate::conclusion::place(&crate::conclusion::Concluded::of(run), false)
+    crate::conclusion::place(&crate::conclusion::Concluded::of_record(run), false)
         .caveats
         .into_iter()
         .map(|caveat| caveat.text)

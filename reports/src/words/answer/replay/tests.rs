@@ -258,7 +258,7 @@ fn the_table_follows_a_backlog_as_far_as_the_answer() {
 #[test]
 fn of_equal_peaks_that_overload_the_worst_is_ranked() {
     let load = [("first", 2_500.0, 3.0), ("lull", 500.0, 1.0), ("second", 2_500.0, 3.0)];
-    let run = crate::conclusion::Concluded::of(&replayed(&load, &[(1_300.0, 5.0)]));
+    let run = crate::conclusion::Concluded::of_record(&replayed(&load, &[(1_300.0, 5.0)]));
     assert_eq!(run.ranking_metrics().1[0].1, "second");
 }
 
@@ -350,7 +350,7 @@ fn a_backlog_is_ours_only_if_our_limit_can_hold_consumers_back() {
             trial.phases[1].edit(|phase| phase.set_bottleneck(bottleneck.clone()));
         }
         summarize(&mut run);
-        let all = Conclusion::of(&run, &[]).findings;
+        let all = Conclusion::of_record(&run).findings;
         Vec::from_iter(
             all.iter().filter(|finding| finding.kind() == FindingKind::FellBehind).map(ToString::to_string),
         )
@@ -485,7 +485,7 @@ fn a_subject_that_does_worse_in_its_hold_is_named_and_beats_nobody() {
     ] {
         let run = with_hold(held);
         assert_eq!(answer(&run).headline, format!("{wanted} No message was lost."));
-        let findings = Conclusion::of(&run, &[]).findings;
+        let findings = Conclusion::of_record(&run).findings;
         assert_eq!(
             Vec::from_iter(findings.iter().map(|it| (it.kind(), it.subject()))),
             [(kind, Some("nats"))]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_model::{Doubt, Latency, Trial, Watched};
+use queuebench_model::{Doubt, Fact, Latency, Trial, Watched};
 
 use super::Seen;
 use crate::client::service::UnderWay;
@@ -30,19 +30,16 @@ impl Seen {
         self.gaps.retain(|gap| !(gap.explains_missing && has_all_results));
         self.gaps.sort_by_key(|gap| !gap.explains_missing);
         self.figures.has_gap = !self.gaps.is_empty();
-        if self.gaps.iter().any(|gap| gap.explains_missing) {
-            trial.not_received += std::mem::take(&mut trial.delivery.lost);
-            self.figures.may_be_done = true;
-        }
+        self.figures.may_be_done |= self.gaps.iter().any(|gap| gap.explains_missing);
+        trial.take_service(self.figures.clone());
         // A trial that was cut short cannot tell a result that is late from one that a filter will never give.
         let has_waited = matches!(trial.doubt, Some(Doubt::Unsettled(_)));
         self.figures.may_be_done |= trial.lacks_messages() && !has_waited && self.not_passed() == 0;
-        if trial.delivery.acknowledged > 0 {
-            trial.not_verified = self.why_not_verified(trial, has_waited, profile, under_way.ids.shard);
+        if trial.delivery.acknowledged > 0
+            && let Some(cause) = self.why_not_verified(trial, has_waited, profile, under_way.ids.shard)
+        {
+            trial.add_fact(Fact::Unproven(cause));
         }
-        // The conclusion may allow them.
-        trial.judge_missing_results(false);
-
         let mut has_stopped = false;
         if let Some(results) = self.figures.results.as_mut().filter(|_| trial.delivery.lost > 0) {
             results.missing_at_end = under_way.missing_at_end();
@@ -54,7 +51,7 @@ impl Seen {
         {
             self.add_catch_up(trial, [*load.start(), *load.end()], config.timeout.0);
         }
-        trial.service = Some(self.figures);
+        trial.take_service(self.figures);
     }
 
     fn not_passed(&self) -> u64 {

@@ -156,7 +156,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     let judge = |ledger: &Ledger, _: &[_]| ledger.judge(promise, 1);
     let mut outcome = assemble(collected, &plan, &trial_config, 1, &judge, &mut |_| ()).unwrap();
     outcome.trial.doubt = has_given_up.then(|| Doubt::Unsettled("the deadline passed".to_owned()));
-    outcome.ledger.give_verdict(&mut outcome.trial, promise, 1);
+    outcome.ledger.add_to(&mut outcome.trial, promise, 1);
     seen.add_to(&mut outcome.trial, &config, &under_way, &trial_config.profile);
     find_outages(&mut outcome.trial);
     record_of(outcome.trial, &trial_config)
@@ -176,7 +176,7 @@ fn conclude(case: &Case, mut run: Run, limit_s: f64) -> Conclusion {
     Objective { conditions, phase: "steady".to_owned(), rate_per_s, worker_limit_per_s: None }
         .describe(&mut run.subjects[0]);
     summarize(&mut run);
-    Conclusion::of(&run.encode(), &[])
+    Conclusion::of(&Run::decode(&run.encode()))
 }
 
 /// What is wrong with the conclusion, and whether a sound service has passed.

@@ -1,8 +1,8 @@
 //! How the figures of a service add up over shards. Each shard follows its own messages, and all see the same group and results.
 
 use super::{GroupFigures, ResultFigures, ServiceFigures};
-use crate::Trial;
 use crate::trial::merge::{add_new, combine};
+use crate::{Fact, Trial};
 
 impl ServiceFigures {
     /// The `shard` has sent so many messages.
@@ -63,10 +63,10 @@ impl ResultFigures {
 }
 
 impl Trial {
-    /// Gives the verdict on the merged shards of a service. `removed` is the cause to name if the group has passed more messages
+    /// Adds what the merged shards of a service show together. `removed` is the cause to name if the group has passed more messages
     /// than its broker handed out. No single shard can see that.
-    pub fn judge_shards_of_service(&mut self, removed: &str) {
-        let Some(service) = &mut self.service else { return };
+    pub fn join_shards_of_service(&mut self, removed: &str) {
+        let Some(mut service) = self.service.clone() else { return };
         let acknowledged = self.delivery.acknowledged;
         let lacks_deliveries = service.group.as_ref().is_some_and(|group| {
             group.deliveries.is_some_and(|count| count < acknowledged.saturating_sub(group.not_passed))
@@ -76,13 +76,9 @@ impl Trial {
         if lacks_deliveries && !has_all_results {
             (service.has_gap, service.may_be_done) = (true, true);
             (service.catch_up_s, service.estimated_catch_up_s) = (None, None);
-            self.not_verified = Some(removed.to_owned());
+            self.add_fact(Fact::Unproven(removed.to_owned()));
         }
-        // What excuses the missing results of one shard excuses those of all.
-        if service.has_gap && service.may_be_done {
-            self.not_received += std::mem::take(&mut self.delivery.lost);
-        }
-        self.judge_missing_results(false);
+        self.take_service(service);
     }
 }
 
@@ -109,13 +105,13 @@ mod tests {
         });
         let mut trial =
             Trial { service: Some(service), ..Trial::new(serde_json::from_value(counts).unwrap()) };
-        trial.judge_missing_results(false);
+        trial.allow_missing_results(false);
         trial
     }
 
     fn merged(mut first: Trial, second: Trial) -> Trial {
         first.absorb(second);
-        first.judge_shards_of_service("removed");
+        first.join_shards_of_service("removed");
         first
     }
 

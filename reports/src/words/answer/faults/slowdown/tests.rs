@@ -61,7 +61,7 @@ fn the_p95_in_the_fault_is_the_usual_one_plus_the_delay() {
     ];
     for (kind, server, added_ms) in cases {
         let run = run_of(kind, 1, &[server]);
-        let conclusion = Conclusion::of(&run, &[]);
+        let conclusion = Conclusion::of_record(&run);
         let finding =
             conclusion.findings.iter().find(|finding| finding.kind() == FindingKind::FaultCost).unwrap();
         let slowdown = &json!(finding)["fault"]["slowdown"];
@@ -159,7 +159,7 @@ fn subjects_are_ranked_by_their_p95_in_the_fault_and_not_by_its_length() {
         ),
         "{headline}"
     );
-    let conclusion = Conclusion::of(&run, &[]);
+    let conclusion = Conclusion::of_record(&run);
     let leads = conclusion.findings.iter().filter(|finding| finding.kind() == FindingKind::Lead);
     let metrics = Vec::from_iter(leads.map(|finding| json!(finding)["metric"].clone()));
     assert!(

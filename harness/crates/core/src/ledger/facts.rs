@@ -1,0 +1,55 @@
+//! Tells a trial what its ledger has found. The model judges that.
+
+use queuebench_model::{Doubt, Trial};
+use queuebench_queue::Promise;
+
+use super::Ledger;
+
+impl Ledger {
+    /// Gives `trial` its counts, and the facts that decide whether the missing messages are lost.
+    #[doc(hidden)]
+    pub fn add_to(&self, trial: &mut Trial, promise: Promise, groups: u16) {
+        let counts = self.count(promise, groups);
+        let anomalies = self.violations(&counts, promise, groups, true);
+        trial.take_ledger(counts, anomalies, self.why_unfinished(trial, groups));
+    }
+
+    /// Why more messages may still come; `None` if the consumers saw the end of the queue.
+    fn why_unfinished(&self, trial: &Trial, groups: u16) -> Option<String> {
+        match trial.doubt.clone() {
+            Some(Doubt::Unreadable(error)) => {
+                Some(format!("the queue could not be read at the end: {error}"))
+            }
+            Some(Doubt::Unfinished(why) | Doubt::Unsettled(why)) => Some(why),
+            Some(Doubt::Uncounted) if self.has_newest(groups) => None,
+            Some(Doubt::Uncounted) => {
+                Some("the backend does not tell whether it still holds them".to_owned())
+            }
+            None if self.drain_deadline_passed && self.stopped => {
+                Some("the trial was interrupted".to_owned())
+            }
+            None if self.drain_deadline_passed => Some("the drain_deadline passed".to_owned()),
+            None if trial.queue_gone.is_some() => None,
+            None => {
+                let has_read = self.consumers.iter().any(|consumer| {
+                    self.producers.keys().filter_map(|id| consumer.seen_of(*id)).any(|seen| !seen.is_empty())
+                });
+                let (_, error) = trial.client_errors.clone().filter(|_| !has_read)?;
+                Some(format!("the client never read a message: {error}"))
+            }
+        }
+    }
+
+    /// Whether every group received the last acknowledged message of every producer.
+    fn has_newest(&self, groups: u16) -> bool {
+        self.producers.iter().all(|(id, producer)| {
+            let newest =
+                (0..producer.attempted()).rfind(|sequence| producer.acknowledged().contains(*sequence));
+            let Some(newest) = newest else { return true };
+            (0..groups).all(|group| {
+                let members = self.consumers.iter().filter(|consumer| consumer.group() == group);
+                members.filter_map(|consumer| consumer.seen_of(*id)).any(|seen| seen.contains(newest))
+            })
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! What one trial needs beside its subject's servers: the services of a pipeline, or the nodes of a cluster.
+
+use std::path::Path;
+
+use anyhow::Context as _;
+use serde_json::Value;
+
+use super::aftermath;
+use crate::profile::Profile;
+use crate::run::testbed::Testbed;
+use crate::run::trial::nodes::Nodes;
+use crate::run::trial::services::{Services, TaskWatch};
+use crate::run::trial::shards::Finished;
+use crate::subject::pipeline::witness;
+use crate::subject::{ClientSettings, Configured, SubjectRequest, configure_at};
+use crate::ui::TrialBar;
+
+pub(super) struct Companions {
+    services: Option<Services>,
+    pub(super) nodes: Option<Nodes>,
+    /// The queue that a fault looks for. A program names its own.
+    pub(super) queue: String,
+    /// Whether the client's settings accept a loss when a replica takes over.
+    pub(super) may_lose_in_failover: bool,
+}
+
+impl Companions {
+    /// Also returns the settings with which a shard reaches the subject. `name` is that of what the trial creates, and a
+    /// program logs into `folder` below `logs`.
+    pub(super) async fn start(
+        testbed: &Testbed,
+        request: &SubjectRequest,
+        profile: &Profile,
+        name: &str,
+        logs: &Path,
+        folder: &str,
+        bar: &TrialBar,
+    ) -> anyhow::Result<(Self, Value)> {
+        let servers = &testbed.servers;
+        let Configured { mut client, json: mut config } =
+            configure_at(request, profile, &servers.endpoints(request), name)?;
+        let mut started =
+            Self { services: None, nodes: None, queue: name.to_owned(), may_lose_in_failover: false };
+        match &mut client {
+            ClientSettings::Pipeline { config: pipeline, strategy, witnesses } => {
+                let endpoints = servers.endpoints(request);
+                started.services = Some(Services::start(pipeline, *strategy, &endpoints, name, logs).await?);
+                *witnesses = witness::queues(pipeline.queue, &endpoints, name);
+                config = client.to_json();
+            }
+            ClientSettings::Cluster(cluster) => {
+                bar.remark(&format!("starting {} nodes", cluster.nodes));
+                started.nodes =
+                    Some(Nodes::start(cluster, name, servers.node_options(name), servers.needs()).await?);
+                config = client.to_json();
+            }
+            ClientSettings::Program(program) => {
+                program.logs = Some(logs.join(folder));
+                started.queue.clone_from(&program.queue);
+                config = client.to_json();
+            }
+            _ => {}
+        }
+        started.may_lose_in_failover =
+            client.into_queue().is_some_and(|queue| queue.abilities().may_lose_in_failover);
+        Ok((started, config))
+    }
+
+    pub(super) fn has_pipeline(&self) -> bool {
+        self.services.is_some()
+    }
+
+    pub(super) fn pids(&self) -> Vec<i32> {
+        self.services.iter().flat_map(Services::pids).chain(self.nodes.iter().flat_map(Nodes::pids)).collect()
+    }
+
+    pub(super) fn watch_tasks(&self) -> Option<TaskWatch> {
+        self.services.as_ref().map(Services::watch_tasks)
+    }
+
+    /// Stops them cleanly, also when the trial failed, and adds to its result what went wrong with them.
+    pub(super) async fn stop(self, mut finished: anyhow::Result<Finished>) -> anyhow::Result<Finished> {
+        let mut problems = match self.services {
+            Some(services) => services.stop().await,
+            None => Vec::new(),
+        };
+        // A service that has died explains the failure better than its client can.
+        if let Some(problem) = problems.first() {
+            finished = finished.context(problem.clone());
+        }
+        if let Some(nodes) = self.nodes {
+            finished = aftermath::name_ended(finished, nodes.cluster().members().iter().collect()).await;
+            problems.extend(nodes.stop().await);
+        }
+        let mut finished = finished?;
+        finished.warnings.extend(problems);
+        Ok(finished)
+    }
+}
