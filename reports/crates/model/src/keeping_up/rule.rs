@@ -1,7 +1,8 @@
 //! Tells whether a backlog keeps growing.
 //!
 //! A small overload shows only in the waits: they rise steadily with the due time. A stall shows only in the backlog,
-//! because the messages that are due last wait the least. So a stretch of a phase is behind if either shows.
+//! because the messages that are due last wait the least. So a stretch of a phase is behind if either shows. A backlog
+//! that rises and empties in a cycle does not grow, wherever the phase ends.
 
 use std::ops::Range;
 
@@ -47,7 +48,7 @@ pub(super) fn growth(flow: &Flow) -> Growth {
     let rise_min_s = least_s.max(FEW_MESSAGES / flow.offered_per_s(&whole));
 
     if trend.is_some_and(|trend| trend.rise_s >= rise_min_s)
-        || ends_behind(flow, &whole, whole.end)
+        || ends_behind(flow, &whole, whole.end) && flow.earlier_turns() == 0
         || rises_in(flow, &last_quarter)
     {
         return Growth::Lasting;
@@ -57,10 +58,11 @@ pub(super) fn growth(flow: &Flow) -> Growth {
     }
     let is_in_doubt = match trend {
         Some(trend) => {
-            trend.rise_s > 0.0
-                || trend.tends_to_rise && !flow.is_calm(whole.end - 1)
-                // That is a short stall, or the beginning of an overload.
+            // That is a short stall, or the beginning of an overload.
+            let has_late_backlog = trend.tends_to_rise && !flow.is_calm(whole.end - 1)
                 || ends_behind(flow, &last_quarter, whole.end)
+                || ends_behind(flow, &whole, whole.end);
+            trend.rise_s > 0.0 || has_late_backlog && !flow.ends_in_cycle()
         }
         None if flow.is_estimate => flow.gained() > DOUBTFUL_GAIN_SHARE * flow.due(&whole),
         None => flow.gained() > DOUBTFUL_GAIN_SHARE * flow.due(&whole) || done(flow) < MESSAGES_MIN,

@@ -453,3 +453,35 @@ fn a_damaged_timeline_is_left_aside() {
     trial.phases[0].timeline = Some(Timeline { slices: vec![Slice::default()], ..Timeline::default() });
     assert_eq!(judge(&trial, 0).kept_up, KeptUp::Yes);
 }
+
+/// A service that commits at once all that it has, every `period_s`.
+fn in_cycles(per_s: f64, length_s: f64, period_s: f64, offset_s: f64) -> Vec<Message> {
+    let commit_s = |due_s: f64| ((due_s + offset_s + 0.01) / period_s).ceil() * period_s - offset_s;
+    due_times(&[(per_s, length_s)]).into_iter().map(|due_s| (due_s, commit_s(due_s))).collect()
+}
+
+#[test]
+fn a_backlog_that_rises_and_empties_in_a_cycle_does_not_grow_wherever_the_phase_ends() {
+    for (period_s, length_s) in [(3.0, 21.0), (3.0, 12.0), (5.0, 20.0), (1.0, 7.0), (5.0, 63.0), (2.0, 300.0)]
+    {
+        for tenth in 0..10 {
+            let messages = in_cycles(100.0, length_s, period_s, period_s * f64::from(tenth) / 10.0);
+            let found = judge(&trial(&messages, &[length_s]), 0);
+            assert_eq!(found.kept_up, KeptUp::Yes, "every {period_s} s for {length_s} s, from {tenth}");
+            assert!((found.delivered_per_s - 100.0).abs() < 1.0, "{found:?}");
+        }
+    }
+}
+
+#[test]
+fn cycles_hide_neither_an_overload_nor_a_stall_at_the_end() {
+    let verdict = |done_s: fn(f64, f64) -> f64| {
+        let messages =
+            in_cycles(100.0, 21.0, 3.0, 2.4).into_iter().map(|(due_s, at_s)| (due_s, done_s(due_s, at_s)));
+        judge(&trial(&Vec::from_iter(messages), &[21.0]), 0).kept_up
+    };
+    // Each commit has only what a service of 80 messages a second has done by then.
+    assert_eq!(verdict(|due_s, _| (due_s * 1.25 / 3.0).ceil() * 3.0), KeptUp::No);
+    assert_eq!(verdict(|_, at_s| if at_s > 21.0 { 35.0 } else { at_s }), KeptUp::No);
+    assert_eq!(verdict(|_, at_s| if at_s > 15.0 { 21.6 } else { at_s }), KeptUp::No);
+}
