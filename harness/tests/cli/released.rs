@@ -170,3 +170,9 @@ fn long_check_an_upgrade() {
 fn long_check_three_trials_with_workers() {
     assert_nothing_is_gone("1c4d65c8", "20270102T215208Z-steady-4f11f2-9283ad");
 }
+
+#[test]
+#[ignore = "needs ten seconds"]
+fn long_check_a_named_base() {
+    assert_nothing_is_gone("20e55159", "20270104T130852Z-steady-5730cf-9aaf58");
+}
