@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{record::Verdicts, run::Run};
 
-mod calls;
 mod capacity;
 mod caveats;
 mod change;
@@ -22,6 +21,7 @@ mod findings;
 pub mod gate;
 mod groups;
 mod jobs;
+pub(crate) mod limit;
 mod main_change;
 pub(crate) mod main_figures;
 pub mod merge;
@@ -98,6 +98,9 @@ pub struct Conclusion {
     curve: Option<Curves>,
     #[serde(skip)]
     objective: Option<Objective>,
+    /// Whether any subject acknowledged any of the measured load.
+    #[serde(skip)]
+    pub has_measured: bool,
 }
 
 /// How a run ended, the worst first. The exit code and the list of stored runs both say this.
@@ -151,12 +154,21 @@ impl Conclusion {
         let is_unproven = findings
             .iter()
             .any(|finding| matches!(finding.kind, FindingKind::NotVerified | FindingKind::NoFaultInjected));
+        let has_measured = has_measured(whole) || points.iter().any(|point| point.has_measured);
         let ending = match Ending::of(&whole.verdicts, whole.partial, unmet) {
+            // A CI would take a failed limit for a regression.
+            Ending::GateFailed | Ending::ObjectiveNotMet | Ending::ObjectiveNotJudged if !has_measured => {
+                if whole.partial {
+                    Ending::Incomplete
+                } else {
+                    Ending::NotVerified
+                }
+            }
             Ending::Done if findings.iter().any(Finding::is_of_forbidden_errors) => Ending::GateFailed,
             Ending::Done if is_unproven => Ending::NotVerified,
             ending => ending,
         };
-        Self { ending, findings, subjects, points, curve: Curves::of(whole), objective }
+        Self { ending, findings, subjects, points, curve: Curves::of(whole), objective, has_measured }
     }
 
     pub(crate) fn subject(&self, name: &str) -> Option<&SubjectConclusion> {
@@ -171,6 +183,12 @@ impl Conclusion {
     pub fn passed(&self) -> bool {
         self.ending == Ending::Done
     }
+}
+
+fn has_measured(run: &Run) -> bool {
+    let mut probes = run.capacity.iter().flat_map(|search| &search.subjects).flat_map(|found| &found.probes);
+    run.phases().any(|phase| phase.measured && phase.acknowledged() > 0)
+        || probes.any(|probe| probe.response_us.count > 0)
 }
 
 /// A search must find a rate for every subject. An objective needs one subject that meets it, and a yardstick is none.
@@ -207,7 +225,7 @@ impl Ending {
             Self::PromiseBroken => "✗ promise broken",
             Self::GateFailed => "✗ gate broken",
             Self::ObjectiveNotMet => "✗ objective not met",
-            Self::ObjectiveNotJudged => "? objective not judged",
+            Self::ObjectiveNotJudged => "? objective inconclusive",
             Self::Incomplete => "△ incomplete",
             Self::NotVerified => "? not verified",
             Self::Done => "✓ done",
@@ -219,7 +237,7 @@ pub(crate) fn verdict_label(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Met => "✓ met",
         Verdict::Missed => "✗ missed",
-        Verdict::NotJudged => "? not judged",
+        Verdict::NotJudged => "? inconclusive",
         Verdict::CutShort => "△ cut short",
     }
 }

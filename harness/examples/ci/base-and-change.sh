@@ -5,7 +5,7 @@
 #
 # COMMAND runs once in each checkout. It starts the code that it finds there, and passes all further arguments to a
 # measuring command of queuebench, as billing.sh does. The variable GATE replaces the gate, and STRICT=1 fails a gate that
-# is not decided.
+# is inconclusive.
 #
 # The runs, summary.md and junit.xml go to reports/runs/slow-down, also if the job fails.
 set -euo pipefail

@@ -7,9 +7,10 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use indexmap::IndexSet;
 use queuebench_reports::answer::answer;
+use queuebench_reports::conclusion::Conclusion;
 use queuebench_reports::export::{self, Format};
 use queuebench_reports::folder::{FolderError, RunFolder};
-use queuebench_reports::gate::Explained;
+use queuebench_reports::gate::{Explained, Gate};
 use queuebench_reports::render::{self, RenderError};
 use queuebench_reports::run::{Run, WarningCode};
 use queuebench_reports::sweep::Sweep;
@@ -92,7 +93,7 @@ impl Report {
         };
         // Check the gates first, so that the report shows their results.
         forget(&self.forget_gate, folder)?;
-        let gates_passed = judge(&gates, folder)?;
+        let exit = judge(&gates, folder)?;
         let baseline = gates.baseline.as_ref();
         if let Some(format) = format
             && baseline.is_some()
@@ -120,7 +121,7 @@ impl Report {
                 show_page(&page, against(folder, baseline)?);
             }
         }
-        Ok(if gates_passed { Exit::Done } else { Exit::Gate })
+        Ok(exit)
     }
 }
 
@@ -228,16 +229,20 @@ fn write_distributions(folder: &RunFolder, out: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks a run against the gates and stores the results in its record. Returns whether all passed.
-fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<bool> {
+/// Checks a run against the gates and stores the results in its record. Returns the exit code of these gates.
+fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<Exit> {
     if gates.is_empty() {
-        return Ok(true);
+        return Ok(Exit::Done);
+    }
+    for warning in gates.gates.iter().filter_map(Gate::wrong_way) {
+        say(&format!("warning: the gate {warning}"));
     }
     let mut run = folder.record()?;
     let results = gates.judge(&mut run).map_err(|e| Usage::new(e.to_string()))?;
     let decoded = Run::decode(&run);
-    for result in &results {
-        say(&Explained::of(&decoded, result).to_string());
+    for line in Explained::all(&decoded).iter().filter(|line| results.iter().any(|result| line.is_of(result)))
+    {
+        say(&line.to_string());
     }
     if let Some(baseline) = &gates.baseline
         && let Some(difference) = decoded.pacing_difference(&Run::decode(baseline))
@@ -260,7 +265,11 @@ fn judge(gates: &Gates, folder: &RunFolder) -> anyhow::Result<bool> {
             answer(&run).headline
         ));
     }
-    Ok(failed.is_empty())
+    Ok(match failed.is_empty() {
+        true => Exit::Done,
+        false if Conclusion::of(&decoded).has_measured => Exit::Gate,
+        false => Exit::Failed,
+    })
 }
 
 /// Removes the results of these gates from a run's record, and gives it the verdict of the others.
@@ -287,8 +296,6 @@ fn forget(gates: &[String], folder: &RunFolder) -> anyhow::Result<()> {
         run.warnings.retain(|warning| warning.code != WarningCode::PacedOtherwise.as_str());
     }
     run.judge_with(queuebench_reports::conclusion::follow_gates);
-    let verdict = if run.gates.iter().all(|result| result.holds) { "passed" } else { "failed" };
-    run.verdicts.gate = (!run.gates.is_empty()).then(|| verdict.to_owned());
     folder.write_concluded_record(&run)?;
     Ok(())
 }

@@ -13,7 +13,7 @@ use queuebench_reports::so_far::so_far;
 
 use super::environment::CpuTicks;
 use super::experiment::probe::per_second;
-use super::experiment::{Gates, Point, RunSpec, Task, service};
+use super::experiment::{Gates, Point, RunSpec, Task};
 use super::testbed::Skip;
 use super::testbed::benchmark::{Benchmark, TrialResult};
 use super::testbed::trial_process::TrialParams;
@@ -175,9 +175,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     point.objective.iter().for_each(|objective| objective.describe(&mut subject));
                     let ignored = point.ignored_keys.iter().filter(|(subject, _)| subject == name);
                     subject.ignored_keys = ignored.map(|(_, key)| key.clone()).collect();
-                    if benchmark.profile.message().is_some() {
-                        subject.allowances = service::allowances(self.spec);
-                    }
+                    subject.allowances = self.spec.allowances();
+                    subject.worker_limit_per_s = benchmark.profile.worker_limit_per_s();
                     journal.record.subjects.push(subject);
                     ready.push(benchmark);
                 }
@@ -267,7 +266,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                         break;
                     };
                     if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = &mut result {
-                        journal.explain_loss(name, finished);
+                        journal.complete(name, finished);
                     }
                     let (keep, line) = schedule.tell(benchmark, &turn, &result, &mut journal.record);
                     show(&bar, &result, line.as_deref(), &journal.record);

@@ -3,7 +3,8 @@
 //! A seed draws a [`Case`]: a command line, what each subject can really do, and up to three mishaps. The real code
 //! resolves and runs the command on a simulated testbed, whose trials return at once. [`expect`] derives the right answer
 //! from the truth, [`outputs`] holds every output against the conclusion, and [`numbers`] reads the counts back from them.
-//! [`answers`] holds the words at the top against the truth, also in further cases with several rivals.
+//! [`answers`] holds the words at the top against the truth, also in further cases with several rivals. [`limits`]
+//! holds gates against the objective and the answer.
 //!
 //! `QUEUEBENCH_MODEL_SEEDS=17..18 cargo test --workspace --lib model` repeats one experiment.
 
@@ -31,6 +32,7 @@ mod case;
 mod curve;
 mod expect;
 mod faults;
+mod limits;
 mod numbers;
 mod outputs;
 mod sentences;
@@ -124,6 +126,7 @@ fn findings(seed: u64) -> Findings {
     let played = Played::of(&case, seed.is_multiple_of(DRAWN_EVERY));
     expect::check(&case, &played, &mut found);
     outputs::check(&played, &mut found);
+    limits::check(&played, &mut found);
     numbers::check(&case, &played, &mut found);
     answers::check(&case, &played, &mut found);
     found

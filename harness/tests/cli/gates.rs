@@ -43,13 +43,15 @@ fn a_gate_that_is_not_decided_gets_more_trials_and_fails_if_it_is_strict() {
 
     let against = ["--baseline", "base/latest", "--gate", GATE];
     let run = start(dir.path(), &[&COMPARE[..], &against, &["--trials", "auto", "--budget", "10m"]].concat());
-    wait_until("the gate gets a further round", || logs(dir.path()).contains("not decided yet: the gate "));
+    wait_until("the gate gets a further round", || {
+        logs(dir.path()).contains("still inconclusive: the gate ")
+    });
     signal(run.id(), rustix::process::Signal::INT);
     assert_exit(&finish(run, Duration::from_secs(120)), 130);
 
     let report =
         |flags: &[&str]| queuebench(dir.path(), &[&["report", "reports/runs/latest"], flags].concat());
-    assert_fails(&report(&against), 0, "not decided");
+    assert_fails(&report(&against), 0, "inconclusive");
     assert_fails(&report(&[&against[..], &["--strict"]].concat()), 3, "--strict fails it");
     assert_fails(&report(&["--strict"]), 2, "it has none");
 }

@@ -34,7 +34,8 @@ fn what_a_sandbox_hides_is_unknown_and_fails_its_gate() {
     assert_exit(&run, 3);
     let said = words(&(text(&run.stdout) + &text(&run.stderr))).join(" ");
     assert!(
-        said.contains("memory.steady.rss_peak_bytes was not measured, as this system does not show it"),
+        said.contains("memory.steady.rss_peak_bytes is not known")
+            && said.contains("it was not measured, as this system does not show it"),
         "{said}"
     );
     assert_eq!(said.matches("Not watched:").count(), 1, "{said}");
@@ -46,7 +47,10 @@ fn what_a_sandbox_hides_is_unknown_and_fails_its_gate() {
     );
     assert!(!said.contains(" 0.0 µs CPU"), "{said}");
     let page = page(dir.path());
-    assert!(page.contains("not known<small>this system does not show it") && !page.contains(" 0 GiB"));
+    assert!(
+        page.contains("inconclusive<small>it was not measured, as this system does not show it")
+            && !page.contains(" 0 GiB")
+    );
 
     let record = record(dir.path());
     let [memory, cpu] = [&record["gates"][0], &record["gates"][1]];

@@ -263,7 +263,7 @@ impl<'r> Question<'r> {
             WarningCode::ClockUncertainty | WarningCode::ClockToleranceExceeded
                 if self.has_gate_within_clock_doubt(subject?) =>
             {
-                "A gate's limit lies within that uncertainty, so the gate is not judged, and fails."
+                "A gate's limit lies within that uncertainty, so the gate is inconclusive, and fails the run."
             }
             // It ends with its own advice.
             WarningCode::ClockToleranceExceeded => "",
@@ -340,7 +340,7 @@ impl<'r> Question<'r> {
         let is_met = |subject: &SubjectConclusion| subject.verdict == Some(Verdict::Met);
         self.concluded.conclusion().subjects.iter().all(is_met)
             && self.concluded.objective().is_some()
-            && self.run.gates.iter().all(|gate| gate.holds && !gate.is_undecided() && gate.baseline.is_none())
+            && self.concluded.explained_gates().iter().all(|gate| gate.outcome == super::limit::LimitOutcome::Passed && gate.result.baseline.is_none())
             // A search for headroom may find more on a quiet machine.
             && self.run.subjects.iter().all(|subject| subject.headroom.is_none())
     }

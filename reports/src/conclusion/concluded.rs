@@ -113,7 +113,7 @@ impl Concluded {
     }
 
     pub(crate) fn explained_gates(&self) -> Vec<super::gate::Explained> {
-        super::gate::Explained::all(&self.run)
+        super::gate::Explained::with_table(&self.run, &self.table)
     }
 
     pub(crate) fn objective(&self) -> Option<&Objective> {

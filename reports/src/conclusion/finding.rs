@@ -8,7 +8,6 @@ use super::{
     upgrade::UpgradeResult,
 };
 use crate::{
-    record::GateResult,
     run::{Counted, Run, SubjectKind},
     text::last_lines,
 };
@@ -54,11 +53,11 @@ pub enum FindingKind {
     ConsumerRestarts,
     /// The subject missed the objective, or a search found no rate at which it meets it.
     ObjectiveMissed,
-    /// A gate failed. The cause is the gate as written.
+    /// A gate failed, or is inconclusive in a way that fails the run. The cause is the gate as written.
     GateFailed,
     /// The run shows neither that the subject meets the objective nor that it misses it.
     ObjectiveNotJudged,
-    /// A gate passed only because the data is too uncertain to break it. The cause is the gate as written.
+    /// A gate is inconclusive, and lets the run pass because only noise is in the way. The cause is the gate as written.
     GateUndecided,
     /// The subject did not get all of its load.
     CutShort,
@@ -198,7 +197,7 @@ pub(crate) enum Detail {
     EndedWorker,
     /// A gate or the objective allows the failed calls, or a gate has failed for them.
     ErrorLimit,
-    Gate(GateResult),
+    Gate(Box<super::gate::Explained>),
     /// `end_to_end` says whether rate and latency are the consumers'.
     Drift {
         drift: Drift,

@@ -3,10 +3,10 @@
 use queuebench_model::{Fault, Holding, Metric, Stage, Subject, Trial, Verdict, ViolationKind};
 
 use super::{
-    calls::are_errors_allowed,
     faults::{self, FaultResult},
     finding::{Breach, Detail, Finding, FindingKind, LogQuote, StageCount, WitnessPart},
     gate::Explained,
+    limit::{LimitOutcome, grants::are_failed_calls_limited},
     ranking::leaders::Lead,
     upgrade::{self, UpgradeResult},
 };
@@ -48,7 +48,7 @@ pub(super) fn of_run(run: &Run, table: &Table, subjects: &[SubjectConclusion]) -
         cause: Some(cause.clone()),
         ..Finding::new(FindingKind::UnreadableValue, run, None)
     }));
-    all.extend(gates(run));
+    all.extend(gates(run, table));
     all.extend(speed::fell_behind(run, table));
     all.extend(speed::lapses_in_holds(run, table));
     all.extend(speed::drifts(run));
@@ -317,7 +317,7 @@ impl Finder<'_> {
             if stage.overload { 0 } else { stage.counts.rejected + stage.counts.unknown }
         };
         let mut finding = self.counting(FindingKind::CallsFailed, failed, |counts| counts.attempted)?;
-        if are_errors_allowed(self.run, self.subject) {
+        if are_failed_calls_limited(self.run, self.subject) {
             finding.detail = Detail::ErrorLimit;
         }
         Some(finding)
@@ -359,18 +359,21 @@ fn no_fault_injected(run: &Run) -> Option<Finding> {
     measured.all(was_spared).then(|| Finding::new(FindingKind::NoFaultInjected, run, None))
 }
 
-fn gates(run: &Run) -> Vec<Finding> {
+fn gates(run: &Run, table: &Table) -> Vec<Finding> {
     let mut all = Vec::new();
-    for result in run.gates.iter().filter(|result| !result.holds || result.is_undecided()) {
+    for line in
+        Explained::with_table(run, table).into_iter().filter(|line| line.outcome != LimitOutcome::Passed)
+    {
+        let result = &line.result;
         let kind = if result.holds { FindingKind::GateUndecided } else { FindingKind::GateFailed };
-        all.push(Finding {
+        let finding = Finding {
             metric: Some(result.metric.clone()),
             value: result.value,
             cause: Some(result.gate.clone()),
-            not_measured: Explained::of(run, result).not_measured,
-            detail: Detail::Gate(result.clone()),
+            not_measured: line.not_measured,
             ..Finding::new(kind, run, run.subject(&result.subject))
-        });
+        };
+        all.push(Finding { detail: Detail::Gate(Box::new(line)), ..finding });
     }
     // A gate that fits neither the run nor its baseline fails without a result. A sweep has its results in its points.
     let has_failed = run.verdicts.gate.as_deref() == Some("failed") && !run.subjects.is_empty();

@@ -7,6 +7,7 @@
 //! - `*.steady.throughput_per_s >= 2000`
 //! - `*.steady.error_share < 1%`
 //! - `*.sale.kept_up == 1`
+//! - `lag < 100`
 //! - `*.delivery.lost == 0` (the ledger over all trials of all stages)
 //! - `nats.steady.response_p95_us <= 1.1x baseline` (against another run)
 //!
@@ -16,36 +17,38 @@
 use std::{fmt, str::FromStr};
 
 use queuebench_model::{
-    Holding, Metric, Subject,
-    condition::{self, Condition, KEPT_UP, LedgerCount, Limit, Operator, Target},
-    recovery::may_hide_outage,
+    Metric,
+    condition::{self, Condition, Limit, Operator, Target, matches_name, matches_pair},
 };
 
 use crate::{
-    conclusion::table::{Pairing, Table},
+    conclusion::{
+        follow_gates,
+        limit::{Judge, LimitOutcome, Measure},
+        table::Table,
+    },
     record,
-    run::{Run, SubjectKind},
-    text::{Scale, distinct, ratio, significant, whole},
+    run::Run,
+    text::{distinct, significant},
 };
-use reading::Reading;
 
-pub(super) mod allowance;
+mod advice;
 mod baseline;
-pub(super) mod explained;
+mod explained;
 mod growth;
-mod reading;
 mod slo;
 mod trials;
 
-pub use crate::record::{AgainstBaseline, GateResult};
 #[doc(hidden)]
-pub use allowance::judged;
+pub use crate::conclusion::limit::grants::judged;
+pub use crate::record::{AgainstBaseline, GateResult};
 pub use baseline::differences;
 #[doc(hidden)]
 pub use baseline::differences_between;
 pub(crate) use baseline::{canonical_load, counterpart};
 #[doc(hidden)]
 pub use explained::Explained;
+pub(crate) use explained::left_out;
 #[doc(hidden)]
 pub use growth::judge_growth;
 #[doc(inline)]
@@ -63,44 +66,6 @@ pub struct Gate {
     limit: Limit,
     any_baseline: bool,
     is_strict: bool,
-}
-
-/// A subject with the table of its run.
-#[derive(Clone, Copy)]
-struct Judged<'r> {
-    subject: &'r Subject,
-    table: &'r Table,
-}
-
-/// Whether the pattern is `*` or equals the name.
-fn matches_name(pattern: &str, name: &str) -> bool {
-    pattern == "*" || pattern == name
-}
-
-/// Whether `SUBJECT.PHASE` matches this pair. Names may contain dots, so the pattern cannot be split in advance.
-fn matches_pair(pattern: &str, subject: &str, phase: &str) -> bool {
-    ["*", subject].into_iter().any(|name| {
-        let rest = pattern.strip_prefix(name).and_then(|rest| rest.strip_prefix('.'));
-        rest.is_some_and(|rest| matches_name(rest, phase))
-    })
-}
-
-/// Sums one count over all stages of a subject.
-fn total(subject: &Subject, count: LedgerCount) -> u64 {
-    match count {
-        LedgerCount::Lost => subject.total(|all| all.lost) + subject.in_witness(|all| all.lost),
-        LedgerCount::Duplicated => subject.total(|all| all.duplicated),
-        LedgerCount::Reordered => subject.total(|all| all.reordered),
-        LedgerCount::Corrupted => subject.total(|all| all.corrupted),
-        LedgerCount::Stray => subject.total(|all| all.stray),
-        LedgerCount::Unknown => subject.total(|all| all.unknown),
-        LedgerCount::Rejected => subject.total(|all| all.rejected),
-        LedgerCount::ConsumerRestarts => subject.ledgers().iter().map(|stage| stage.consumer_restarts).sum(),
-        LedgerCount::DeadLetters => subject.ledgers().iter().map(|stage| stage.dead_letters).sum(),
-        LedgerCount::ChildLacks => {
-            subject.trials.iter().map(|trial| Holding::lacking_copies(&trial.holdings)).sum()
-        }
-    }
 }
 
 /// The outcome of a gate.
@@ -124,16 +89,6 @@ impl GateResult {
         }
     }
 
-    /// Whether the gate holds only because its limit is finer than the measurement.
-    pub(crate) fn is_too_fine(&self) -> bool {
-        self.holds && self.value.is_none()
-    }
-
-    /// Whether the gate holds only for that reason, or because the ratio to the baseline is too uncertain to break it.
-    pub(crate) fn is_undecided(&self) -> bool {
-        self.is_too_fine() || self.holds && self.is_open()
-    }
-
     /// Whether the ratio to the baseline may lie on either side of the limit. That fails only a strict gate.
     pub(crate) fn is_open(&self) -> bool {
         let Some(baseline) = &self.baseline else { return false };
@@ -144,52 +99,11 @@ impl GateResult {
             _ => !baseline.decided,
         }
     }
-
-    /// Formats the value and the limit, each in its own unit.
-    pub(crate) fn figures(&self) -> [String; 2] {
-        let metric: Option<Metric> = self.metric.parse().ok();
-        [self.value, self.limit].map(|value| match (value, metric) {
-            (None, _) => "not known".to_owned(),
-            (Some(value), Some(metric)) => Scale::alone(metric.unit(), value),
-            (Some(value), None) if value.fract() == 0.0 => whole(value),
-            (Some(value), None) => significant(value, 6),
-        })
-    }
 }
 
 impl fmt::Display for GateResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let sign = match self.outcome() {
-            GateOutcome::Holds if self.is_undecided() => "?",
-            GateOutcome::Holds => "✓",
-            GateOutcome::Broken => "✗",
-            GateOutcome::NotEnoughData => "?",
-        };
-        let [value, limit] = self.figures();
-        let Self { gate, subject, phase, metric, .. } = self;
-        if self.is_too_fine() {
-            return write!(
-                f,
-                "? {gate}: not decided for {subject}.{phase}, as the run cannot show an outage of {limit}"
-            );
-        }
-        write!(f, "{sign} {gate}: {subject}.{phase}.{metric} is {value}")?;
-        if let Some(baseline) = &self.baseline {
-            write!(f, " ({} the baseline", ratio::compared_to(baseline.ratio))?;
-            if let Some(ci95) = baseline.ci95 {
-                write!(f, ", interval {}", ratio::between(ci95))?;
-            }
-            f.write_str(")")?;
-        }
-        write!(f, ", and the limit is {limit}")?;
-        match &self.baseline {
-            Some(baseline) if !baseline.decided => {
-                f.write_str("; not enough data: both runs need three trials")?
-            }
-            _ if self.is_open() => f.write_str("; not decided: the interval includes the limit")?,
-            _ => return Ok(()),
-        }
-        if self.holds { Ok(()) } else { f.write_str(", and --strict fails it for that") }
+        Explained::without_run(self).fmt(f)
     }
 }
 
@@ -307,8 +221,26 @@ impl Gate {
         results_of_all(std::slice::from_ref(self), &Run::decode(run), baseline.map(Run::decode).as_ref())
     }
 
+    /// Whether it may allow messages to fail.
+    #[doc(hidden)]
+    pub fn is_allowance(&self) -> bool {
+        let is_of_failures =
+            |metric| matches!(metric, Metric::Errors | Metric::ErrorShare | Metric::MissingShare);
+        matches!(self.target, Target::Delivery(..)) || self.metric().is_some_and(is_of_failures)
+    }
+
+    fn measure(&self, judge: &Judge<'_>) -> Measure {
+        match self.target {
+            Target::Phase(_, metric) => Measure::Metric(judge.meaning(metric)),
+            Target::KeptUp(_) => Measure::KeptUp,
+            Target::Delivery(_, count) => Measure::Count(count),
+        }
+    }
+
+    /// `all` are the gates that are judged with it.
     fn results(
         &self,
+        all: &[Self],
         run: &Run,
         table: &Table,
         baseline: Option<&(&Run, Table)>,
@@ -316,39 +248,36 @@ impl Gate {
         if self.needs_baseline() && baseline.is_none() {
             return Err(GateError::NoBaseline { gate: self.text.clone() });
         }
-        let phases = run.measured_phases();
+        let mut phases = run.measured_phases();
+        if phases.is_empty() {
+            phases.extend(
+                run.profile.phases.iter().filter(|phase| phase.is_measured).map(|phase| phase.name.clone()),
+            );
+        }
         let names: Vec<&str> = run.subjects.iter().map(|subject| subject.name.as_str()).collect();
         self.check_names(&names, &phases.iter().map(String::as_str).collect::<Vec<_>>())?;
+        let limits = Vec::from_iter(all.iter().map(Self::to_string));
         let mut results = Vec::new();
         for subject in &run.subjects {
-            let now = Judged { subject, table };
+            let judge = Judge::new(run, table, subject, &limits);
             let before = baseline.and_then(|(baseline, table)| {
-                Some(Judged { subject: counterpart(run, subject, baseline)?, table })
+                Some(Judge::new(baseline, table, counterpart(run, subject, baseline)?, &limits))
             });
-            match &self.target {
-                Target::Delivery(pattern, count) if matches_name(pattern, &subject.name) => {
-                    let read = |one: Judged<'_>| Reading::of_ledger(one.subject, *count);
-                    results.push(self.judge(now, "delivery", count.key(), before, read));
+            let named: Vec<&str> = match &self.target {
+                Target::Delivery(pattern, _) => {
+                    Vec::from_iter(matches_name(pattern, &subject.name).then_some("delivery"))
                 }
-                Target::Delivery(..) => {}
-                Target::KeptUp(pattern) => {
-                    for phase in phases.iter().filter(|phase| matches_pair(pattern, &subject.name, phase)) {
-                        // `*` means the phases that have a rate to keep up with.
-                        if pattern.ends_with(".*")
-                            && run.phases_named(phase).any(|phase| phase.offered_per_s.is_none())
-                        {
-                            continue;
-                        }
-                        let read =
-                            |one: Judged<'_>| Reading::of_keeping_up(one.table.row(one.subject, phase));
-                        results.push(self.judge(now, phase, KEPT_UP, before, read));
-                    }
+                Target::Phase(pattern, _) | Target::KeptUp(pattern) => {
+                    let is_meant = |phase: &&str| {
+                        matches_pair(pattern, &subject.name, phase)
+                            && (!pattern.ends_with(".*") || judge.applies(phase, self.measure(&judge)))
+                    };
+                    phases.iter().map(String::as_str).filter(is_meant).collect()
                 }
-                Target::Phase(pattern, metric) => {
-                    let named = phases.iter().filter(|phase| matches_pair(pattern, &subject.name, phase));
-                    results.extend(named.map(|phase| self.judge_phase(now, phase, *metric, before)));
-                }
-            }
+            };
+            results.extend(
+                named.into_iter().map(|phase| self.result(&judge, &subject.name, phase, before.as_ref())),
+            );
         }
         if results.is_empty() {
             let phases = format!("{}, of which none is open", phases.join(", "));
@@ -361,77 +290,35 @@ impl Gate {
         Ok(results)
     }
 
-    fn judge_phase(
+    fn result(
         &self,
-        now: Judged<'_>,
+        judge: &Judge<'_>,
+        subject: &str,
         phase: &str,
-        metric: Metric,
-        before: Option<Judged<'_>>,
+        before: Option<&Judge<'_>>,
     ) -> GateResult {
-        let Judged { subject, table } = now;
-        let metric = if SubjectKind::of(subject).has_consumers { metric } else { metric.for_operations() };
-        let is_error_metric = matches!(metric, Metric::Errors | Metric::ErrorShare);
-        let read = |Judged { subject, table }: Judged<'_>| {
-            if is_error_metric {
-                Reading::of_errors(subject, phase, metric)
-            } else {
-                Reading::of_phase(subject, table.row(subject, phase), phase, metric)
-            }
+        let measure = self.measure(judge);
+        let (ruling, limit, baseline) = match self.limit {
+            Limit::Value(limit) => (judge.rule(phase, measure, self.operator, limit), Some(limit), None),
+            Limit::Baseline(times) => judge.rule_against(before, phase, measure, self.operator, times),
         };
-        let mut result = self.judge(now, phase, metric.key(), before, read);
-        // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
-        let has_ratio = read(now).is_some() && reading::has_ratio(table.row(subject, phase), metric);
-        if let (Limit::Baseline(times), Some(other), false) = (self.limit, before, is_error_metric)
-            && has_ratio
-            && let [own, other] = [now, other].map(|one| one.table.figure(one.subject, phase, metric))
-            && let Some(compared) = own.compare(&other, Pairing::AcrossRuns)
-        {
-            let by_clocks = own.clock_factors(&other);
-            let judged = AgainstBaseline::judge_despite_clocks(self.operator, times, compared, by_clocks);
-            result.value = judged.as_ref().and(read(now)).map(|reading| reading.value);
-            (result.holds, result.baseline) =
-                judged.map_or((false, None), |(holds, found)| (holds, Some(found)));
-        }
-        if metric == Metric::Unavailable && result.holds && result.baseline.is_none() {
-            let is_too_fine = result.limit.is_some_and(|limit| may_hide_outage(subject, phase, limit));
-            result.value = result.value.filter(|_| !is_too_fine);
-        }
-        if self.is_strict && result.is_undecided() {
-            result.holds = false;
-        }
-        result
-    }
-
-    fn judge(
-        &self,
-        now: Judged<'_>,
-        phase: &str,
-        metric: &str,
-        before: Option<Judged<'_>>,
-        figure: impl Fn(Judged<'_>) -> Option<Reading>,
-    ) -> GateResult {
-        let limit = match self.limit {
-            Limit::Value(limit) => Some(limit),
-            Limit::Baseline(times) => before.and_then(&figure).map(|figure| figure.value * times),
+        let holds =
+            ruling.outcome <= if self.is_strict { LimitOutcome::Passed } else { LimitOutcome::Tolerated };
+        // A reader of the record must not find a value that meets the limit of a gate that did not pass.
+        let shows_outcome = |value: &f64| match (ruling.outcome, limit) {
+            (LimitOutcome::Inconclusive, Some(limit)) => !self.operator.may_hold(ruling.reading.range, limit),
+            (LimitOutcome::Failed, Some(limit)) => !self.allows(*value, limit),
+            _ => true,
         };
-        // A bound is a value only if all of its range gives the same result.
-        let decides = |range: [f64; 2], limit: f64| {
-            self.operator.must_hold(range, limit) || !self.operator.may_hold(range, limit)
-        };
-        let reading = figure(now).filter(|reading| {
-            reading.range.is_none_or(|range| limit.is_some_and(|limit| decides(range, limit)))
-        });
-        let value = reading.map(|it| it.value);
-        let holds = value.zip(limit).is_some_and(|(value, limit)| self.operator.holds(value, limit));
         GateResult {
             gate: self.text.clone(),
-            subject: now.subject.name.clone(),
+            subject: subject.to_owned(),
             phase: phase.to_owned(),
-            metric: metric.to_owned(),
-            value,
+            metric: measure.key().to_owned(),
+            value: ruling.reading.value.filter(shows_outcome),
             limit,
             holds,
-            baseline: None,
+            baseline,
         }
     }
 }
@@ -478,7 +365,7 @@ pub fn open_results(gates: &[Gate], run: &Run, baseline: &Run) -> Vec<GateResult
     let table = Table::of(run);
     let baseline = (baseline, Table::of(baseline));
     let results =
-        gates.iter().flat_map(|gate| gate.results(run, &table, Some(&baseline)).unwrap_or_default());
+        gates.iter().flat_map(|gate| gate.results(gates, run, &table, Some(&baseline)).unwrap_or_default());
     // Without an interval it is the baseline that lacks trials.
     results
         .filter(|result| result.is_open() && result.baseline.as_ref().is_some_and(|it| it.decided))
@@ -491,7 +378,7 @@ pub(crate) fn of_other_baseline<'r>(run: &'r Run, baseline: &Run) -> Vec<&'r str
     let baseline = (baseline, Table::of(baseline));
     let has_other_limit = |stored: &&GateResult| {
         let Some(gate) = stored.gate.parse().ok().filter(Gate::needs_baseline) else { return false };
-        let results = gate.results(run, &table, Some(&baseline)).unwrap_or_default();
+        let results = gate.results(&[], run, &table, Some(&baseline)).unwrap_or_default();
         let again =
             results.iter().find(|result| result.subject == stored.subject && result.phase == stored.phase);
         // JSON may change the last digits of a number.
@@ -511,9 +398,38 @@ pub fn results_of_all(
     let baseline = baseline.map(|baseline| (baseline, Table::of(baseline)));
     let mut results = Vec::new();
     for gate in gates {
-        results.extend(gate.results(run, &table, baseline.as_ref())?);
+        results.extend(gate.results(gates, run, &table, baseline.as_ref())?);
     }
     Ok(results)
+}
+
+/// Stores the results of some gates in place of their earlier ones, and gives the run the verdict of all its gates. A gate
+/// that does not fit the run fails it.
+#[doc(hidden)]
+pub fn store(run: &mut Run, judged: &Result<Vec<GateResult>, GateError>) {
+    let Ok(results) = judged else {
+        run.verdicts.gate = Some("failed".to_owned());
+        return;
+    };
+    run.gates.retain(|known| !results.iter().any(|result| result.gate == known.gate));
+    run.gates.extend(results.iter().cloned());
+    follow_gates(run);
+}
+
+/// Takes out the results on what a run did not reach. Those gates have neither failed nor passed.
+#[doc(hidden)]
+pub fn leave_out_unreached(run: &mut Run, is_interrupted: bool, has_unfit_gate: bool) {
+    let is_cut =
+        |name: &str| is_interrupted || run.subject(name).is_some_and(|subject| subject.cut_short().is_some());
+    let mut all = Explained::all(run);
+    all.retain(|one| {
+        one.result.value.is_some() || one.outcome == LimitOutcome::Failed || !is_cut(&one.result.subject)
+    });
+    let has_unreached = all.len() < run.gates.len() || is_interrupted && has_unfit_gate;
+    run.gates = all.into_iter().map(|one| one.result).collect();
+    if has_unreached && run.gates.iter().all(|result| result.holds) {
+        run.verdicts.gate = None;
+    }
 }
 
 #[cfg(test)]

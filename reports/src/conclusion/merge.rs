@@ -84,6 +84,7 @@ pub fn merge(mut shards: Vec<(record::Run, Histograms)>) -> Result<(record::Run,
     for subject in &mut run.subjects {
         for trial in &mut subject.trials {
             trial.take_latencies(&subject.name, &histograms);
+            trial.take_ranks(&subject.name, &histograms, run.profile.consumer_groups);
         }
     }
     if run.trials().any(|trial| !trial.series.windows.is_empty()) {

@@ -1,15 +1,22 @@
 //! Judges each subject of a comparison by the objective that `--slo` gave it.
 
-use queuebench_model::{Direction, Interval, StoredObjective, Subject, Verdict};
+use queuebench_model::{Interval, Metric, StoredObjective, Subject, Verdict};
 
 use crate::{
-    conclusion::{Table, gate::Slo, summarize},
+    conclusion::{
+        Table,
+        gate::{Slo, left_out},
+        limit::{Judge, Reading},
+        summarize,
+    },
     run::Run,
     text::and,
 };
 
 pub(super) mod hold;
 mod judge;
+
+use judge::Ruled;
 
 /// The folder, within the run's, of the search for headroom.
 pub const HEADROOM_FOLDER: &str = "headroom";
@@ -57,19 +64,48 @@ pub(crate) struct Judgement {
     pub(crate) highest_per_s: Option<f64>,
     /// The trials in which all conditions held, and all that count.
     pub(crate) trials: [usize; 2],
-    /// For each condition, the phase in which its metric is worst, with that figure.
-    pub(crate) worst: Vec<Option<(String, Interval)>>,
+    /// For each condition, its figure in the phase in which that is worst.
+    pub(crate) worst: Vec<Option<Worst>>,
+    /// Says how many failed messages its latencies leave out.
+    pub(crate) left_out: Option<String>,
 }
 
-/// Of the `judged` phases, the one in which a condition's metric is worst, with its figure.
-fn worst(subject: &Subject, condition: &Slo, judged: &[String]) -> Option<(String, Interval)> {
-    let figure = |phase: &String| Some((phase.clone(), subject.figure(phase, condition.metric())?));
-    phases_of(condition, judged).iter().filter_map(figure).max_by(|a, b| a.1.median.total_cmp(&b.1.median))
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Worst {
+    pub(crate) phase: String,
+    /// The median of the trials, as they measured it.
+    pub(crate) measured: Option<Interval>,
+    /// The figure that the limit judged, if that is another one: a single trial's, or one that counts failed messages.
+    pub(crate) judged: Option<Reading>,
 }
 
-/// Those of the judged phases that a condition applies to. A lighter phase cannot reach a least rate.
-fn phases_of<'p>(condition: &Slo, judged: &'p [String]) -> &'p [String] {
-    if condition.metric().better() == Direction::Higher { &judged[..1] } else { judged }
+impl Worst {
+    fn of(subject: &Subject, rulings: &[Ruled<'_>], condition: &Slo) -> Option<Self> {
+        let own =
+            rulings.iter().filter(|ruled| ruled.condition == condition && ruled.ruling.reading.is_known());
+        let Ruled { phase, metric, ruling, .. } =
+            own.max_by(|a, b| a.ruling.reading.range[0].total_cmp(&b.ruling.reading.range[0]))?;
+        let measured = subject.figure(phase, *metric);
+        let reading = &ruling.reading;
+        let is_other =
+            reading.range[0].is_infinite() || reading.value != measured.map(|figure| figure.median);
+        Some(Self { phase: (*phase).clone(), measured, judged: is_other.then(|| reading.clone()) })
+    }
+}
+
+/// The trials in which all conditions held, and all that count.
+fn trials_held(judge: &Judge<'_>, rulings: &[Ruled<'_>], phase: &str) -> [usize; 2] {
+    let mut rounds =
+        Vec::from_iter(judge.rounds(phase, Metric::Throughput).into_iter().map(|(round, _)| round));
+    let all = rounds.len();
+    for Ruled { condition, phase, metric, .. } in rulings {
+        for (round, reading) in judge.rounds(phase, *metric) {
+            if !condition.operator().must_hold(reading.range, condition.limit()) {
+                rounds.retain(|other| *other != round);
+            }
+        }
+    }
+    [rounds.len(), all]
 }
 
 impl Objective {
@@ -96,13 +132,19 @@ impl Objective {
             .headroom
             .and_then(|(highest, _)| highest)
             .filter(|highest| verdict == Verdict::Met && *highest >= self.rate_per_s);
+        let judge = self.judge_of(run, table, subject);
+        let rulings = self.rulings(&judge, &phases);
         Judgement {
             verdict,
             reasons,
             miss,
             highest_per_s,
-            trials: self.trials_held(subject, &phases),
-            worst: self.conditions.iter().map(|condition| worst(subject, condition, &phases)).collect(),
+            trials: trials_held(&judge, &rulings, &self.phase),
+            left_out: left_out(
+                run,
+                rulings.iter().map(|ruled| ruled.ruling.reading.left_out).max().unwrap_or(0),
+            ),
+            worst: self.conditions.iter().map(|condition| Worst::of(subject, &rulings, condition)).collect(),
         }
     }
 

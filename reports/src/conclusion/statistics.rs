@@ -81,17 +81,18 @@ pub(crate) fn left_out_by_round(subject: &Subject, phase: &str, metric: Metric) 
 }
 
 fn values_by_round(subject: &Subject, phase: &str, metric: Metric, left_out: bool) -> BTreeMap<u32, f64> {
-    let counts_all = matches!(metric, Metric::Errors | Metric::ErrorShare);
-    let skips_limited = skips_limited_trials(subject, phase);
-    let is_skipped = |phase: &Phase| {
-        let is_limited = phase.load_verdict == LoadVerdict::GeneratorLimited;
-        !counts_all && (phase.is_left_out || skips_limited && is_limited)
-    };
     measured_as(subject, phase)
-        .filter(|(_, phase)| is_skipped(phase) == left_out)
+        .filter(|(_, phase)| is_skipped(subject, phase, metric) == left_out)
         .filter_map(|(trial, phase)| Some((trial.index, metric.read(subject.provisioner, trial, phase)?)))
         .filter(|(_, value)| value.is_finite())
         .collect()
+}
+
+/// Whether a median leaves out this phase of one of the subject's trials.
+pub(crate) fn is_skipped(subject: &Subject, phase: &Phase, metric: Metric) -> bool {
+    let is_limited = phase.load_verdict == LoadVerdict::GeneratorLimited;
+    !matches!(metric, Metric::Errors | Metric::ErrorShare)
+        && (phase.is_left_out || is_limited && skips_limited_trials(subject, &phase.name))
 }
 
 /// Whether the trials in which the harness was the limit are taken as disturbed. A subject can cause that by filling the

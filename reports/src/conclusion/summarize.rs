@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::{Conclusion, Table, comparisons, gate::allowance, statistics::fill_in_summaries, warnings};
+use super::{Conclusion, Table, comparisons, limit::grants, statistics::fill_in_summaries, warnings};
 use crate::{
     record::{
         self,
@@ -59,7 +59,7 @@ impl RunFolder {
 
 /// Fills in summaries, comparisons and the delivery verdict, and renews the warnings that follow from the trials.
 pub fn summarize(run: &mut Run) {
-    allowance::judge_all(run);
+    grants::judge_all(run);
     fill_in_summaries(run);
     let table = Table::of(run);
     run.comparisons = comparisons::of_all(run, &table);
@@ -70,11 +70,13 @@ pub fn summarize(run: &mut Run) {
     run.verdicts.delivery = super::delivery_verdict(run);
 }
 
-/// Summarizes anew if the run's gates have changed which missing results are allowed.
+/// Gives the run the verdict of its stored gates, and summarizes anew if they have changed which missing results are allowed.
 pub fn follow_gates(run: &mut Run) {
-    if allowance::judge_all(run) {
+    if grants::judge_all(run) {
         summarize(run);
     }
+    let word = if run.gates.iter().all(|result| result.holds) { "passed" } else { "failed" };
+    run.verdicts.gate = (!run.gates.is_empty()).then(|| word.to_owned());
 }
 
 #[cfg(test)]

@@ -21,13 +21,14 @@ mod hold;
 mod keeping_up;
 mod leading;
 
-use doubt::Doubt;
 use failed_requests::FailedShares;
 
 pub(crate) use clocks::ClockDoubt;
+pub(crate) use doubt::Doubt;
+pub(super) use failed_requests::unanswered;
 pub(crate) use figure::{Compared, Figure, Omission, Pairing, Proves};
 pub(crate) use hold::Lapse;
-pub(super) use keeping_up::keeping_up_in_trial;
+pub(super) use keeping_up::{held_consumers_back, keeping_up_in_trial};
 pub(crate) use leading::{Leading, PhaseMetric};
 
 #[derive(Debug)]
@@ -136,8 +137,7 @@ impl Row {
         }
     }
 
-    /// Where the true value lies, if it is not known exactly. A limit within these bounds is not judged. The end is
-    /// infinite if nothing bounds it.
+    /// Where the true value lies, if it is not known exactly. The end is infinite if nothing bounds it.
     pub(crate) fn bounds(&self, metric: Metric) -> Option<[f64; 2]> {
         let Some(clocks) = self.clock_doubt(metric) else { return self.range_of_service(metric) };
         let Some([lowest, highest]) = self.range_of_service(metric) else { return Some(clocks.range) };

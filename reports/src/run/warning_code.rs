@@ -94,7 +94,7 @@ warning_codes! {
     /// The time for trials ran out before every comparison was decided.
     BudgetSpent: "budget-spent", "Budget spent";
     /// More trials may change the answer. A report derives this from the comparisons, so no record has it.
-    NotDecided: "not-decided", "Not decided";
+    NotDecided: "not-decided", "Inconclusive";
     /// A trial gave no result.
     TrialFailed: "trial-failed", "Trial failed";
     /// A subject could not start, so the run left it out.

@@ -85,7 +85,7 @@ impl FaultResult {
 
     fn recovery(&self) -> String {
         match (self.recovery_s, self.slowdown) {
-            (None, _) if self.recovery_doubt.is_some() => "not decided".to_owned(),
+            (None, _) if self.recovery_doubt.is_some() => "inconclusive".to_owned(),
             (None, _) => "not seen".to_owned(),
             (Some(_), Some(Slowdown { lingered_s: None, .. })) => "by its end".to_owned(),
             (Some(_), Some(Slowdown { lingered_s: Some(seconds), .. })) => {
@@ -188,7 +188,7 @@ pub(super) fn lead(run: &Concluded, figures: SummaryTable) -> Vec<(Option<String
 pub(super) fn clause(name: &str, result: &FaultResult, counted: Counted, at: &str) -> String {
     let nouns: Vec<String> = result.kinds.iter().map(|kind| fault_noun(kind)).collect();
     let recovery = match (result.recovery_s, result.slowdown) {
-        (None, _) if result.recovery_doubt.is_some() => "its recovery is not decided".to_owned(),
+        (None, _) if result.recovery_doubt.is_some() => "its recovery is inconclusive".to_owned(),
         (None, _) => "was not seen to recover".to_owned(),
         (Some(_), Some(Slowdown { lingered_s: None, .. })) => "recovered by its end".to_owned(),
         (Some(_), Some(Slowdown { lingered_s: Some(seconds), .. })) => {
@@ -328,7 +328,7 @@ mod tests {
             assert!(headline.contains("nats was unavailable for 3."), "{headline}");
             assert!(
                 summary_within(&run, None, 200)
-                    .contains("The recovery of nats is not decided: too little load")
+                    .contains("The recovery of nats is inconclusive: too little load")
             );
             let gate: Gate = "*.steady-10k.recovery_us < 60s".parse().unwrap();
             let result = gate.evaluate(&run, None).unwrap().remove(0);
@@ -366,7 +366,7 @@ mod tests {
         let judged = |stall, limit: &str| {
             let gate: Gate = format!("*.steady-10k.unavailable_us < {limit}").parse().unwrap();
             let result = gate.evaluate(&paused(200, stall), None).unwrap().remove(0);
-            (result.holds, result.is_undecided())
+            (result.holds, result.to_string().contains("inconclusive"))
         };
         assert_eq!(judged([14_010, 14_150], "1ms"), (true, true));
         assert_eq!(judged([14_010, 14_150], "300ms"), (true, false));

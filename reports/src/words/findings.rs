@@ -192,16 +192,11 @@ fn gate_lines(kind: FindingKind, all: &[Located<'_>]) -> Vec<Line> {
     }
     let has_failed = kind == FindingKind::GateFailed;
     let line = |(gate, results): (Option<&str>, Vec<&Located<'_>>)| {
-        let advice = match &results[0].finding.detail {
-            _ if has_failed && results.iter().all(|one| one.is_open_gate()) => {
-                "; the trials do not decide it, which fails with `--strict`"
-            }
-            _ if has_failed => "",
-            Detail::Gate(result) if result.is_too_fine() => {
-                "; it passes for want of proof, as the run cannot show so short an outage"
-            }
-            _ => "; it passes for want of proof, and more trials in both runs may decide it",
-        };
+        let lines = Vec::from_iter(results.iter().filter_map(|one| one.gate_line()));
+        // One clear failure settles the gate, so the sentence explains that one.
+        let main = lines.iter().find(|line| !line.is_inconclusive()).or(lines.first());
+        let note = main.and_then(|line| Some(format!("; {}{}", line.note.as_ref()?, line.consequence())));
+        let advice = note.unwrap_or_default();
         let mut figures: Vec<String> = results.iter().filter_map(|one| one.gate_figure()).collect();
         if figures.len() > FIGURES_MAX {
             let more = figures.split_off(FIGURES_MAX).len();
@@ -211,7 +206,8 @@ fn gate_lines(kind: FindingKind, all: &[Located<'_>]) -> Vec<Line> {
             Some(gate) => (gate.to_owned(), format!(", with {}{advice}.", and(&figures))),
             None => ("a gate does not fit this run or its baseline".to_owned(), ".".to_owned()),
         };
-        let question = if has_failed { "Gate failed" } else { "Gate not decided" };
+        let question =
+            if main.is_some_and(|line| line.is_inconclusive()) { "Gate inconclusive" } else { "Gate failed" };
         Line { question: question.to_owned(), result, rest, is_failure: has_failed, is_open: false }
     };
     by_gate.into_iter().map(line).collect()
@@ -347,7 +343,7 @@ impl Located<'_> {
                 format!("A consumer of {name} ended {times}{after_count} and was started again")
             }
             FindingKind::ObjectiveMissed => format!("{name} misses the objective{at}"),
-            FindingKind::ObjectiveNotJudged => format!("{name} could not be judged{at}"),
+            FindingKind::ObjectiveNotJudged => format!("The objective is inconclusive for {name}{at}"),
             FindingKind::GateFailed | FindingKind::GateUndecided => {
                 let lines = gate_lines(finding.kind, std::slice::from_ref(self));
                 lines[0].to_string().trim_end_matches('.').to_owned()
@@ -399,33 +395,27 @@ impl Located<'_> {
         }
     }
 
-    fn is_open_gate(&self) -> bool {
-        matches!(&self.finding.detail, Detail::Gate(result) if result.is_open())
+    fn gate_line(&self) -> Option<&crate::conclusion::gate::Explained> {
+        if let Detail::Gate(line) = &self.finding.detail { Some(line) } else { None }
     }
 
     /// Like `3.6 ms for kafka in steady (limit 2.0 ms)`.
     fn gate_figure(&self) -> Option<String> {
-        let Detail::Gate(result) = &self.finding.detail else { return None };
-        let [value, limit] = result.figures();
+        let line = self.gate_line()?;
+        let result = &line.result;
         let is_keeping_up = result.metric == "kept_up";
-        let value = match result.value {
-            None => "no proven figure".to_owned(),
-            Some(0.0) if is_keeping_up => "“did not keep up”".to_owned(),
-            Some(_) => value,
+        let value = match line.figure.split_at_checked(1) {
+            Some(("0", place)) if is_keeping_up => format!("“did not keep up”{place}"),
+            _ if line.figure.starts_with("not known") => line.figure.replace("not known", "no figure"),
+            _ if line.figure.starts_with(char::is_alphabetic) => {
+                format!("a figure {}", line.figure.replace("at ", "of at "))
+            }
+            _ => line.figure.clone(),
         };
         let is_of_phase = is_keeping_up || result.metric.parse::<Metric>().is_ok();
         let phase = if is_of_phase { format!(" in {}", result.phase) } else { String::new() };
-        if let Some(why) = self.finding.not_measured {
-            return Some(format!(
-                "no figure for {}{phase}{} (not measured, as {why})",
-                result.subject, self.at
-            ));
-        }
-        let limit = match result.limit {
-            None if result.value.is_some() => " (the baseline has no such figure)".to_owned(),
-            _ if result.baseline.is_some() => format!(" (limit {limit})"),
-            _ => String::new(),
-        };
+        let limit =
+            if result.baseline.is_some() { format!(" (limit {})", line.limit()) } else { String::new() };
         Some(format!("{value} for {}{phase}{}{limit}", result.subject, self.at))
     }
 }

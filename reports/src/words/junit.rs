@@ -1,6 +1,7 @@
 //! A run as test cases: one for each result of a gate, each subject's objective and promise, and the run's own end.
 //!
-//! A case passes only on proof. What the run left open is skipped, and what it could not measure is an error.
+//! A case passes only on proof. What the run left open is skipped unless that fails the run, and what it could not measure
+//! is an error.
 
 use queuebench_model::{Outcome, Verdict};
 use queuebench_outputs::export::junit::{Status, TestCase, TestSuite};
@@ -11,8 +12,8 @@ use super::{
 };
 use crate::{
     conclusion::{
-        Concluded, DeliveryState, FindingKind, Subject,
-        gate::{Explained, GateOutcome},
+        Concluded, DeliveryState, Ending, FindingKind, Subject,
+        gate::Explained,
         sweep::{Sweep, label},
     },
     run::{Skipped, Warning, WarningCode},
@@ -36,6 +37,11 @@ const ABOUT_PROMISE: [FindingKind; 7] = [
 ];
 
 pub(crate) fn of_run(run: &Concluded) -> TestSuite {
+    suite(run, true)
+}
+
+/// A point of a sweep is not whole: its ending is not the exit code.
+fn suite(run: &Concluded, is_whole: bool) -> TestSuite {
     let mut cases = Vec::from_iter(run.explained_gates().iter().map(gate));
     cases.extend(unfit_gate(run));
     cases.extend(run.subjects.iter().filter_map(|subject| objective(run, subject)));
@@ -43,6 +49,9 @@ pub(crate) fn of_run(run: &Concluded) -> TestSuite {
     cases.extend(run.skipped.iter().map(|skipped| not_started(run, skipped)));
     cases.extend(missing_fault(run));
     cases.push(completion(run));
+    if is_whole {
+        cases.extend(unexplained_failure(run, &cases));
+    }
     TestSuite { name: run.profile.name.clone(), cases, output: Answer::of(run).headline }
 }
 
@@ -53,7 +62,7 @@ pub(crate) fn of_sweep(sweep: &Sweep) -> Vec<TestSuite> {
         vec![TestSuite { name, cases: vec![completion(&sweep.whole)], output: sweep.answer().headline }];
     for point in &sweep.points {
         let place = format!(" ({})", label(&sweep.axes, &point.values));
-        let mut suite = of_run(&point.run);
+        let mut suite = suite(&point.run, false);
         suite.name += &place;
         // Jenkins joins the cases of all suites by their class and name.
         for case in &mut suite.cases {
@@ -61,15 +70,30 @@ pub(crate) fn of_sweep(sweep: &Sweep) -> Vec<TestSuite> {
         }
         suites.push(suite);
     }
+    let failure = unexplained_failure(&sweep.whole, suites.iter().flat_map(|suite| &suite.cases));
+    suites[0].cases.extend(failure);
     suites
+}
+
+/// A run that does not pass always has a red case, also if none of the others says why.
+fn unexplained_failure<'c>(
+    run: &Concluded,
+    cases: impl IntoIterator<Item = &'c TestCase>,
+) -> Option<TestCase> {
+    let is_red = |case: &TestCase| matches!(case.status, Status::Failure | Status::Error);
+    if run.conclusion().passed() || cases.into_iter().any(is_red) {
+        return None;
+    }
+    let message = format!("{}. {}", run.conclusion().ending.label(), Answer::of(run).headline);
+    Some(TestCase { class: RUN, name: "the run passes".to_owned(), status: Status::Error, message })
 }
 
 fn gate(explained: &Explained) -> TestCase {
     let result = &explained.result;
-    let status = match result.outcome() {
-        GateOutcome::Broken => Status::Failure,
-        GateOutcome::Holds if !result.is_undecided() => Status::Passed,
-        GateOutcome::Holds | GateOutcome::NotEnoughData => Status::Skipped,
+    let status = match result.holds {
+        false => Status::Failure,
+        true if explained.is_inconclusive() => Status::Skipped,
+        true => Status::Passed,
     };
     let name = format!("{} in {}: {}", result.subject, result.phase, result.gate);
     TestCase { class: GATES, name, status, message: explained.to_string() }
@@ -96,7 +120,14 @@ fn objective(run: &Concluded, subject: &Subject) -> Option<TestCase> {
     let (status, clause) = match concluded.verdict? {
         Verdict::Met => (Status::Passed, format!("{name} meets {wanted}")),
         Verdict::Missed => (Status::Failure, format!("{name} misses the objective")),
-        Verdict::NotJudged => (Status::Skipped, format!("{name} could not be judged")),
+        Verdict::NotJudged => (
+            if run.conclusion().ending == Ending::ObjectiveNotJudged {
+                Status::Failure
+            } else {
+                Status::Skipped
+            },
+            format!("the objective is inconclusive for {name}"),
+        ),
         Verdict::CutShort => (Status::Skipped, format!("{name} was cut short")),
     };
     let message = match concluded.highest_per_s {
@@ -115,8 +146,8 @@ fn promise(run: &Concluded, subject: &Subject) -> TestCase {
         _ if findings.iter().any(|finding| finding.is_of_forbidden_errors()) => Status::Failure,
         // A search that finds no rate has no trials beside its probes.
         DeliveryState::NotMeasured if concluded.outcome == Some(Outcome::Kept) => Status::Skipped,
-        DeliveryState::NotMeasured | DeliveryState::NotVerified => Status::Error,
-        DeliveryState::Undecided | DeliveryState::Passed => Status::Skipped,
+        DeliveryState::NotMeasured | DeliveryState::NotVerified | DeliveryState::Undecided => Status::Error,
+        DeliveryState::Passed => Status::Skipped,
         DeliveryState::NoneLost | DeliveryState::Missing => Status::Passed,
     };
     let mut sentences = Vec::from_iter(findings.iter().map(ToString::to_string));

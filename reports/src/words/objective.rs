@@ -58,7 +58,7 @@ impl Objective {
             let (one, many) = match verdict {
                 Verdict::Met => ("meets", "meet"),
                 Verdict::Missed => ("misses", "miss"),
-                Verdict::NotJudged => ("could not be judged by", "could not be judged by"),
+                Verdict::NotJudged => ("has an inconclusive result for", "have inconclusive results for"),
                 Verdict::CutShort => ("was cut short", "were cut short"),
             };
             format!("{} {} {what}", and(names), if names.len() == 1 { one } else { many })
@@ -105,7 +105,7 @@ impl Objective {
             let verb = match judgement.verdict {
                 Verdict::Met => return None,
                 Verdict::Missed => "misses the objective",
-                Verdict::NotJudged => "could not be judged",
+                Verdict::NotJudged => "has an inconclusive result",
                 Verdict::CutShort => "was cut short",
             };
             let reasons = further_reasons(judgement);
@@ -128,7 +128,12 @@ impl Objective {
             .filter(|(_, judgement)| judgement.verdict == Verdict::Met)
             .map(|(subject, _)| *subject)
             .collect();
-        let unheld = Vec::from_iter(self.conditions.iter().filter(|it| it.needs_event()).map(Slo::words));
+        let has_faults = run.subjects.iter().any(|subject| subject.faults().next().is_some());
+        let unheld = self.conditions.iter().filter(|condition| condition.metric().needs_event(has_faults));
+        let unheld = Vec::from_iter(unheld.map(Slo::words));
+        let left_out = all.iter().filter_map(|(subject, judgement)| {
+            Some(format!("For the latency of {}, {}.", subject.name, judgement.left_out.as_ref()?))
+        });
         let unheld = (!unheld.is_empty() && met.iter().any(|it| hold::held(it).is_some())).then(|| {
             format!("A hold has no faults or pauses, so only the short trials show {}.", and(&unheld))
         });
@@ -140,6 +145,7 @@ impl Objective {
             .into_iter()
             .chain(all.iter().filter_map(why))
             .chain(hold::sentences(run, &met, &self.phase))
+            .chain(left_out)
             .chain(unheld)
             .chain(workers)
             .collect()
@@ -169,7 +175,7 @@ impl Objective {
                 return (format!("{at_least}{}", self.multiple(highest)), format!("{}/s", rate(highest)));
             }
             Some((_, CapacityLimit::Time)) => ("unknown", "search ended early"),
-            Some((_, CapacityLimit::Harness)) => ("unknown", "higher rates not judged"),
+            Some((_, CapacityLimit::Harness)) => ("unknown", "higher rates inconclusive"),
             Some(_) => ("none found", ""),
             None if judgement.verdict == Verdict::Met => ("not searched", ""),
             None => ("–", ""),

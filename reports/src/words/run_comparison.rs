@@ -180,7 +180,7 @@ fn differences(baseline: &Named<'_>, changes: &[(&Named<'_>, RunChanges<'_>)]) -
             let gates = Vec::from_iter(found.gates_of_other_baseline.iter().map(|gate| format!("`{gate}`")));
             let verb = if gates.len() == 1 { "was" } else { "were" };
             let text = format!(
-                "In {}, {} {verb} not judged against {}. `report --baseline` judges a gate again if `--gate` gives it.",
+                "In {}, {} {verb} judged against another run than {}. `report --baseline` judges a gate again if `--gate` gives it.",
                 one.label,
                 and(&gates),
                 baseline.label

@@ -154,7 +154,8 @@ impl Sweep {
         let verb = if met.is_empty() { "is not shown to be met:" } else { "is met" };
         let missed = missed.iter().map(|(at, names)| format!("{} missed it {at}", and(names)));
         let met = met.iter().map(|(at, names)| format!("by {} {at}", and(names)));
-        let open = open.iter().map(|(at, names)| format!("{} could not be judged {at}", and(names)));
+        let open =
+            open.iter().map(|(at, names)| format!("the objective is inconclusive for {} {at}", and(names)));
         let cut = cut.iter().map(|(at, names)| format!("the load of {} was cut short {at}", and(names)));
         let mut clauses: Vec<_> = met.chain(missed).chain(open).chain(cut).collect();
         let all = self.conclusion().points.iter().flat_map(|point| &point.subjects);
@@ -368,9 +369,9 @@ fn lead_words(lead: &Lead) -> String {
     match lead {
         Lead::Held(names) if names.len() == 1 => format!("{} leads", names[0]),
         Lead::Held(names) => format!("{} share the lead", and(names)),
-        Lead::Contested(names) => format!("the lead is not decided between {}", and(names)),
+        Lead::Contested(names) => format!("the lead is inconclusive between {}", and(names)),
         Lead::Tie => "there is a tie".to_owned(),
-        Lead::NotDecided => "the lead is not decided".to_owned(),
+        Lead::NotDecided => "the lead is inconclusive".to_owned(),
         Lead::TooFewTrials => "there are too few trials to tell".to_owned(),
         Lead::HarnessLimited => "the harness was the limit".to_owned(),
         Lead::Unsent => "a part of the load was never sent".to_owned(),

@@ -122,6 +122,7 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
         ("8d28b7da", ["the load waited", "unavailable for"]),
         ("7638a8b5", ["nats was unavailable for 2.6 s", "kv and etcd compared"]),
         ("1c4d65c8", ["billing meets end to end p99", "billing does not keep up with 150 messages/s"]),
+        ("20e55159", ["main · memory under load", "redis was unavailable for 2 s from 13:09:31 UTC"]),
     ] {
         let root = tempfile::TempDir::new().unwrap();
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/{commit}.tar.gz"));
@@ -143,6 +144,22 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
         }
         assert!(findings.iter().all(|finding| summaries.contains(finding)), "{commit}: {summaries}");
     }
+}
+
+#[test]
+fn a_gate_judges_the_outage_of_a_released_run() {
+    let root = tempfile::TempDir::new().unwrap();
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/20e55159.tar.gz");
+    let unpacked = Command::new("tar").arg("-xzf").arg(archive).current_dir(root.path()).status();
+    assert!(unpacked.unwrap().success(), "tar and gzip are needed");
+    let folder = RunFolder::open(&root.path().join("20270104T130925Z-steady-92c064-b568e1")).unwrap();
+    let run = folder.record().unwrap();
+    let holds = |text: &str| {
+        text.parse::<queuebench_reports::gate::Gate>().unwrap().evaluate(&run, None).unwrap()[0].holds
+    };
+    // The broker stood still for 2 s, at 100 messages a second.
+    let gates = ["unavailable < 1.9s", "unavailable < 2.2s", "lag < 190", "lag < 220"];
+    assert_eq!(gates.map(holds), [false, true, false, true]);
 }
 
 #[test]

@@ -198,7 +198,7 @@ A report shows a warning in one of three ways:
 | Trials of one subject often differ by half or more. The interval below a figure shows how much. | `unstable-trials` |
 | Other work may [disturb](../method/trials.md#disturbance) some trials. The figures leave those out if enough others ran undisturbed. | `disturbed-trials` |
 | The harness may be the limit in a few trials. A figure is the median of all trials, so those few hardly move it. | `generator-limited` |
-| The warm-up and the trials each have a time limit. If reaching it could change the answer, the report says \"Not warm\" or \"Not decided\". | `not-warm`, `budget-spent` |
+| The warm-up and the trials each have a time limit. If reaching it could change the answer, the report says \"Not warm\" or \"Inconclusive\". | `not-warm`, `budget-spent` |
 | The in-process queue promises no durability, and the threads of the harness limit its speed. Its CPU time and memory include those of the harness. | `durability-differs`, `generator-limited`, `embedded-resources` |
 | Subjects that need the same server share it, as `nats` and `composite` do. The memory of each then includes that of the other. | `memory-shared` |
 | A load test runs its trials in your process. Such trials agree more closely than fresh processes would. The CPU time of the harness includes that of your code. | `shared-process` |

@@ -142,6 +142,7 @@ async fn hold(
         }
     };
     let Some(phase) = phase else { return Ok(()) };
+    let has_faults = point.profile.has_faults();
     let mut ladders = Vec::new();
     for (subject, length) in
         point.holds.iter().filter(|(subject, _)| names.contains(&subject.as_str())).cloned()
@@ -169,7 +170,9 @@ async fn hold(
                 hold_profile(&curve::settled(&point.profile), &phase, Some(curve.first_per_s), longest);
             (profile, Holds::of_curve(phase, ladders))
         }
-        None => (hold_profile(&point.profile, &phase, None, longest), Holds::new(slo, phase, ladders)),
+        None => {
+            (hold_profile(&point.profile, &phase, None, longest), Holds::new(slo, has_faults, phase, ladders))
+        }
     };
     let point = point.follow_up(profile, &held);
     let hold = stage(engine, part, point, HOLD_FOLDER, &mut schedule).await?;

@@ -9,7 +9,7 @@ use queuebench_model::{DeliveryVerdict, Stage, Subject, When};
 use queuebench_reports::answer::answer;
 use queuebench_reports::conclusion::{add_consistency, add_stall_warnings, summarize};
 use queuebench_reports::folder::{REPORT_FILE, RunFolder};
-use queuebench_reports::gate::judge_growth;
+use queuebench_reports::gate::{judge_growth, leave_out_unreached};
 use queuebench_reports::render;
 use queuebench_reports::run::{Run, Skipped, Warning, WarningCode};
 
@@ -126,7 +126,9 @@ impl Journal {
     }
 
     /// Every trial passes here before anything judges it, so that no stage blames a server for its own policy.
-    pub(crate) fn explain_loss(&mut self, name: &str, finished: &mut Finished) {
+    pub(crate) fn complete(&mut self, name: &str, finished: &mut Finished) {
+        let Finished { result, histograms, .. } = finished;
+        result.trial.take_ranks(&result.subject, histograms, result.groups.into());
         let policy = admission::explain_loss(self.subject(name), &mut finished.result.trial);
         self.warn(policy);
     }
@@ -138,6 +140,8 @@ impl Journal {
             TrialResult::Failed(reason) => {
                 self.subject(name).add_not_verified_elsewhere(&format!("{purpose} failed: {reason}"));
                 self.subject(name).stages.failed_trials += 1;
+                self.subject(name).stages.failed_rounds +=
+                    usize::from(matches!(purpose, Purpose::Round { .. }));
                 return self.failures.push(format!("{name} {purpose}: {reason}"));
             }
             TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => *finished,
@@ -274,16 +278,7 @@ impl Journal {
         if !is_interrupted {
             self.failures.extend(error.as_ref().map(ToString::to_string));
         }
-        // A gate on what the run did not reach has neither failed nor passed.
-        let is_cut = |name: &str| {
-            is_interrupted || record.subjects.iter().any(|it| it.name == name && it.cut_short().is_some())
-        };
-        let unreached = record.gates.extract_if(.., |it| it.value.is_none() && is_cut(&it.subject)).count();
-        if (unreached > 0 || is_interrupted && error.is_some())
-            && record.gates.iter().all(|result| result.holds)
-        {
-            record.verdicts.gate = None;
-        }
+        leave_out_unreached(record, is_interrupted, error.is_some());
     }
 
     /// Gives the folder its final name and draws the report, which compares the run with any baseline.
@@ -335,7 +330,7 @@ impl Journal {
         self.subject(name).stages.add_outages(Stage::WarmUp, false, &outages);
         self.subject(name).warm_up = Some(((took_s * 10.0).round() / 10.0, is_settled));
         if let Some(mut finished) = broken {
-            self.explain_loss(name, &mut finished);
+            self.complete(name, &mut finished);
             let trial = finished.judged(&self.record);
             self.subject(name).count_trial(Stage::WarmUp, false, &trial);
             self.take_violation(name, "its warm-up", &finished);

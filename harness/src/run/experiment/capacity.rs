@@ -42,6 +42,9 @@ impl Default for SearchOptions {
 pub(crate) fn say_how_read(objective: &[Slo], remarks: Remarks<'_>) {
     for slo in objective {
         remarks.say(&format!("objective: {}", slo.words()));
+        if let Some(warning) = slo.wrong_way() {
+            remarks.warn(&format!("the objective {warning}"));
+        }
         // A bare 10 is easily meant as milliseconds.
         if let Some(unit) = slo.assumed_unit() {
             remarks.warn(&format!("--slo '{slo}' has no unit and is read as '{slo}{unit}'"));
@@ -100,7 +103,7 @@ pub(super) fn search(
             None => SubjectRequest::new(name, &profile, options.place.durability).map_err(Usage::new)?,
         });
     }
-    systems::fit_objective(&mut slo, &subjects, remarks);
+    systems::fit_objective(&mut slo, &subjects);
     say_how_read(&slo, remarks);
     gates.check_names(&names, &["probe"]).map_err(|error| Usage::new(error.to_string()))?;
     let listed = own.is_none().then(|| names.join(","));

@@ -1,6 +1,5 @@
 //! The gates that a finished run must pass.
 
-use queuebench_reports::conclusion::follow_gates;
 use queuebench_reports::gate::{self, Gate, GateError, GateResult};
 use queuebench_reports::record::{self, Environment};
 use queuebench_reports::run::Run;
@@ -68,6 +67,15 @@ impl Gates {
         }
     }
 
+    /// Says which gates are probably not what the user means, or cannot decide. `trials` is `None` if the run adds trials as
+    /// needed.
+    pub(crate) fn warnings(&self, trials: Option<usize>) -> Vec<String> {
+        let baseline = self.baseline.as_ref().map(Run::decode);
+        let of_gate =
+            |gate: &Gate| gate.wrong_way().or_else(|| gate.cannot_decide(baseline.as_ref()?, trials));
+        self.gates.iter().filter_map(of_gate).map(|warning| format!("the gate {warning}")).collect()
+    }
+
     /// The results against the baseline that more trials may decide. The run's statistics must be filled in.
     pub(crate) fn open_results(&self, run: &Run) -> Vec<GateResult> {
         match &self.baseline {
@@ -97,13 +105,7 @@ impl Gates {
         let judged = self
             .check_same(run, baseline.as_ref())
             .and_then(|()| gate::results_of_all(&self.gates, run, baseline.as_ref()));
-        if let Ok(results) = &judged {
-            run.gates.retain(|known| !results.iter().any(|result| result.gate == known.gate));
-            run.gates.extend(results.iter().cloned());
-            follow_gates(run);
-        }
-        let hold = judged.is_ok() && run.gates.iter().all(|result| result.holds);
-        run.verdicts.gate = Some(if hold { "passed" } else { "failed" }.to_owned());
+        gate::store(run, &judged);
         judged
     }
 }

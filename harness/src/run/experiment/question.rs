@@ -89,7 +89,7 @@ pub(super) fn check_metrics(objective: &[Slo], profile: &Profile) -> Result<(), 
             Metric::WaitingP50 | Metric::WaitingP99 if profile.consumer().is_none() => {
                 "--work or a [consumer] table"
             }
-            Metric::Recovery | Metric::Unavailable if !profile.has_faults() => "a fault",
+            Metric::Recovery if !profile.has_faults() => "a fault",
             Metric::FaultP95 if !profile.has_faults() => "a slow link or disk",
             _ => continue,
         };

@@ -92,7 +92,7 @@ impl Draft {
         service::check_flags(options, &self.subjects)?;
         options.place.apply(&mut self.subjects, remarks)?;
         systems::warn_of_bare_queues(&self.profile, &self.subjects, remarks);
-        systems::fit_objective(&mut options.load.slo, &self.subjects, remarks);
+        systems::fit_objective(&mut options.load.slo, &self.subjects);
         if let Some(baseline) = &self.gates.baseline {
             baseline::keep_durability(&mut self.subjects, baseline, options, remarks);
         }
@@ -146,6 +146,11 @@ impl Draft {
             let label = label(&axes, &point.values);
             question::ask(options, &self.task, point, &label, remarks)?;
             service::check_ids(point, &self.task)?;
+        }
+        let trials = points[0].profile.trials;
+        let is_fixed = trials != Profile::AUTO_TRIALS && matches!(self.task, Task::Rounds);
+        for warning in self.gates.warnings(is_fixed.then_some(trials as usize)) {
+            remarks.warn(&warning);
         }
         // The command names the profile and the trials, which turns the curve off by default.
         fitted.curve = Some(points[0].curve.is_some());

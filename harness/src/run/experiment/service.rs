@@ -4,13 +4,12 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use queuebench_queue::service::ALL_KEYS;
-use queuebench_reports::gate::Slo;
 use queuebench_testcontainers::{Server, Via};
 
 use super::compare::{external_server, rounds};
 use super::options::{RunOptions, adjust, load_profile};
 use super::resolve::Draft;
-use super::{Point, Remarks, RunSpec, Task, Usage, quoted, secrets};
+use super::{Point, Remarks, Task, Usage, quoted, secrets};
 use crate::profile::{MessageSource, Profile};
 use crate::subject::service::{Expectation, IdPlace, show};
 use crate::subject::{Backend, Deployment, SubjectRequest};
@@ -255,13 +254,4 @@ pub(super) fn preview(profile: &Profile, subjects: &[SubjectRequest], has_more: 
     lines.push(format!("The first message, from {}:", messages.format));
     lines.extend(show(&messages.example()).into_iter().map(|line| format!("  {line}")));
     lines
-}
-
-/// The gates and conditions by which a service may lack results. A part of a run has no gates of its own.
-pub(crate) fn allowances(spec: &RunSpec) -> Vec<String> {
-    let gates = spec.gates.gates.iter().filter(|gate| gate.is_allowance()).map(ToString::to_string);
-    match &spec.task {
-        Task::Capacity(search) => gates.chain(search.slo.iter().filter_map(Slo::as_allowance)).collect(),
-        Task::Rounds => gates.collect(),
-    }
 }

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use queuebench_model::TRIALS_MIN;
 use queuebench_testcontainers::{External, Via};
 
+use queuebench_reports::gate::Gate;
+
 use super::{CapacityTask, Gates};
 use crate::profile::Profile;
 use crate::run::trial::calibrate::Length;
@@ -47,6 +49,17 @@ pub struct RunSpec {
 }
 
 impl RunSpec {
+    /// The gates and conditions that may allow messages to fail. A part of a run has no gates of its own.
+    pub(crate) fn allowances(&self) -> Vec<String> {
+        let gates = self.gates.gates.iter().map(ToString::to_string);
+        let of_search = match &self.task {
+            Task::Capacity(search) => &search.slo[..],
+            Task::Rounds => &[],
+        };
+        let is_allowance = |text: &String| text.parse::<Gate>().is_ok_and(|gate| gate.is_allowance());
+        gates.chain(of_search.iter().map(|slo| format!("*.*.{slo}"))).filter(is_allowance).collect()
+    }
+
     /// A full calibration is for a run that compares speeds: of its subjects, of the rates in a search, or with a baseline.
     pub(crate) fn calibration_length(&self) -> Length {
         let compares_speed = self.profile.trials as usize >= TRIALS_MIN

@@ -73,19 +73,11 @@ pub(super) fn choose_profile(
     Ok(if load.is_whole_load { format!("{system}-steady") } else { named.unwrap_or(system).to_owned() })
 }
 
-/// Makes `p99` mean the response time if no subject has consumers.
-pub(super) fn fit_objective(objective: &mut [Slo], subjects: &[SubjectRequest], remarks: Remarks<'_>) {
-    let has_consumers = |subject: &SubjectRequest| subject.backend.traits().has_consumers;
-    let Some(first) = subjects.iter().find(|subject| !has_consumers(subject)) else { return };
-    for slo in objective {
-        let fitted = slo.for_operations();
-        if !subjects.iter().any(has_consumers) {
-            *slo = fitted;
-        } else if fitted != *slo {
-            remarks.warn(&format!(
-                "--slo '{slo}' cannot judge {}, which has no consumers; '{fitted}' judges all",
-                first.name
-            ));
+/// Names the response time for `p99` if no subject has consumers. Beside a queue, each subject gets the meaning that it has.
+pub(super) fn fit_objective(objective: &mut [Slo], subjects: &[SubjectRequest]) {
+    if !subjects.is_empty() && subjects.iter().all(|subject| !subject.backend.traits().has_consumers) {
+        for slo in objective {
+            *slo = slo.for_operations();
         }
     }
 }

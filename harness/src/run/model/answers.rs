@@ -17,7 +17,7 @@ const HARMED: [&str; 4] = [" lost ", " broke ", " not verified", " rejected "];
 const LEADS: [&str; 6] =
     [" has the lowest", " has the highest", " has the shortest", " also beats", " leads", " is fastest"];
 /// All that may be said of a subject without a trial.
-const NO_CLAIMS: [&str; 4] = [" cut short", " not verified", " could not be judged", " no trial"];
+const NO_CLAIMS: [&str; 4] = [" cut short", " not verified", " inconclusive", " no trial"];
 
 /// What one subject really did at one point.
 struct Fate<'c> {

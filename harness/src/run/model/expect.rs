@@ -57,7 +57,7 @@ pub(super) fn check(case: &Case, played: &Played, found: &mut Findings) {
     let codes = [
         (is_interrupted, 130),
         (all.iter().any(Expected::is_broken), 4),
-        (gate == Some("failed") || is_unmet, 3),
+        ((gate == Some("failed") || is_unmet) && played.tried.iter().any(|it| !it.had(Harm::Crash)), 3),
         (is_cut || all.iter().any(Expected::is_unverified), 1),
     ];
     let code = codes.into_iter().find(|(applies, _)| *applies).map_or(0, |(_, code)| code);
@@ -154,14 +154,30 @@ impl Expected<'_> {
         self.sum(|tried| counted_rejections(self.case, tried))
     }
 
+    /// Whether a trial at the user's own rate refused so much that its p95 is that of a refused message.
+    fn refuses_own_load(&self) -> bool {
+        let is_own = |tried: &&&Tried| match (tried.stage, self.case.mode) {
+            (Stage::Probes, _) | (Stage::Holds, Mode::Capacity) => false,
+            (Stage::Holds, Mode::Headroom) => tried.rate_per_s <= Some(RATE),
+            _ => true,
+        };
+        // What a subject refuses around a fault of the profile is planned.
+        let has_fault = |tried: &Tried| (self.case.load, tried.stage) == (Load::Outage, Stage::Rounds);
+        let mut own =
+            self.tried.iter().filter(is_own).filter(|tried| !tried.had(Harm::Crash) && !has_fault(tried));
+        own.any(|tried| tried.worst_refused_share > 0.05)
+    }
+
     fn passes_gate(&self) -> bool {
-        let has_result = self.sum(|_| 1) > 0;
+        let rounds = || self.tried.iter().filter(|tried| tried.stage == Stage::Rounds);
+        let crashed = rounds().filter(|tried| tried.had(Harm::Crash)).count();
+        let has_most_results = self.sum(|_| 1) > 0 && (crashed == 0 || 2 * crashed < rounds().count());
         self.case.gate.is_none_or(|gate| match gate {
             Gate::NoneLost => self.sum(|it| it.delivery.lost) == 0 && !self.is_unverified(),
             Gate::NoneDuplicated => self.sum(|it| it.delivery.duplicated) == 0 && !self.is_unverified(),
             Gate::NoneRejected => self.rejected() == 0 && !self.suffered(Harm::Crash),
-            Gate::Latency(slower) => has_result && slower < 1.5,
-            Gate::Outage => has_result && self.truth.outage_s != FOR_EVER,
+            Gate::Latency(slower) => has_most_results && slower < 1.5 && !self.refuses_own_load(),
+            Gate::Outage => has_most_results && self.truth.outage_s != FOR_EVER,
         })
     }
 
@@ -238,8 +254,8 @@ impl Expected<'_> {
             Load::Burst => "in steady",
             _ => "misses",
         };
-        // Memory suffices for the user's own rate, and a subject that refuses stays fast.
-        let misses_latency = self.case.load != Load::Outage && !(self.truth.refuses && is_near);
+        // Memory suffices for the user's own rate. A refused message is slower than any limit.
+        let misses_latency = self.case.load != Load::Outage;
         let is_right = headline.contains(place)
             && !headline.contains("50MiB")
             && headline.contains("p99 <") == misses_latency;

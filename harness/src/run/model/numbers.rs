@@ -68,7 +68,8 @@ pub(super) fn check(case: &Case, played: &Played, found: &mut Findings) {
         }
         let has_failed = played.report.run.verdicts.gate.as_deref() == Some("failed");
         found.require(
-            output.top.contains("Gate failed") == has_failed,
+            ["Gate failed", "the gate fails the run"].iter().any(|words| output.top.contains(words))
+                == has_failed,
             "the top is wrong on a gate",
             (output.name, &output.top),
         );

@@ -83,7 +83,7 @@ fn check_text(kind: &'static str, text: &str, run: &Run, conclusion: &Conclusion
     for (verdict, cell) in [
         (Verdict::Met, "✓ met"),
         (Verdict::Missed, "✗ missed"),
-        (Verdict::NotJudged, "? not judged"),
+        (Verdict::NotJudged, "? inconclusive"),
         (Verdict::CutShort, "△ cut short"),
     ] {
         // The table of a search has a rate or "none" in place of the first two.

@@ -104,6 +104,6 @@ fn a_search_without_a_rate_blames_the_subject_only_on_a_calm_machine() {
     assert_says(
         &disturbed,
         3,
-        &["redis could not be judged", "the machine was busy", "? objective not judged"],
+        &["redis has an inconclusive result", "the machine was busy", "? objective inconclusive"],
     );
 }

@@ -54,6 +54,8 @@ pub(super) struct Tried {
     pub(super) rate_per_s: Option<f64>,
     pub(super) harms: Vec<Harm>,
     pub(super) delivery: Delivery,
+    /// That of the phase in which it is largest.
+    pub(super) worst_refused_share: f64,
 }
 
 impl Tried {
@@ -158,7 +160,18 @@ impl AnyTestbed for SimulatedTestbed<'_> {
 
         let (rate_per_s, delivery) = (trial.phases.last().unwrap().offered_per_s, trial.delivery.clone());
         let last_harm = harms.last().copied();
-        self.tried.push(Tried { subject, point, stage, earlier, rate_per_s, harms, delivery });
+        let refused_shares = trial.phases.iter().map(|phase| phase.errors as f64 / phase.ended() as f64);
+        let worst_refused_share = refused_shares.fold(0.0, f64::max);
+        self.tried.push(Tried {
+            subject,
+            point,
+            stage,
+            earlier,
+            rate_per_s,
+            harms,
+            delivery,
+            worst_refused_share,
+        });
         match last_harm {
             Some(Harm::Crash) => TrialResult::Failed("its process ended".to_owned()),
             Some(Harm::CtrlC) => {

@@ -159,7 +159,7 @@ fn a_service_that_we_see_no_longer_has_no_outage_and_no_rate() {
     let run = crate::finish(run, Duration::from_secs(120));
     assert_exit(&run, 3);
     let answer = words(&text(&run.stdout)).join(" ");
-    assert!(answer.contains("shop is not verified") && answer.contains("with no proven figure"), "{answer}");
+    assert!(answer.contains("shop is not verified") && answer.contains("Gate inconclusive"), "{answer}");
     assert!(!answer.contains("finished no message for at least"), "{answer}");
 }
 

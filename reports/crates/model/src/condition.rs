@@ -118,3 +118,16 @@ pub enum Limit {
     /// A multiple of the baseline's figure.
     Baseline(f64),
 }
+
+/// Whether the pattern is `*` or equals the name.
+pub fn matches_name(pattern: &str, name: &str) -> bool {
+    pattern == "*" || pattern == name
+}
+
+/// Whether `SUBJECT.PHASE` matches this pair. Names may contain dots, so the pattern cannot be split in advance.
+pub fn matches_pair(pattern: &str, subject: &str, phase: &str) -> bool {
+    ["*", subject].into_iter().any(|name| {
+        let rest = pattern.strip_prefix(name).and_then(|rest| rest.strip_prefix('.'));
+        rest.is_some_and(|rest| matches_name(rest, phase))
+    })
+}

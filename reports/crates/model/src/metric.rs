@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use crate::{
-    Latency, Phase, Provisioner, Trial, Usage,
+    Latencies, Latency, Phase, Provisioner, Trial, Usage, keeping_up,
     recovery::{FaultRecovery, phase_of, recovery_after, recovery_after_client_fault},
 };
 
@@ -74,7 +74,8 @@ metrics! {
     /// From the consumers' return until only the live load was outstanding, in the phase in which they returned.
     DrainTime: "drain_us", "time to drain";
     /// Time in which the worst part of the load had requests due and none served, after the faults of a phase. A part is a
-    /// topic or a partition, in publishing or in delivering, or the reads or the writes of a store.
+    /// topic or a partition, in publishing or in delivering, or the reads or the writes of a store. In a phase without a
+    /// fault, a limit on it judges the outages that others caused.
     Unavailable: "unavailable_us", "time without answers";
     /// Time from a fault until the messages that became due were served as before; the longest if a phase has several
     /// faults. If only clients were killed, the longest end-to-end latency.
@@ -104,6 +105,9 @@ metrics! {
     /// Due time to receipt by the consumer, or to the response if nobody reads, of the messages that became due while a
     /// fault slowed a link or a disk; the highest if a phase has several such faults.
     FaultP95: "fault_p95_us", "p95 in the fault";
+    /// The most messages that were due and not yet taken, in a phase with a rate. For a service whose group is watched, it is
+    /// the largest lag that its broker told.
+    Lag: "lag", "largest lag";
 }
 
 /// Which way a metric is better.
@@ -163,7 +167,7 @@ impl Metric {
     pub fn unit(self) -> Unit {
         match self {
             Self::Throughput | Self::Received => Unit::PerSecond,
-            Self::Errors => Unit::Messages,
+            Self::Errors | Self::Lag => Unit::Messages,
             Self::ErrorShare | Self::MissingShare => Unit::Share,
             Self::RssPeak | Self::DiskPerMessage | Self::NetworkPerMessage => Unit::Bytes,
             _ => Unit::Microseconds,
@@ -230,6 +234,7 @@ impl Metric {
                 let found = after_faults(trial, phase)?;
                 Some(found.iter().map(|after| after.unavailable_s).sum::<f64>() * 1e6)
             }
+            Self::Lag => largest_lag(trial, phase).map(|messages| messages as f64),
             Self::FaultP95 => trial.slowed_latencies(phase).map(|latency| latency.p95_us).reduce(f64::max),
             Self::Recovery if trial.lacks_messages() => None,
             Self::Recovery if trial.faults.iter().all(|fault| fault.hit_client()) => {
@@ -244,6 +249,20 @@ impl Metric {
             }
         }
     }
+}
+
+/// A broker tells the lag of a whole trial. That counts for the phase with the largest backlog.
+fn largest_lag(trial: &Trial, phase: &Phase) -> Option<u64> {
+    let backlog = |phase: &Phase| {
+        phase.timeline.as_ref().and(keeping_up(trial, phase, None)).map(|found| found.largest_backlog)
+    };
+    let own = backlog(phase)?;
+    let Some(group) = trial.service.as_ref().and_then(|service| service.group.as_ref()) else {
+        return Some(own);
+    };
+    let is_largest =
+        trial.phases.iter().filter(|other| other.measured).all(|other| backlog(other) <= Some(own));
+    Some(if is_largest { group.largest_lag } else { own })
 }
 
 /// The phase in which a backlog was drained: the one after the last phase in which most messages were not received.
@@ -358,6 +377,42 @@ impl Metric {
             }
             _ => false,
         }
+    }
+
+    /// For a percentile of a phase's latencies, the share of the messages that are at most as slow.
+    #[doc(hidden)]
+    pub fn quantile(self) -> Option<f64> {
+        match self.for_operations() {
+            Self::ResponseP50 | Self::WaitingP50 => Some(0.5),
+            Self::ResponseP90 => Some(0.9),
+            Self::ResponseP95 | Self::ServiceP95 => Some(0.95),
+            Self::ResponseP99 | Self::WaitingP99 | Self::ScheduleLagP99 => Some(0.99),
+            Self::ResponseP999 => Some(0.999),
+            Self::ResponseMax => Some(1.0),
+            _ => None,
+        }
+    }
+
+    /// The latencies that it is a percentile of.
+    #[doc(hidden)]
+    pub fn latencies(self, phase: &Phase) -> Option<Latencies<'_>> {
+        let ranks = &phase.ranks;
+        Some(match self {
+            Self::ServiceP95 => Latencies::new(phase.service_us, &ranks.service),
+            Self::ScheduleLagP99 => Latencies::new(phase.schedule_lag_us, &ranks.schedule_lag),
+            Self::WaitingP50 | Self::WaitingP99 => Latencies::new(phase.consumers.as_ref()?.waiting_us, &[]),
+            _ if self.is_end_to_end() => Latencies::new(phase.end_to_end_us, &ranks.end_to_end),
+            _ if self.is_response_time() => Latencies::new(phase.response_us, &ranks.response),
+            _ => return None,
+        })
+    }
+
+    /// Whether it needs a fault or paused consumers, which probes and holds do not have. Under a load that has faults, an
+    /// outage means theirs.
+    #[doc(hidden)]
+    pub fn needs_event(self, has_faults: bool) -> bool {
+        matches!(self, Self::Recovery | Self::FaultP95 | Self::DrainTime)
+            || self == Self::Unavailable && has_faults
     }
 
     /// Whether it is a latency that ends at the consumer.

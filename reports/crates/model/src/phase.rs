@@ -11,6 +11,7 @@ mod consumers;
 mod disturbance;
 mod latency;
 mod pacing;
+mod ranks;
 mod timeline;
 mod watched;
 
@@ -19,6 +20,7 @@ pub use consumers::{ConsumerFigures, ConsumerPeriod};
 pub use disturbance::{Disturbance, Metered, MeteredWindow};
 pub use latency::Latency;
 pub use pacing::PacingFacts;
+pub use ranks::{Latencies, Ranks};
 pub use timeline::{Slice, Timeline, Track, Waits};
 pub use watched::Watched;
 
@@ -49,6 +51,7 @@ pub struct Phase {
     pub unsent: u64,
     /// The requests among `errors` and `unknown` that timed out. `response_us` has them, with the time that they waited.
     pub timed_out: u64,
+    pub ranks: Ranks,
     /// `None` in a closed phase, and in a record before 0.1.6.
     pub timeline: Option<Timeline>,
     /// Present if the end-to-end latencies come from watching a service's group.

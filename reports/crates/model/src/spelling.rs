@@ -53,14 +53,19 @@ pub fn rate(unit: &str) -> Option<(f64, f64)> {
     Some((messages(count.trim())?, nanoseconds(time.trim())? / 1e9))
 }
 
-/// The metric with this key, in any case and with or without its unit. A percentile or `max` alone is end to end.
+/// The metric with this key, in any case and with or without its unit. A percentile or `max` alone is end to end,
+/// and k6's `p(95)` is `p95`.
 ///
 /// # Errors
 /// When there is none. The error lists the keys.
 pub fn metric(name: &str) -> Result<Metric, String> {
-    let mut wanted =
-        name.to_lowercase().replace(['-', ' '], "_").replace("e2e", "end_to_end").replace("p99.9", "p999");
-    wanted = wanted.replace("maximum", "max");
+    let mut wanted = name
+        .to_lowercase()
+        .replace(['(', ')'], "")
+        .replace(['-', ' '], "_")
+        .replace("e2e", "end_to_end")
+        .replace("p99.9", "p999");
+    wanted = wanted.replace("maximum", "max").replace("largest_", "").replace("backlog", "lag");
     let is_percentile =
         wanted.strip_prefix('p').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
     if is_percentile || wanted == "max" || wanted == "max_us" {

@@ -50,6 +50,8 @@ pub struct Subject {
     /// The swept keys that are settings of other subjects only.
     pub ignored_keys: Vec<String>,
     pub objective: Option<StoredObjective>,
+    /// The rate that keeps all workers busy, if consumers work. A record before 0.1.9 has it only in an objective.
+    pub worker_limit_per_s: Option<f64>,
     /// The highest rate that met the objective, and what ended the search; `None` without a search.
     pub headroom: Option<(Option<f64>, CapacityLimit)>,
     /// Empty if the run measured no curve.
@@ -61,7 +63,7 @@ pub struct Subject {
     pub broken_elsewhere: Option<String>,
     /// Why such a trial is not verified.
     pub not_verified_elsewhere: Option<String>,
-    /// The gates and conditions that allow a service missing results, as far as the record does not have them otherwise.
+    /// The gates and conditions that allow messages to fail, as far as the record does not have them otherwise.
     pub allowances: Vec<String>,
     pub recorded: Recorded,
 }
@@ -141,6 +143,7 @@ impl Subject {
             warm_up: None,
             ignored_keys: Vec::new(),
             objective: None,
+            worker_limit_per_s: None,
             headroom: None,
             curve: CurveRecord::default(),
             hold: None,

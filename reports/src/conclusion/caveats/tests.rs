@@ -102,7 +102,7 @@ fn two_caveats_stand_above_the_table_and_the_others_below_it() {
 
 #[test]
 fn only_a_wide_interval_asks_for_more_trials() {
-    for (kafka_us, wanted) in [([990.0, 1e3, 1_010.0], &[][..]), ([500.0, 1e3, 2e3], &["Not decided"])] {
+    for (kafka_us, wanted) in [([990.0, 1e3, 1_010.0], &[][..]), ([500.0, 1e3, 2e3], &["Inconclusive"])] {
         let (mut run, _) = sample::raw(3);
         set_p95(&mut run.subjects[1], &[1e3; 3]);
         set_p95(&mut run.subjects[2], &kafka_us);

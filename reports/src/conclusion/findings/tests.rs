@@ -190,7 +190,7 @@ fn a_gate_finds_another_version_in_its_baseline_unless_there_are_two() {
     baseline.subjects.push(Subject { name: "nats@2.9".to_owned(), ..baseline.subjects[0].clone() });
     let mut run = nats(3, |_| ());
     judge(gate, &mut run, Some(&baseline));
-    assert!(answer(&run).headline.contains("(the baseline has no such figure)"), "{:?}", answer(&run));
+    assert!(answer(&run).headline.contains("; the baseline has no such figure"), "{:?}", answer(&run));
 }
 
 #[test]
@@ -200,10 +200,11 @@ fn a_gate_that_passes_for_want_of_proof_says_so() {
         let mut run = baseline.clone();
         judge("nats.steady-2k.response_p95_us <= 1.001x baseline", &mut run, Some(&baseline));
         assert_eq!(kinds(&run), [FindingKind::GateUndecided]);
-        assert!(run.gates[0].holds && answer(&run).headline.starts_with("Gate not decided: nats.steady-2k"));
+        assert!(run.gates[0].holds && answer(&run).headline.starts_with("Gate inconclusive: nats.steady-2k"));
         let page = crate::render::html(&run, &Default::default()).unwrap();
         assert!(
-            !page.contains("</span> holds") && run.gates[0].to_string().contains("; not "),
+            !page.contains("</span> passed")
+                && run.gates[0].to_string().contains("only --strict would fail it"),
             "{}",
             run.gates[0]
         );

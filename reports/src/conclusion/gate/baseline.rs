@@ -1,21 +1,16 @@
-//! Compares a run with a baseline: whether the two are comparable, and what their ratio shows.
+//! Tells whether a run and a baseline are comparable, and which of their subjects belong together.
 
 use std::collections::BTreeSet;
 
 use queuebench_model::{Provisioner, Subject};
 use serde_json::{Value, json};
 
-use super::Operator;
 use crate::{
-    conclusion::table::Compared,
-    record::{self, AgainstBaseline, Environment},
+    record::{self, Environment},
     run::{Run, SubjectKind, WarningCode, durability},
     text::plural,
 };
 
-/// Trials of one system differ by up to this factor between processes. With too few trials for an interval, the ratio
-/// may be off by as much.
-const FEW_TRIALS_FACTOR: f64 = 4.0;
 /// Memory sizes within this share count as equal, because kernels reserve some memory for themselves.
 const SAME_MEMORY: f64 = 0.05;
 /// Two unrelated profiles differ in dozens of keys.
@@ -63,32 +58,6 @@ fn shortened(profile: &Value) -> Option<Value> {
         phase["duration"] = short.into();
     }
     Some(profile)
-}
-
-impl AgainstBaseline {
-    /// Returns whether `ratio OP times` may hold, and the evidence. The shards' clocks may have moved the ratio by any
-    /// factor between `by_clocks`, which `ci95` includes. `None` if the result depends on that factor.
-    pub(super) fn judge_despite_clocks(
-        operator: Operator,
-        times: f64,
-        Compared { ratio, ci95, .. }: Compared,
-        by_clocks: [f64; 2],
-    ) -> Option<(bool, Self)> {
-        let [(holds, at_least), (also_holds, at_most)] = by_clocks.map(|factor| {
-            let moved =
-                ci95.map(|[low, high]| [low * (factor / by_clocks[0]), high * (factor / by_clocks[1])]);
-            Self::judge(operator, times, ratio * factor, moved)
-        });
-        (holds == also_holds)
-            .then_some((holds, Self { ratio, ci95, decided: at_least.decided && at_most.decided }))
-    }
-
-    fn judge(operator: Operator, times: f64, ratio: f64, ci95: Option<[f64; 2]>) -> (bool, Self) {
-        let interval = ci95.unwrap_or([ratio / FEW_TRIALS_FACTOR, ratio * FEW_TRIALS_FACTOR]);
-        let holds = operator.may_hold(interval, times);
-        let decided = ci95.is_some() || !holds || operator.must_hold(interval, times);
-        (holds, Self { ratio, ci95, decided })
-    }
 }
 
 /// Lists the differences that make a run incomparable with a baseline: load, machine, or a subject's durability class.

@@ -3,11 +3,18 @@
 use std::{fmt, str::FromStr};
 
 use queuebench_model::{
-    Metric, Provisioner, Unit,
+    Durability, Metric, Phase, Provisioner, Subject, Unit,
     condition::{self, Operator, ParseGateError},
 };
 
-use crate::{record, text::Scale};
+use crate::{
+    conclusion::{
+        limit::{Judge, LimitOutcome, Measure, Ruling},
+        table::Table,
+    },
+    record,
+    run::Run,
+};
 
 /// `METRIC OP VALUE` in gate syntax: `response_p99_us < 5ms`.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,28 +70,33 @@ impl Slo {
         trial: &record::Trial,
         phase: &record::Phase,
     ) -> Result<(), String> {
-        match self.metric.of(provisioner, trial, phase) {
-            Some(value) if self.holds(value) => Ok(()),
-            Some(value) => {
-                Err(format!("{} is {}", self.metric.title(), Scale::alone(self.metric.unit(), value)))
-            }
-            None => Err(format!("{} was not measured", self.metric.title())),
+        let (mut trial, phase) = trial.decode_with(phase);
+        let name = phase.name.clone();
+        trial.phases.retain(|other| other.name != name);
+        trial.phases.push(Phase { measured: true, is_left_out: false, ..phase });
+        trial.phases.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
+        let subject =
+            Subject { trials: vec![trial], ..Subject::new("", "", provisioner, Durability::Volatile) };
+        let run = Run { subjects: vec![subject], profile: serde_json::Value::Null.into(), ..Run::default() };
+        let table = Table::of(&run);
+        let judge = Judge::new(&run, &table, &run.subjects[0], &[]);
+        let Ruling { outcome, reading } =
+            judge.rule(&name, Measure::Metric(self.metric), self.operator, self.limit);
+        match outcome {
+            LimitOutcome::Passed => Ok(()),
+            _ if !reading.is_known() => Err(format!("{} was not measured", self.metric.title())),
+            _ => Err(format!("{} is {}", self.metric.title(), reading.words(Some(self.metric.unit())))),
         }
     }
 
-    /// Whether it needs a fault or paused consumers, which probes and holds do not have.
+    /// A warning if it points the wrong way.
     #[doc(hidden)]
-    pub fn needs_event(&self) -> bool {
-        matches!(self.metric, Metric::Unavailable | Metric::Recovery | Metric::FaultP95 | Metric::DrainTime)
+    pub fn wrong_way(&self) -> Option<String> {
+        super::advice::wrong_way(&self.words(), Measure::Metric(self.metric), self.operator, self.limit)
     }
 
-    /// Whether it holds in one part of the range, and fails in another.
-    pub(in crate::conclusion) fn is_open(&self, range: [f64; 2]) -> bool {
-        self.operator.may_hold(range, self.limit) && !self.operator.must_hold(range, self.limit)
-    }
-
-    pub(in crate::conclusion) fn holds(&self, value: f64) -> bool {
-        self.operator.holds(value, self.limit)
+    pub(in crate::conclusion) fn operator(&self) -> Operator {
+        self.operator
     }
 
     /// In words: `response p99 < 5ms`.
@@ -98,7 +110,14 @@ impl FromStr for Slo {
 
     fn from_str(text: &str) -> Result<Self, ParseGateError> {
         let (metric, operator, limit) = condition::slo(text)?;
-        Ok(Self::new(text.trim(), metric, operator, limit))
+        // The metric's key takes the place of k6's `p(95)`, and would turn its bare milliseconds into microseconds.
+        let is_of_k6 = text.contains(')') && !text.trim().ends_with(char::is_alphabetic);
+        Ok(Self::new(
+            &format!("{}{}", text.trim(), if is_of_k6 { "ms" } else { "" }),
+            metric,
+            operator,
+            limit,
+        ))
     }
 }
 

@@ -125,18 +125,19 @@ fn a_strict_gate_passes_only_on_proof() {
     assert!(strict(&baseline, &slower(0.8, 3)).holds);
     assert!(!strict(&baseline, &slower(1.5, 3)).to_string().contains("--strict"));
     assert!(
-        strict(&slower(1.0, 1), &baseline)
-            .to_string()
-            .ends_with("three trials, and --strict fails it for that")
+        strict(&slower(1.0, 1), &baseline).to_string().ends_with("three or more; --strict fails it for that")
     );
     let mut run = slower(1.12, 3);
     run.gates = vec![strict(&baseline, &run)];
     assert!(
         !run.gates[0].holds
-            && run.gates[0].to_string().ends_with("the limit, and --strict fails it for that")
+            && run.gates[0].to_string().ends_with("may decide it; --strict fails it for that")
     );
     let headline = crate::answer::answer(&run).headline;
-    assert!(headline.contains("the trials do not decide it"), "{headline}");
+    assert!(
+        headline.starts_with("Gate inconclusive") && headline.contains("--strict fails it"),
+        "{headline}"
+    );
 }
 
 #[test]
@@ -416,8 +417,11 @@ fn a_gate_on_growth_says_why_the_memory_of_a_watched_server_was_not_measured() {
     }
     judge_growth(&mut run);
     let lines = Vec::from_iter(Explained::all(&run).iter().map(Explained::to_string));
-    let wanted = "nats.trial.rss_growth_bytes was not measured, as this system does not show it";
-    assert!(lines.iter().any(|line| line.ends_with(wanted)), "{lines:?}");
+    let wanted = "it was not measured, as this system does not show it";
+    assert!(
+        lines.iter().any(|line| line.contains("nats.trial.rss_growth_bytes") && line.contains(wanted)),
+        "{lines:?}"
+    );
 }
 
 #[test]
@@ -448,7 +452,10 @@ fn a_gate_on_a_cost_that_was_not_measured_fails_and_says_why() {
         ),
     ] {
         let result = gate.parse::<Gate>().unwrap().evaluate(&run, None).unwrap().remove(0);
-        let line = Explained::of(&crate::run::Run::decode(&run), &result).to_string();
-        assert!(!result.holds && line.ends_with(&format!("was not measured, as {why}")), "{line}");
+        let line =
+            Explained::all(&crate::run::Run { gates: vec![result.clone()], ..crate::run::Run::decode(&run) })
+                [0]
+            .to_string();
+        assert!(!result.holds && line.contains(&format!("was not measured, as {why}; ")), "{line}");
     }
 }

@@ -45,7 +45,7 @@ impl fmt::Display for BrokenInTrials {
         write!(
             f,
             "{broken} of {trials} trials of {subject} broke the gate {gate}, at worst with {worst} in {phase}. It \
-             passes, since a gate judges all trials together."
+             passes, since the median of the trials meets it."
         )
     }
 }

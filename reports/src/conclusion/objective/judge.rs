@@ -1,46 +1,45 @@
 //! The rules of an objective, for rounds, probes and holds alike.
 //!
-//! In every measured open phase the median over the trials decides, as it does for a gate. A subject must also carry the
-//! whole load and keep its promise.
+//! Each condition is a [limit](crate::conclusion::limit) on every measured open phase. A subject must also carry the whole
+//! load and keep its promise.
 
-use queuebench_model::{
-    HoldResult, Metric, Model, Phase, Shortfall, Subject, Trial, Unit, recovery::may_hide_outage,
-};
+use queuebench_model::{HoldResult, Metric, Model, Shortfall, Subject, Trial, Unit};
 
-use super::{Assessment, Miss, Objective, Verdict, phases_of};
+use super::{Assessment, Miss, Objective, Verdict};
 use crate::{
     conclusion::{
         consumers,
         gate::Slo,
-        gate::explained::why_not_measured,
         how_cut,
-        statistics::{Vote, by_round, peak_per_s},
-        table::{ClockDoubt, Omission, Row, Table},
+        limit::{Judge, LimitOutcome, Measure, Ruling},
+        statistics::Vote,
+        table::{Row, Table},
     },
     run::{Run, SubjectKind, WarningCode},
-    text::{Scale, range_of_times, rate, span},
+    text::{Scale, rate, span},
 };
+
+/// One condition in one phase.
+pub(super) struct Ruled<'o> {
+    pub(super) condition: &'o Slo,
+    pub(super) phase: &'o String,
+    /// What the condition's metric means for the subject.
+    pub(super) metric: Metric,
+    pub(super) ruling: Ruling,
+}
+
+impl Ruled<'_> {
+    /// Why it did not pass.
+    fn reason(&self) -> String {
+        let figure = format!("{} is {}", self.metric.title(), self.ruling.figure(Some(self.metric.unit())));
+        self.ruling.reason().into_iter().fold(figure, |figure, reason| format!("{figure}: {reason}"))
+    }
+}
 
 impl Assessment {
     fn of(verdict: Verdict, reason: String) -> Self {
         Self { verdict, reasons: vec![reason.clone()], miss: Miss { reason, ..Miss::default() } }
     }
-}
-
-/// Why the clocks leave a `figure` open, and what to do.
-fn because_of_clocks(subject: &Subject, phase: &str, doubt: ClockDoubt, figure: &str) -> String {
-    if doubt.error_us().is_infinite() {
-        return format!(
-            "only the messages that came back to their shard were timed, so {figure}; run it again"
-        );
-    }
-    let advice = if subject.counted(phase).any(|(_, phase)| phase.clocks.is_through_runner) {
-        "let the shards reach each other over UDP"
-    } else {
-        "place the shards closer to each other"
-    };
-    let error = Scale::alone(Unit::Microseconds, doubt.error_us());
-    format!("the shards' clocks are known only within ±{error}, so {figure}; {advice}, or use one shard")
 }
 
 impl Objective {
@@ -96,6 +95,29 @@ impl Objective {
         }
     }
 
+    pub(super) fn judge_of<'r>(&self, run: &'r Run, table: &'r Table, subject: &'r Subject) -> Judge<'r> {
+        let mut judge =
+            Judge::new(run, table, subject, &Vec::from_iter(self.conditions.iter().map(Slo::to_string)));
+        judge.worker_limit_per_s = self.worker_limit_per_s;
+        judge.counts_hold = false;
+        judge
+    }
+
+    /// Each condition in each phase that it applies to. A lighter phase than the first cannot reach a least rate.
+    pub(super) fn rulings<'o>(&'o self, judge: &Judge<'_>, phases: &'o [String]) -> Vec<Ruled<'o>> {
+        let mut all = Vec::new();
+        for condition in &self.conditions {
+            let metric = judge.meaning(condition.metric());
+            let measure = Measure::Metric(metric);
+            let phases = if metric.unit() == Unit::PerSecond { &phases[..1] } else { phases };
+            for phase in phases.iter().filter(|phase| judge.applies(phase, measure)) {
+                let ruling = judge.rule(phase, measure, condition.operator(), condition.limit());
+                all.push(Ruled { condition, phase, metric, ruling });
+            }
+        }
+        all
+    }
+
     pub(super) fn verdict_of_trials(
         &self,
         run: &Run,
@@ -106,24 +128,41 @@ impl Objective {
         if let Some((verdict, reason)) = self.verdict_before_figures(run, subject) {
             return Assessment::of(verdict, reason);
         }
-        let (mut reasons, mut miss) = (Vec::new(), None);
+        let judge = self.judge_of(run, table, subject);
+        let rulings = self.rulings(&judge, phases);
+        let mut reasons = Vec::new();
+        let mut miss = None;
         for phase in phases {
             let row = table.row(subject, phase);
-            let (conditions, mut misses) = self.misses(run, subject, row, phase, phases);
-            let Some(first) = misses.first_mut() else { continue };
-            let place = (phases.len() > 1).then(|| format!("in {phase}"));
-            let here = Miss { place, conditions, reason: first.clone() };
-            if phases.len() > 1 {
+            let with = |is_wanted: fn(LimitOutcome) -> bool| {
+                rulings.iter().filter(move |ruled| ruled.phase == phase && is_wanted(ruled.ruling.outcome))
+            };
+            let failed = with(|outcome| outcome == LimitOutcome::Failed);
+            let conditions = Vec::from_iter(failed.clone().map(|ruled| ruled.condition.words()));
+            let mut found = Vec::from_iter(failed.map(Ruled::reason));
+            found.extend(self.shortfalls(run, subject, row, phase));
+            if let Some(reason) = found.first().cloned() {
+                let cause = consumers::consumer_limit(run, table, subject)
+                    .or_else(|| self.where_time_goes(subject, phase));
+                found.extend(cause.filter(|cause| !reasons.contains(cause)));
+                match judge.excuse(phase, row.doubt) {
+                    Some(excuse) if conditions.is_empty() => found.push(excuse.to_owned()),
+                    _ => {
+                        miss = miss.or(Some(Miss {
+                            place: (phases.len() > 1).then(|| format!("in {phase}")),
+                            conditions,
+                            reason,
+                        }))
+                    }
+                }
+            }
+            let inconclusive =
+                with(|outcome| matches!(outcome, LimitOutcome::Tolerated | LimitOutcome::Inconclusive));
+            found.extend(inconclusive.map(Ruled::reason).filter(|_| subject.cut_round().is_none()));
+            if let (Some(first), [_, _, ..]) = (found.first_mut(), phases) {
                 first.insert_str(0, &format!("in {phase}, "));
             }
-            let cause = consumers::consumer_limit(run, table, subject)
-                .or_else(|| self.where_time_goes(subject, phase));
-            misses.extend(cause.filter(|cause| !reasons.contains(cause)));
-            match self.excuse(run, subject, row, phase) {
-                Some(excuse) => misses.push(excuse.to_owned()),
-                None => miss = miss.or(Some(here)),
-            }
-            reasons.extend(misses);
+            reasons.extend(found);
         }
         if let Some(cause) = subject.cut_round() {
             // Whole trials show a miss, if they are enough to decide the median.
@@ -132,24 +171,6 @@ impl Objective {
                 return Assessment { verdict: Verdict::CutShort, reasons, miss: Miss::default() };
             }
         }
-        if reasons.is_empty() {
-            // A time to recover exists only in the phase of the fault.
-            let is_unknown =
-                |metric: &Metric| phases.iter().all(|phase| subject.median(phase, *metric).is_none());
-            let unknown = self.conditions.iter().map(Slo::metric).filter(is_unknown);
-            reasons.extend(unknown.map(|metric| match why_not_measured(subject, &self.phase, metric) {
-                Some(why) => format!("{} was not measured, as {why}", metric.title()),
-                None => format!("{} was not measured", metric.title()),
-            }));
-            reasons.extend(self.left_open(table, subject, phases));
-            let is_too_fine = |condition: &&Slo| {
-                condition.metric() == Metric::Unavailable
-                    && !is_unknown(&Metric::Unavailable)
-                    && may_hide_outage(subject, &self.phase, condition.limit())
-            };
-            let too_fine = self.conditions.iter().filter(is_too_fine);
-            reasons.extend(too_fine.map(|it| format!("{} is finer than this load can show", it.words())));
-        }
         reasons.extend(subject.not_verified().map(|cause| format!("it is not verified ({cause})")));
         let verdict = match miss {
             Some(_) => Verdict::Missed,
@@ -157,25 +178,6 @@ impl Objective {
             None => Verdict::NotJudged,
         };
         Assessment { verdict, reasons, miss: miss.unwrap_or_default() }
-    }
-
-    /// The conditions whose limit lies within the bounds of a latency.
-    fn left_open(&self, table: &Table, subject: &Subject, phases: &[String]) -> Vec<String> {
-        let words = |condition: &Slo| {
-            let metric = condition.metric();
-            let (phase, row, bounds) = phases.iter().find_map(|phase| {
-                let row = table.row(subject, phase);
-                Some((phase, row, row.bounds(metric).filter(|bounds| condition.is_open(*bounds))?))
-            })?;
-            let figure = format!("{} is {}", metric.title(), range_of_times(bounds));
-            if row.range_of_service(metric).is_none() {
-                return Some(because_of_clocks(subject, phase, row.clock_doubt(metric)?, &figure));
-            }
-            let source =
-                if subject.trials.iter().any(Trial::has_results) { "first results" } else { "broker" };
-            Some(format!("from its {source} alone, {figure}"))
-        };
-        self.conditions.iter().filter_map(words).collect()
     }
 
     fn verdict_before_figures(&self, run: &Run, subject: &Subject) -> Option<(Verdict, String)> {
@@ -208,31 +210,9 @@ impl Objective {
         )
     }
 
-    /// The conditions that fail in a phase, and the reasons: their figures, and the ways in which the subject did not
-    /// carry its whole load.
-    fn misses(
-        &self,
-        run: &Run,
-        subject: &Subject,
-        row: &Row,
-        phase: &String,
-        judged: &[String],
-    ) -> (Vec<String>, Vec<String>) {
-        let (mut conditions, mut found) = (Vec::new(), Vec::new());
-        for condition in self.conditions.iter().filter(|it| phases_of(it, judged).contains(phase)) {
-            let metric = condition.metric();
-            let range = row.range(metric);
-            let is_open = row.bounds(metric).is_some_and(|bounds| condition.is_open(bounds));
-            let value = subject.median(phase, metric).filter(|value| !is_open && !condition.holds(*value));
-            conditions.extend(value.map(|_| condition.words()));
-            if row.omission(metric) == Some(Omission::AfterLoad) {
-                let what = if metric == Metric::DrainTime { "backlog" } else { "outage" };
-                found.push(format!("its {what} outlasted the phase"));
-            } else if let Some(value) = value {
-                let figure = range.map_or_else(|| Scale::alone(metric.unit(), value), range_of_times);
-                found.push(format!("{} is {figure}", metric.title()));
-            }
-        }
+    /// The ways in which the subject did not carry the whole load of a phase.
+    fn shortfalls(&self, run: &Run, subject: &Subject, row: &Row, phase: &str) -> Vec<String> {
+        let mut found = Vec::new();
         let median = |metric| subject.median(phase, metric).unwrap_or_default();
         let limits = |metrics: &[Metric]| self.conditions.iter().any(|it| metrics.contains(&it.metric()));
         let failed = row.failed;
@@ -257,39 +237,7 @@ impl Objective {
             let who = SubjectKind::of(subject).terms.finished;
             found.push(format!("{who} only {}/s, so the backlog grew", rate(each)));
         }
-        (conditions, found)
-    }
-
-    /// Why a miss may not be the subject's. Every latency includes the delays of harness and machine, so these can cause
-    /// a miss, but never a pass. They excuse no time that is missed by more than they may have added.
-    fn excuse(&self, run: &Run, subject: &Subject, row: &Row, phase: &str) -> Option<&'static str> {
-        let is_beyond_workers = |_: &Trial, phase: &Phase| {
-            phase.offered_per_s.zip(self.worker_limit_per_s).is_some_and(|(offered, limit)| offered > limit)
-        };
-        // The workers explain the backlog of a peak that is beyond them.
-        let has_too_high_peak = self.worker_limit_per_s.is_some_and(|limit| peak_per_s(run, phase) > limit);
-        let delay_us = if has_too_high_peak { row.doubt.stood_still_us } else { row.doubt.delay_us };
-        let is_missed_by_more = |condition: &Slo| {
-            let metric = condition.metric();
-            let time_us = subject
-                .median(phase, metric)
-                .filter(|_| metric.unit() == Unit::Microseconds && !metric.is_cost());
-            let clocks_us = row.clock_doubt(metric).map_or(0.0, ClockDoubt::error_us);
-            let without_delay_us = |us: f64| (us - delay_us).max(row.doubt.fastest_us.min(us)) - clocks_us;
-            time_us.is_some_and(|us| !condition.holds(us) && without_delay_us(us) > condition.limit())
-        };
-        if Vote::in_phase(subject, phase, is_beyond_workers).is_most()
-            || self.conditions.iter().any(is_missed_by_more)
-        {
-            None
-        } else if row.doubt.is_limited {
-            Some("the harness was the limit")
-        } else if row.doubt.is_disturbed && SubjectKind::of(subject).sees_its_work {
-            // Otherwise that work may be the subject's own.
-            Some("the machine was busy with other work")
-        } else {
-            row.doubt.sent_late.then_some("the harness sent late")
-        }
+        found
     }
 
     /// For a missed end-to-end latency, tells a slow publish from a slow delivery and from the wait for a worker.
@@ -299,7 +247,9 @@ impl Objective {
         }
         self.conditions.iter().find_map(|condition| {
             let response = condition.metric().until_acknowledged()?;
-            let whole = subject.median(phase, condition.metric()).filter(|us| !condition.holds(*us))?;
+            let whole = subject
+                .median(phase, condition.metric())
+                .filter(|us| !condition.operator().holds(*us, condition.limit()))?;
             let part = subject.median(phase, response)?;
             let waiting =
                 if response == Metric::ResponseP50 { Metric::WaitingP50 } else { Metric::WaitingP99 };
@@ -319,22 +269,5 @@ impl Objective {
                 response.title()
             ))
         })
-    }
-
-    /// The trials in which all conditions held, and all that count.
-    pub(super) fn trials_held(&self, subject: &Subject, judged: &[String]) -> [usize; 2] {
-        let mut rounds = by_round(subject, &self.phase, Metric::Throughput);
-        let all = rounds.len();
-        for condition in &self.conditions {
-            let values: Vec<_> = phases_of(condition, judged)
-                .iter()
-                .map(|phase| by_round(subject, phase, condition.metric()))
-                .collect();
-            rounds.retain(|round, _| {
-                let of_round = values.iter().filter_map(|values| values.get(round));
-                of_round.map(|value| condition.holds(*value)).min() == Some(true)
-            });
-        }
-        [rounds.len(), all]
     }
 }

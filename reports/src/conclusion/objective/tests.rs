@@ -321,7 +321,7 @@ fn uncertain(us: u64) -> Clocks {
 fn only_a_limit_within_the_uncertainty_of_the_clocks_is_not_judged() {
     let far = Clocks { is_through_runner: true, ..uncertain(103_000) };
     let why =
-        "known only within ±103 ms, so end to end p99 is between 51.0 ms and 257 ms; let the shards reach";
+        "between 51.0 ms and 257 ms: the shards' clocks are known only within ±103 ms; let the shards reach";
     assert_kafka(Verdict::NotJudged, why, with_clocks(154e3, far));
     // Every corrected latency was below zero.
     assert_kafka(Verdict::NotJudged, "is at most 103 ms", with_clocks(0.001, far));

@@ -2,7 +2,7 @@
 //!
 //! A hold is a run of its own. Its parent keeps what the answer needs, so that it renders without the hold's folder.
 
-use queuebench_model::{Hold, KeptUp, LoadVerdict, Metric, Subject};
+use queuebench_model::{Hold, KeptUp, LoadVerdict, Metric, Subject, Trial};
 
 use crate::{
     conclusion::{statistics::drift::trend_of, table::keeping_up_in_trial},
@@ -39,6 +39,20 @@ fn hold_of(hold: &Run, subject: &Subject) -> Option<Hold> {
         offered_per_s: phase.offered_per_s,
         disturbed: phase.is_disturbed(),
         figures: Metric::all().filter(|_| is_whole).filter_map(figure).collect(),
+        trial: Some(without_series(subject, trial).into()),
         trend,
     })
+}
+
+/// A hold may last a day, and its own folder has the windows.
+fn without_series(subject: &Subject, trial: &Trial) -> Trial {
+    let mut brief = Trial { disk_writes: Vec::new(), evidence: None, ..trial.clone() };
+    brief.series.windows.clear();
+    for (phase, whole) in brief.phases.iter_mut().zip(&trial.phases) {
+        phase.cost.cpu_us = Metric::PhaseCpuPerMessage.read(subject.provisioner, trial, whole);
+        if let Some(metered) = &mut phase.disturbance {
+            metered.windows.clear();
+        }
+    }
+    brief
 }

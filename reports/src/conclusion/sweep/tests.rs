@@ -144,7 +144,7 @@ fn an_unproven_gap_is_no_tie() {
         }
     });
     let text = text(&sweep);
-    assert!(text.contains("a tie at consumers = 1; the lead is not decided at consumers = 2"), "{text}");
+    assert!(text.contains("a tie at consumers = 1; the lead is inconclusive at consumers = 2"), "{text}");
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_sweep_and_its_point_agree_that_the_harness_was_the_limit() {
 fn two_that_beat_a_third_share_the_lead_only_if_they_are_alike() {
     for (first_per_s, wanted) in [
         (800.0, "nats and kafka share the lead"),
-        (1_600.0, "the lead is not decided between nats and kafka"),
+        (1_600.0, "the lead is inconclusive between nats and kafka"),
     ] {
         let sweep = changed(&sweep(&[("consumers", "1,2")], &[[800.0; 2]; 2]), |_, run| {
             let mut slow = run.subjects[0].clone();

@@ -27,6 +27,15 @@ pub(crate) struct Doubt {
 }
 
 impl Doubt {
+    /// That of one trial alone, also of one that the figures leave out.
+    pub(crate) fn of_trial(run: &crate::run::Run, subject: &Subject, trial: &Trial, phase: &str) -> Self {
+        let mut alone = subject.with_only(trial.clone());
+        for phase in &mut alone.trials[0].phases {
+            phase.is_left_out = false;
+        }
+        Self::of(&alone, phase, &Trials::of(run, &alone, phase))
+    }
+
     pub(super) fn of(subject: &Subject, phase: &str, trials: &Trials<'_>) -> Self {
         let in_most =
             |applies: fn(&Phase) -> bool| Vote::in_phase(subject, phase, |_, phase| applies(phase)).is_most();

@@ -42,7 +42,7 @@ fn share(count: u64, phase: &Phase) -> Option<f64> {
 }
 
 /// The requests with an unknown outcome that no kill explains.
-fn unanswered(trial: &Trial, phase: &Phase) -> u64 {
+pub(crate) fn unanswered(trial: &Trial, phase: &Phase) -> u64 {
     let are_few = share(phase.unknown, phase) <= Some(CUT_OFF_SHARE_MAX);
     if are_few && trial.was_killed_in(phase) { 0 } else { phase.unknown }
 }

@@ -124,7 +124,7 @@ impl Row {
         }
     }
 
-    /// A limit on a latency is about the requests that were served. `error_share` limits the others.
+    /// A table's latency is that of the requests that were served, so failed ones make it no bound.
     pub(crate) fn is_lower_bound(&self, metric: Metric) -> bool {
         self.omission(metric).is_some_and(|omission| omission != Omission::Failures)
     }
@@ -191,6 +191,11 @@ impl Figure {
             clock_doubt: None,
             is_open_rate: false,
         }
+    }
+
+    /// The same with other values for its counted rounds.
+    pub(crate) fn with_rounds(self, by_round: BTreeMap<u32, f64>) -> Self {
+        Self { by_round, ..self }
     }
 
     pub(crate) fn values(&self) -> Vec<f64> {

@@ -115,7 +115,7 @@ fn not_decided(found: KeepingUp) -> KeepingUp {
     }
 }
 
-fn held_consumers_back(phase: &Phase) -> bool {
+pub(crate) fn held_consumers_back(phase: &Phase) -> bool {
     phase.bottleneck.as_ref().is_some_and(Bottleneck::holds_consumers_back)
 }
 

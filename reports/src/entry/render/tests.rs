@@ -458,7 +458,7 @@ fn a_search_for_the_highest_rate_is_answered_drawn_and_tabled() {
         "objective 5 ms",
         "Highest rate",
         "42,100",
-        "✗</span> broken",
+        "✗</span> failed",
     ] {
         assert!(html.contains(wanted), "{wanted}");
     }

@@ -4,36 +4,30 @@ use serde::Serialize;
 
 use super::State;
 use crate::{
-    conclusion::{
-        Concluded,
-        gate::{Explained, GateOutcome},
-    },
+    conclusion::{Concluded, gate::Explained},
     text::ratio,
 };
 
 /// One row per gate result.
 pub(crate) fn gates(run: &Concluded) -> Vec<GateRow> {
-    let row = |Explained { result, not_measured }: &Explained| {
-        let [value, limit] = result.figures();
+    let row = |line: &Explained| {
+        let result = &line.result;
         GateRow {
             gate: result.gate.clone(),
             subject: result.subject.clone(),
             phase: result.phase.clone(),
-            value,
-            not_measured: *not_measured,
-            limit,
+            value: line.figure.clone(),
+            note: line.note.as_ref().map(|note| format!("{note}{}", line.consequence())),
+            limit: line.limit(),
             ratio: result.baseline.as_ref().map(|baseline| {
                 let interval = baseline.ci95.map(|ci95| format!(" ({})", ratio::between(ci95)));
                 format!("{}{}", ratio::against(baseline.ratio), interval.unwrap_or_default())
             }),
-            state: match result.outcome() {
-                GateOutcome::Holds if result.is_undecided() => State::plain("?", "not decided"),
-                GateOutcome::Holds => State::good("holds"),
-                GateOutcome::Broken if not_measured.is_some() => State::bad("not measured"),
-                GateOutcome::Broken if result.value.is_none() => State::bad("not known"),
-                GateOutcome::Broken if result.is_open() => State::bad("not decided"),
-                GateOutcome::Broken => State::bad("broken"),
-                GateOutcome::NotEnoughData => State::plain("?", "too few trials"),
+            state: match (line.is_inconclusive(), result.holds) {
+                (false, true) => State::good("passed"),
+                (false, false) => State::bad("failed"),
+                (true, true) => State::plain("?", "inconclusive"),
+                (true, false) => State::bad("inconclusive"),
             },
         }
     };
@@ -46,8 +40,8 @@ pub(crate) struct GateRow {
     subject: String,
     phase: String,
     value: String,
-    /// Why there is no value.
-    not_measured: Option<&'static str>,
+    /// Why it ended so, and what to do.
+    note: Option<String>,
     limit: String,
     /// Ratio to the baseline's figure, if there is a baseline.
     ratio: Option<String>,

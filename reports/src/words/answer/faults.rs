@@ -126,7 +126,7 @@ pub(super) fn undecided(run: &Concluded) -> Vec<String> {
         let doubted = run.subjects.iter().filter(|subject| subject.recovery_doubt() == Some(doubt));
         let names: Vec<&str> = doubted.map(|subject| subject.name.as_str()).collect();
         if !names.is_empty() {
-            sentences.push(format!("The recovery of {} is not decided: {cause}.", and(&names)));
+            sentences.push(format!("The recovery of {} is inconclusive: {cause}.", and(&names)));
         }
     }
     sentences

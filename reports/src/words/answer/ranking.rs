@@ -89,8 +89,9 @@ fn main_groups<'r>(run: &'r Concluded, phase: &'r str, metric: Metric) -> Vec<Ri
 }
 
 fn has_gate_line(run: &Concluded, phase: &str, metric: Metric) -> bool {
-    let mut results = run.gates.iter().filter(|result| !result.holds || result.is_undecided());
-    results.any(|result| result.phase == phase && result.metric == metric.key())
+    let mut lines =
+        run.explained_gates().into_iter().filter(|line| !line.result.holds || line.is_inconclusive());
+    lines.any(|line| line.result.phase == phase && line.result.metric == metric.key())
 }
 
 /// Who is best by a metric in a phase?
@@ -158,7 +159,7 @@ impl Question<'_> {
     fn undecided(&self, best: &[Entry<'_>], apart: &str) -> Clause {
         let named = self.few(best, |entry| format!("{} ({})", entry.name(), self.figure(entry)));
         let title = phrases::best(self.metric, self.run.counted);
-        Clause::whole(format!("{title}{apart} is not decided between {}", and(&named)))
+        Clause::whole(format!("{title}{apart} is inconclusive between {}", and(&named)))
     }
 
     /// The words for as many entries as a group has room for, and a count of the others.

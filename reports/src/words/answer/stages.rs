@@ -80,6 +80,6 @@ pub(super) fn open_capacity(run: &Concluded, found: &Capacity) -> Option<String>
             brief.map(|it| format!("it passed short trials at {}/s, but ", rate(it))).unwrap_or_default();
         Some((hold.verdict?, format!("{brief}its {end}")))
     })?;
-    let verb = if verdict == Verdict::CutShort { "was cut short" } else { "could not be judged" };
+    let verb = if verdict == Verdict::CutShort { "was cut short" } else { "has an inconclusive result" };
     Some(format!("{name} {verb}: {why}."))
 }

@@ -247,14 +247,14 @@ fn an_unproven_wide_gap_is_no_tie() {
         (2, [900.0, 5_000.0, 5_000.0]),
         (3, [20_000.0; 3]),
     ]));
-    assert!(text.contains("not decided between nats (1.0 ms) and kafka (5.0 ms)."), "{text}");
+    assert!(text.contains("inconclusive between nats (1.0 ms) and kafka (5.0 ms)."), "{text}");
 }
 
 #[test]
 fn subjects_that_are_not_shown_to_be_alike_are_no_tie() {
     let text =
         answer_text(&with_p95(&[(1, [1_000.0, 1_000.0, 3_000.0]), (2, [1_400.0; 3]), (3, [2_000.0; 3])]));
-    assert!(text.contains("not decided between nats (1.0 ms) and kafka (1.40 ms)."), "{text}");
+    assert!(text.contains("inconclusive between nats (1.0 ms) and kafka (1.40 ms)."), "{text}");
 }
 
 #[test]

@@ -63,7 +63,7 @@ impl CurveColumn {
                 let hold = found()?.holds.last()?;
                 if !hold.kept_up {
                     let (value, why) =
-                        if hold.undecided { ("not decided", "at") } else { ("none", "falls behind at") };
+                        if hold.undecided { ("inconclusive", "at") } else { ("none", "falls behind at") };
                     let aside = Some(format!("{why} {}/s", rate(hold.offered_per_s)));
                     return Some(CurveCell { aside, ..CurveCell::plain(value) });
                 }
@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn a_hold_that_did_not_last_names_its_rate_and_whether_it_was_decided() {
-        for (undecided, wanted) in [(false, "none, falls behind at 500/s"), (true, "not decided, at 500/s")] {
+        for (undecided, wanted) in [(false, "none, falls behind at 500/s"), (true, "inconclusive, at 500/s")]
+        {
             let (mut run, _) = crate::sample::raw(3);
             let step = RateStep { offered_per_s: 500.0, p95_us: 1e3, kept_up: true, ..RateStep::default() };
             run.subjects[1].edit(|subject| {

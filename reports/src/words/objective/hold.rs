@@ -25,7 +25,7 @@ pub(crate) fn sentences(run: &Concluded, subjects: &[&Subject], phase: &str) -> 
             let (at_rate, reasons) = (at_rate(hold.rate_per_s), hold.reasons.join("; "));
             let but = match hold.verdict? {
                 Verdict::Missed => format!("not for {}: {reasons}", span(hold.length_s)),
-                Verdict::NotJudged => format!("its hold could not be judged: {reasons}"),
+                Verdict::NotJudged => format!("its hold is inconclusive: {reasons}"),
                 // The headline has the last hold that was cut short.
                 Verdict::CutShort if all.len() > 1 => format!("its {}", how_cut(hold)),
                 Verdict::CutShort | Verdict::Met => return None,

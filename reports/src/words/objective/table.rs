@@ -3,6 +3,7 @@
 use queuebench_model::{Metric, Unit, Verdict};
 use queuebench_outputs::summary::SummaryTable;
 
+use crate::conclusion::limit::Reading;
 use crate::{
     conclusion::{Concluded, Judgement, Objective, Subject, verdict_label},
     text::{Scale, at_rate, or_dash, significant, span, with_unit},
@@ -64,7 +65,7 @@ impl Objective {
         let all = run.judgements();
         let worst = || all.iter().filter_map(|(_, judgement)| judgement.worst[index].as_ref());
         let mut phases = run.measured_phases();
-        phases.retain(|phase| worst().any(|(worst, _)| worst == phase));
+        phases.retain(|phase| worst().any(|worst| worst.phase == *phase));
         phases
     }
 
@@ -75,8 +76,8 @@ impl Objective {
         let mut row = vec![plain(subject.name.clone()), (verdict.to_owned(), lasted.unwrap_or_default())];
         for (condition, worst) in self.conditions.iter().zip(&judgement.worst) {
             let metric = condition.metric();
-            let figure = worst.as_ref().map(|(_, figure)| *figure);
-            let phase = worst.as_ref().map_or(&self.phase, |(phase, _)| phase);
+            let figure = worst.as_ref().and_then(|worst| worst.measured);
+            let phase = worst.as_ref().map_or(&self.phase, |worst| &worst.phase);
             let scale = column_scale(run, phase, metric);
             let below = if *phase == self.phase {
                 figure.and_then(|figure| scale.figure(&figure).interval)
@@ -87,10 +88,17 @@ impl Objective {
                 .map(|range| if range == "?" { range } else { with_unit(&range, scale.word) });
             let is_lower_bound = subject.row(phase).is_lower_bound(metric);
             let bound = if is_lower_bound { "≥" } else { "" };
-            row.push((
-                or_dash(range.or(figure.map(|figure| format!("{bound}{}", scale.labelled(&figure))))),
-                below.unwrap_or_default(),
-            ));
+            row.push(match worst.as_ref().and_then(|worst| Some((worst.judged.as_ref()?, &worst.phase))) {
+                Some((judged, phase)) => {
+                    let figure = Reading { place: None, ..judged.clone() }.words(Some(metric.unit()));
+                    let in_phase = (*phase != self.phase).then(|| format!("in {phase}"));
+                    (figure, judged.place.clone().or(in_phase).unwrap_or_default())
+                }
+                None => (
+                    or_dash(range.or(figure.map(|figure| format!("{bound}{}", scale.labelled(&figure))))),
+                    below.unwrap_or_default(),
+                ),
+            });
             let rate = when_held(subject, metric)
                 .and(subject.hold.as_ref())
                 .map(|hold| at_rate(hold.offered_per_s).trim_start().to_owned());

@@ -131,7 +131,7 @@ fn change(figure: &MainChange) -> (State, String) {
         Outcome::DeliveryInDoubt => State::plain("?", "delivery in doubt"),
         Outcome::NoLongerBehind => State::good("no longer falls behind"),
         Outcome::Better => State::good(with_amount("better")),
-        Outcome::NotDecided => State::plain("?", "not decided"),
+        Outcome::NotDecided => State::plain("?", "inconclusive"),
         Outcome::TooFewTrials => State::plain("?", "too few trials"),
         Outcome::NoRatio => State::plain("?", "no ratio to zero"),
         Outcome::HarnessLimited => State::plain("?", "harness was the limit"),

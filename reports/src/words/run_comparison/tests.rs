@@ -109,7 +109,7 @@ fn the_answer_says_what_the_trials_prove() {
     ] {
         let later = billing("pr-12", p95_ms);
         assert_eq!(answer(&[&main, &later]), format!("{wanted} No message was lost."));
-        let is_open = caveat_titles(&[&main, &later]).contains(&"Not decided".to_owned());
+        let is_open = caveat_titles(&[&main, &later]).contains(&"Inconclusive".to_owned());
         assert_eq!(is_open, wanted.contains("not clearly"));
     }
 }
@@ -172,7 +172,11 @@ fn a_gate_against_another_baseline_is_told_from_the_comparison() {
     assert_eq!(caveat_titles(&[&main, &later]), [""; 0]);
     let caveats = summary(&[&billing("old", &SLOW), &later]).caveats;
     assert_eq!(caveats[0].title, "Another baseline");
-    assert!(caveats[0].text.starts_with("In pr-12, `p95 <= 1.1x baseline` was not judged against old."));
+    assert!(
+        caveats[0]
+            .text
+            .starts_with("In pr-12, `p95 <= 1.1x baseline` was judged against another run than old.")
+    );
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl fmt::Display for Tally {
         let Self { runs, false_passes, wrong_answers, clear_cases, undecided, .. } = self;
         writeln!(
             f,
-            "{} of {} gates that had to fail passed as not decided, in {} runs",
+            "{} of {} gates that had to fail passed as inconclusive, in {} runs",
             self.undecided_passes, self.gates, self.runs_with_undecided_pass
         )?;
         write!(

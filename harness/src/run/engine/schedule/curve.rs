@@ -448,7 +448,7 @@ pub(super) fn line(steps: &[RateStep]) -> String {
     };
     let parts = [
         ("kept up with", rates(|step| step.kept_up)),
-        ("not decided at", rates(|step| step.undecided)),
+        ("inconclusive at", rates(|step| step.undecided)),
         ("fell behind at", rates(|step| !step.kept_up && !step.undecided)),
     ];
     let said: Vec<String> = parts

@@ -27,6 +27,8 @@ pub(crate) struct Ladder {
 pub(crate) struct Holds {
     /// Empty in a comparison, whose holds are measured and not judged.
     slo: Vec<Slo>,
+    /// Whether the short trials had faults, which a hold has not.
+    has_faults: bool,
     phase: Phase,
     /// Whether the rates are those of a curve, so that a subject must keep up with them.
     checks_curve: bool,
@@ -35,13 +37,13 @@ pub(crate) struct Holds {
 }
 
 impl Holds {
-    pub(crate) fn new(slo: &[Slo], phase: Phase, ladders: Vec<Ladder>) -> Self {
+    pub(crate) fn new(slo: &[Slo], has_faults: bool, phase: Phase, ladders: Vec<Ladder>) -> Self {
         let ladders = ladders.into_iter().map(|ladder| (ladder, Vec::new())).collect();
-        Self { slo: slo.to_vec(), phase, checks_curve: false, ladders }
+        Self { slo: slo.to_vec(), has_faults, phase, checks_curve: false, ladders }
     }
 
     pub(crate) fn of_curve(phase: Phase, ladders: Vec<Ladder>) -> Self {
-        Self { checks_curve: true, ..Self::new(&[], phase, ladders) }
+        Self { checks_curve: true, ..Self::new(&[], false, phase, ladders) }
     }
 }
 
@@ -116,8 +118,10 @@ impl Schedule for Holds {
             told = Some(curve::line(&[step]));
         } else if !self.slo.is_empty() && !trial.phases.is_empty() {
             let step = (hold.rate_per_s.unwrap_or_default(), ProbeKind::Confirmation);
+            let mut slo = self.slo.clone();
+            slo.retain(|condition| !condition.metric().needs_event(self.has_faults));
             let Judged { finding: Assessment { verdict, reasons, miss }, probe, line } =
-                probe::judge(&self.slo, benchmark, &turn.profile, step, trial, record);
+                probe::judge(&slo, benchmark, &turn.profile, step, trial, record);
             is_overload = verdict != Verdict::Met && !rates.is_empty();
             // No lower rate mends a broken promise.
             if is_overload && probe.violations.is_empty() && !is_interrupted {

@@ -25,7 +25,7 @@ pub(super) fn judge(
     trial: &Trial,
     record: &Run,
 ) -> Judged {
-    let slo: Vec<Slo> = slo.iter().filter(|it| !it.needs_event()).cloned().collect();
+    let slo: Vec<Slo> = slo.iter().filter(|it| !it.metric().needs_event(false)).cloned().collect();
     let name = profile.phases.last().map(|phase| phase.name.clone()).unwrap_or_default();
     let phase = trial.phases.iter().find(|phase| phase.name == name);
     let subject = record.subjects.iter().filter(|subject| subject.name == benchmark.request.name);

@@ -193,10 +193,10 @@ fn wanted(profile: &Profile, so_far: &Run, open_gates: &[GateResult]) -> Option<
     let mut next = short_of_calm_trials(so_far, wanted);
     let has_open_gate = |at: &usize| open_gates.iter().any(|open| open.subject == so_far.subjects[*at].name);
     next.extend((0..so_far.subjects.len()).filter(has_open_gate));
-    let mut why = listed(described(open_gates)).map(|gates| format!("not decided yet: {gates}"));
+    let mut why = listed(described(open_gates)).map(|gates| format!("still inconclusive: {gates}"));
     for (state, pairs) in [
-        ("not decided yet", undecided(so_far)),
-        ("not decided yet", far_apart(so_far)),
+        ("still inconclusive", undecided(so_far)),
+        ("still inconclusive", far_apart(so_far)),
         ("not yet within a factor of 2", imprecise(so_far)),
     ] {
         next.extend(pairs.iter().flat_map(|pair| pair.subjects));

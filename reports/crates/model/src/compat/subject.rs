@@ -36,6 +36,7 @@ fn subject_keys(subject: &mut Subject, keys: &mut Keys<'_>) {
     keys.detail("harness.flush_us", &mut subject.flush_time_us);
     keys.detail("harness.shares_server_with", &mut subject.shares_server_with);
     keys.pair(["harness.warm_up_s", "harness.warm_up_settled"], &mut subject.warm_up);
+    keys.detail("harness.worker_limit_per_s", &mut subject.worker_limit_per_s);
     keys.detail("sweep.ignored_keys", &mut subject.ignored_keys);
     objective_keys(subject, keys);
     keys.proof(STAGES, &mut subject.stages);

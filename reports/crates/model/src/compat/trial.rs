@@ -61,6 +61,7 @@ fn phase_keys(phase: &mut Phase, keys: &mut Keys<'_>) {
     keys.detail("clocks_through_runner", &mut phase.clocks.is_through_runner);
     keys.proof("end_to_end_own_only", &mut phase.clocks.has_own_latencies_only);
     keys.detail("left_out", &mut phase.is_left_out);
+    keys.detail("ranks", &mut phase.ranks);
     keys.detail("timeline", &mut phase.timeline);
 }
 

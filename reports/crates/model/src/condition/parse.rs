@@ -93,6 +93,10 @@ fn condition<T>(
     // Only a metric's full key says that a bare number is microseconds.
     let has_unit = value.ends_with(char::is_alphabetic)
         || path.rsplit('.').next().is_some_and(|key| key.to_lowercase().contains("_us"));
+    // k6 writes `p(95)<500`, and means milliseconds.
+    if let (Limit::Value(number), true, false) = (limit, path.ends_with(')'), has_unit) {
+        return Ok((target, operator, Limit::Value(number * 1e3)));
+    }
     if unit == Unit::Microseconds && !has_unit && limit != Limit::Value(0.0) {
         return Err(at(value_start + value.len(), format!("expected a unit, for instance {value}ms")));
     }
@@ -104,7 +108,8 @@ type SyntaxError = (usize, String);
 
 fn target(path: &str) -> Result<(Target, Unit), SyntaxError> {
     // The dot of `p99.9` separates nothing.
-    let Some((pair, _)) = path.strip_suffix(".9").unwrap_or(path).rsplit_once('.') else {
+    let without_decimal = path.strip_suffix(".9").or(path.strip_suffix(".9)")).unwrap_or(path);
+    let Some((pair, _)) = without_decimal.rsplit_once('.') else {
         return target_of_all(path);
     };
     let Some((subject, phase)) = pair.rsplit_once('.') else {

@@ -25,6 +25,9 @@ pub struct Hold {
     pub shortfall: Option<Shortfall>,
     /// By the key of their metric. Empty if the hold was cut short.
     pub figures: IndexMap<String, f64>,
+    /// Its trial without the series, so that a limit can judge it like any other. `None` in a record before 0.1.9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<crate::compat::Trial>,
     #[serde(flatten)]
     pub trend: Trend,
 }

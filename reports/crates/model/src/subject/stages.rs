@@ -78,6 +78,9 @@ pub struct Stages {
     pub holds: Vec<HoldResult>,
     /// The trials of all stages that gave no result, and so are in no ledger.
     pub failed_trials: usize,
+    /// The rounds among them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub failed_rounds: usize,
     /// If a search found no rate and its last probe was no miss: that probe's verdict and reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub open_search: Option<(Verdict, String)>,
@@ -90,6 +93,11 @@ pub struct Stages {
     /// The longest in these stages, in order of time.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outages: Vec<StageOutage>,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands a reference")]
+fn is_zero(count: &usize) -> bool {
+    *count == 0
 }
 
 impl Stages {

@@ -1,0 +1,116 @@
+//! Percentiles that count the failed messages as the slowest.
+//!
+//! With 2 % of failures, the p95 of all messages is about the p97 of those that were served. A record's percentiles lie too
+//! far apart to tell that, and a limit is judged without the histograms. So a phase with failures keeps further values.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Latency, Trial,
+    histograms::{Histograms, Key, Kind},
+};
+
+/// Those that a limit can name, without the maximum.
+const QUANTILES: [f64; 5] = [0.5, 0.9, 0.95, 0.99, 0.999];
+/// The user may allow a part of the failures. So each percentile is kept for so many parts of them.
+const STEPS: u64 = 8;
+
+/// A message's place among the latencies of its phase, from 1 for the fastest, and its latency in microseconds.
+type Ranked = (u64, f64);
+
+/// Empty if every message was served, and in a record before 0.1.9.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ranks {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub response: Vec<Ranked>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub service: Vec<Ranked>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub schedule_lag: Vec<Ranked>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub end_to_end: Vec<Ranked>,
+}
+
+/// All that a phase knows of one kind of latency.
+#[derive(Clone, Copy, Debug)]
+pub struct Latencies<'p> {
+    summary: Latency,
+    ranks: &'p [Ranked],
+}
+
+/// As HdrHistogram counts.
+#[expect(clippy::cast_possible_truncation, reason = "at most the count")]
+fn rank(quantile: f64, count: u64) -> u64 {
+    ((quantile * count as f64).ceil() as u64).max(1)
+}
+
+impl<'p> Latencies<'p> {
+    pub(crate) fn new(summary: Latency, ranks: &'p [Ranked]) -> Self {
+        Self { summary, ranks }
+    }
+
+    pub fn count(self) -> u64 {
+        self.summary.count
+    }
+
+    /// The lowest and the highest value that a percentile of all messages may have. It is infinite if it falls on a failed one.
+    pub fn at(self, quantile: f64, served: u64, failed: u64) -> [f64; 2] {
+        let wanted = rank(quantile, served + failed);
+        if wanted > served {
+            return [f64::INFINITY; 2];
+        }
+        let Latency { count, min, p50, p90, p95, p99, p999, p9999, max, .. } = self.summary;
+        let percentiles = [
+            (0.0, min),
+            (0.5, p50),
+            (0.9, p90),
+            (0.95, p95),
+            (0.99, p99),
+            (0.999, p999),
+            (0.9999, p9999),
+            (1.0, max),
+        ];
+        let known = percentiles
+            .into_iter()
+            .map(|(quantile, us)| (rank(quantile, count), us))
+            .chain(self.ranks.iter().copied());
+        let lowest = known.clone().filter(|(at, _)| *at <= wanted).map(|(_, us)| us).fold(0.0, f64::max);
+        let highest = known.filter(|(at, _)| *at >= wanted).map(|(_, us)| us).fold(f64::INFINITY, f64::min);
+        [lowest, highest.max(lowest)]
+    }
+}
+
+impl Trial {
+    /// Fills in the [`Ranks`] of each measured phase from the trial's histograms. Each of the `groups` gets every message.
+    pub fn take_ranks(&mut self, subject: &str, histograms: &Histograms, groups: u64) {
+        for phase in self.phases.iter_mut().filter(|phase| phase.measured) {
+            let due = phase.ended() + phase.unsent;
+            let ranks_of = |kind: Kind, summary: Latency, due: u64| {
+                let failed = due.saturating_sub(summary.count);
+                let totals = (1..=STEPS)
+                    .map(|step| summary.count + failed * step / STEPS)
+                    .filter(|total| *total > summary.count);
+                let mut ranks =
+                    Vec::from_iter(totals.flat_map(|total| QUANTILES.map(|quantile| rank(quantile, total))));
+                ranks.retain(|rank| *rank <= summary.count);
+                ranks.sort_unstable();
+                ranks.dedup();
+                let key = Key::new(subject, self.index, &phase.name, kind);
+                let Some(histogram) = ranks.first().and_then(|_| histograms.unpacked(&key)) else {
+                    return Vec::new();
+                };
+                let value_us = |rank: u64| {
+                    histogram.value_at_quantile((rank as f64 - 0.5) / summary.count as f64) as f64 / 1e3
+                };
+                ranks.into_iter().map(|rank| (rank, value_us(rank))).collect()
+            };
+            phase.ranks = Ranks {
+                response: ranks_of(Kind::Response, phase.response_us, due),
+                service: ranks_of(Kind::Service, phase.service_us, due),
+                schedule_lag: ranks_of(Kind::ScheduleLag, phase.schedule_lag_us, due),
+                end_to_end: ranks_of(Kind::EndToEnd, phase.end_to_end_us, due * groups),
+            };
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! A limit that is a multiple of a baseline's figure.
+//!
+//! Both runs are noisy, so it fails only if the whole interval of their ratio lies beyond it.
+
+use queuebench_model::{Direction, Metric, condition::Operator};
+
+use super::{Judge, LimitOutcome, Measure, Reading, Ruling};
+use crate::{
+    conclusion::table::{Compared, Figure, Pairing},
+    record::AgainstBaseline,
+};
+
+/// Trials of one system differ by up to this factor between processes. A single trial may be off by as much, and so may
+/// the ratio of too few for an interval.
+pub(crate) const FEW_TRIALS_FACTOR: f64 = 4.0;
+
+impl Judge<'_> {
+    /// Also returns the limit as a figure, and the ratio.
+    pub(crate) fn rule_against(
+        &self,
+        baseline: Option<&Judge<'_>>,
+        phase: &str,
+        measure: Measure,
+        operator: Operator,
+        times: f64,
+    ) -> (Ruling, Option<f64>, Option<AgainstBaseline>) {
+        let figure_of = |judge: &Judge<'_>| {
+            let samples = judge.samples(phase, measure);
+            let figure = judge.figure(phase, measure, &samples);
+            let figure = if measure.is_count() { Self::largest(measure, figure, &samples) } else { figure };
+            (figure, samples)
+        };
+        let (own, samples) = figure_of(self);
+        let other = baseline.map(|baseline| (baseline, figure_of(baseline)));
+        let Some((baseline, (before @ Reading { value: Some(base), .. }, earlier))) = other else {
+            return (Ruling { outcome: LimitOutcome::Inconclusive, reading: own }, None, None);
+        };
+        let limit = times * base;
+        let mut ruling = Ruling::of(own.clone(), operator, limit);
+        let mut against = None;
+        // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
+        let has_ratio =
+            !measure.is_count() && !own.is_coarse && !before.is_coarse && own.range[1].is_finite();
+        if let (Measure::Metric(metric), true) = (measure, has_ratio)
+            && let [now, then] = [self, baseline].map(|judge| judge.rounds_as_figure(phase, metric))
+            && let Some(compared) = now.compare(&then, Pairing::AcrossRuns)
+        {
+            let (outcome, found) =
+                judge_ratio(operator, times, compared, now.clock_factors(&then), own.range[1] / base);
+            ruling.outcome = outcome;
+            against = (outcome != LimitOutcome::Inconclusive).then_some(found);
+        } else if ruling.outcome == LimitOutcome::Passed {
+            // The baseline's own failures only raise its figure, so they leave a pass as it is.
+            let best = before.range[usize::from(measure.better() == Direction::Higher)];
+            if best.is_finite() && !operator.must_hold(own.range, times * best) {
+                ruling.outcome = LimitOutcome::Tolerated;
+                let ratio = own.value.map_or(1.0, |value| value / base);
+                against = Some(AgainstBaseline { ratio, ci95: None, decided: false });
+            }
+        }
+
+        // A trial that stands alone is held against the worst such trial of the baseline.
+        let worst = Self::standing_alone(measure, &earlier)
+            .first()
+            .and_then(|sample| sample.reading.value)
+            .unwrap_or(base);
+        let room = if measure.is_count() || measure == Measure::KeptUp { 1.0 } else { FEW_TRIALS_FACTOR };
+        let widest = match measure.better() {
+            Direction::Lower => times * base.max(worst) * room,
+            Direction::Higher => times * base.min(worst) / room,
+        };
+        for sample in Self::standing_alone(measure, &samples) {
+            let alone = Ruling::of(sample.reading.clone(), operator, widest);
+            let is_grave =
+                alone.outcome == LimitOutcome::Failed || alone.reading.harm.is_some() || measure.is_count();
+            if measure.is_limited_by(operator, limit) && is_grave && alone.outcome > ruling.outcome {
+                return (alone, Some(limit), None);
+            }
+        }
+        (ruling, Some(limit), against)
+    }
+
+    /// The table's figure, with the failed messages counted.
+    fn rounds_as_figure(&self, phase: &str, metric: Metric) -> Figure {
+        let rounds = self.rounds(phase, metric).into_iter();
+        let values = rounds.filter_map(|(round, reading)| Some((round, reading.value?)));
+        self.table.figure(self.subject, phase, metric).with_rounds(values.collect())
+    }
+}
+
+/// The shards' clocks may have moved the ratio by any factor between `by_clocks`, which its interval includes. The range
+/// of the run's own figure reaches up to `highest` times the baseline's.
+fn judge_ratio(
+    operator: Operator,
+    times: f64,
+    Compared { ratio, ci95, .. }: Compared,
+    by_clocks: [f64; 2],
+    highest: f64,
+) -> (LimitOutcome, AgainstBaseline) {
+    let interval =
+        ci95.unwrap_or([ratio / FEW_TRIALS_FACTOR * by_clocks[0], ratio * FEW_TRIALS_FACTOR * by_clocks[1]]);
+    let [low, high] = interval;
+    let may_hold = by_clocks.map(|factor| {
+        operator.may_hold([low * (factor / by_clocks[0]), high * (factor / by_clocks[1])], times)
+    });
+    let whole = [low, high.max(highest)];
+    let outcome = match may_hold {
+        [false, false] => LimitOutcome::Failed,
+        [true, true] if operator.must_hold(whole, times) => LimitOutcome::Passed,
+        [true, true] => LimitOutcome::Tolerated,
+        _ => LimitOutcome::Inconclusive,
+    };
+    let decided = ci95.is_some() || outcome != LimitOutcome::Tolerated;
+    (outcome, AgainstBaseline { ratio, ci95: ci95.and(Some(whole)), decided })
+}

@@ -1,0 +1,77 @@
+//! Why a miss may not be the subject's. Every latency includes the delays of harness and machine, so these can cause a miss,
+//! but never a pass. They excuse no figure that is missed by more than they may have added.
+
+use queuebench_model::{Metric, Phase, Trial, Unit};
+
+use super::{Judge, LimitOutcome, Measure, Ruling};
+use crate::{
+    conclusion::{
+        statistics::{Vote, peak_per_s},
+        table::Doubt,
+    },
+    run::SubjectKind,
+};
+
+impl Judge<'_> {
+    /// The excuse for falling behind, with what to do; `None` if there is none.
+    pub(crate) fn excuse(&self, phase: &str, doubt: Doubt) -> Option<&'static str> {
+        let is_beyond_workers = |_: &Trial, phase: &Phase| {
+            phase.offered_per_s.zip(self.worker_limit_per_s).is_some_and(|(offered, limit)| offered > limit)
+        };
+        if Vote::in_phase(self.subject, phase, is_beyond_workers).is_most() {
+            None
+        } else if doubt.is_limited {
+            Some("the harness was the limit; lower the load, or give it more cores or shards")
+        } else if doubt.is_disturbed && SubjectKind::of(self.subject).sees_its_work {
+            // Otherwise that work may be the subject's own.
+            Some("the machine was busy with other work; run it again on a quiet one")
+        } else {
+            doubt.sent_late.then_some("the harness sent late; run it again on a quiet machine")
+        }
+    }
+
+    /// Makes a failed limit inconclusive if the figure would meet it without our delays and the machine's.
+    pub(super) fn excused(
+        &self,
+        ruling: Ruling,
+        name: &str,
+        measure: Measure,
+        limit: f64,
+        doubt: impl Fn() -> Doubt,
+    ) -> Ruling {
+        let [lowest, highest] = ruling.reading.range;
+        let (Measure::Metric(metric), Some((_, phase))) = (measure, self.subject.counted(name).next()) else {
+            return ruling;
+        };
+        if ruling.outcome != LimitOutcome::Failed
+            || lowest.is_infinite()
+            || measure.is_count()
+            || metric.is_cost()
+        {
+            return ruling;
+        }
+        let doubt = doubt();
+        // The workers explain the backlog of a peak that is beyond them.
+        let has_too_high_peak =
+            self.worker_limit_per_s.is_some_and(|limit| peak_per_s(self.run, name) > limit);
+        let delay_us = if has_too_high_peak { doubt.stood_still_us } else { doubt.delay_us };
+        let may_meet = match (metric.unit(), phase.offered_per_s) {
+            (Unit::Microseconds, _) => (lowest - delay_us).max(doubt.fastest_us.min(lowest)) <= limit,
+            (Unit::PerSecond, Some(offered_per_s)) => {
+                let copies = if metric == Metric::Received { self.run.profile.consumer_groups } else { 1 };
+                let best_per_s = highest * (1.0 + delay_us / 1e6 / phase.length_s());
+                best_per_s.min(offered_per_s * copies as f64) >= limit
+            }
+            // A closed load gets whatever CPU time the others leave.
+            (Unit::PerSecond, None) => {
+                let taken: f64 = phase.disturbance.iter().flat_map(|found| found.whole.shares()).sum();
+                doubt.is_limited || highest >= limit * (1.0 - taken)
+            }
+            (_, offered_per_s) => lowest - offered_per_s.unwrap_or(0.0) * delay_us / 1e6 <= limit,
+        };
+        match self.excuse(name, doubt) {
+            Some(excuse) if may_meet => ruling.in_doubt(LimitOutcome::Inconclusive, excuse),
+            _ => ruling,
+        }
+    }
+}

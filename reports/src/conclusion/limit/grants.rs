@@ -1,0 +1,180 @@
+//! The failures that the user allows by limiting them, as `error_share < 5%` allows 3 % of the requests to fail.
+//!
+//! They follow from the record alone. So they are the same whether a gate came with the run or with a later report.
+
+use std::borrow::Cow;
+
+use queuebench_model::{
+    Metric, Phase, Subject, Trial,
+    condition::{self, Condition, LedgerCount, Limit, Target, matches_name, matches_pair},
+};
+
+use crate::run::Run;
+
+/// The limits that apply to one subject.
+pub(crate) struct Grants {
+    subject: String,
+    limits: Vec<Condition>,
+}
+
+impl Grants {
+    /// `further` are limits that the run does not have yet.
+    pub(crate) fn of(run: &Run, subject: &Subject, further: &[String]) -> Self {
+        let of_objective = subject.objective.iter().flat_map(|objective| &objective.conditions);
+        let of_search = run.capacity.iter().flat_map(|search| &search.slo);
+        let texts = of_objective.chain(of_search).chain(&subject.allowances).chain(further);
+        let mut limits = Vec::from_iter(texts.filter_map(|text| condition::gate(text).ok()));
+        for result in run.gates.iter().filter(|result| result.subject == subject.name) {
+            // The result has the figure that a multiple of the baseline came to.
+            if let (Ok(gate), Some(limit)) = (condition::gate(&result.gate), result.limit) {
+                limits.push(Condition { limit: Limit::Value(limit), ..gate });
+            }
+        }
+        Self { subject: subject.name.clone(), limits }
+    }
+
+    fn allow(&self, value: f64, is_meant: impl Fn(&Target) -> bool) -> bool {
+        self.limits.iter().any(|Condition { target, operator, limit }| {
+            is_meant(target) && matches!(limit, Limit::Value(limit) if operator.holds(value, *limit))
+        })
+    }
+
+    pub(super) fn allow_count(&self, count: LedgerCount, value: u64) -> bool {
+        self.allow(value as f64, |target| {
+            matches!(target, Target::Delivery(name, own) if *own == count && matches_name(name, &self.subject))
+        })
+    }
+
+    /// Without a phase, the phase that a limit names does not matter.
+    fn allow_figure(&self, metric: Metric, phase: Option<&str>, value: f64) -> bool {
+        self.allow(value, |target| {
+            let Target::Phase(pattern, own) = target else { return false };
+            let phase = phase.or_else(|| Some(pattern.rsplit_once('.')?.1)).unwrap_or_default();
+            *own == metric && matches_pair(pattern, &self.subject, phase)
+        })
+    }
+
+    /// Whether so many of a phase's requests may fail.
+    pub(super) fn allow_failures(&self, phase: &str, failed: u64, ended: u64) -> bool {
+        self.allow_figure(Metric::ErrorShare, Some(phase), failed as f64 / ended.max(1) as f64)
+            || self.allow_figure(Metric::Errors, Some(phase), failed as f64)
+    }
+
+    /// Whether a trial may lack the messages that it lost, as a service with a filter does.
+    pub(super) fn allow_loss(&self, run: &Run, trial: &Trial) -> bool {
+        let results = trial.service.as_ref().and_then(|service| service.results.as_ref());
+        // A service that stops is no filter.
+        if results.is_some_and(|results| results.missing_at_end > 0) {
+            return false;
+        }
+        let lost = trial.delivery.lost;
+        let allows = |phase, missing: u64, all: u64| {
+            self.allow_figure(Metric::MissingShare, phase, missing as f64 / all.max(1) as f64)
+        };
+        // A gate cannot name a warm-up, a probe or a step of a curve. Those have the share of their whole trial.
+        let missing_in = |phase: &Phase| phase.acknowledged().saturating_sub(phase.end_to_end_us.count);
+        let named = trial
+            .phases
+            .iter()
+            .filter(|phase| phase.measured && run.planned(&phase.name).is_some() && missing_in(phase) > 0);
+        let is_allowed_in_named =
+            named.clone().all(|phase| allows(Some(&phase.name), missing_in(phase), phase.acknowledged()));
+        let is_allowed_elsewhere =
+            named.map(missing_in).sum::<u64>() >= lost || allows(None, lost, trial.delivery.acknowledged);
+        self.allow_count(LedgerCount::Lost, lost) || is_allowed_in_named && is_allowed_elsewhere
+    }
+}
+
+/// Whether the failed calls of a load test's operation are within a limit of the user's, or a gate has failed for them.
+///
+/// No gate can name a warm-up, so its calls count towards the limit of each measured phase.
+pub(crate) fn are_failed_calls_limited(run: &Run, subject: &Subject) -> bool {
+    let grants = Grants::of(run, subject, &[]);
+    let is_judged = run.gates.iter().filter(|gate| gate.subject == subject.name).any(|gate| {
+        gate.metric == LedgerCount::Rejected.key() || !gate.holds && gate.metric.starts_with("error")
+    });
+    let is_allowed = |trial: &Trial| {
+        let measured = || trial.phases.iter().filter(|phase| phase.measured);
+        let failed_in = |phase: &Phase| phase.errors + phase.unknown;
+        let allows = |phase: &Phase| {
+            let with_warm_up = || trial.phases.iter().filter(|other| !other.measured).chain([phase]);
+            grants.allow_failures(
+                &phase.name,
+                with_warm_up().map(failed_in).sum(),
+                with_warm_up().map(Phase::ended).sum(),
+            )
+        };
+        measured().any(allows) && measured().all(|phase| failed_in(phase) == 0 || allows(phase))
+    };
+    is_judged || subject.trials.iter().all(is_allowed)
+}
+
+/// The trial with the verdict that the user's limits give it. `run` has its subject.
+#[doc(hidden)]
+pub fn judged<'t>(run: &Run, subject: &str, trial: &'t Trial) -> Cow<'t, Trial> {
+    let Some(subject) = run.subject(subject).filter(|_| trial.has_results() && trial.delivery.lost > 0)
+    else {
+        return Cow::Borrowed(trial);
+    };
+    let mut judged = trial.clone();
+    judged.allow_missing_results(Grants::of(run, subject, &[]).allow_loss(run, trial));
+    // An earlier release keeps its own sentence.
+    if judged.is_broken() == trial.is_broken() { Cow::Borrowed(trial) } else { Cow::Owned(judged) }
+}
+
+/// Gives every trial that verdict. Returns whether any has changed.
+pub(in crate::conclusion) fn judge_all(run: &mut Run) -> bool {
+    let mut changed = Vec::new();
+    for (at, subject) in run.subjects.iter().enumerate() {
+        for (index, trial) in subject.trials.iter().enumerate() {
+            if let Cow::Owned(trial) = judged(run, &subject.name, trial) {
+                changed.push((at, index, trial));
+            }
+        }
+    }
+    let has_changed = !changed.is_empty();
+    for (at, index, trial) in changed {
+        run.subjects[at].trials[index] = trial;
+    }
+    has_changed
+}
+
+#[cfg(test)]
+mod tests {
+    use queuebench_model::{ResultFigures, ServiceFigures};
+    use serde_json::json;
+
+    use super::*;
+
+    /// Whether a service may lack half of the results of its last phase, and none of the others.
+    fn is_allowed(gate: &str) -> bool {
+        let mut run = Run::decode(&crate::sample::raw(1).0);
+        let planned = Vec::from_iter(run.measured_phases().iter().map(|name| json!({ "name": name })));
+        run.profile = json!({ "phase": planned }).into();
+        let subject = &mut run.subjects[0];
+        let trial = &mut subject.trials[0];
+        trial.service =
+            Some(ServiceFigures { results: Some(ResultFigures::default()), ..ServiceFigures::default() });
+        for phase in &mut trial.phases {
+            phase.end_to_end_us.count = phase.acknowledged();
+        }
+        let mut measured = trial.phases.iter_mut().filter(|phase| phase.measured);
+        let first = measured.next().unwrap().name.clone();
+        let last = measured.last().unwrap();
+        let missing = last.acknowledged() / 2;
+        last.end_to_end_us.count -= missing;
+        subject.allowances = vec![gate.replace("FIRST", &first).replace("LAST", &last.name)];
+        trial.delivery.lost = missing;
+        judge_all(&mut run);
+        !run.subjects[0].trials[0].is_broken()
+    }
+
+    #[test]
+    fn a_gate_allows_missing_results_only_in_the_phases_that_it_names() {
+        assert!(is_allowed("*.LAST.missing_share <= 51%"));
+        assert!(is_allowed("*.*.missing_share <= 51%"));
+        assert!(!is_allowed("*.FIRST.missing_share <= 51%"));
+        assert!(!is_allowed("*.*.missing_share <= 49%"));
+        assert!(!is_allowed("other.*.missing_share <= 51%"));
+    }
+}

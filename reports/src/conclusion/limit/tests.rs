@@ -1,0 +1,298 @@
+use queuebench_model::{Fault, FaultCost, FaultKind, MessagesHit, Metered, Victim};
+
+use super::LimitOutcome::{self, Failed, Inconclusive, Passed, Tolerated};
+use crate::{
+    conclusion::{
+        Conclusion, Ending,
+        gate::{self, Explained, Gate},
+        summarize,
+    },
+    run::Run,
+};
+use world::{Fate, Kind, Story, run};
+
+mod laws;
+mod world;
+
+/// The line of the first of these gates.
+fn against(baseline: Option<&Run>, run: &Run, gates: &[&str]) -> Explained {
+    let gates: Vec<Gate> = gates.iter().map(|text| text.parse().unwrap()).collect();
+    let mut run = run.clone();
+    let results = gate::results_of_all(&gates, &run, baseline);
+    gate::store(&mut run, &results);
+    Explained::all(&run).remove(0)
+}
+
+fn gate(run: &Run, gates: &[&str]) -> Explained {
+    against(None, run, gates)
+}
+
+#[track_caller]
+fn assert_line(line: &Explained, outcome: LimitOutcome, words: &str) {
+    assert!(line.outcome == outcome && line.to_string().contains(words), "{:?}: {line}", line.outcome);
+    assert_eq!(line.result.holds, outcome <= Tolerated, "{line}");
+}
+
+fn healthy() -> Story {
+    Story::healthy()
+}
+
+fn slow(took_s: f64) -> Story {
+    healthy().with(world::MESSAGES, Fate::Served(took_s))
+}
+
+fn one(kind: Kind, story: Story) -> Run {
+    run(kind, &[story], None)
+}
+
+#[test]
+fn a_healthy_run_of_any_kind_passes() {
+    for kind in Kind::ALL {
+        let run = run(kind, &[healthy(), healthy(), healthy()], Some(&healthy()));
+        for text in [
+            "p(95)<200",
+            "p(99.9) < 1s",
+            "max < 1s",
+            "errors == 0",
+            "kept_up == 1",
+            "throughput >= 49/s",
+            "lag < 10",
+            "unavailable == 0",
+            "rejected == 0",
+        ] {
+            assert_line(&gate(&run, &[text]), Passed, "✓");
+        }
+    }
+}
+
+#[test]
+fn six_percent_of_failures_break_the_p95_and_not_the_p50() {
+    for (fate, words) in [
+        (Fate::Refused, "12 failed or were refused"),
+        (Fate::Unanswered, "12 got no response"),
+        (Fate::Unsent, "12 were never sent"),
+        (Fate::Undelivered(0.01), "12 did not arrive"),
+    ] {
+        let run = one(Kind::TwoGroups, healthy().with(12, fate));
+        assert_line(
+            &gate(&run, &["p95 < 1min"]),
+            Failed,
+            &format!("beyond any limit, and the limit is 60.0 s; of 200 messages, {words}"),
+        );
+        assert_line(&gate(&run, &["p50 < 11ms"]), Passed, "");
+    }
+}
+
+#[test]
+fn a_record_without_further_percentiles_gives_a_range() {
+    let mut run = one(Kind::Queue, healthy().with(12, Fate::Refused));
+    run.subjects[0].trials[0].phases[0].ranks = Default::default();
+    assert_line(&gate(&run, &["p50 < 11ms"]), Inconclusive, "too few percentiles");
+    assert_line(&gate(&run, &["p50 < 19ms"]), Passed, "");
+}
+
+#[test]
+fn failures_that_the_user_allows_or_plans_are_left_out_and_counted() {
+    let refusing = one(Kind::Queue, healthy().with(20, Fate::Refused));
+    for grant in ["error_share <= 10%", "errors <= 20", "rejected <= 20"] {
+        assert_line(&gate(&refusing, &["p95 < 1s", grant]), Passed, "it leaves out 20 messages");
+    }
+    for no_grant in ["error_share < 10%", "missing_share < 50%", "lost == 0"] {
+        assert_line(&gate(&refusing, &["p95 < 1s", no_grant]), Failed, "");
+    }
+
+    let with_fault = |rejected| {
+        let mut run = refusing.clone();
+        let trial = &mut run.subjects[0].trials[0];
+        let victim = Victim::Servers { names: "it".to_owned(), role: None };
+        trial.faults.push(Fault { kind: FaultKind::Kill, victim, start_s: 1.0, end_s: Some(1.4) });
+        trial.fault_costs.push(FaultCost {
+            faults: vec![0],
+            hit: MessagesHit { rejected, ..Default::default() },
+            ..Default::default()
+        });
+        gate(&run, &["p95 < 1s"])
+    };
+    assert_line(&with_fault(20), Passed, "it leaves out 20 messages");
+    assert_line(&with_fault(5), Failed, "15 failed or were refused; it leaves out 5 messages");
+}
+
+#[test]
+fn dead_letters_count_unless_the_profile_makes_jobs_fail() {
+    let mut run = one(Kind::Jobs, healthy());
+    let phase = &mut run.subjects[0].trials[0].phases[0];
+    phase.end_to_end_us.count -= 20;
+    phase.consumers.as_mut().unwrap().dead_lettered = 20;
+    assert_line(&gate(&run, &["p95 < 1s"]), Failed, "20 ended in the dead-letter queue");
+    assert_line(&gate(&run, &["waiting_p99 < 1s"]), Passed, "");
+    assert_line(&gate(&run, &["p95 < 1s", "dead_letters <= 20"]), Passed, "leaves out 20");
+    run.profile.work.always_fail = Some("10%".to_owned());
+    assert_line(&gate(&run, &["p95 < 1s"]), Passed, "leaves out 20");
+}
+
+#[test]
+fn requests_without_a_response_may_be_errors() {
+    let run = one(Kind::Store, healthy().with(80, Fate::Unanswered));
+    assert_line(&gate(&run, &["errors == 0"]), Inconclusive, "errors is between 0 and 80");
+    assert_line(&gate(&run, &["errors <= 80"]), Passed, "");
+    assert_line(&gate(&run, &["rejected == 0"]), Inconclusive, "got no response");
+}
+
+#[test]
+fn the_median_outvotes_a_slow_trial_but_none_with_failures_or_an_outage() {
+    let with = |second: Story| run(Kind::Queue, &[healthy(), second, healthy()], None);
+    assert_line(&gate(&with(slow(0.3)), &["p95 < 100ms"]), Passed, "");
+    assert_line(&gate(&with(slow(0.3)), &["max < 100ms"]), Failed, "300 ms in trial 2");
+    assert_line(&gate(&with(slow(0.3)), &["max < 1s"]), Passed, "300 ms in trial 2");
+    assert_line(&gate(&with(healthy().with(20, Fate::Refused)), &["p95 < 100ms"]), Failed, "in trial 2");
+    assert_line(&gate(&with(healthy().with(2, Fate::Refused)), &["p95 < 100ms"]), Passed, "");
+    let mut stalled = with(healthy().with_outage(2.0));
+    assert_line(&gate(&stalled, &["p95 < 100ms"]), Failed, "an outage of 2");
+    assert_line(&gate(&stalled, &["unavailable < 1s"]), Failed, "2.00 s in trial 2");
+    assert_line(&gate(&stalled, &["unavailable < 10s"]), Passed, "");
+    assert_line(&gate(&stalled, &["lag < 50"]), Failed, "in trial 2");
+    // Whoever restarts a broker also disturbs the machine.
+    stalled.subjects[0].trials[1].phases[0].is_left_out = true;
+    assert_line(&gate(&stalled, &["p95 < 100ms"]), Failed, "in trial 2");
+}
+
+#[test]
+fn a_busy_machine_makes_a_miss_inconclusive_and_fails_no_run_whose_median_passes() {
+    let busy = |stories: &[Story]| {
+        let mut run = run(Kind::Queue, stories, None);
+        let phase = &mut run.subjects[0].trials[0].phases[0];
+        phase.disturbance = Some(Metered { disturbed: true, ..Metered::default() });
+        phase.schedule_lag_us.max = 3e5;
+        summarize(&mut run);
+        run
+    };
+    let paused = || healthy().with(20, Fate::Served(0.3));
+    assert_line(
+        &gate(&busy(&[paused(), healthy(), healthy()]), &["max < 100ms"]),
+        Tolerated,
+        "the machine was busy",
+    );
+    assert_line(&gate(&busy(&[paused()]), &["max < 100ms"]), Inconclusive, "the machine was busy");
+    assert_line(
+        &gate(&busy(&[healthy().with(20, Fate::Served(0.45)), healthy(), healthy()]), &["max < 100ms"]),
+        Failed,
+        "",
+    );
+}
+
+#[test]
+fn a_hold_counts_only_at_the_users_own_rate() {
+    let overloaded = Story {
+        fates: (0..200).map(|number| Fate::Served(f64::from(number + 1) / 50.0)).collect(),
+        outage_s: 0.0,
+    };
+    let mut run = run(Kind::Service, &[healthy()], Some(&overloaded));
+    for text in ["kept_up == 1", "p95 < 1s", "throughput >= 45/s", "lag < 20"] {
+        assert_line(&gate(&run, &[text]), Failed, "in its hold");
+    }
+    let mut of_release = run.clone();
+    of_release.subjects[0].hold.as_mut().unwrap().trial = None;
+    assert_line(&gate(&of_release, &["kept_up == 1"]), Failed, "in its hold");
+    assert_line(&gate(&of_release, &["p95 < 1s"]), Failed, "in its hold");
+    run.subjects[0].stages.figures_from = queuebench_model::Stage::Probes;
+    assert_line(&gate(&run, &["kept_up == 1"]), Passed, "");
+}
+
+#[test]
+fn the_throughput_of_a_service_is_what_it_finishes() {
+    let half = Story {
+        fates: (0..200).map(|number| Fate::Served(f64::from(number + 1) / 50.0)).collect(),
+        outage_s: 0.0,
+    };
+    assert_line(&gate(&one(Kind::Service, half), &["throughput >= 45/s"]), Failed, "received_per_s is 2");
+}
+
+#[test]
+fn a_figure_that_only_some_trials_have_must_pass_whatever_the_others_had() {
+    let lacking = |trials: usize| {
+        let mut run = run(Kind::Queue, &[healthy(), healthy(), healthy()], None);
+        for trial in &mut run.subjects[0].trials[..trials] {
+            trial.phases[0].cost.disk_bytes = None;
+        }
+        gate(&run, &["disk_bytes_per_message < 1kB"])
+    };
+    assert_line(&lacking(1), Passed, "");
+    assert_line(&lacking(2), Inconclusive, "only 1 of 3 trials have it");
+
+    let mut run = one(Kind::Queue, healthy());
+    run.subjects[0].stages.failed_rounds = 2;
+    assert_line(&gate(&run, &["p95 < 1s"]), Inconclusive, "a trial failed");
+    assert_line(&gate(&run, &["p95 < 1ms"]), Failed, "");
+}
+
+#[test]
+fn a_baseline_hides_neither_failures_nor_an_outage_and_its_own_range_counts() {
+    let thrice = |kind, story: Story| run(kind, &[story.clone(), story.clone(), story], None);
+    let no_slower = ["p95 <= 2x baseline"];
+    let before = thrice(Kind::Queue, healthy());
+    assert_line(&against(Some(&before), &before, &no_slower), Passed, "equal to the baseline");
+    let refusing = thrice(Kind::Queue, healthy().with(130, Fate::Refused));
+    assert_line(&against(Some(&before), &refusing, &no_slower), Failed, "beyond any limit");
+    let stalled = run(Kind::Queue, &[healthy(), healthy().with_outage(2.0), healthy()], None);
+    assert_line(&against(Some(&before), &stalled, &no_slower), Failed, "in trial 2");
+    // A build whose hold has always been slower has not become worse.
+    let held = run(Kind::Queue, &[healthy(), healthy(), healthy()], Some(&slow(0.4)));
+    assert_line(&against(Some(&held), &held, &no_slower), Passed, "");
+
+    let watched = thrice(Kind::WatchedService, slow(0.001));
+    let slower = thrice(Kind::WatchedService, slow(0.04));
+    assert_line(
+        &against(Some(&watched), &slower, &no_slower),
+        Tolerated,
+        "broker alone; name its results with --results",
+    );
+    assert_line(&against(Some(&watched), &thrice(Kind::WatchedService, slow(0.3)), &no_slower), Failed, "");
+}
+
+#[test]
+fn a_run_that_measured_nothing_is_no_regression() {
+    let ending = |mut run: Run| {
+        let results = gate::results_of_all(&["p95 < 1s".parse().unwrap()], &run, None);
+        gate::store(&mut run, &results);
+        assert_eq!(run.verdicts.gate.as_deref(), Some("failed"));
+        Conclusion::of(&run).ending
+    };
+    assert_eq!(ending(one(Kind::Queue, healthy().with(200, Fate::Unanswered))), Ending::NotVerified);
+    assert_eq!(ending(run(Kind::Queue, &[], None)), Ending::NotVerified);
+    assert_eq!(ending(one(Kind::Queue, healthy().with(199, Fate::Unanswered))), Ending::GateFailed);
+}
+
+#[test]
+fn a_run_is_told_which_limits_point_the_wrong_way_or_cannot_decide() {
+    let parsed = |text: &str| text.parse::<Gate>().unwrap();
+    for text in ["p99 > 100ms", "throughput < 5/s", "kept_up == 0", "p95 >= 1.1x baseline", "errors != 0"] {
+        assert!(parsed(text).wrong_way().is_some(), "{text}");
+    }
+    for text in [
+        "p99 < 100ms",
+        "throughput > 5/s",
+        "kept_up == 1",
+        "errors == 0",
+        "error_share == 3%",
+        "dead_letters > 0",
+    ] {
+        assert_eq!(parsed(text).wrong_way(), None, "{text}");
+    }
+    let gate = parsed("p95 <= 1.2x baseline");
+    let three = run(Kind::Service, &[healthy(), healthy(), healthy()], None);
+    assert!(
+        gate.cannot_decide(&three, Some(1))
+            .unwrap()
+            .contains("from 0.30 to 4.8 times the baseline's, as this run has 1 trial")
+    );
+    assert!(
+        gate.cannot_decide(&one(Kind::Service, healthy()), None)
+            .unwrap()
+            .contains("the baseline has 1 trial")
+    );
+    assert!(
+        gate.cannot_decide(&one(Kind::WatchedService, healthy()), Some(3)).unwrap().contains("--results")
+    );
+    assert_eq!(gate.cannot_decide(&three, Some(3)), None);
+    assert_eq!(parsed("errors <= 1x baseline").cannot_decide(&three, Some(1)), None);
+}
