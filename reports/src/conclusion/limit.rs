@@ -22,12 +22,15 @@ mod excuse;
 mod failures;
 pub(super) mod grants;
 mod measure;
+mod not_measured;
+mod of_run;
+mod of_trial;
 mod reading;
 
 pub(crate) use baseline::FEW_TRIALS_FACTOR;
 use grants::Grants;
 pub(crate) use measure::Measure;
-pub(super) use measure::{out_of_sight, why_not_measured};
+pub(super) use not_measured::{out_of_sight, why_not_measured};
 pub(crate) use reading::{Reading, number};
 
 /// How a limit ends. A worse outcome is greater.
@@ -221,7 +224,7 @@ impl<'r> Judge<'r> {
         // A count misses what happened in any stage that gave no result.
         let lacks_stage = self.counts_hold && measure.is_count() && self.lacks_trials();
         for _ in 0..subject.stages.failed_rounds.max(usize::from(lacks_stage)) {
-            let reading = Reading::unknown(measure::LACKS_TRIALS);
+            let reading = Reading::unknown(of_trial::LACKS_TRIALS);
             all.push(Sample { reading, trial: None, is_counted: true, is_hold: false });
         }
         all.extend(self.hold(name, measure).filter(|_| self.counts_hold));

@@ -1,0 +1,76 @@
+//! Reads the figures that belong to no single trial: the ledger's sums, and whether most trials kept up.
+
+use queuebench_model::{Holding, KeptUp, condition::LedgerCount};
+
+use super::{
+    Judge, Reading,
+    of_trial::{FROM_BROKER, LACKS_TRIALS},
+};
+use crate::run::{Proof, SubjectKind};
+
+impl Judge<'_> {
+    /// Whether a trial failed or ended early, so that every count is only a lower bound.
+    pub(super) fn lacks_trials(&self) -> bool {
+        self.subject.stages.failed_trials > 0 || self.subject.cut_short().is_some()
+    }
+
+    /// The verdict of most trials.
+    pub(super) fn kept_up(&self, phase: &str) -> Reading {
+        let row = self.table.row(self.subject, phase);
+        match row.keeping_up.map(|found| found.kept_up) {
+            Some(KeptUp::Yes) if row.is_cut_short => Reading::unknown(LACKS_TRIALS),
+            None if self.subject.trials.is_empty() => Reading::unknown(LACKS_TRIALS),
+            kept_up => Reading::of_keeping_up(kept_up),
+        }
+    }
+
+    pub(super) fn count(&self, count: LedgerCount) -> Reading {
+        let subject = self.subject;
+        let trials = || subject.trials.iter();
+        if subject.trials.is_empty() {
+            return Reading::unknown(LACKS_TRIALS);
+        }
+        let total = match count {
+            LedgerCount::Lost => subject.total(|all| all.lost) + subject.in_witness(|all| all.lost),
+            LedgerCount::Duplicated => subject.total(|all| all.duplicated),
+            LedgerCount::Reordered => subject.total(|all| all.reordered),
+            LedgerCount::Corrupted => subject.total(|all| all.corrupted),
+            LedgerCount::Stray => subject.total(|all| all.stray),
+            LedgerCount::Unknown => subject.total(|all| all.unknown),
+            LedgerCount::Rejected => subject.total(|all| all.rejected),
+            LedgerCount::ConsumerRestarts => {
+                subject.ledgers().iter().map(|stage| stage.consumer_restarts).sum()
+            }
+            LedgerCount::DeadLetters => subject.ledgers().iter().map(|stage| stage.dead_letters).sum(),
+            LedgerCount::ChildLacks => trials().map(|trial| Holding::lacking_copies(&trial.holdings)).sum(),
+        } as f64;
+        let mut reading = Reading::exact(total);
+        let is_unread = subject.not_verified_elsewhere.is_some()
+            || trials().any(|trial| {
+                trial.lacks_messages() || count == LedgerCount::Lost && trial.outcome().cause().is_some()
+            });
+        match count {
+            LedgerCount::Rejected => {
+                let phases = trials()
+                    .flat_map(|trial| trial.phases.iter().map(|phase| self.failed_requests(trial, phase)));
+                let unanswered: u64 = phases.map(|failures| failures.unanswered).sum();
+                reading.widen(
+                    total + unanswered as f64,
+                    "some requests got no response; limit those with delivery.unknown",
+                );
+            }
+            // These are known whatever the consumers get.
+            LedgerCount::Unknown | LedgerCount::ConsumerRestarts => {}
+            _ if SubjectKind::of(subject).proof == Proof::GroupOnly => {
+                reading.widen(f64::INFINITY, FROM_BROKER)
+            }
+            _ if is_unread => reading
+                .widen(f64::INFINITY, "the delivery is not verified; mend the cause that the answer names"),
+            _ => {}
+        }
+        if self.lacks_trials() {
+            reading.widen(f64::INFINITY, LACKS_TRIALS);
+        }
+        reading
+    }
+}
