@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Phase, Series, Timeline, Track, Trial};
 
+mod cycle;
 mod estimate;
 mod flow;
 mod rule;
@@ -351,9 +352,16 @@ impl Phase {
         let per_s = |track: &Track, backlog: &Track| {
             let flow = Flow::new(&evidence, backlog, None);
             // Messages that are in work at the end are not late, however long the work takes.
-            let is_level = flow.has_calm_ends() && !rule::growth(&flow).is_behind();
+            let is_level = flow.has_calm_ends()
+                && !rule::growth(&flow).is_behind()
+                && cycle::Cycle::of(&flow) != cycle::Cycle::MayGrow;
             let own: u64 = track.slices.iter().map(|waits| waits.count).sum();
-            (if is_level { own } else { track.done }) as f64 / timeline.length_s()
+            if is_level {
+                return own as f64 / timeline.length_s();
+            }
+            let in_steps = cycle::rate_in_steps(&Flow::new(&evidence, track, None)).unwrap_or(0.0);
+            (track.done as f64 / timeline.length_s())
+                .max((in_steps * track.copies as f64).min(own as f64 / timeline.length_s()))
         };
         let achieved_per_s = per_s(&timeline.responses, &timeline.responses);
         let received_per_s = match &timeline.deliveries {

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use super::cycle::Cycle;
 use super::trend::Trend;
 use super::{Evidence, Moment};
 use crate::{Timeline, Track, Waits};
@@ -10,27 +11,16 @@ use crate::{Timeline, Track, Waits};
 /// number are no backlog.
 const IN_WORK_FACTOR: f64 = 2.0;
 /// Nor is what a short pause of the machine leaves behind.
-const CALM_LOAD_S: f64 = 0.05;
+pub(super) const CALM_LOAD_S: f64 = 0.05;
 /// So few messages are no backlog, and waits that add up to no more are no rise.
 pub(super) const FEW_MESSAGES: f64 = 5.0;
-
-/// Two turns of a cycle differ by up to this factor, in their backlog, their waits and their length.
-const TURN_FACTOR: f64 = 1.5;
-
-/// One rise of a backlog, until it has emptied.
-#[derive(Clone, Copy, Default)]
-struct Turn {
-    peak: f64,
-    wait_us: f64,
-    length_s: f64,
-}
 
 pub(super) struct Flow {
     /// When the phase began in its trial.
     start_s: f64,
     pub(super) steps: Vec<Step>,
     pub(super) usual_wait_s: f64,
-    inherited: f64,
+    pub(super) inherited: f64,
     /// Whether its waits are a guess, and so cannot clear a subject.
     pub(super) is_estimate: bool,
 }
@@ -43,9 +33,9 @@ pub(super) struct Step {
     pub(super) waits: Waits,
     /// The messages of this slice that were never sent, or that the subject never handed out.
     pub(super) left_over: f64,
-    done: f64,
-    backlog: f64,
-    peak: f64,
+    pub(super) done: f64,
+    pub(super) backlog: f64,
+    pub(super) peak: f64,
     peak_s: f64,
 }
 
@@ -179,36 +169,8 @@ impl Flow {
 
     /// Whether the phase neither inherits nor leaves a backlog.
     pub(super) fn has_calm_ends(&self) -> bool {
-        self.inherited <= self.calm_backlog(0) && self.is_calm(self.steps.len() - 1) || self.ends_in_cycle()
-    }
-
-    /// Whether the backlog at the end is one more turn of a cycle, as with a commit every few seconds.
-    pub(super) fn ends_in_cycle(&self) -> bool {
-        self.earlier_turns() >= 2
-    }
-
-    /// How often a backlog like the one at the end has risen and emptied before.
-    pub(super) fn earlier_turns(&self) -> usize {
-        let mut turns = Vec::new();
-        let mut turn = Turn::default();
-        for (index, step) in self.steps.iter().enumerate() {
-            if step.left_over > 0.0 {
-                return 0;
-            }
-            turn.peak = turn.peak.max(step.peak);
-            turn.length_s += step.end_s - step.start_s;
-            // It has emptied if all that waits became due in this slice. Those messages begin the next turn.
-            let calm = self.calm_backlog(index);
-            if turn.peak > calm && step.backlog <= (calm + step.due).min(turn.peak / 2.0) {
-                turns.push(std::mem::take(&mut turn));
-            }
-            turn.wait_us = turn.wait_us.max(step.waits.p95_us);
-        }
-        let longest_s = turns.iter().map(|earlier| earlier.length_s).fold(0.0, f64::max);
-        let is_alike = |earlier: &&Turn| {
-            turn.peak <= TURN_FACTOR * earlier.peak && turn.wait_us <= TURN_FACTOR * earlier.wait_us
-        };
-        if turn.length_s <= TURN_FACTOR * longest_s { turns.iter().filter(is_alike).count() } else { 0 }
+        self.inherited <= self.calm_backlog(0) && self.is_calm(self.steps.len() - 1)
+            || Cycle::of(self) == Cycle::Level
     }
 
     pub(super) fn is_calm(&self, index: usize) -> bool {

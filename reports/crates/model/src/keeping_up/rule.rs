@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use super::cycle::Cycle;
 use super::flow::{FEW_MESSAGES, Flow};
 use super::trend::Trend;
 
@@ -40,6 +41,7 @@ impl Growth {
 pub(super) fn growth(flow: &Flow) -> Growth {
     let whole = flow.whole();
     let trend = Trend::of(&flow.steps);
+    let cycle = Cycle::of(flow);
     // A ramp, or a subject that tires, falls behind only towards the end.
     let last_quarter = whole.end - whole.end.div_ceil(4)..whole.end;
     // A higher rate takes a little longer without any overload.
@@ -48,7 +50,8 @@ pub(super) fn growth(flow: &Flow) -> Growth {
     let rise_min_s = least_s.max(FEW_MESSAGES / flow.offered_per_s(&whole));
 
     if trend.is_some_and(|trend| trend.rise_s >= rise_min_s)
-        || ends_behind(flow, &whole, whole.end) && flow.earlier_turns() == 0
+        || ends_behind(flow, &whole, whole.end) && !matches!(cycle, Cycle::Level | Cycle::Possible)
+        || cycle == Cycle::Grows
         || rises_in(flow, &last_quarter)
     {
         return Growth::Lasting;
@@ -62,12 +65,16 @@ pub(super) fn growth(flow: &Flow) -> Growth {
             let has_late_backlog = trend.tends_to_rise && !flow.is_calm(whole.end - 1)
                 || ends_behind(flow, &last_quarter, whole.end)
                 || ends_behind(flow, &whole, whole.end);
-            trend.rise_s > 0.0 || has_late_backlog && !flow.ends_in_cycle()
+            trend.rise_s > 0.0 || has_late_backlog && cycle != Cycle::Level
         }
         None if flow.is_estimate => flow.gained() > DOUBTFUL_GAIN_SHARE * flow.due(&whole),
         None => flow.gained() > DOUBTFUL_GAIN_SHARE * flow.due(&whole) || done(flow) < MESSAGES_MIN,
     };
-    if is_in_doubt || flow.due(&whole) < MESSAGES_MIN { Growth::NotDecided } else { Growth::None }
+    if is_in_doubt || cycle == Cycle::MayGrow || flow.due(&whole) < MESSAGES_MIN {
+        Growth::NotDecided
+    } else {
+        Growth::None
+    }
 }
 
 /// The slices of the backlog that puts a subject behind. A stall that is over may have left a larger one.

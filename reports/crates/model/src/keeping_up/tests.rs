@@ -485,3 +485,25 @@ fn cycles_hide_neither_an_overload_nor_a_stall_at_the_end() {
     assert_eq!(verdict(|_, at_s| if at_s > 21.0 { 35.0 } else { at_s }), KeptUp::No);
     assert_eq!(verdict(|_, at_s| if at_s > 15.0 { 21.6 } else { at_s }), KeptUp::No);
 }
+
+#[test]
+fn a_service_whose_commits_leave_more_and_more_behind_does_not_keep_up_and_has_its_true_rate() {
+    for (per_s, finished_per_s, length_s) in
+        [(100.0, 94.0, 21.0), (100.0, 84.0, 11.0), (20.0, 17.9, 10.0), (100.0, 98.0, 40.0)]
+    {
+        for tenth in 0..10 {
+            let offset_s = 0.3 * f64::from(tenth);
+            let commit_s = |due_s: f64| {
+                ((due_s * per_s / finished_per_s + offset_s + 0.01) / 3.0).ceil() * 3.0 - offset_s
+            };
+            let messages = due_times(&[(per_s, length_s)]).into_iter().map(|due_s| (due_s, commit_s(due_s)));
+            let found = judge(&trial(&Vec::from_iter(messages), &[length_s]), 0);
+            let about = format!("{finished_per_s}/s for {length_s} s, from {tenth}: {found:?}");
+            assert!(
+                found.kept_up == KeptUp::No || found.kept_up == KeptUp::NotDecided && length_s < 12.0,
+                "{about}"
+            );
+            assert!((found.delivered_per_s / finished_per_s - 1.0).abs() < 0.03, "{about}");
+        }
+    }
+}
