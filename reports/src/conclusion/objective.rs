@@ -66,7 +66,7 @@ pub(crate) struct Judgement {
     pub(crate) trials: [usize; 2],
     /// For each condition, its figure in the phase in which that is worst.
     pub(crate) worst: Vec<Option<Worst>>,
-    /// Says how many failed messages its latencies leave out.
+    /// Says how many failed messages a condition does not hold against it.
     pub(crate) left_out: Option<String>,
 }
 
@@ -140,10 +140,10 @@ impl Objective {
             miss,
             highest_per_s,
             trials: trials_held(&judge, &rulings, &self.phase),
-            left_out: left_out(
-                run,
-                rulings.iter().map(|ruled| ruled.ruling.reading.left_out).max().unwrap_or(0),
-            ),
+            left_out: rulings.iter().max_by_key(|ruled| ruled.ruling.reading.left_out).and_then(|ruled| {
+                let note = left_out(run, Some(ruled.metric.unit()), ruled.ruling.reading.left_out)?;
+                Some(format!("`{}` judges {}, {note}", ruled.condition.words(), subject.name))
+            }),
             worst: self.conditions.iter().map(|condition| Worst::of(subject, &rulings, condition)).collect(),
         }
     }

@@ -407,9 +407,7 @@ impl Located<'_> {
         let value = match line.figure.split_at_checked(1) {
             Some(("0", place)) if is_keeping_up => format!("“did not keep up”{place}"),
             _ if line.figure.starts_with("not known") => line.figure.replace("not known", "no figure"),
-            _ if line.figure.starts_with(char::is_alphabetic) => {
-                format!("a figure {}", line.figure.replace("at ", "of at "))
-            }
+            _ if line.figure.starts_with("beyond") => format!("a figure {}", line.figure),
             _ => line.figure.clone(),
         };
         let is_of_phase = is_keeping_up || result.metric.parse::<Metric>().is_ok();

@@ -131,9 +131,8 @@ impl Objective {
         let has_faults = run.subjects.iter().any(|subject| subject.faults().next().is_some());
         let unheld = self.conditions.iter().filter(|condition| condition.metric().needs_event(has_faults));
         let unheld = Vec::from_iter(unheld.map(Slo::words));
-        let left_out = all.iter().filter_map(|(subject, judgement)| {
-            Some(format!("For the latency of {}, {}.", subject.name, judgement.left_out.as_ref()?))
-        });
+        let left_out =
+            all.iter().filter_map(|(_, judgement)| Some(format!("Where {}.", judgement.left_out.as_ref()?)));
         let unheld = (!unheld.is_empty() && met.iter().any(|it| hold::held(it).is_some())).then(|| {
             format!("A hold has no faults or pauses, so only the short trials show {}.", and(&unheld))
         });

@@ -134,10 +134,15 @@ impl Expected<'_> {
         let was_held = self.tried.iter().any(|it| it.stage == Stage::Holds && !it.had(Harm::Crash));
         // No neighbour excuses a limit below the fastest message.
         let is_too_far = self.truth.round_trip_ms > 100.0 && self.case.load != Load::Steps;
+        // Nor does it excuse a p99 that falls on a refused message.
+        let beside_neighbour = self.tried.iter().rfind(|tried| tried.had(Harm::Neighbour));
+        let refuses_beside_neighbour = beside_neighbour.is_some_and(|tried| tried.worst_refused_share > 0.01);
         self.case.is_judged().then(|| match () {
             _ if self.suffered(Harm::Loss) || self.suffered(Harm::Rejections) => Verdict::Missed,
             _ if self.suffered(Harm::FullMachine) => Verdict::CutShort,
-            _ if self.suffered(Harm::Neighbour) && !is_too_far => Verdict::NotJudged,
+            _ if self.suffered(Harm::Neighbour) && !is_too_far && !refuses_beside_neighbour => {
+                Verdict::NotJudged
+            }
             _ if has_result && !self.meets_briefly() => Verdict::Missed,
             _ if was_held && !self.lasts() => Verdict::Missed,
             _ if self.is_unverified() => Verdict::NotJudged,

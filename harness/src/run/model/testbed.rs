@@ -372,6 +372,7 @@ fn strike(truth: &Truth, harm: Harm, trial: &mut Trial) {
             (delivery.lost, delivery.received) = (HARMED, delivery.received - HARMED);
             if harm == Harm::Unreadable {
                 trial.not_received = std::mem::take(&mut trial.delivery.lost);
+                trial.doubt = Some(queuebench_model::Doubt::Unreadable("no answer".to_owned()));
                 trial.add_fact(Fact::Unproven("the server did not answer".to_owned()));
             } else if !truth.may_lose {
                 trial.add_fact(Fact::anomaly(

@@ -99,7 +99,7 @@ impl Explained {
                 line.figure = reading.words(Self::unit(result));
                 line.note.clone_from(&reading.doubt);
             }
-            line.note = line.note.or(left_out(run, reading.left_out));
+            line.note = line.note.or(left_out(run, Self::unit(result), reading.left_out));
             return line;
         }
         if result.value.is_some() && !reading.is_known() {
@@ -117,8 +117,11 @@ impl Explained {
             }
             return line;
         }
-        let notes =
-            ruling.reason().map(str::to_owned).into_iter().chain(left_out(run, ruling.reading.left_out));
+        let notes = ruling.reason().map(str::to_owned).into_iter().chain(left_out(
+            run,
+            Self::unit(result),
+            ruling.reading.left_out,
+        ));
         let note = notes.reduce(|first, second| format!("{first}; {second}"));
         Self { outcome: ruling.outcome, figure: ruling.figure(Self::unit(result)), note, ..line }
     }
@@ -174,10 +177,15 @@ impl fmt::Display for Explained {
 }
 
 /// Like `it leaves out 12 messages whose failure was planned or allowed`.
-pub(crate) fn left_out(run: &Run, number: u64) -> Option<String> {
+pub(crate) fn left_out(run: &Run, unit: Option<Unit>, number: u64) -> Option<String> {
     let things = if number == 1 { run.counted().one() } else { run.counted().many() };
-    (number > 0)
-        .then(|| format!("it leaves out {} {things} whose failure was planned or allowed", count(number)))
+    (number > 0).then(|| match unit {
+        Some(Unit::PerSecond) => format!(
+            "it takes {} {things} without a result as finished, since a limit allows that",
+            count(number)
+        ),
+        _ => format!("it leaves out {} {things} whose failure was planned or allowed", count(number)),
+    })
 }
 
 fn why_no_figure(subject: &Subject, result: &GateResult) -> Option<&'static str> {

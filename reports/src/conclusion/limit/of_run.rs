@@ -64,8 +64,10 @@ impl Judge<'_> {
             _ if SubjectKind::of(subject).proof == Proof::GroupOnly => {
                 reading.widen(f64::INFINITY, FROM_BROKER)
             }
-            _ if is_unread => reading
-                .widen(f64::INFINITY, "the delivery is not verified; mend the cause that the answer names"),
+            _ if is_unread => reading.widen(
+                f64::INFINITY,
+                "the run did not see all its messages; mend the cause that the answer names",
+            ),
             _ => {}
         }
         if self.lacks_trials() {

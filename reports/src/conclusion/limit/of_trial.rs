@@ -1,7 +1,7 @@
 //! Reads a figure from one trial, as the range in which its truth lies.
 
 use queuebench_model::{
-    Doubt, FAILED_SHARE_MAX, Hold, KeptUp, Metric, Phase, Trial, Unit,
+    Doubt, FAILED_SHARE_MAX, Hold, KeptUp, Metric, Phase, Track, Trial, Unit, Waits,
     recovery::{may_hide_outage, phase_of},
 };
 
@@ -14,7 +14,7 @@ use crate::{
 pub(super) const LACKS_TRIALS: &str = "a trial failed or ended early; the run's log.txt says why";
 pub(super) const FROM_BROKER: &str =
     "it is known from the service's broker alone; name its results with --results";
-const UNCLEAR_TREND: &str = "the trials show no clear trend; make the load longer, or add trials";
+const UNCLEAR_TREND: &str = "its backlog shows no clear trend; make the load longer";
 
 impl Reading {
     pub(super) fn of_keeping_up(kept_up: Option<KeptUp>) -> Self {
@@ -61,7 +61,10 @@ impl Judge<'_> {
             }
         };
         if trial.cut_short.is_some() {
-            // A part of the load can show that the largest figure is too high, and nothing else.
+            // A part of the load can show that it fell behind or that the largest figure is too high, and nothing else.
+            if measure == Measure::KeptUp && reading.value == Some(0.0) {
+                return reading;
+            }
             reading = if measure.is_largest() { reading } else { Reading::unknown(LACKS_TRIALS) };
             reading.widen(f64::INFINITY, LACKS_TRIALS);
             return reading;
@@ -185,7 +188,7 @@ impl Judge<'_> {
 
     fn add_doubts_of_latency(&self, reading: &mut Reading, trial: &Trial, phase: &Phase, metric: Metric) {
         if let Some(earliest_us) = metric.earliest(phase) {
-            reading.widen(earliest_us, FROM_BROKER);
+            reading.widen_down(earliest_us, FROM_BROKER);
             reading.is_coarse = true;
             if phase.watched.is_some_and(|watched| watched.hides_work) {
                 reading.widen(f64::INFINITY, FROM_BROKER);
@@ -216,7 +219,7 @@ impl Judge<'_> {
             "only the messages that came back to their shard were timed; run it again".to_owned()
         };
         let [lowest, highest] = reading.range;
-        reading.widen((lowest - error_us).max(0.0), &doubt);
+        reading.widen_down((lowest - error_us).max(0.0), &doubt);
         reading.widen(highest + error_us, &doubt);
     }
 
@@ -225,19 +228,20 @@ impl Judge<'_> {
         let finished = (phase.end_to_end_us.count + failures.left_out).min(phase.acknowledged());
         let all_per_s = phase.achieved_per_s * finished as f64 / phase.acknowledged().max(1) as f64;
         match keeping_up_in_trial(self.run, trial, phase).map(|found| found.kept_up) {
-            Some(KeptUp::Yes) => reading.raise(all_per_s),
-            Some(KeptUp::NotDecided) if all_per_s > reading.range[1] => {
-                reading.widen(all_per_s, UNCLEAR_TREND)
+            Some(KeptUp::Yes) => {
+                reading.raise(all_per_s);
+                reading.left_out = finished.saturating_sub(phase.end_to_end_us.count);
             }
+            Some(KeptUp::NotDecided) => reading.widen(all_per_s, UNCLEAR_TREND),
             _ => {}
         }
         if phase.watched.is_some_and(|watched| watched.hides_work) {
-            reading.widen(0.0, FROM_BROKER);
+            reading.widen_down(0.0, FROM_BROKER);
         }
     }
 
-    /// The search for outages leaves out a gap that it cannot tell from the subject's usual ways. But no outage lasted
-    /// longer than a message waited, or than the failed messages took to become due.
+    /// The search for outages leaves out a gap that it cannot tell from the subject's usual ways. But the outages lasted no
+    /// longer than the messages waited, or than the failed ones took to become due.
     fn unplanned_outages(&self, trial: &Trial, phase: &Phase, failures: Failures) -> Reading {
         let outages = trial
             .outages
@@ -248,11 +252,15 @@ impl Judge<'_> {
         reading.is_as_measured = false;
         let is_read = self.run.consumes_in(&phase.name) && phase.end_to_end_us.count > 0;
         let waits = if is_read { phase.end_to_end_us } else { phase.response_us };
-        let longest_us = (waits.max - waits.min).max(failures.share() * phase.length_s() * 1e6);
+        let stalls_us = phase.timeline.as_ref().map_or(0.0, |timeline| {
+            let deliveries = timeline.deliveries.as_ref().filter(|_| is_read);
+            stalls_us(deliveries.unwrap_or(&timeline.responses), waits.min)
+        });
+        let longest_us = stalls_us.max(waits.max - waits.min).max(failures.share() * phase.length_s() * 1e6);
         if longest_us >= LASTING_S * 1e6 {
             reading.widen(
                 longest_us,
-                "messages waited or failed for that long, which may hide an outage; limit the max instead",
+                "messages waited or failed for that long, which may hide outages; look at the chart over time, or raise the limit",
             );
         }
         if outages.clone().any(|outage| outage.is_lower_bound)
@@ -274,4 +282,17 @@ impl Judge<'_> {
         let spacing_s = |phase: &Phase| phase.offered_per_s.map_or(0.0, f64::recip);
         self.subject.counted(phase).any(|(_, phase)| spacing_s(phase) > LASTING_S.max(limit_us / 1e6))
     }
+}
+
+/// The sum of the times in which all messages waited; 0 for a subject that works that way, as one does that commits seldom.
+fn stalls_us(track: &Track, fastest_us: f64) -> f64 {
+    let slices = Vec::from_iter(track.slices.iter().filter(|waits| waits.count > 0));
+    let is_served = |waits: &&Waits| waits.min_us - fastest_us < LASTING_S * 1e6;
+    if 2 * slices.iter().filter(|waits| is_served(waits)).count() < slices.len() {
+        return 0.0;
+    }
+    // One late message is no stall.
+    let stalls =
+        slices.split(is_served).filter(|stall| stall.iter().map(|waits| waits.count).sum::<u64>() > 1);
+    stalls.map(|stall| stall.iter().map(|waits| waits.p95_us - fastest_us).fold(0.0, f64::max)).sum()
 }

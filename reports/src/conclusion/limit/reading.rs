@@ -61,11 +61,21 @@ impl Reading {
         }
     }
 
-    /// Lets the range reach a value. The doubt that widens it last is the one to name.
-    pub(super) fn widen(&mut self, value: f64, doubt: &str) {
-        let [lowest, highest] = self.range;
-        if value < lowest && lowest.is_finite() || value > highest {
-            self.range = [lowest.min(value), highest.max(value)];
+    /// Lets the range reach up to a value. The doubt that widens it last is the one to name.
+    pub(super) fn widen(&mut self, highest: f64, doubt: &str) {
+        self.widen_to([self.range[0], self.range[1].max(highest)], doubt);
+    }
+
+    /// The same downwards. A figure that is beyond any limit stays there.
+    pub(super) fn widen_down(&mut self, lowest: f64, doubt: &str) {
+        if self.range[0].is_finite() {
+            self.widen_to([self.range[0].min(lowest), self.range[1]], doubt);
+        }
+    }
+
+    fn widen_to(&mut self, range: [f64; 2], doubt: &str) {
+        if range != self.range {
+            self.range = range;
             self.doubt = Some(doubt.to_owned());
             self.is_as_measured = false;
         }
@@ -95,11 +105,11 @@ impl Reading {
             is_as_measured: known.iter().all(|trial| trial.is_as_measured),
         };
         if let Some(doubt) = missing.and_then(|trial| trial.doubt.as_deref()) {
-            let worst = end(trials, usize::from(better == Direction::Lower));
-            all.widen(
-                worst.unwrap_or(lowest),
-                &format!("only {} of {} trials have it: {doubt}", known.len(), trials.len()),
-            );
+            let doubt = format!("only {} of {} trials have it: {doubt}", known.len(), trials.len());
+            match better {
+                Direction::Lower => all.widen(end(trials, 1).unwrap_or(highest), &doubt),
+                Direction::Higher => all.widen_down(end(trials, 0).unwrap_or(lowest), &doubt),
+            }
         }
         all
     }
@@ -110,6 +120,9 @@ impl Reading {
             _ if !self.is_known() => "not known".to_owned(),
             [lowest, _] if lowest.is_infinite() => "beyond any limit".to_owned(),
             [lowest, highest] if lowest == highest => number(unit, lowest),
+            [lowest, highest] if highest.is_finite() && number(unit, lowest) == number(unit, highest) => {
+                format!("about {}", number(unit, lowest))
+            }
             range if unit == Some(Unit::Microseconds) => range_of_times(range),
             [lowest, highest] if highest.is_infinite() => format!("at least {}", number(unit, lowest)),
             [lowest, highest] => format!("between {} and {}", number(unit, lowest), number(unit, highest)),
@@ -120,8 +133,8 @@ impl Reading {
 
 pub(crate) fn number(unit: Option<Unit>, value: f64) -> String {
     match unit {
+        None | Some(Unit::Messages) if value.fract() == 0.0 => whole(value),
         Some(unit) => Scale::alone(unit, value),
-        None if value.fract() == 0.0 => whole(value),
         None => significant(value, 6),
     }
 }

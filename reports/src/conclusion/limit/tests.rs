@@ -157,6 +157,23 @@ fn the_median_outvotes_a_slow_trial_but_none_with_failures_or_an_outage() {
 }
 
 #[test]
+fn outages_add_up_whether_or_not_they_were_found() {
+    let mut story = healthy();
+    for first in [5, 110] {
+        for (later, fate) in story.fates[first..first + 60].iter_mut().enumerate() {
+            *fate = Fate::Served(1.2 - later as f64 / 50.0);
+        }
+    }
+    let mut run = one(Kind::Service, story.with_outage(0.001));
+    let mut outage = run.subjects[0].trials[0].outages.remove(0);
+    assert_line(&gate(&run, &["unavailable < 2s"]), Inconclusive, "may hide outages");
+    assert_line(&gate(&run, &["unavailable < 3s"]), Passed, "");
+    outage.length_s = 1.2;
+    run.subjects[0].trials[0].outages = vec![outage; 2];
+    assert_line(&gate(&run, &["unavailable < 2s"]), Failed, "2.40 s");
+}
+
+#[test]
 fn a_busy_machine_makes_a_miss_inconclusive_and_fails_no_run_whose_median_passes() {
     let busy = |stories: &[Story]| {
         let mut run = run(Kind::Queue, stories, None);
