@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 mod sockets;
 mod traffic;
 
-pub use sockets::{Sockets, sockets_of};
+pub use sockets::{Sockets, sockets_of, unacknowledged_bytes};
 pub use traffic::Traffic;
 
 /// Whether a container engine's bridge of this name is among our interfaces. An engine in a virtual machine has its own.

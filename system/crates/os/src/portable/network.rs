@@ -27,6 +27,10 @@ impl Sockets {
     }
 }
 
+pub fn unacknowledged_bytes(_local: SocketAddr, _remote: SocketAddr) -> Option<u32> {
+    None
+}
+
 pub fn sockets_of(_pid: i32) -> Vec<u64> {
     Vec::new()
 }

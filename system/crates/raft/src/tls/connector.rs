@@ -2,6 +2,7 @@
 
 use std::{
     fmt, io,
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -55,6 +56,7 @@ async fn connect(tls: Option<TlsConnector>, uri: Uri) -> io::Result<Io> {
     let port = uri.port_u16().unwrap_or(if encrypted { 443 } else { 80 });
     let tcp = TcpStream::connect((host, port)).await?;
     tcp.set_nodelay(true)?;
+    let endpoints = Endpoints { local: tcp.local_addr()?, remote: tcp.peer_addr()? };
     let stream: Box<dyn Stream> = if encrypted {
         let tls =
             tls.ok_or_else(|| io::Error::other("https needs the authority that signed the certificate"))?;
@@ -65,7 +67,7 @@ async fn connect(tls: Option<TlsConnector>, uri: Uri) -> io::Result<Io> {
     } else {
         Box::new(tcp)
     };
-    Ok(Io(TokioIo::new(stream)))
+    Ok(Io(TokioIo::new(stream), endpoints))
 }
 
 impl Service<Uri> for Connector {
@@ -86,8 +88,23 @@ impl Service<Uri> for Connector {
     }
 }
 
+/// The two ends of a connection, among the extras of its [`Connected`].
+#[derive(Debug, Clone, Copy)]
+pub struct Endpoints {
+    local: SocketAddr,
+    remote: SocketAddr,
+}
+
+impl Endpoints {
+    /// How many of the bytes written here the other end has not acknowledged yet, if the system tells.
+    #[must_use]
+    pub fn unacknowledged_bytes(&self) -> Option<u32> {
+        queuebench_os::network::unacknowledged_bytes(self.local, self.remote)
+    }
+}
+
 /// An open connection.
-pub struct Io(TokioIo<Box<dyn Stream>>);
+pub struct Io(TokioIo<Box<dyn Stream>>, Endpoints);
 
 impl fmt::Debug for Io {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -97,7 +114,7 @@ impl fmt::Debug for Io {
 
 impl Connection for Io {
     fn connected(&self) -> Connected {
-        Connected::new()
+        Connected::new().extra(self.1)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Finds the inode of a TCP socket on this machine by its two addresses.
+//! Finds a TCP socket on this machine by its two addresses.
 //!
 //! The kernel answers that for one socket through [sock_diag](https://man7.org/linux/man-pages/man7/sock_diag.7.html).
 //! Its table in `/proc` serves only where it lacks that interface. On a busy machine, reading the table takes longer than
@@ -9,8 +9,8 @@ use std::net::{SocketAddr, SocketAddrV4};
 use std::{fs, io};
 
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
-use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, StateFlags};
-use netlink_packet_sock_diag::{AF_INET, IPPROTO_TCP, SockDiagMessage};
+use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags};
+use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, SockDiagMessage};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
 /// Looks up sockets. It reads the table at most once, so make a new one for newer sockets.
@@ -32,9 +32,15 @@ impl Sockets {
         let SocketAddr::V4(local) = local else { return None };
         let SocketAddr::V4(remote) = remote else { return None };
         // The kernel's error for a socket that is gone is also its error for a missing interface.
-        let inode = ask_kernel(local, remote).ok().or_else(|| find_in(&self.table, local, remote))?;
+        let inode = ask_kernel(local.into(), remote.into()).ok().map(|socket| socket.inode);
+        let inode = inode.or_else(|| find_in(&self.table, local, remote))?;
         (inode != 0).then_some(inode.into())
     }
+}
+
+/// How many of the bytes written to the socket from `local` to `remote` the other end has not acknowledged yet.
+pub fn unacknowledged_bytes(local: SocketAddr, remote: SocketAddr) -> Option<u32> {
+    ask_kernel(local, remote).ok().map(|socket| socket.send_queue)
 }
 
 /// The inodes of the sockets that a process has open; none if we may not read them.
@@ -45,7 +51,7 @@ pub fn sockets_of(pid: i32) -> Vec<u64> {
 }
 
 /// This also finds the IPv6 sockets through which Java reaches IPv4 addresses.
-fn ask_kernel(local: SocketAddrV4, remote: SocketAddrV4) -> io::Result<u32> {
+fn ask_kernel(local: SocketAddr, remote: SocketAddr) -> io::Result<InetResponseHeader> {
     let kernel = rustix::net::socket_with(
         AddressFamily::NETLINK,
         SocketType::DGRAM,
@@ -57,22 +63,22 @@ fn ask_kernel(local: SocketAddrV4, remote: SocketAddrV4) -> io::Result<u32> {
     let mut response = [0; 512];
     let (length, _) = rustix::net::recv(&kernel, &mut response, RecvFlags::DONTWAIT)?;
     match NetlinkMessage::deserialize(&response[..length]).map_err(io::Error::other)?.payload {
-        NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) => Ok(socket.header.inode),
+        NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) => Ok(socket.header),
         _ => Err(io::ErrorKind::NotFound.into()),
     }
 }
 
-fn request(local: SocketAddrV4, remote: SocketAddrV4) -> Vec<u8> {
+fn request(local: SocketAddr, remote: SocketAddr) -> Vec<u8> {
     const NO_COOKIE: [u8; 8] = [0xff; 8];
     let mut request = NetlinkMessage::from(SockDiagMessage::InetRequest(InetRequest {
-        family: AF_INET,
+        family: if local.is_ipv4() { AF_INET } else { AF_INET6 },
         protocol: IPPROTO_TCP,
         extensions: ExtensionFlags::empty(),
         states: StateFlags::all(),
         socket_id: SocketId {
-            source_address: (*local.ip()).into(),
+            source_address: local.ip(),
             source_port: local.port(),
-            destination_address: (*remote.ip()).into(),
+            destination_address: remote.ip(),
             destination_port: remote.port(),
             cookie: NO_COOKIE,
             ..SocketId::new_v4()
@@ -149,7 +155,21 @@ mod tests {
         for stream in [TcpStream::connect(remote).unwrap(), as_java(remote).unwrap()] {
             let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, stream.local_addr().unwrap().port());
             let inode = rustix::fs::fstat(&stream).unwrap().st_ino;
-            assert_eq!(u64::from(ask_kernel(local, remote).unwrap()), inode);
+            assert_eq!(u64::from(ask_kernel(local.into(), remote.into()).unwrap().inode), inode);
+        }
+    }
+
+    #[test]
+    #[ignore = "needs IPv6, and a kernel with sock_diag"]
+    fn bytes_that_nobody_reads_stay_unacknowledged() {
+        for address in ["127.0.0.1:0", "[::1]:0"] {
+            let listener = TcpListener::bind(address).unwrap();
+            let mut stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let (local, remote) = (stream.local_addr().unwrap(), stream.peer_addr().unwrap());
+            assert_eq!(unacknowledged_bytes(local, remote), Some(0));
+            stream.set_nonblocking(true).unwrap();
+            while io::Write::write(&mut stream, &[0; 4096]).is_ok() {}
+            assert!(unacknowledged_bytes(local, remote).unwrap() > 0);
         }
     }
 
