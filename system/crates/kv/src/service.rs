@@ -2,8 +2,8 @@
 //!
 //! A write is checked for size and quota before it is proposed. The first write over the quota raises a replicated
 //! alarm, which stays until it is cleared. While it is raised, puts are refused and deletes work. A put with an id
-//! still goes through the log, because it may be the retry of one that succeeded. The leader compacts old history
-//! (`compaction`).
+//! still goes through the log, because it may be the retry of one that an earlier leader took. A retry waits for the
+//! pending write with its id (`retries`). The leader compacts old history (`compaction`).
 
 use std::sync::Arc;
 
@@ -17,16 +17,20 @@ use super::{
     command::{Action, Alarm, Command, CommandResult, Refusal},
     consistency_check,
     machine::KvMachine,
+    pending::PendingWrites,
     store::{KeyValue, RevisionError, Store},
     traces::Traces,
+    uploads::Uploads,
 };
 use queuebench_raft::node::{Node, ReadPolicy, WriteError, reads::ReadError};
 use queuebench_service::telemetry::{
     metrics::{Counter, Registry},
     trace_context::TraceContext,
 };
+use retries::Turn;
 
 mod compaction;
+pub(crate) mod retries;
 
 /// Largest body of a request, and so the largest value.
 pub const REQUEST_BYTES_MAX: usize = 1_572_864;
@@ -93,6 +97,8 @@ pub struct Kv {
     node: Arc<Node<KvMachine>>,
     limits: Limits,
     budget: ByteBudget,
+    uploads: Uploads,
+    pending: PendingWrites,
     traces: Option<Traces>,
     committed: Counter,
     rejected: Counter,
@@ -122,6 +128,8 @@ impl Kv {
             node,
             limits,
             budget: ByteBudget::default(),
+            uploads: Uploads::default(),
+            pending: PendingWrites::default(),
             traces: tracer.map(Traces::new),
             committed: proposals("committed"),
             rejected: proposals("rejected"),
@@ -152,6 +160,11 @@ impl Kv {
         &self.budget
     }
 
+    /// The bodies that are still arriving.
+    pub(super) fn uploads(&self) -> &Uploads {
+        &self.uploads
+    }
+
     /// Replicates a command as the leader, as part of a trace if the client has one.
     ///
     /// # Errors
@@ -179,41 +192,56 @@ impl Kv {
         result.map(|(_, answer)| answer)
     }
 
-    /// Checks size and quota, then proposes the write on this node.
+    /// Checks size and quota, then proposes the write on this node, unless it is a retry.
     pub(super) async fn write_checked(
         &self,
         command: &Command,
     ) -> Result<(Option<u64>, CommandResult), KvError> {
         let bytes = encoded(command)?;
-        let cost = command.cost_bytes();
-        if cost > 0 && self.limits.quota_bytes > 0 {
-            let (used, raised, repeated) = self
-                .node
-                .machine()
-                .read(|store| (store.bytes(), store.no_space(), store.remembers(&command.request_id)));
-            let over = used + cost > self.limits.quota_bytes;
-            // A retry of an applied write needs no space.
-            if !repeated && (raised || over) && self.node.leads() {
-                if !raised {
-                    tracing::warn!(
-                        used,
-                        quota = self.limits.quota_bytes,
-                        "the quota is used up, writes stop"
-                    );
-                    self.set_alarm(true).await?;
-                }
-                if command.request_id.is_empty() {
-                    return Err(KvError::NoSpace);
-                }
-                // An earlier attempt may be in the log but not yet applied, so the state machine must decide.
-            }
+        // A member that does not lead refuses a retry like any other write.
+        if command.request_id.is_empty() || !self.node.leads() {
+            self.check_quota(command).await?;
+            let (index, answer) = self.propose(bytes).await?;
+            return Ok((Some(index), answer));
         }
-        let (index, answer) = self.propose(bytes).await?;
+        let attempt = self.attempt(&command.request_id, &bytes, self.node.identity().node());
+        let claim = match self.turn(attempt).await? {
+            Turn::Answered(reply) => return Ok((None, decoded(reply)?)),
+            Turn::Send(claim) => claim,
+        };
+        self.check_quota(command).await?;
+        let node = self.node.clone();
+        let written = self.send(attempt, claim, async move { node.write_until_decided(bytes).await }).await;
+        let (index, answer) = self.counted(written)?;
         Ok((Some(index), answer))
     }
 
+    async fn check_quota(&self, command: &Command) -> Result<(), KvError> {
+        let cost = command.cost_bytes();
+        if cost == 0 || self.limits.quota_bytes == 0 {
+            return Ok(());
+        }
+        let (used, raised) = self.node.machine().read(|store| (store.bytes(), store.no_space()));
+        let over = used + cost > self.limits.quota_bytes;
+        if (raised || over) && self.node.leads() {
+            if !raised {
+                tracing::warn!(used, quota = self.limits.quota_bytes, "the quota is used up, writes stop");
+                self.set_alarm(true).await?;
+            }
+            if command.request_id.is_empty() {
+                return Err(KvError::NoSpace);
+            }
+            // An attempt at an earlier leader may be in the log but not yet applied, so the state machine must decide.
+        }
+        Ok(())
+    }
+
     async fn propose(&self, command: Bytes) -> Result<(u64, CommandResult), KvError> {
-        let result = self.node.write_at(command).await;
+        self.counted(self.node.write_at(command).await)
+    }
+
+    /// Counts the outcome of a proposal, and decodes its reply.
+    fn counted(&self, result: Result<(u64, Bytes), WriteError>) -> Result<(u64, CommandResult), KvError> {
         let outcome = match &result {
             Ok(_) => &self.committed,
             Err(WriteError::Unknown(_)) => &self.unknown,

@@ -178,12 +178,8 @@ impl Store {
             return self.refused(Refusal::Corrupt).encode_to_vec().into();
         }
         let id = &command.request_id;
-        if let Some(answer) = self.answers.get(id) {
-            let before = CommandResult::decode(answer.clone()).map_or(0, |answer| answer.command_checksum);
-            if before != 0 && checksum != 0 && before != checksum {
-                return self.refused(Refusal::IdReused).encode_to_vec().into();
-            }
-            return answer.clone();
+        if let Some(answer) = self.cached(id, checksum) {
+            return answer;
         }
         let mut answer = match &command.action {
             Some(Action::Txn(txn)) => self.txn(txn),
@@ -206,6 +202,22 @@ impl Store {
             self.remember(Bytes::copy_from_slice(id), answer.clone());
         }
         answer
+    }
+
+    /// The reply that the log would give to a command whose id is remembered. There is none while the corruption alarm
+    /// is raised, because that depends on the command.
+    pub(super) fn replay(&self, id: &Bytes, checksum: u32) -> Option<Bytes> {
+        self.cached(id, checksum).filter(|_| !self.is_corrupt())
+    }
+
+    /// The cached response for this id, or a refusal if that belongs to a different command.
+    fn cached(&self, id: &Bytes, checksum: u32) -> Option<Bytes> {
+        let answer = self.answers.get(id)?;
+        let before = CommandResult::decode(answer.clone()).map_or(0, |answer| answer.command_checksum);
+        if before != 0 && checksum != 0 && before != checksum {
+            return Some(self.refused(Refusal::IdReused).encode_to_vec().into());
+        }
+        Some(answer.clone())
     }
 
     pub(super) fn remember(&mut self, id: Bytes, answer: Bytes) {

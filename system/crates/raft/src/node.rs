@@ -47,6 +47,7 @@ mod hand_over;
 mod heartbeat_pause;
 mod lag;
 pub(crate) mod leader_liveness;
+mod leadership;
 mod membership;
 mod peer_contact;
 pub mod reads;
@@ -223,7 +224,10 @@ impl<M: Machine> Node<M> {
     /// Whether the leader that Raft names may be stale. That is so after four election timeouts without a message from
     /// it or, on the leader, without a response from a majority.
     fn is_cut_off(&self) -> bool {
-        let timeout = self.election_timeout * 4;
+        self.is_cut_off_for(self.election_timeout * 4)
+    }
+
+    fn is_cut_off_for(&self, timeout: Duration) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state != ServerState::Leader {

@@ -86,8 +86,8 @@ impl Multiplexed {
 }
 
 /// A peer's response.
-pub(super) struct Reply {
-    pub(super) payload: Bytes,
+pub(crate) struct Reply {
+    pub(crate) payload: Bytes,
     /// The [promise](Terms::promise) of the process that responded.
     pub(super) promise: Duration,
 }
@@ -303,7 +303,7 @@ impl PeerLink {
     }
 
     /// Sends a request of any size. Gives up only after it has made no progress for `silence`.
-    pub(super) async fn transfer(
+    pub(crate) async fn transfer(
         &self,
         kind: FrameKind,
         payload: Bytes,

@@ -26,12 +26,32 @@ pub trait Forwarded: Send + Sync + 'static {
     fn write_here(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, WriteError>>;
 }
 
+/// When a follower stops waiting for the leader's response.
+#[derive(Clone, Copy)]
+enum Limit {
+    Total(Duration),
+    Silence(Duration),
+}
+
 impl<M: Machine> Node<M> {
     /// Forwards a write to the leader and returns the response of its application ([`Forwarded::write_here`]).
     ///
     /// # Errors
     /// See [`WriteError`]; only [`WriteError::Unknown`] leaves open whether it was applied.
     pub async fn forward(&self, request: Bytes, timeout: Duration) -> Result<Bytes, WriteError> {
+        self.forward_with(request, Limit::Total(timeout)).await
+    }
+
+    /// As [`Node::forward`], but gives up only after a write timeout without progress.
+    ///
+    /// # Errors
+    /// As [`Node::forward`].
+    #[doc(hidden)]
+    pub async fn forward_until_stalled(&self, request: Bytes) -> Result<Bytes, WriteError> {
+        self.forward_with(request, Limit::Silence(self.write_timeout)).await
+    }
+
+    async fn forward_with(&self, request: Bytes, limit: Limit) -> Result<Bytes, WriteError> {
         let Ok(_permit) = self.writes.try_acquire() else { return Err(WriteError::Busy) };
         let Some(leader) = self.leader().filter(|leader| leader.node != self.identity.node()) else {
             return Err(WriteError::NotLeader(None));
@@ -41,7 +61,12 @@ impl<M: Machine> Node<M> {
             tracing::debug!(%error, leader = leader.url, "cannot connect to the leader to forward a write");
             return Err(WriteError::NotLeader(Some(leader)));
         }
-        let answer = link.call(FrameKind::Write, request, timeout).await;
+        let answer = match limit {
+            Limit::Total(timeout) => link.call(FrameKind::Write, request, timeout).await,
+            Limit::Silence(silence) => {
+                link.transfer(FrameKind::Write, request, silence).await.map(|reply| reply.payload)
+            }
+        };
         match answer.and_then(|answer| decode(&answer)) {
             // The leader stopped before it began the write.
             Ok(Err(WriteError::Stopped(_))) => Err(WriteError::NotLeader(None)),

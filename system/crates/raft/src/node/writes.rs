@@ -53,6 +53,16 @@ impl<M: Machine> Node<M> {
         self.replicate(command).await
     }
 
+    /// As [`Node::write_at`], but waits until Raft knows the outcome. The caller must limit that wait.
+    ///
+    /// # Errors
+    /// As [`Node::write`].
+    #[doc(hidden)]
+    pub async fn write_until_decided(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
+        let _permit = self.admit()?;
+        self.replicate_until_decided(command).await
+    }
+
     /// Admits one more write, unless this node is overloaded or stopped.
     pub(super) fn admit(&self) -> Result<SemaphorePermit<'_>, WriteError> {
         let permit = self.writes.try_acquire().map_err(|_| WriteError::Busy)?;
@@ -71,22 +81,24 @@ impl<M: Machine> Node<M> {
     /// # Errors
     /// As [`Node::write`], but never [`WriteError::Busy`].
     pub async fn replicate(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
-        let write = async {
-            loop {
-                let written = self.raft.client_write(Command(command.clone())).await;
-                if !lacks_quorum(&written) || !self.has_quorum().await {
-                    return written;
-                }
+        let written = tokio::time::timeout(self.write_timeout, self.replicate_until_decided(command)).await;
+        written.unwrap_or_else(|_| Err(WriteError::Unknown("it was not committed in time".into())))
+    }
+
+    async fn replicate_until_decided(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
+        let written = loop {
+            let written = self.raft.client_write(Command(command.clone())).await;
+            if !lacks_quorum(&written) || !self.has_quorum().await {
+                break written;
             }
         };
-        match tokio::time::timeout(self.write_timeout, write).await {
-            Err(_) => Err(WriteError::Unknown("it was not committed in time".into())),
-            Ok(Ok(done)) => Ok((done.log_id.index, done.data.0)),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
+        match written {
+            Ok(done) => Ok((done.log_id.index, done.data.0)),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
                 Err(WriteError::NotLeader(self.redirect_target(to)))
             }
             // The core may have replicated the write before it stopped.
-            Ok(Err(error)) => Err(WriteError::Unknown(error.to_string())),
+            Err(error) => Err(WriteError::Unknown(error.to_string())),
         }
     }
 
