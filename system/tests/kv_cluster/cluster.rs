@@ -212,6 +212,11 @@ impl Cluster {
         }
     }
 
+    /// The link that `from` opens to `to`.
+    pub(crate) fn link(&self, from: usize, to: usize) -> &Link {
+        &self.links[from][to]
+    }
+
     /// The links that `from` opens to the others, and those that they open to it.
     pub(crate) fn links_of(&self, from: usize) -> impl Iterator<Item = [&Link; 2]> {
         let others = (0..self.links.len()).filter(move |other| *other != from);

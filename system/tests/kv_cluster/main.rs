@@ -28,4 +28,5 @@ mod released;
 mod restart;
 mod retries;
 mod security;
+mod slow_clients;
 mod traces;

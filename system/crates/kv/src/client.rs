@@ -3,7 +3,7 @@
 //! The client asks the seeds for the leader and sends its request there. It retries after redirects, elections and
 //! broken connections until its deadline. Every write carries a unique id, so a retry after a lost response is applied
 //! only once. Writes also ask followers to forward them, so one reachable seed is enough, whatever addresses the
-//! members use among themselves.
+//! members use among themselves. The client leaves a member only when the attempt there makes no progress (`attempt`).
 
 use std::{error::Error as _, sync::Arc, time::Duration};
 
@@ -17,15 +17,20 @@ use tokio::time::Instant;
 
 use queuebench_raft::tls::connector::Connector;
 
+mod attempt;
 mod backup;
 
+use attempt::Attempt;
 pub use backup::BackupError;
 
+/// How long a member may take to answer a short question, and how long an attempt may go without progress.
 const TRY_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Request header that asks a follower to forward a write to the leader instead of redirecting the client.
 pub const FORWARD: &str = "x-kv-forward";
+/// Request header with the id of a write.
+pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// An HTTP client with a deadline per request.
 #[derive(Debug, Clone)]
@@ -92,28 +97,29 @@ impl HttpClient {
         body: Bytes,
         timeout: Duration,
     ) -> Result<HttpAnswer, HttpError> {
-        let mut request = Request::builder().method(method).uri(url);
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        let request = request.body(Full::new(body))?;
-        let exchange = async {
-            let response = self.client.request(request).await;
-            let response = response.map_err(|error| {
-                // The client's error says where it failed; its source says why.
-                let reason = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-                if error.is_connect() {
-                    HttpError::Unreachable(reason)
-                } else {
-                    HttpError::Connection(reason)
-                }
-            })?;
-            let (parts, body) = response.into_parts();
-            let body =
-                body.collect().await.map_err(|error| HttpError::Connection(error.to_string()))?.to_bytes();
-            Ok(HttpAnswer { status: parts.status, headers: parts.headers, body })
-        };
+        let exchange = self.exchange(request(method, url, headers, body)?, || {});
         tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(HttpError::Timeout))
+    }
+
+    /// Sends a request without a time limit, and calls `arrived` for each part of the response.
+    async fn exchange(
+        &self,
+        request: Request<Full<Bytes>>,
+        arrived: impl Fn(),
+    ) -> Result<HttpAnswer, HttpError> {
+        let response = self.client.request(request).await.map_err(|error| {
+            // The client's error says where it failed; its source says why.
+            let reason = error.source().map_or_else(|| error.to_string(), ToString::to_string);
+            if error.is_connect() { HttpError::Unreachable(reason) } else { HttpError::Connection(reason) }
+        })?;
+        arrived();
+        let (parts, body) = response.into_parts();
+        let body = body.map_frame(move |frame| {
+            arrived();
+            frame
+        });
+        let body = body.collect().await.map_err(|error| HttpError::Connection(error.to_string()))?;
+        Ok(HttpAnswer { status: parts.status, headers: parts.headers, body: body.to_bytes() })
     }
 
     /// GET.
@@ -123,6 +129,19 @@ impl HttpClient {
     pub async fn get(&self, url: &str) -> Result<HttpAnswer, HttpError> {
         self.send(Method::GET, url, &[], Bytes::new(), TRY_TIMEOUT).await
     }
+}
+
+fn request(
+    method: Method,
+    url: &str,
+    headers: &[(&str, &str)],
+    body: Bytes,
+) -> Result<Request<Full<Bytes>>, HttpError> {
+    let mut request = Request::builder().method(method).uri(url);
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    Ok(request.body(Full::new(body))?)
 }
 
 /// Why an operation failed.
@@ -223,7 +242,7 @@ impl KvClient {
     async fn write(&self, method: Method, key: &[u8], body: Bytes) -> Result<HttpAnswer, KvClientError> {
         let id = uuid::Uuid::new_v4().to_string();
         let path = format!("/kv/{}", encode_key(key));
-        let headers = [("idempotency-key", &*id), (FORWARD, "1")];
+        let headers = [(IDEMPOTENCY_KEY, &*id), (FORWARD, "1")];
         self.send_with_retries(method, &path, &headers, &body, false).await
     }
 
@@ -277,9 +296,10 @@ impl KvClient {
                 }
                 // A target that never responds must leave time for the next.
                 let share = left / u32::try_from(targets.len() - tried).unwrap_or(u32::MAX).min(2);
-                let target = format!("{url}{path}");
-                let sent =
-                    self.http.send(method.clone(), &target, headers, body.clone(), share.min(TRY_TIMEOUT));
+                let sent = async {
+                    let request = request(method.clone(), &format!("{url}{path}"), headers, body.clone())?;
+                    Attempt::new(&self.http, url, share.min(TRY_TIMEOUT)).send(request, deadline).await
+                };
                 match sent.await {
                     Ok(answer) if final_answer(&answer) => return Ok(answer),
                     Ok(answer) => {

@@ -36,6 +36,9 @@ use queuebench_service::telemetry::{
 mod cluster;
 mod error;
 mod keys;
+mod progress;
+
+pub(crate) use progress::WriteProgress;
 
 /// What handlers share.
 #[derive(Debug, Clone)]
@@ -65,14 +68,17 @@ const METRICS: &str = "/metrics";
 const MEMBERS: &str = "/raft/members";
 /// Route that downloads the whole state as a file.
 pub(super) const BACKUP: &str = "/raft/backup";
+/// Route that says how far a write has come.
+pub(super) const PROGRESS: &str = "/raft/progress";
 
 /// Route labels for the request metrics, apart from the key routes.
-const ROUTES: [&str; 12] = [
+const ROUTES: [&str; 13] = [
     "/raft/leader",
     "/raft/state",
     "/raft/hash",
     "/raft/identity",
     BACKUP,
+    PROGRESS,
     MEMBERS,
     "/raft/transfer",
     "/alarms",
@@ -89,6 +95,7 @@ fn router(api: Api) -> Router {
         .route("/raft/hash", get(cluster::hash))
         .route("/raft/identity", get(cluster::identity))
         .route(BACKUP, get(cluster::backup))
+        .route(PROGRESS, get(progress::of_write))
         .route(MEMBERS, get(cluster::members).post(cluster::add))
         .route("/raft/members/{id}", delete(cluster::remove))
         .route("/raft/transfer", post(cluster::transfer))

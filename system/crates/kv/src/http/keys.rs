@@ -19,7 +19,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::{Api, error::ApiError};
 use crate::{
     admission::BODY_TIMEOUT,
-    client::FORWARD,
+    client::{self, FORWARD},
     command::{Command, CommandResult, Compare},
     service::{Consistency, List, PAIRS_MAX, REQUEST_BYTES_MAX, REQUEST_ID_MAX},
     store::{KeyValue, prefix_end},
@@ -35,7 +35,7 @@ const DISCARDED_MAX: usize = 16 << 20;
 const REVISION: HeaderName = HeaderName::from_static("x-kv-revision");
 const MOD_REVISION: HeaderName = HeaderName::from_static("x-kv-mod-revision");
 const VERSION: HeaderName = HeaderName::from_static("x-kv-version");
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static(client::IDEMPOTENCY_KEY);
 
 pub(super) async fn handle(api: &Api, request: Request) -> Response {
     let (parts, body) = request.into_parts();
@@ -212,6 +212,15 @@ fn conditions(headers: &HeaderMap, key: &Bytes) -> Result<Vec<Compare>, ApiError
     Ok(compares)
 }
 
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&HeaderValue>, ApiError> {
+    let id = headers.get(IDEMPOTENCY_KEY);
+    if id.is_some_and(|id| id.is_empty() || id.len() > REQUEST_ID_MAX) {
+        let message = format!("idempotency-key must be 1 to {REQUEST_ID_MAX} bytes long");
+        return Err(ApiError::bad_request(message));
+    }
+    Ok(id)
+}
+
 /// Executes `command` on `key`, with the conditions, idempotency key and forwarding that the headers ask for.
 async fn write(
     api: &Api,
@@ -221,11 +230,7 @@ async fn write(
     uri: &Uri,
 ) -> Result<CommandResult, ApiError> {
     let mut command = command.only_if(conditions(headers, key)?);
-    if let Some(id) = headers.get(IDEMPOTENCY_KEY) {
-        if id.is_empty() || id.len() > REQUEST_ID_MAX {
-            let message = format!("idempotency-key must be 1 to {REQUEST_ID_MAX} bytes long");
-            return Err(ApiError::bad_request(message));
-        }
+    if let Some(id) = idempotency_key(headers)? {
         command = command.with_request_id(Bytes::copy_from_slice(id.as_bytes()));
     }
     let trace = api.kv.trace(|| headers.get(TRACEPARENT).map(HeaderValue::as_bytes));
@@ -246,7 +251,7 @@ async fn write(
 }
 
 /// Reads the whole body. Without `keep` it drains and discards the body, as it does an oversized one.
-async fn read_body(headers: &HeaderMap, mut body: Body, keep: bool) -> Result<Bytes, ApiError> {
+async fn read_body(api: &Api, headers: &HeaderMap, mut body: Body, keep: bool) -> Result<Bytes, ApiError> {
     let too_large = || {
         let message = format!("the body is larger than {REQUEST_BYTES_MAX} bytes");
         ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
@@ -260,11 +265,17 @@ async fn read_body(headers: &HeaderMap, mut body: Body, keep: bool) -> Result<By
     let mut first = Bytes::new();
     let mut whole = BytesMut::new();
     let mut length = 0;
+    let mut upload = None;
     while let Some(frame) = body.frame().await {
         let Ok(part) = frame.map_err(cut_off)?.into_data() else { continue };
         length += part.len();
         if length > DISCARDED_MAX {
             break;
+        }
+        if !body.is_end_stream()
+            && let Ok(Some(id)) = idempotency_key(headers)
+        {
+            upload.get_or_insert_with(|| api.kv.uploads().begin(id)).note(length);
         }
         if length > most {
             whole = BytesMut::new();
@@ -300,8 +311,9 @@ pub(super) async fn receive(
 ) -> Result<(Bytes, OwnedSemaphorePermit), ApiError> {
     // Reserve the announced length up front, because the body stays in memory until the response.
     let permit = api.kv.budget().take(body.size_hint().upper().unwrap_or(u64::MAX));
-    let whole =
-        tokio::time::timeout(BODY_TIMEOUT, read_body(headers, body, permit.is_ok())).await.map_err(|_| {
+    let whole = tokio::time::timeout(BODY_TIMEOUT, read_body(api, headers, body, permit.is_ok()))
+        .await
+        .map_err(|_| {
             let message = format!("the body did not arrive within {BODY_TIMEOUT:?}");
             ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message)
         })?;
