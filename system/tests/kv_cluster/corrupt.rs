@@ -25,7 +25,9 @@ async fn a_state_that_differs_stops_reads_and_writes_until_it_is_cleared() {
     // Simulates a memory fault or a bug.
     kv((leader + 1) % 3).node().machine().apply(0, Command::put("a", "2").encode_bytes());
     kv(leader).compare_states().await.unwrap();
-    until("the alarm on all members", async || (0..3).all(differs).then_some(())).await;
+    // Two hashes can raise the alarm. A third that came after it was cleared would raise it again.
+    let has_ended = |index: usize| differs(index) && checks(index).1 == 3;
+    until("the alarm on all members", async || (0..3).all(has_ended).then_some(())).await;
     for index in 0..3 {
         let read = kv(index).read(Consistency::Serializable, Store::revision).await;
         assert!(matches!(read, Err(ReadError::Corrupt)), "{read:?}");
