@@ -159,7 +159,9 @@ impl Objective {
             let inconclusive =
                 with(|outcome| matches!(outcome, LimitOutcome::Tolerated | LimitOutcome::Inconclusive));
             found.extend(inconclusive.map(Ruled::reason).filter(|_| subject.cut_round().is_none()));
-            if let (Some(first), [_, _, ..]) = (found.first_mut(), phases) {
+            if phases.len() > 1
+                && let Some(first) = found.first_mut()
+            {
                 first.insert_str(0, &format!("in {phase}, "));
             }
             reasons.extend(found);

@@ -94,7 +94,10 @@ fn condition<T>(
     let has_unit = value.ends_with(char::is_alphabetic)
         || path.rsplit('.').next().is_some_and(|key| key.to_lowercase().contains("_us"));
     // k6 writes `p(95)<500`, and means milliseconds.
-    if let (Limit::Value(number), true, false) = (limit, path.ends_with(')'), has_unit) {
+    if let Limit::Value(number) = limit
+        && path.ends_with(')')
+        && !has_unit
+    {
         return Ok((target, operator, Limit::Value(number * 1e3)));
     }
     if unit == Unit::Microseconds && !has_unit && limit != Limit::Value(0.0) {

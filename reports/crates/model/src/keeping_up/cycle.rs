@@ -64,7 +64,8 @@ impl Cycle {
             }
             // A backlog that goes on falling has not begun a turn yet.
             if step.backlog < last.low {
-                (last.low, last.peak) = (step.backlog, step.backlog);
+                last.low = step.backlog;
+                last.peak = step.backlog;
             }
             // The messages that still wait belong to the next turn.
             last.longest_wait_s = last.longest_wait_s.max(step.waits.p95_us / 1e6);
