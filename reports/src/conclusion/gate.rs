@@ -171,10 +171,6 @@ impl Gate {
         }
     }
 
-    pub(super) fn allows(&self, value: f64, limit: f64) -> bool {
-        self.operator.holds(value, limit)
-    }
-
     /// Whether it limits a percentile that rare stalls of the subject decide.
     #[doc(hidden)]
     pub fn is_about_tail(&self) -> bool {
@@ -307,7 +303,7 @@ impl Gate {
         // A reader of the record must not find a value that meets the limit of a gate that did not pass.
         let shows_outcome = |value: &f64| match (ruling.outcome, limit) {
             (LimitOutcome::Inconclusive, Some(limit)) => !self.operator.may_hold(ruling.reading.range, limit),
-            (LimitOutcome::Failed, Some(limit)) => !self.allows(*value, limit),
+            (LimitOutcome::Failed, Some(limit)) => !self.operator.holds(*value, limit),
             _ => true,
         };
         GateResult {

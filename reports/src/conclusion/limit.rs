@@ -1,12 +1,11 @@
 //! The one rule book for limits. Gates, objectives, searches and load tests all ask [`Judge::rule`].
 //!
 //! 1. Every message that was due counts, unless the user planned or allowed its failure ([`failures`], [`grants`]).
-//! 2. Only noise may be outvoted. The median of the trials must meet a limit, and so must each trial that stands alone.
+//! 2. Only noise may be outvoted. The median of the trials must meet a limit, and so must some single trials ([`evidence`]).
 //! 3. A figure is a range, and the whole range must pass ([`reading`]).
 
 use queuebench_model::{
-    Direction, Metric, NOISE_THRESHOLD, Phase, Stage, Subject, Trial, Unit, condition::Operator,
-    recovery::phase_of,
+    Metric, NOISE_THRESHOLD, Phase, Subject, Trial, Unit, condition::Operator, recovery::phase_of,
 };
 
 use crate::{
@@ -18,6 +17,7 @@ use crate::{
 };
 
 mod baseline;
+mod evidence;
 mod excuse;
 mod failures;
 pub(super) mod grants;
@@ -25,12 +25,14 @@ mod measure;
 mod not_measured;
 mod of_run;
 mod of_trial;
+mod outages;
 mod reading;
 
 pub(crate) use baseline::FEW_TRIALS_FACTOR;
 use grants::Grants;
 pub(crate) use measure::Measure;
 pub(super) use not_measured::{out_of_sight, why_not_measured};
+pub(super) use outages::TOO_SHORT;
 pub(crate) use reading::{Reading, number};
 
 /// How a limit ends. A worse outcome is greater.
@@ -88,11 +90,6 @@ impl Ruling {
             LimitOutcome::Tolerated | LimitOutcome::Inconclusive => self.reading.doubt.as_deref(),
         }
     }
-
-    /// The first of two equal outcomes stays.
-    fn or_worse(self, other: Self) -> Self {
-        if other.outcome > self.outcome { other } else { self }
-    }
 }
 
 /// Judges the limits on one subject.
@@ -101,19 +98,12 @@ pub(crate) struct Judge<'r> {
     table: &'r Table,
     subject: &'r Subject,
     grants: Grants,
+    /// The trial of its hold.
+    held: Option<Trial>,
     /// The rate that keeps all workers busy, if consumers work.
     pub(super) worker_limit_per_s: Option<f64>,
     /// An objective judges each hold by itself, as a run of that one trial.
     pub(super) counts_hold: bool,
-}
-
-/// One trial of a phase. A trial that failed, and the hold of an earlier release, have only a reading.
-struct Sample {
-    reading: Reading,
-    trial: Option<Trial>,
-    /// Whether the median has it. One that the machine disturbed may not.
-    is_counted: bool,
-    is_hold: bool,
 }
 
 impl<'r> Judge<'r> {
@@ -125,6 +115,7 @@ impl<'r> Judge<'r> {
             table,
             subject,
             grants: Grants::of(run, subject, limits),
+            held: subject.hold.as_ref().and_then(|hold| hold.trial.clone()).map(Trial::from),
             worker_limit_per_s: subject.worker_limit_per_s.or(of_objective),
             counts_hold: true,
         }
@@ -161,37 +152,39 @@ impl<'r> Judge<'r> {
     }
 
     pub(super) fn rule(&self, phase: &str, measure: Measure, operator: Operator, limit: f64) -> Ruling {
-        let samples = self.samples(phase, measure);
-        let figure = self.figure(phase, measure, &samples);
+        let evidence = self.evidence(phase, measure);
+        let of = |reading: Reading| Ruling::of(reading, operator, limit);
         if !measure.is_limited_by(operator, limit) {
-            return Ruling::of(Self::largest(measure, figure, &samples), operator, limit);
+            return of(evidence.largest_or(&evidence.figure));
         }
         let doubt = || self.table.row(self.subject, phase).doubt;
-        let mut ruling = self.excused(Ruling::of(figure, operator, limit), phase, measure, limit, doubt);
-        for sample in Self::standing_alone(measure, &samples) {
-            let mut alone = Ruling::of(sample.reading.clone(), operator, limit);
-            let is_missed = alone.outcome == LimitOutcome::Failed;
-            if let Some(trial) = &sample.trial {
+        let mut ruling = self.excused(of(evidence.figure.clone()), phase, measure, limit, doubt);
+        for sample in &evidence.alone {
+            let mut alone = of(sample.reading.clone());
+            let is_noise = alone.reading.harm.is_none()
+                && (alone.outcome == LimitOutcome::Failed || measure == Measure::KeptUp);
+            if let Some((trial, _)) = sample.source {
                 let doubt = || Doubt::of_trial(self.run, self.subject, trial, phase);
                 alone = self.excused(alone, phase, measure, limit, doubt);
             }
-            let is_noise = alone.reading.harm.is_none() && (is_missed || measure == Measure::KeptUp);
             if alone.outcome == LimitOutcome::Inconclusive && is_noise {
                 alone.outcome = LimitOutcome::Tolerated;
             }
-            ruling = ruling.or_worse(alone);
+            if alone.outcome > ruling.outcome {
+                ruling = alone;
+            }
         }
         // Where the largest figure is the one that counts, it is also the one to show.
-        let largest = Self::largest(measure, ruling.reading.clone(), &samples);
-        if Ruling::of(largest.clone(), operator, limit).outcome == ruling.outcome {
-            ruling.reading = largest;
+        let largest = of(evidence.largest_or(&ruling.reading));
+        if largest.outcome == ruling.outcome {
+            ruling = largest;
         }
-        if ruling.outcome == LimitOutcome::Passed && self.may_hide_outage(phase, measure, limit) {
+        if ruling.outcome == LimitOutcome::Passed
+            && measure == Measure::Metric(Metric::Unavailable)
+            && let Some(doubt) = self.why_outages_may_hide(phase, &evidence, limit)
+        {
             ruling.reading.value = None;
-            return ruling.in_doubt(
-                LimitOutcome::Tolerated,
-                "this load cannot show so short an outage; raise the rate or the limit",
-            );
+            return ruling.in_doubt(LimitOutcome::Tolerated, doubt);
         }
         ruling
     }
@@ -203,98 +196,6 @@ impl<'r> Judge<'r> {
         counted
             .map(|(trial, phase)| (trial.index, self.read(trial, phase, Measure::Metric(metric))))
             .collect()
-    }
-
-    fn samples(&self, name: &str, measure: Measure) -> Vec<Sample> {
-        let subject = self.subject;
-        let metric = match measure {
-            Measure::Metric(metric) => metric,
-            Measure::KeptUp => Metric::Lag,
-            Measure::Count(_) => return Vec::new(),
-        };
-        let mut all = Vec::new();
-        for (trial, phase) in measured_as(subject, name) {
-            let mut reading = self.read(trial, phase, measure);
-            reading.place = (subject.trials.len() > 1).then(|| format!("in trial {}", trial.index + 1));
-            let is_counted = !is_skipped(subject, phase, metric);
-            // Only a trial that may stand alone is looked at again.
-            let trial = (reading.harm.is_some() || measure.is_largest()).then(|| trial.clone());
-            all.push(Sample { reading, trial, is_counted, is_hold: false });
-        }
-        // A count misses what happened in any stage that gave no result.
-        let lacks_stage = self.counts_hold && measure.is_count() && self.lacks_trials();
-        for _ in 0..subject.stages.failed_rounds.max(usize::from(lacks_stage)) {
-            let reading = Reading::unknown(of_trial::LACKS_TRIALS);
-            all.push(Sample { reading, trial: None, is_counted: true, is_hold: false });
-        }
-        all.extend(self.hold(name, measure).filter(|_| self.counts_hold));
-        all
-    }
-
-    /// `None` also if the run chose the rate of the hold, and if the figure needs an event that no hold has.
-    fn hold(&self, phase: &str, measure: Measure) -> Option<Sample> {
-        let subject = self.subject;
-        let hold = subject.hold.as_ref().filter(|hold| hold.trend.phase == phase)?;
-        let held_per_s = subject.stages.holds.last().and_then(|hold| hold.rate_per_s);
-        let own_per_s = subject.objective.as_ref().map(|objective| objective.rate_per_s);
-        let is_tried = subject.stages.figures_from != Stage::Rounds
-            || own_per_s.is_none() && !subject.curve.steps.is_empty()
-            || subject.headroom.is_some() && held_per_s > own_per_s;
-        let has_faults = subject.faults().next().is_some();
-        if is_tried || matches!(measure, Measure::Metric(metric) if metric.needs_event(has_faults)) {
-            return None;
-        }
-        let trial = hold.trial.clone().map(Trial::from);
-        let mut reading = match trial.as_ref().and_then(|trial| Some((trial, trial.phase(phase)?))) {
-            Some((trial, phase)) => self.read(trial, phase, measure),
-            None => Reading::of_earlier_hold(hold, measure)?,
-        };
-        reading.place = Some("in its hold".to_owned());
-        Some(Sample { reading, trial, is_counted: false, is_hold: true })
-    }
-
-    /// The figure of all trials together.
-    fn figure(&self, phase: &str, measure: Measure, samples: &[Sample]) -> Reading {
-        let counted =
-            Vec::from_iter(samples.iter().filter(|sample| sample.is_counted).map(|sample| &sample.reading));
-        match measure {
-            Measure::Count(count) => self.count(count),
-            Measure::KeptUp => self.kept_up(phase),
-            Measure::Metric(metric) => {
-                let mut median = Reading::median(&counted, metric.better());
-                // The table's figure is the same, unless somebody has edited the summary.
-                if let Some(stored) = self.subject.median(phase, metric)
-                    && counted.iter().all(|reading| reading.is_as_measured)
-                {
-                    median.value = Some(stored);
-                    median.range = [stored; 2];
-                }
-                median
-            }
-        }
-    }
-
-    /// The trials that no median may hide: one with failed messages or an outage, the hold, and each one where the largest
-    /// figure counts. The worst comes first.
-    fn standing_alone(measure: Measure, samples: &[Sample]) -> Vec<&Sample> {
-        let stands_alone = |sample: &&Sample| {
-            sample.reading.harm.is_some() || sample.is_hold || sample.is_counted && measure.is_largest()
-        };
-        let mut alone = Vec::from_iter(samples.iter().filter(stands_alone));
-        alone.sort_by(|a, b| b.reading.range[0].total_cmp(&a.reading.range[0]));
-        if measure.better() == Direction::Higher {
-            alone.reverse();
-        }
-        alone
-    }
-
-    fn largest(measure: Measure, figure: Reading, samples: &[Sample]) -> Reading {
-        match Self::standing_alone(measure, samples).first() {
-            Some(worst) if measure.is_largest() && worst.reading.range[0] > figure.range[0] => {
-                worst.reading.clone()
-            }
-            _ => figure,
-        }
     }
 }
 

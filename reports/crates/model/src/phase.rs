@@ -12,6 +12,7 @@ mod disturbance;
 mod latency;
 mod pacing;
 mod ranks;
+mod silence;
 mod timeline;
 mod watched;
 
@@ -21,6 +22,7 @@ pub use disturbance::{Disturbance, Metered, MeteredWindow};
 pub use latency::Latency;
 pub use pacing::PacingFacts;
 pub use ranks::{Latencies, Ranks};
+pub use silence::Silence;
 pub use timeline::{Slice, Timeline, Track, Waits};
 pub use watched::Watched;
 
@@ -52,6 +54,8 @@ pub struct Phase {
     /// The requests among `errors` and `unknown` that timed out. `response_us` has them, with the time that they waited.
     pub timed_out: u64,
     pub ranks: Ranks,
+    /// `None` if the trial did not look for outages, and in a record before 0.1.9.
+    pub silence: Option<Silence>,
     /// `None` in a closed phase, and in a record before 0.1.6.
     pub timeline: Option<Timeline>,
     /// Present if the end-to-end latencies come from watching a service's group.

@@ -7,7 +7,7 @@ use queuebench_model::{Metric, Obstacle, Subject, Trial, Unit, condition::Limit}
 use super::{Gate, GateResult, growth};
 use crate::{
     conclusion::{
-        limit::{Judge, LimitOutcome, number, out_of_sight, why_not_measured},
+        limit::{Judge, LimitOutcome, TOO_SHORT, number, out_of_sight, why_not_measured},
         table::Table,
     },
     run::Run,
@@ -56,10 +56,7 @@ impl Explained {
             _ if result.value.is_some() && result.limit.is_none() => {
                 (LimitOutcome::Inconclusive, "the baseline has no such figure; measure it again")
             }
-            _ if result.value.is_none() && result.holds => (
-                LimitOutcome::Tolerated,
-                "this load cannot show so short an outage; raise the rate or the limit",
-            ),
+            _ if result.value.is_none() && result.holds => (LimitOutcome::Tolerated, TOO_SHORT),
             _ if result.value.is_none() => (
                 LimitOutcome::Inconclusive,
                 "the run has no proven figure; mend the cause that its answer names",
@@ -92,6 +89,7 @@ impl Explained {
         let limit = result.limit.unwrap_or(f64::MAX);
         let mut ruling = judge.rule(&result.phase, gate.measure(&judge), gate.operator, limit);
         let reading = &ruling.reading;
+        let left_out = left_out(run, Self::unit(result), reading.left_out);
         // The record does not have the baseline, so the stored ratio decides.
         let has_ratio = result.baseline.is_some() || result.limit.is_none() && result.value.is_some();
         if has_ratio || matches!(gate.limit, Limit::Baseline(_)) && result.holds {
@@ -99,7 +97,7 @@ impl Explained {
                 line.figure = reading.words(Self::unit(result));
                 line.note.clone_from(&reading.doubt);
             }
-            line.note = line.note.or(left_out(run, Self::unit(result), reading.left_out));
+            line.note = line.note.or(left_out);
             return line;
         }
         if result.value.is_some() && !reading.is_known() {
@@ -117,11 +115,7 @@ impl Explained {
             }
             return line;
         }
-        let notes = ruling.reason().map(str::to_owned).into_iter().chain(left_out(
-            run,
-            Self::unit(result),
-            ruling.reading.left_out,
-        ));
+        let notes = ruling.reason().map(str::to_owned).into_iter().chain(left_out);
         let note = notes.reduce(|first, second| format!("{first}; {second}"));
         Self { outcome: ruling.outcome, figure: ruling.figure(Self::unit(result)), note, ..line }
     }

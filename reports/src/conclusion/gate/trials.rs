@@ -5,7 +5,12 @@ use std::fmt;
 use queuebench_model::Metric;
 
 use super::{Gate, GateResult};
-use crate::{conclusion::statistics::by_round, record, run::Run, text::Scale};
+use crate::{
+    conclusion::{limit::Judge, table::Table},
+    record,
+    run::Run,
+    text::Scale,
+};
 
 /// A gate that holds, although some trials are beyond its limit. It prints as a sentence.
 #[derive(Clone, Debug)]
@@ -20,12 +25,15 @@ pub struct BrokenInTrials {
 /// One for each such gate, subject and phase of a run whose gates are evaluated.
 pub fn broken_in_trials(run: &record::Run) -> Vec<BrokenInTrials> {
     let run = Run::decode(run);
+    let table = Table::of(&run);
     let of_result = |result: &GateResult| {
         let gate: Gate = result.gate.parse().ok()?;
         let metric: Metric = gate.metric().and(result.metric.parse().ok())?;
         let limit = result.limit?;
-        let values = by_round(run.subject(&result.subject)?, &result.phase, metric);
-        let broken: Vec<f64> = values.values().copied().filter(|value| !gate.allows(*value, limit)).collect();
+        let values =
+            Judge::new(&run, &table, run.subject(&result.subject)?, &[]).rounds(&result.phase, metric);
+        let figures = values.iter().filter_map(|(_, reading)| reading.value);
+        let broken: Vec<f64> = figures.filter(|value| !gate.operator.holds(*value, limit)).collect();
         let worst = broken.iter().copied().max_by(|a, b| (a - limit).abs().total_cmp(&(b - limit).abs()))?;
         Some(BrokenInTrials {
             result: result.clone(),

@@ -4,7 +4,7 @@
 
 use queuebench_model::{Direction, Metric, condition::Operator};
 
-use super::{Judge, LimitOutcome, Measure, Reading, Ruling};
+use super::{Judge, LimitOutcome, Measure, Ruling, evidence::Evidence};
 use crate::{
     conclusion::table::{Compared, Figure, Pairing},
     record::AgainstBaseline,
@@ -24,24 +24,24 @@ impl Judge<'_> {
         operator: Operator,
         times: f64,
     ) -> (Ruling, Option<f64>, Option<AgainstBaseline>) {
-        let figure_of = |judge: &Judge<'_>| {
-            let samples = judge.samples(phase, measure);
-            let figure = judge.figure(phase, measure, &samples);
-            let figure = if measure.is_count() { Self::largest(measure, figure, &samples) } else { figure };
-            (figure, samples)
+        let figure_of = |evidence: &Evidence<'_>| {
+            if measure.is_count() { evidence.largest_or(&evidence.figure) } else { evidence.figure.clone() }
         };
-        let (own, samples) = figure_of(self);
-        let other = baseline.map(|baseline| (baseline, figure_of(baseline)));
-        let Some((baseline, (before @ Reading { value: Some(base), .. }, earlier))) = other else {
-            return (Ruling { outcome: LimitOutcome::Inconclusive, reading: own }, None, None);
-        };
+        let evidence = self.evidence(phase, measure);
+        let own = figure_of(&evidence);
+        let unknown = (Ruling { outcome: LimitOutcome::Inconclusive, reading: own.clone() }, None, None);
+        let Some(baseline) = baseline else { return unknown };
+        let earlier = baseline.evidence(phase, measure);
+        let before = figure_of(&earlier);
+        let Some(base) = before.value else { return unknown };
         let limit = times * base;
         let mut ruling = Ruling::of(own.clone(), operator, limit);
         let mut against = None;
         // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
         let has_ratio =
             !measure.is_count() && !own.is_coarse && !before.is_coarse && own.range[1].is_finite();
-        if let (Measure::Metric(metric), true) = (measure, has_ratio)
+        if has_ratio
+            && let Measure::Metric(metric) = measure
             && let [now, then] = [self, baseline].map(|judge| judge.rounds_as_figure(phase, metric))
             && let Some(compared) = now.compare(&then, Pairing::AcrossRuns)
         {
@@ -60,17 +60,14 @@ impl Judge<'_> {
         }
 
         // A trial that stands alone is held against the worst such trial of the baseline.
-        let worst = Self::standing_alone(measure, &earlier)
-            .first()
-            .and_then(|sample| sample.reading.value)
-            .unwrap_or(base);
+        let worst = earlier.alone.first().and_then(|sample| sample.reading.value).unwrap_or(base);
         let room = if measure.is_count() || measure == Measure::KeptUp { 1.0 } else { FEW_TRIALS_FACTOR };
         let widest = match measure.better() {
             Direction::Lower => times * base.max(worst) * room,
             Direction::Higher => times * base.min(worst) / room,
         };
-        for sample in Self::standing_alone(measure, &samples) {
-            let alone = Ruling::of(sample.reading.clone(), operator, widest);
+        for sample in evidence.alone {
+            let alone = Ruling::of(sample.reading, operator, widest);
             let is_grave =
                 alone.outcome == LimitOutcome::Failed || alone.reading.harm.is_some() || measure.is_count();
             if measure.is_limited_by(operator, limit) && is_grave && alone.outcome > ruling.outcome {

@@ -39,6 +39,14 @@ impl Measure {
         )
     }
 
+    /// Whether a message counts as served once its request has a response, whatever the consumers get.
+    pub(super) fn ends_at_response(self) -> bool {
+        use Metric::{ErrorShare, Errors, ScheduleLagP99, ServiceP95, Throughput};
+        let Self::Metric(metric) = self else { return false };
+        metric.is_response_time()
+            || matches!(metric, Throughput | ServiceP95 | ScheduleLagP99 | Errors | ErrorShare)
+    }
+
     /// Whether the largest figure of the trials counts, in place of their median.
     pub(super) fn is_largest(self) -> bool {
         let is_extreme = |metric: Metric| metric.quantile() == Some(1.0);

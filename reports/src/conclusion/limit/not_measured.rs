@@ -5,41 +5,37 @@ use queuebench_model::{
     recovery::{phase_of, recovery_after},
 };
 
-use super::{Judge, Reading};
+use super::Reading;
 use crate::conclusion::statistics::by_round;
 
-impl Judge<'_> {
-    pub(super) fn not_measured(&self, trial: &Trial, phase: &Phase, metric: Metric) -> Reading {
-        let mut faults = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));
-        if let Some(gauge) = gauge(metric) {
-            let why = why_no_cost(self.subject, trial, phase, gauge);
-            return Reading::unknown(&format!(
-                "it was not measured, as {why}; change that, or drop the limit"
-            ));
-        }
-        Reading::unknown(match metric {
-            _ if phase.acknowledged() == 0 || trial.lacks_messages() => {
-                "messages are missing; mend the cause that the answer names"
-            }
-            Metric::Recovery
-                if faults.clone().any(|fault| {
-                    recovery_after(trial, fault).is_some_and(|after| after.is_unrecovered())
-                }) =>
-            {
-                "it had not recovered when the load ended; make the load longer"
-            }
-            Metric::Recovery | Metric::Unavailable if faults.next().is_some() => {
-                "too little calm load came before or after the fault; make the load longer"
-            }
-            Metric::Recovery | Metric::FaultP95 => {
-                "no fault in this phase gives that figure; name the phase of the fault"
-            }
-            Metric::MissingShare => {
-                "only a service with --results has that figure; give --results, or limit delivery.lost"
-            }
-            _ => "this phase has no such figure; name one that has it, or limit another metric",
-        })
+pub(super) fn not_measured(subject: &Subject, trial: &Trial, phase: &Phase, metric: Metric) -> Reading {
+    let mut faults = trial.faults.iter().filter(|fault| phase_of(trial, fault) == Some(phase));
+    if let Some(gauge) = gauge(metric) {
+        let why = why_no_cost(subject, trial, phase, gauge);
+        return Reading::unknown(&format!("it was not measured, as {why}; change that, or drop the limit"));
     }
+    Reading::unknown(match metric {
+        _ if phase.acknowledged() == 0 || trial.lacks_messages() => {
+            "messages are missing; mend the cause that the answer names"
+        }
+        Metric::Recovery
+            if faults
+                .clone()
+                .any(|fault| recovery_after(trial, fault).is_some_and(|after| after.is_unrecovered())) =>
+        {
+            "it had not recovered when the load ended; make the load longer"
+        }
+        Metric::Recovery | Metric::Unavailable if faults.next().is_some() => {
+            "too little calm load came before or after the fault; make the load longer"
+        }
+        Metric::Recovery | Metric::FaultP95 => {
+            "no fault in this phase gives that figure; name the phase of the fault"
+        }
+        Metric::MissingShare => {
+            "only a service with --results has that figure; give --results, or limit delivery.lost"
+        }
+        _ => "this phase has no such figure; name one that has it, or limit another metric",
+    })
 }
 
 fn gauge(metric: Metric) -> Option<Gauge> {

@@ -1,13 +1,13 @@
 //! Reads a figure from one trial, as the range in which its truth lies.
 
 use queuebench_model::{
-    Doubt, FAILED_SHARE_MAX, Hold, KeptUp, Metric, Phase, Track, Trial, Unit, Waits,
-    recovery::{may_hide_outage, phase_of},
+    FAILED_SHARE_MAX, Hold, KeptUp, Metric, Phase, Subject, Trial, Unit, recovery::phase_of,
 };
 
-use super::{Judge, Measure, Reading, failures::Failures};
+use super::{Judge, Measure, Reading, failures::Failures, not_measured::not_measured};
 use crate::{
-    conclusion::{statistics::fault_cost::LASTING_S, table::keeping_up_in_trial},
+    conclusion::table::keeping_up_in_trial,
+    run::Run,
     text::{Scale, span},
 };
 
@@ -37,28 +37,25 @@ impl Reading {
     }
 }
 
+/// One phase of one trial, with the failures that count for a figure.
+pub(super) struct Observed<'r> {
+    pub(super) run: &'r Run,
+    pub(super) trial: &'r Trial,
+    pub(super) phase: &'r Phase,
+    pub(super) failures: Failures,
+}
+
 impl Judge<'_> {
     pub(super) fn read(&self, trial: &Trial, phase: &Phase, measure: Measure) -> Reading {
-        let ends_at_response = |metric: Metric| {
-            metric.is_response_time()
-                || matches!(
-                    metric,
-                    Metric::Throughput
-                        | Metric::ServiceP95
-                        | Metric::ScheduleLagP99
-                        | Metric::Errors
-                        | Metric::ErrorShare
-                )
+        let failures = if measure.ends_at_response() {
+            self.failed_requests(trial, phase)
+        } else {
+            self.failed_deliveries(trial, phase)
         };
-        let failures = match measure {
-            Measure::Metric(metric) if ends_at_response(metric) => self.failed_requests(trial, phase),
-            _ => self.failed_deliveries(trial, phase),
-        };
+        let observed = Observed { run: self.run, trial, phase, failures };
         let mut reading = match measure {
-            Measure::Metric(metric) => self.read_metric(trial, phase, metric, failures),
-            _ => {
-                Reading::of_keeping_up(keeping_up_in_trial(self.run, trial, phase).map(|found| found.kept_up))
-            }
+            Measure::Metric(metric) => observed.read(self.subject, metric),
+            _ => Reading::of_keeping_up(observed.kept_up()),
         };
         if trial.cut_short.is_some() {
             // A part of the load can show that it fell behind or that the largest figure is too high, and nothing else.
@@ -67,41 +64,43 @@ impl Judge<'_> {
             }
             reading = if measure.is_largest() { reading } else { Reading::unknown(LACKS_TRIALS) };
             reading.widen(f64::INFINITY, LACKS_TRIALS);
-            return reading;
-        }
-        let mut outages = trial
-            .outages
-            .iter()
-            .filter(|outage| outage.start_s < phase.end_s && outage.end_s() > phase.start_s);
-        if failures.total() > failures.unproven {
-            reading.harm = reading.harm.or(Some(failures.words(self.run.counted().many())));
-        } else if let Some(outage) = outages.next() {
-            reading.harm =
-                reading.harm.or(Some(format!("the trial had an outage of {}", span(outage.length_s))));
+        } else if failures.total() > failures.unproven {
+            reading.harm.get_or_insert_with(|| observed.failed());
+        } else if let Some(outage) = observed.outages().next() {
+            reading
+                .harm
+                .get_or_insert_with(|| format!("the trial had an outage of {}", span(outage.length_s)));
         }
         reading
     }
+}
 
-    fn read_metric(&self, trial: &Trial, phase: &Phase, metric: Metric, failures: Failures) -> Reading {
+impl Observed<'_> {
+    fn kept_up(&self) -> Option<KeptUp> {
+        keeping_up_in_trial(self.run, self.trial, self.phase).map(|found| found.kept_up)
+    }
+
+    fn failed(&self) -> String {
+        self.failures.words(self.run.counted().many())
+    }
+
+    fn read(&self, subject: &Subject, metric: Metric) -> Reading {
+        let Self { trial, phase, failures, .. } = *self;
         let has_fault = trial.faults.iter().any(|fault| phase_of(trial, fault) == Some(phase));
         if metric == Metric::Unavailable && !has_fault {
-            return self.unplanned_outages(trial, phase, failures);
+            return self.unavailable();
         }
-        let measured = metric.read(self.subject.provisioner, trial, phase).filter(|value| value.is_finite());
-        let mut reading = measured.map_or_else(|| self.not_measured(trial, phase, metric), Reading::exact);
+        let measured = metric.read(subject.provisioner, trial, phase).filter(|value| value.is_finite());
+        let mut reading =
+            measured.map_or_else(|| not_measured(subject, trial, phase, metric), Reading::exact);
         if let Some(quantile) = metric.quantile() {
-            self.count_failures(&mut reading, phase, metric, quantile, failures);
+            self.count_failures(&mut reading, metric, quantile);
         }
         let Some(value) = reading.value else { return reading };
-        let doubt = format!(
-            "{}; mend that, or allow it with a limit on error_share",
-            failures.words(self.run.counted().many())
-        );
+        let doubt = format!("{}; mend that, or allow it with a limit on error_share", self.failed());
         let open = (failures.unanswered + failures.unsent) as f64;
         match metric {
-            _ if metric.quantile().is_some() => {
-                self.add_doubts_of_latency(&mut reading, trial, phase, metric)
-            }
+            _ if metric.quantile().is_some() => self.add_doubts_of_latency(&mut reading, metric),
             _ if metric.outlasts_load(trial, phase) => {
                 reading.raise(f64::INFINITY);
                 let what = if metric == Metric::DrainTime { "backlog" } else { "outage" };
@@ -112,18 +111,12 @@ impl Judge<'_> {
                 let due = (phase.ended() + phase.unsent) as f64;
                 reading.widen((phase.errors + phase.unknown + phase.unsent) as f64 / due, &doubt);
             }
-            Metric::Received if trial.service.is_some() => {
-                self.add_work_under_way(&mut reading, trial, phase, failures)
-            }
+            Metric::Received if trial.service.is_some() => self.add_work_under_way(&mut reading),
             Metric::Lag => {
                 // At worst, each of them would have waited too.
                 reading.widen(value + failures.messages(), &doubt);
-                if trial
-                    .service
-                    .as_ref()
-                    .and_then(|service| service.group.as_ref())
-                    .is_some_and(|group| group.is_lag_unknown)
-                {
+                let group = trial.service.as_ref().and_then(|service| service.group.as_ref());
+                if group.is_some_and(|group| group.is_lag_unknown) {
                     reading.widen(
                         f64::INFINITY,
                         "the broker did not always tell the lag; limit the p95 instead",
@@ -148,14 +141,8 @@ impl Judge<'_> {
     }
 
     /// A failed message is slower than all others, so a percentile of all messages is a higher one of those that were served.
-    fn count_failures(
-        &self,
-        reading: &mut Reading,
-        phase: &Phase,
-        metric: Metric,
-        quantile: f64,
-        failures: Failures,
-    ) {
+    fn count_failures(&self, reading: &mut Reading, metric: Metric, quantile: f64) {
+        let Self { phase, failures, .. } = *self;
         let Some(latencies) = metric.latencies(phase) else { return };
         // Some latencies end before a message can fail. A request that timed out has one, of the time that it waited.
         let (failed, timed_out) = match metric {
@@ -166,9 +153,6 @@ impl Judge<'_> {
         };
         reading.left_out = failures.left_out;
         let served = latencies.count().saturating_sub(timed_out);
-        if failed == 0 {
-            return;
-        }
         if failed > failures.unproven {
             let [lowest, highest] = latencies.at(quantile, served, failed - failures.unproven);
             reading.raise(lowest);
@@ -177,16 +161,15 @@ impl Judge<'_> {
                 "the record has too few percentiles to count its failed messages; run it again",
             );
         }
-        let doubt = format!(
-            "{}, which may be our doing; mend the cause that the answer names",
-            failures.words(self.run.counted().many())
-        );
-        if failures.unproven > 0 {
+        if failures.unproven > 0 && failed > 0 {
+            let doubt =
+                format!("{}, which may be our doing; mend the cause that the answer names", self.failed());
             reading.widen(latencies.at(quantile, served, failed)[1], &doubt);
         }
     }
 
-    fn add_doubts_of_latency(&self, reading: &mut Reading, trial: &Trial, phase: &Phase, metric: Metric) {
+    fn add_doubts_of_latency(&self, reading: &mut Reading, metric: Metric) {
+        let Self { trial, phase, .. } = *self;
         if let Some(earliest_us) = metric.earliest(phase) {
             reading.widen_down(earliest_us, FROM_BROKER);
             reading.is_coarse = true;
@@ -224,10 +207,11 @@ impl Judge<'_> {
     }
 
     /// A service that commits seldom has finished more than its broker shows when the phase ends.
-    fn add_work_under_way(&self, reading: &mut Reading, trial: &Trial, phase: &Phase, failures: Failures) {
+    fn add_work_under_way(&self, reading: &mut Reading) {
+        let Self { phase, failures, .. } = *self;
         let finished = (phase.end_to_end_us.count + failures.left_out).min(phase.acknowledged());
         let all_per_s = phase.achieved_per_s * finished as f64 / phase.acknowledged().max(1) as f64;
-        match keeping_up_in_trial(self.run, trial, phase).map(|found| found.kept_up) {
+        match self.kept_up() {
             Some(KeptUp::Yes) => {
                 reading.raise(all_per_s);
                 reading.left_out = finished.saturating_sub(phase.end_to_end_us.count);
@@ -239,60 +223,4 @@ impl Judge<'_> {
             reading.widen_down(0.0, FROM_BROKER);
         }
     }
-
-    /// The search for outages leaves out a gap that it cannot tell from the subject's usual ways. But the outages lasted no
-    /// longer than the messages waited, or than the failed ones took to become due.
-    fn unplanned_outages(&self, trial: &Trial, phase: &Phase, failures: Failures) -> Reading {
-        let outages = trial
-            .outages
-            .iter()
-            .filter(|outage| outage.start_s < phase.end_s && outage.end_s() > phase.start_s);
-        let mut reading =
-            Reading::exact(outages.clone().fold(0.0, |sum, outage| sum + outage.length_s * 1e6));
-        reading.is_as_measured = false;
-        let is_read = self.run.consumes_in(&phase.name) && phase.end_to_end_us.count > 0;
-        let waits = if is_read { phase.end_to_end_us } else { phase.response_us };
-        let stalls_us = phase.timeline.as_ref().map_or(0.0, |timeline| {
-            let deliveries = timeline.deliveries.as_ref().filter(|_| is_read);
-            stalls_us(deliveries.unwrap_or(&timeline.responses), waits.min)
-        });
-        let longest_us = stalls_us.max(waits.max - waits.min).max(failures.share() * phase.length_s() * 1e6);
-        if longest_us >= LASTING_S * 1e6 {
-            reading.widen(
-                longest_us,
-                "messages waited or failed for that long, which may hide outages; look at the chart over time, or raise the limit",
-            );
-        }
-        if outages.clone().any(|outage| outage.is_lower_bound)
-            || matches!(trial.doubt, Some(Doubt::Unreadable(_)))
-        {
-            reading.widen(f64::INFINITY, "the trial did not see the end of an outage; make the load longer");
-        }
-        reading
-    }
-
-    /// Whether an outage that breaks this limit may fall between two messages.
-    pub(super) fn may_hide_outage(&self, phase: &str, measure: Measure, limit_us: f64) -> bool {
-        if measure != Measure::Metric(Metric::Unavailable) {
-            return false;
-        }
-        if self.subject.faults().next().is_some() {
-            return may_hide_outage(self.subject, phase, limit_us);
-        }
-        let spacing_s = |phase: &Phase| phase.offered_per_s.map_or(0.0, f64::recip);
-        self.subject.counted(phase).any(|(_, phase)| spacing_s(phase) > LASTING_S.max(limit_us / 1e6))
-    }
-}
-
-/// The sum of the times in which all messages waited; 0 for a subject that works that way, as one does that commits seldom.
-fn stalls_us(track: &Track, fastest_us: f64) -> f64 {
-    let slices = Vec::from_iter(track.slices.iter().filter(|waits| waits.count > 0));
-    let is_served = |waits: &&Waits| waits.min_us - fastest_us < LASTING_S * 1e6;
-    if 2 * slices.iter().filter(|waits| is_served(waits)).count() < slices.len() {
-        return 0.0;
-    }
-    // One late message is no stall.
-    let stalls =
-        slices.split(is_served).filter(|stall| stall.iter().map(|waits| waits.count).sum::<u64>() > 1);
-    stalls.map(|stall| stall.iter().map(|waits| waits.p95_us - fastest_us).fold(0.0, f64::max)).sum()
 }

@@ -82,7 +82,8 @@ impl Reading {
     }
 
     /// A trial without the figure might have had the worst one. So it can keep a limit from passing, but fails none.
-    pub(super) fn median(trials: &[&Self], better: Direction) -> Self {
+    pub(super) fn median(trials: &[Self], better: Direction) -> Self {
+        let trials = &Vec::from_iter(trials);
         let known = Vec::from_iter(trials.iter().copied().filter(|trial| trial.is_known()));
         let missing = trials.iter().find(|trial| !trial.is_known());
         let end = |trials: &[&Self], end: usize| {

@@ -1,4 +1,4 @@
-use queuebench_model::{Fault, FaultCost, FaultKind, MessagesHit, Metered, Victim};
+use queuebench_model::{Fault, FaultCost, FaultKind, MessagesHit, Metered, Silence, Victim};
 
 use super::LimitOutcome::{self, Failed, Inconclusive, Passed, Tolerated};
 use crate::{
@@ -165,12 +165,16 @@ fn outages_add_up_whether_or_not_they_were_found() {
         }
     }
     let mut run = one(Kind::Service, story.with_outage(0.001));
+    run.subjects[0].trials[0].phases[0].silence = Some(Silence { suspect_s: 2.4, with_steps_s: 2.4 });
     let mut outage = run.subjects[0].trials[0].outages.remove(0);
     assert_line(&gate(&run, &["unavailable < 2s"]), Inconclusive, "may hide outages");
     assert_line(&gate(&run, &["unavailable < 3s"]), Passed, "");
     outage.length_s = 1.2;
     run.subjects[0].trials[0].outages = vec![outage; 2];
     assert_line(&gate(&run, &["unavailable < 2s"]), Failed, "2.40 s");
+    // A record of an earlier release does not say how long its subject was silent.
+    run.subjects[0].trials[0].phases[0].silence = None;
+    assert_line(&gate(&run, &["unavailable < 3s"]), Inconclusive, "may hide outages");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use queuebench_model::{
     ConsumerFigures, Cost, Durability, Fact, GroupFigures, Latency, Phase, Provisioner, ResultFigures,
-    ServiceFigures, Side, Slice, Subject, Timeline, Track, Trial, UnplannedOutage, Waits, Watched,
+    ServiceFigures, Side, Silence, Slice, Subject, Timeline, Track, Trial, UnplannedOutage, Waits, Watched,
 };
 use serde_json::json;
 
@@ -99,7 +99,9 @@ impl Story {
         self.outage_s = length_s;
         for (number, fate) in self.fates.iter_mut().enumerate() {
             let due_s = number as f64 / PER_S;
-            if let (Fate::Served(took_s), true) = (fate, due_s >= 1.0) {
+            if let Fate::Served(took_s) = fate
+                && due_s >= 1.0
+            {
                 *took_s = took_s.max(1.0 + length_s - due_s);
             }
         }
@@ -173,6 +175,7 @@ impl Story {
                 disk_bytes: Some(acknowledged as f64),
                 network_bytes: Some(acknowledged as f64),
             },
+            silence: Some(Silence { suspect_s: self.outage_s, with_steps_s: self.outage_s }),
             ..Phase::default()
         };
         phase.take_rates_from_timeline();

@@ -3,7 +3,7 @@
 //! Nobody says when to look, so a gap must itself stand out: from our own pauses, and from how the subject works at other
 //! times. Each such gap then takes the place of a fault, and the rule for faults measures it.
 
-use queuebench_model::{Model, OutageWatch, Side, Trial, UnplannedOutage};
+use queuebench_model::{Model, OutageWatch, Side, Silence, Trial, UnplannedOutage};
 
 use super::outage::{Away, Gaps, PartGaps, side_of};
 use super::{
@@ -32,7 +32,7 @@ const BINS_AROUND: usize = 2_000;
 /// A service may take this long to reconnect and to fill its pipeline after an outage.
 const SERVICE_RESUMES_S: f64 = 2.0;
 
-/// Replaces the times of a trial's messages with its outages, if it has looked for them.
+/// Replaces the times of a trial's messages with its outages and the silence of each phase, if it has looked for outages.
 pub fn find_outages(trial: &mut Trial) {
     let Some(times) = trial.message_times.take_if(|times| times.watch.is_some()) else { return };
     let (Some(watch), Some(last_phase)) = (&times.watch, trial.phases.last()) else { return };
@@ -46,10 +46,12 @@ pub fn find_outages(trial: &mut Trial) {
     // A service reads on while we do not see it.
     let pauses_of_consumers = times.unread.iter().filter(|_| trial.service.is_none());
     let resumes_s = Vec::from_iter(pauses_of_consumers.map(|[_, to]| seconds(*to)));
-    keep_unexplained_gaps(&mut load, &own_pauses, &resumes_s, watch.shards);
+    let set_aside = keep_unexplained_gaps(&mut load, &own_pauses, &resumes_s, watch.shards);
 
     let lasting = load.gaps.parts.iter().flat_map(|part| &part.gaps).filter(|gap| length(gap) >= LASTING_S);
     let mut suspects = joined(lasting.copied().collect(), 0.0);
+    let unexplained = joined([&suspects[..], &set_aside.doubtful].concat(), 0.0);
+    let with_steps = joined([&unexplained[..], &set_aside.steps].concat(), 0.0);
     sort_by(&mut suspects, |a, b| length(b).total_cmp(&length(a)));
     suspects.truncate(2 * UnplannedOutage::KEPT_MAX);
     let search = Search { trial, watch, load: &load, own_pauses: &own_pauses };
@@ -60,6 +62,14 @@ pub fn find_outages(trial: &mut Trial) {
     }
     UnplannedOutage::keep_longest(&mut outages, UnplannedOutage::KEPT_MAX, |outage| outage);
     trial.outages = outages;
+    for phase in &mut trial.phases {
+        let within_s = |gaps: &[Period]| {
+            let overlaps_s = gaps.iter().map(|gap| gap[1].min(phase.end_s) - gap[0].max(phase.start_s));
+            overlaps_s.fold(0.0, |sum_s, overlap_s| sum_s + overlap_s.max(0.0))
+        };
+        phase.silence =
+            Some(Silence { suspect_s: within_s(&unexplained), with_steps_s: within_s(&with_steps) });
+    }
 }
 
 /// Takes out the short outages of a service that follow another at once.
@@ -103,9 +113,23 @@ impl OwnPauses {
     }
 }
 
+/// The lasting gaps in which the subject did serve nothing, but which prove no outage.
+#[derive(Default)]
+struct SetAside {
+    /// They look like its way of working.
+    steps: Vec<Period>,
+    /// A slow start, and steps that began as outages.
+    doubtful: Vec<Period>,
+}
+
 /// Takes out the lasting gaps that have another explanation than an outage. At `resumes_s`, the profile lets its consumers
 /// read again, which may have to join their group first.
-fn keep_unexplained_gaps(load: &mut Load<'_>, own_pauses: &OwnPauses, resumes_s: &[f64], shards: usize) {
+fn keep_unexplained_gaps(
+    load: &mut Load<'_>,
+    own_pauses: &OwnPauses,
+    resumes_s: &[f64],
+    shards: usize,
+) -> SetAside {
     for part in &mut load.gaps.parts {
         sort_by(&mut part.gaps, |a, b| a[0].total_cmp(&b[0]));
     }
@@ -116,26 +140,44 @@ fn keep_unexplained_gaps(load: &mut Load<'_>, own_pauses: &OwnPauses, resumes_s:
     let published = served(Side::Publishing);
     let delivered = served(Side::Delivering);
     let mut kept = Vec::new();
+    let mut set_aside = SetAside::default();
     for part in &load.gaps.parts {
         let side = side_of(part.part);
         let of_side = if side == Side::Publishing { published } else { delivered };
         let sparseness = (of_side as f64 / part.served.max(1) as f64).max(1.0);
         let history = History { load, part, side, sparseness, shards };
-        let unexplained = |gap: &Period| {
+        let mut unexplained = Vec::new();
+        let mut shortest_s = f64::INFINITY;
+        for gap in &part.gaps {
             if length(gap) < LASTING_S {
-                return Some(*gap);
+                unexplained.push(*gap);
+                continue;
             }
-            if side == Side::Delivering && resumes_s.contains(&gap[0]) {
-                return None;
+            let is_resuming = side == Side::Delivering && resumes_s.contains(&gap[0]);
+            let Some(seen) =
+                own_pauses.seen_part(*gap).filter(|seen| !is_resuming && !history.explains(*seen))
+            else {
+                continue;
+            };
+            let earlier = load.due_within([0.0, seen[0] - SERVINGS_APART_S]);
+            let is_step = history.works_in_steps(earlier, seen) || history.goes_on_in_steps(earlier, seen);
+            // Outages that follow each other look like steps after a while.
+            if is_step && length(&seen) < COMPARABLE_SHARE * shortest_s {
+                set_aside.steps.push(seen);
+            } else if is_step || !history.has_served(earlier, seen) {
+                set_aside.doubtful.push(seen);
+            } else {
+                shortest_s = shortest_s.min(length(&seen));
+                unexplained.push(seen);
             }
-            own_pauses.seen_part(*gap).filter(|seen| !history.explains(*seen))
-        };
-        kept.push(Vec::from_iter(part.gaps.iter().filter_map(unexplained)));
+        }
+        kept.push(unexplained);
     }
     for (part, gaps) in load.gaps.parts.iter_mut().zip(kept) {
         part.last_gap = part.last_gap.filter(|last| gaps.contains(last));
         part.gaps = gaps;
     }
+    set_aside
 }
 
 /// How one part was served around its gaps, which are sorted by their start.
@@ -149,16 +191,11 @@ struct History<'l> {
 }
 
 impl History<'_> {
+    /// Whether the subject was at work all through the gap.
     fn explains(&self, gap: Period) -> bool {
-        let earlier = self.load.due_within([0.0, gap[0] - SERVINGS_APART_S]);
         // One late message is no outage.
         let is_sparse = length(&gap) < 2.0 * self.sparseness * self.load.spacing_s(&episode(gap));
-        is_sparse
-            || !self.has_served(earlier, gap)
-            || self.works_in_steps(earlier, gap)
-            || self.goes_on_in_steps(earlier, gap)
-            || self.waits_for_its_turn(gap)
-            || self.has_only_slowed(gap)
+        is_sparse || self.waits_for_its_turn(gap) || self.has_only_slowed(gap)
     }
 
     /// The longest delay in a bin; `None` if none of its messages was served.

@@ -1,8 +1,9 @@
 //! Deploys a simulated service while its broker goes on.
 
+use queuebench_reports::{conclusion::summarize, gate, run::Run};
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::case::{Case, Health};
+use super::case::{Case, Health, Results};
 use crate::trial::simulation::outages::Checked;
 
 /// Every other service has a deployment of 1 to 8 s.
@@ -26,5 +27,51 @@ pub(in crate::trial::simulation) fn check(seed: u64) -> Checked {
             && start_s > 1.0 + 6.0 * usual_s,
         truth: case.deployment.clone(),
         case: format!("{case:.2?}"),
+    }
+}
+
+/// The line of `unavailable < 10s` for 40 s of a sound service that finishes nothing in these periods.
+fn line_of_gate(stalls_s: &[[f64; 2]]) -> String {
+    let mut case = Case::draw(0);
+    case.rate_per_s = 20;
+    case.length_s = 40;
+    case.work_s = 0.02;
+    case.health = Health::Sound;
+    case.broker = None;
+    case.results = Some(Results::One);
+    let mut messages = case.play();
+    for message in &mut messages {
+        if let Some([_, end_s]) =
+            stalls_s.iter().find(|[start_s, end_s]| (start_s..end_s).contains(&&message.done))
+        {
+            message.done = *end_s;
+        }
+    }
+    let mut run = super::run(&case, &messages);
+    summarize(&mut run);
+    let results = gate::results_of_all(&["unavailable < 10s".parse().unwrap()], &run, None);
+    gate::store(&mut run, &results);
+    gate::Explained::all(&Run::decode(&run.encode()))[0].to_string()
+}
+
+#[test]
+fn short_stalls_add_up_against_a_limit_however_much_of_the_load_they_cover() {
+    let stalls = |first_s: f64, length_s: f64, every_s: f64| {
+        let starts_s = (0..).map(|number| first_s + f64::from(number) * every_s);
+        Vec::from_iter(
+            starts_s.take_while(|start_s| *start_s < 38.0).map(|start_s| [start_s, start_s + length_s]),
+        )
+    };
+    for (stalls_s, start) in [
+        (Vec::new(), "✓"),
+        (stalls(5.0, 2.0, 10.0), "✓"),
+        (stalls(5.0, 2.0, 5.0), "✗ unavailable < 10s:"),
+        // After a few of these, the search takes them for the service's way of working.
+        (stalls(3.0, 2.5, 2.7), "✗ unavailable < 10s is inconclusive"),
+        // Nobody can tell these from a transaction every 3 s.
+        (stalls(0.0, 3.0, 3.0), "? unavailable < 10s is inconclusive"),
+    ] {
+        let line = line_of_gate(&stalls_s);
+        assert!(line.starts_with(start), "{stalls_s:?}: {line}");
     }
 }
