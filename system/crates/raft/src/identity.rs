@@ -236,6 +236,10 @@ impl Identity {
         Self { namesakes, ..self }
     }
 
+    pub(crate) fn allows_namesakes(&self) -> bool {
+        self.namesakes
+    }
+
     /// The URL to connect to for the peer with this public URL.
     pub(crate) fn route<'a>(&'a self, url: &'a str) -> &'a str {
         self.detours.get(url).map_or(url, String::as_str)

@@ -200,6 +200,11 @@ impl LogHandle {
         self.shared.state.lock().index.last_log_id().map(|id| id.leader_id.term)
     }
 
+    /// The most bytes that one request to a peer can carry of this log. Visits every entry.
+    pub(crate) fn batch_bytes_max(&self) -> u64 {
+        READ_BYTES as u64 + u64::from(self.shared.state.lock().index.record_bytes_max())
+    }
+
     /// The error that stopped the log, if any.
     #[must_use]
     pub fn failure(&self) -> Option<String> {

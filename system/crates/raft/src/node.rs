@@ -5,7 +5,7 @@
 //! node never retries it.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
@@ -39,6 +39,7 @@ use reads::{ReadError, ReadIndexes};
 mod address_changes;
 mod bootstrap;
 mod candidacy;
+mod catch_up;
 mod config;
 pub(crate) mod exclusion;
 mod force_new_cluster;
@@ -101,6 +102,8 @@ pub struct Node<M: Machine> {
     write_timeout: Duration,
     election_timeout: Duration,
     changing: Arc<tokio::sync::Mutex<()>>,
+    /// The learners that catch up for a vote.
+    promotions: parking_lot::Mutex<BTreeMap<NodeId, membership::Promotion>>,
     /// Whether more than [`BEHIND_MAX`] entries wait to be applied.
     behind: AtomicBool,
     instruments: Arc<Instruments>,

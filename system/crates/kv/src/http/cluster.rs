@@ -110,7 +110,7 @@ pub(super) async fn ready(State(api): State<Api>) -> ApiResult {
     }
     if api.kv.node().is_removed() {
         return Err(ApiError::no_leader(
-            "this node was removed from the cluster; to add it again, start it with --join and an empty data directory",
+            "this node was removed from the cluster, or did not catch up when it was added; POST /raft/members adds it again",
         ));
     }
     let behind = status.commit_index.unwrap_or(0).saturating_sub(status.last_applied.unwrap_or(0));

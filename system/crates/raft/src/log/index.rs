@@ -106,6 +106,10 @@ impl Index {
         self.end().checked_sub(1).and_then(|last| self.log_id(last)).or(self.marks.purged)
     }
 
+    pub(super) fn record_bytes_max(&self) -> u32 {
+        self.spans.iter().map(|span| span.bytes).max().unwrap_or(0)
+    }
+
     /// Index that the next entry must have, if the log is not empty.
     pub(super) fn next_index(&self) -> Option<u64> {
         (!self.spans.is_empty()).then(|| self.end())

@@ -29,7 +29,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for a peer of the first release, which reports no progress: time for the kernel to drain its buffer.
 const UNREPORTED_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long checking and installing a received snapshot may take.
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// First message about a snapshot.
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,8 +1,11 @@
-//! Membership changes and leadership transfer. The leader makes one change at a time.
+//! Membership changes and leadership transfer. The leader writes one change at a time.
 //!
-//! A change runs to completion even if its caller goes away. Most changes take two log entries, and between them every
-//! decision needs a majority of both the old and the new members (joint consensus). If a leader dies between the two,
-//! the next leader completes the change.
+//! A new voter takes two changes: one adds it as a learner, and one promotes it. Other changes go on while it catches up
+//! between them.
+//!
+//! A change that has begun runs to completion even if its caller goes away. Most changes take two log entries, and
+//! between them every decision needs a majority of both the old and the new members (joint consensus). If a leader dies
+//! between the two, the next leader completes the change.
 //!
 //! A change begins only if a majority of the old voters and a majority of the new ones answer. Otherwise its first entry
 //! would stop all writes, and no later change could undo it.
@@ -10,28 +13,25 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
 };
 
+use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use openraft::{
     ChangeMembers, RaftMetrics, ServerState,
     errors::{ChangeMembershipError, ClientWriteError, RaftError},
     rt::WatchReceiver as _,
 };
-use tokio::task::JoinHandle;
+use tokio::{sync::OwnedMutexGuard, task::JoinHandle};
 
-use super::{Leader, Node, Role, writes::lacks_quorum};
+use super::{Leader, Member, Node, Role, writes::lacks_quorum};
 use crate::{
     machine::Machine,
     network::quorum_acks::{BootInstant, Since},
     types::{NodeId, Peer, Types},
 };
 
-/// How long a new learner may take to catch up before a request to promote it gives up.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// Why a membership change was not made.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub enum MembershipError {
     /// This node is not the leader. Holds the leader, if known.
     #[error("this node does not lead")]
@@ -53,17 +53,32 @@ pub enum MembershipError {
     Unknown(String),
 }
 
-type Change = Result<(), MembershipError>;
+type Change<T = ()> = Result<T, MembershipError>;
+
+/// The outcome of a learner's catch-up and promotion, for all who have asked for it.
+pub(super) type Promotion = Shared<BoxFuture<'static, Change>>;
 
 impl<M: Machine> Node<M> {
     /// Adds a node as a learner and, if `voter` is set, promotes it once it has caught up. For an existing member,
     /// updates its URL.
     ///
+    /// The node may take any time to catch up, as long as it makes progress. A repeated call waits for the same promotion.
+    ///
     /// # Errors
     /// See [`MembershipError`].
     pub async fn add_member(self: &Arc<Self>, node: NodeId, url: &str, voter: bool) -> Change {
+        self.must_lead()?;
+        let is_known_there = self.member(node).is_some_and(|member| member.url == url);
+        if node != self.identity.node() && !is_known_there {
+            // An unreachable node must not become part of any majority. No other change waits for this check.
+            self.find(node, url).await?;
+        }
         let url = url.to_owned();
-        ended(self.begin(|this| async move { this.add(node, url, voter).await })?).await
+        let added = self.change_in_turn(|this| async move { this.add(node, url, voter).await }).await?;
+        match added {
+            Some(promotion) => promotion.await,
+            None => Ok(()),
+        }
     }
 
     /// Removes a member; the leader may remove itself.
@@ -71,7 +86,7 @@ impl<M: Machine> Node<M> {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn remove_member(self: &Arc<Self>, node: NodeId) -> Change {
-        ended(self.begin(|this| async move { this.remove(node).await })?).await
+        self.change_in_turn(|this| async move { this.remove(node).await }).await
     }
 
     /// Checks that these voters could be removed now, and changes nothing.
@@ -104,85 +119,132 @@ impl<M: Machine> Node<M> {
             metrics.state == ServerState::Leader
                 && metrics.membership_config.membership().get_joint_config().len() > 1
         };
-        if halfway {
-            let finish = |this: Arc<Self>| async move {
+        // A change that is already running completes it too.
+        if halfway && let Ok(turn) = self.changing.clone().try_lock_owned() {
+            let this = self.clone();
+            self.spawn_change(async move {
+                let _turn = turn;
                 let finished = this.propose(ChangeMembers::AddVoterIds(BTreeSet::new())).await.map(drop);
                 tracing::info!(?finished, "resumed an interrupted membership change");
                 finished
-            };
-            // A change that is already running completes it too.
-            let _ = self.begin(finish);
+            });
         }
     }
 
-    /// Spawns a change, unless one is in progress. The task ends when the node stops or the change ends; every step is
-    /// bounded in time.
-    fn begin<F>(
-        self: &Arc<Self>,
-        change: impl FnOnce(Arc<Self>) -> F,
-    ) -> Result<JoinHandle<Change>, MembershipError>
+    /// Waits for the changes that came first, and then makes this one in a task of its own.
+    async fn change_in_turn<T, F>(self: &Arc<Self>, change: impl FnOnce(Arc<Self>) -> F) -> Change<T>
     where
-        F: Future<Output = Change> + Send + 'static,
+        T: Send + 'static,
+        F: Future<Output = Change<T>> + Send + 'static,
     {
-        let one = self.changing.clone().try_lock_owned().map_err(|_| MembershipError::InProgress)?;
-        let (stop, change) = (self.stop.clone(), change(self.clone()));
-        Ok(tokio::spawn(async move {
-            let _one = one;
-            tokio::select! {
-                () = stop.cancelled() => Err(MembershipError::Unknown("this node is stopping".into())),
-                changed = change => changed,
-            }
+        let turn = tokio::time::timeout(self.write_timeout, self.turn()).await;
+        let turn = turn.map_err(|_| MembershipError::InProgress)?;
+        let change = change(self.clone());
+        ended(self.spawn_change(async move {
+            let _turn = turn;
+            change.await
         }))
+        .await
     }
 
-    async fn add(&self, node: NodeId, url: String, voter: bool) -> Change {
+    /// The right to change the membership, in the order of the calls. Every step of its holder is bounded in time.
+    async fn turn(&self) -> OwnedMutexGuard<()> {
+        self.changing.clone().lock_owned().await
+    }
+
+    /// The task ends with the change, or when the node stops.
+    fn spawn_change<T: Send + 'static>(
+        &self,
+        change: impl Future<Output = Change<T>> + Send + 'static,
+    ) -> JoinHandle<Change<T>> {
+        let change = self.stop.clone().run_until_cancelled_owned(change);
+        tokio::spawn(async {
+            change.await.unwrap_or_else(|| Err(MembershipError::Unknown("this node is stopping".into())))
+        })
+    }
+
+    /// Lists a node at its URL. Returns its promotion, if it needs one.
+    async fn add(self: Arc<Self>, node: NodeId, url: String, voter: bool) -> Change<Option<Promotion>> {
         self.must_lead()?;
-        let before = self.status().members.into_iter().find(|member| member.node == node);
-        let (known, votes) = (before.is_some(), before.as_ref().is_some_and(|member| member.voter));
-        let other = node != self.identity.node();
-        if other && before.is_none_or(|member| member.url != url) {
-            // An unreachable node must not become part of any majority.
-            self.find(node, &url).await?;
+        let before = self.member(node);
+        let under_way = self.promotions.lock().get(&node).cloned().filter(|_| before.is_some());
+        if under_way.is_some() && !voter {
+            return Err(MembershipError::InProgress);
+        }
+        if under_way.is_some() && before.as_ref().is_some_and(|member| member.url == url) {
+            return Ok(under_way);
         }
         let nodes = BTreeMap::from([(node, Peer { url })]);
-        let change = if known { ChangeMembers::SetNodes(nodes) } else { ChangeMembers::AddNodes(nodes) };
-        let entry = self.change(change).await?;
-        if voter && !votes {
-            if other && let Err(error) = self.caught_up(node, entry).await {
-                if !known {
-                    // Otherwise the leader would replicate to it forever. This fails only if leadership was lost.
-                    let _ = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await;
-                }
-                return Err(error);
-            }
-            self.change(ChangeMembers::AddVoterIds(BTreeSet::from([node]))).await?;
+        let entry = if before.is_some() {
+            self.change(ChangeMembers::SetNodes(nodes)).await?
+        } else {
+            self.must_have_own_name(node)?;
+            self.change(ChangeMembers::AddNodes(nodes)).await?
+        };
+        if !voter || before.as_ref().is_some_and(|member| member.voter) {
+            return Ok(None);
         }
-        Ok(())
+        Ok(Some(self.promotion(node, entry, before.is_none())))
+    }
+
+    /// Two nodes of one name may both have passed their callers' checks, while they waited for their turns.
+    fn must_have_own_name(&self, node: NodeId) -> Change {
+        let name = self.name_of(node);
+        match self.status().members.iter().find(|other| other.name == name) {
+            Some(other) if !self.identity.allows_namesakes() => {
+                let message = format!("'{name}' is the member at {}; remove it first", other.url);
+                Err(MembershipError::Invalid(message))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Begins the promotion of a learner, unless it is under way.
+    fn promotion(self: &Arc<Self>, node: NodeId, entry: u64, is_new: bool) -> Promotion {
+        let this = self.clone();
+        let promote = async move {
+            let promoted = this.promote(node, entry, is_new).await;
+            this.promotions.lock().remove(&node);
+            if let Err(error) = &promoted {
+                // Its callers may be gone.
+                tracing::warn!(member = this.name_of(node), %error, "a learner was not promoted");
+            }
+            promoted
+        };
+        let mut promotions = self.promotions.lock();
+        promotions.entry(node).or_insert_with(|| ended(self.spawn_change(promote)).boxed().shared()).clone()
+    }
+
+    async fn promote(&self, node: NodeId, entry: u64, is_new: bool) -> Change {
+        let caught_up = if node == self.identity.node() { Ok(()) } else { self.catch_up(node, entry).await };
+        match caught_up {
+            Ok(()) => {
+                let _turn = self.turn().await;
+                self.must_lead()?;
+                self.change(ChangeMembers::AddVoterIds(BTreeSet::from([node]))).await.map(drop)
+            }
+            Err(MembershipError::Unreachable(_)) if is_new => {
+                let _turn = self.turn().await;
+                // Otherwise the leader would replicate to it forever. This fails only without a majority.
+                let _ = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await;
+                caught_up
+            }
+            Err(_) => caught_up,
+        }
+    }
+
+    fn member(&self, node: NodeId) -> Option<Member> {
+        self.status().members.into_iter().find(|member| member.node == node)
+    }
+
+    pub(super) fn name_of(&self, node: NodeId) -> String {
+        self.identity.name_of(node).unwrap_or_else(|| node.to_string())
     }
 
     /// Makes sure that a node answers at this address.
     async fn find(&self, node: NodeId, url: &str) -> Change {
         let found = self.network.find(node, url).await;
         found.map_err(|error| MembershipError::Unreachable(format!("no node {node} at {url}: {error}")))
-    }
-
-    /// Waits until a learner has this entry of the log, and so has answered.
-    async fn caught_up(&self, node: NodeId, entry: u64) -> Change {
-        let has = |metrics: &RaftMetrics<Types>| {
-            let matched =
-                metrics.replication.as_ref().and_then(|replication| replication.get(&node)?.as_ref());
-            matched.is_some_and(|matched| matched.index >= entry)
-        };
-        let leads = |metrics: &RaftMetrics<Types>| metrics.state == ServerState::Leader;
-        let wait = self.raft.wait(Some(CATCH_UP_TIMEOUT));
-        match wait.metrics(|metrics| has(metrics) || !leads(metrics), "a learner caught up").await {
-            Ok(metrics) if leads(&metrics) => Ok(()),
-            Ok(_) => Err(MembershipError::NotLeader(self.leader())),
-            Err(_) => {
-                let message = format!("node {node} did not catch up within {CATCH_UP_TIMEOUT:?}");
-                Err(MembershipError::Unreachable(message))
-            }
-        }
     }
 
     async fn remove(&self, node: NodeId) -> Change {
@@ -328,10 +390,10 @@ impl<M: Machine> Node<M> {
     }
 }
 
-fn contains(metrics: &RaftMetrics<Types>, node: NodeId) -> bool {
+pub(super) fn contains(metrics: &RaftMetrics<Types>, node: NodeId) -> bool {
     metrics.membership_config.membership().get_node(&node).is_some()
 }
 
-async fn ended(change: JoinHandle<Change>) -> Change {
+async fn ended<T>(change: JoinHandle<Change<T>>) -> Change<T> {
     change.await.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string())))
 }

@@ -152,6 +152,7 @@ impl<M: Machine> Node<M> {
             write_timeout: Duration::from_secs(5) + config.election_timeout * 2,
             election_timeout: config.election_timeout,
             changing: Arc::default(),
+            promotions: parking_lot::Mutex::default(),
             behind: AtomicBool::new(false),
             instruments,
             bootstrap_blocker: parking_lot::Mutex::default(),

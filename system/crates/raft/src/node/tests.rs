@@ -33,6 +33,7 @@ use cluster::{found, listen, poll, serve, stop_all, until, write};
 
 mod changes;
 mod cluster;
+mod joins;
 mod late_answers;
 mod narrow_links;
 mod networks;
