@@ -10,7 +10,7 @@ use queuebench_system::cluster::{
     Applied, Command, CommandOutput, NodeId, Operation,
     command::{ClusterConfig, LeaveReason},
     health::{FailureDetector, Report, VerdictInput},
-    reconcile::{Action, LeaderView, next_action},
+    reconcile::{Action, LeaderView, due_actions},
 };
 use rand::RngExt;
 
@@ -331,7 +331,7 @@ impl World {
         let joining: BTreeSet<_> = leader.joins.iter().map(|join| join.raft_id).collect();
         let answering = self.answering(leader.node);
         let node = &self.nodes[leader.node];
-        let action = next_action(&LeaderView {
+        let actions = due_actions(&LeaderView {
             me: &node.id,
             raft_id: node.raft_id,
             term: leader.term,
@@ -359,14 +359,18 @@ impl World {
             self.nodes[joined].joined = self.reach(leads, joined);
             self.nodes[joined].last_contact = self.now;
         }
-        match action {
-            Some(Action::Propose(operation)) => self.propose_for(operation, None),
-            Some(Action::RemoveVoter(vote)) => {
-                let voters = self.voters.iter().copied().filter(|voter| *voter != vote).collect();
-                self.propose_voters(voters);
+        // The duties run side by side, but Raft takes one change of its voters at a time.
+        let mut changes_voters = false;
+        for action in actions {
+            match action {
+                Action::Propose(operation) => self.propose_for(operation, None),
+                _ if std::mem::replace(&mut changes_voters, true) => {}
+                Action::RemoveVoter(vote) => {
+                    let voters = self.voters.iter().copied().filter(|voter| *voter != vote).collect();
+                    self.propose_voters(voters);
+                }
+                Action::AddVoter { raft_id, .. } => self.add_voter(raft_id),
             }
-            Some(Action::AddVoter { raft_id, .. }) => self.add_voter(raft_id),
-            _ => {}
         }
         match step {
             Some((node, _, true)) => {

@@ -1,9 +1,9 @@
-//! Decides the leader's next action from the applied state and the Raft membership.
+//! Decides the leader's actions from the applied state and the Raft membership.
 //!
 //! The member list in the state is authoritative, and the Raft membership follows it. A new leader therefore finds and
 //! finishes what its predecessor left incomplete: a voter that is not a member, a member that is not a voter, or a
-//! leave without its rebalance. The leader performs one action at a time and then decides again, because each action
-//! changes the inputs.
+//! leave without its rebalance. Each of the leader's duties has at most one action due. None depends on another, so one
+//! that is slow or fails need not delay the rest.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -72,37 +72,48 @@ pub enum Action {
 /// Returns the most urgent action, if there is one.
 #[must_use]
 pub fn next_action(view: &LeaderView<'_>) -> Option<Action> {
-    let state = view.state;
+    due_actions(view).into_iter().next()
+}
+
+/// Returns the next action of each duty, the most urgent first. They may run at the same time. A leader that has not
+/// announced itself does nothing else.
+#[must_use]
+pub fn due_actions(view: &LeaderView<'_>) -> Vec<Action> {
     let announced =
-        state.leader().is_some_and(|leader| leader.term == view.term && leader.leader == *view.me);
+        view.state.leader().is_some_and(|leader| leader.term == view.term && leader.leader == *view.me);
     if !announced {
         let (leader, term) = (view.me.clone(), view.term);
-        return Some(Action::Propose(Operation::LeaderStarted { leader, term }));
+        return vec![Action::Propose(Operation::LeaderStarted { leader, term })];
     }
-    if let Some(action) = reconcile(view) {
-        return Some(action);
-    }
-    if let Some(known) = view.verdict.and_then(|node| state.members().get(node)) {
-        let remove = RemoveNode::new(known.member.node.id.clone(), LeaveReason::HealthCheckFailure);
-        return Some(Action::Propose(Operation::RemoveNode(RemoveNode {
-            incarnation: known.incarnation,
-            ..remove
-        })));
-    }
+    let listed = listed_by_raft_id(view.state);
+    let votes = [remove_voter(view, &listed), add_voter(view, &listed)];
+    let operations = [remove_failed(view), assign_partitions(view), expire_leases(view)];
+    votes.into_iter().flatten().chain(operations.into_iter().flatten().map(Action::Propose)).collect()
+}
+
+fn remove_failed(view: &LeaderView<'_>) -> Option<Operation> {
+    let known = view.state.members().get(view.verdict?)?;
+    let remove = RemoveNode::new(known.member.node.id.clone(), LeaveReason::HealthCheckFailure);
+    Some(Operation::RemoveNode(RemoveNode { incarnation: known.incarnation, ..remove }))
+}
+
+fn assign_partitions(view: &LeaderView<'_>) -> Option<Operation> {
+    let state = view.state;
     let factor = state.cluster()?.replication_factor;
     if state.assignment().is_none() && state.members().len() >= factor {
-        return Some(Action::Propose(Operation::CreatePartitions(SetPartitions::default())));
+        return Some(Operation::CreatePartitions(SetPartitions::default()));
     }
     let waited = |since| Duration::try_from(view.now.duration_since(since)).unwrap_or_default();
     let delay = view.rebalance_delay;
     let due = state
         .rebalance_due()
         .is_some_and(|due| waited(due.latest) >= delay || waited(due.since) >= delay * MOST_DELAYS);
-    if due && !state.members().is_empty() {
-        return Some(Action::Propose(Operation::RebalancePartitions(SetPartitions::default())));
-    }
-    let lease_due = state.leases().earliest_expiry().is_some_and(|earliest| earliest <= view.now);
-    lease_due.then_some(Action::Propose(Operation::ExpireLeases {}))
+    (due && !state.members().is_empty()).then(|| Operation::RebalancePartitions(SetPartitions::default()))
+}
+
+fn expire_leases(view: &LeaderView<'_>) -> Option<Operation> {
+    let is_due = view.state.leases().earliest_expiry().is_some_and(|earliest| earliest <= view.now);
+    is_due.then_some(Operation::ExpireLeases {})
 }
 
 /// Whether a majority of the remaining voters would be responsive after removing `vote`. Otherwise every removal is
@@ -114,16 +125,17 @@ pub fn can_spare(vote: u64, voters: &BTreeSet<u64>, answering: &BTreeSet<u64>) -
     answer > left.count() / 2
 }
 
-/// Reconciles the Raft membership with the member list, one change at a time. Voters that are not members go first,
-/// because each counts against the quorum. A change starts only if its new quorum is responsive; otherwise it would
-/// hang and block all other changes.
-fn reconcile(view: &LeaderView<'_>) -> Option<Action> {
-    let members = view.state.members();
-    if members.is_empty() {
+fn listed_by_raft_id(state: &State) -> BTreeMap<u64, &NodeId> {
+    let members = state.members().iter().map(|(id, record)| (record.member.raft_id, id));
+    members.filter(|(raft_id, _)| *raft_id != 0).collect()
+}
+
+/// Removes a node from Raft that is not a member. Voters go first, because each counts against the quorum. A change
+/// starts only if its new quorum is responsive; otherwise it would hang and block all other changes.
+fn remove_voter(view: &LeaderView<'_>, listed: &BTreeMap<u64, &NodeId>) -> Option<Action> {
+    if view.state.members().is_empty() {
         return None;
     }
-    let listed: BTreeMap<u64, &NodeId> =
-        members.iter().filter(|(_, m)| m.member.raft_id != 0).map(|(id, m)| (m.member.raft_id, id)).collect();
     // A leader that is not a member yet is about to add itself. Other nodes may have joined faster.
     let about_to_join =
         |vote: u64| vote == view.raft_id && !view.replaced && !view.state.departed().contains_key(view.me);
@@ -137,14 +149,16 @@ fn reconcile(view: &LeaderView<'_>) -> Option<Action> {
     }
     // A failed join leaves a learner behind.
     let answering = view.voters.intersection(view.answering).count();
-    if let Some(learner) = view.learners.iter().find(gone).filter(|_| answering > view.voters.len() / 2) {
-        return Some(Action::RemoveVoter(*learner));
-    }
-    // An unresponsive voter would only count against the quorum.
-    let (raft_id, node) = listed.into_iter().find(|(raft_id, _)| {
+    let learner = view.learners.iter().find(gone).filter(|_| answering > view.voters.len() / 2)?;
+    Some(Action::RemoveVoter(*learner))
+}
+
+/// Gives a member its vote. An unresponsive voter would only count against the quorum.
+fn add_voter(view: &LeaderView<'_>, listed: &BTreeMap<u64, &NodeId>) -> Option<Action> {
+    let (&raft_id, &node) = listed.iter().find(|(raft_id, _)| {
         !view.voters.contains(raft_id) && view.answering.contains(raft_id) && !view.joining.contains(raft_id)
     })?;
-    let raft_addr = members.get(node)?.member.raft_addr.clone();
+    let raft_addr = view.state.members().get(node)?.member.raft_addr.clone();
     Some(Action::AddVoter { node: node.clone(), raft_id, raft_addr })
 }
 
@@ -154,7 +168,7 @@ mod tests {
 
     use jiff::Timestamp;
 
-    use super::{Action, LeaderView, can_spare, next_action};
+    use super::{Action, LeaderView, can_spare, due_actions};
     use crate::{
         command::{Command, LeaveReason, Operation, RemoveNode},
         fixtures::{add, create, id, init, rebalance},
@@ -196,7 +210,11 @@ mod tests {
         }
 
         fn next(&self, term: u64, seconds_later: i64) -> Option<Action> {
-            next_action(&LeaderView {
+            self.due(term, seconds_later).into_iter().next()
+        }
+
+        fn due(&self, term: u64, seconds_later: i64) -> Vec<Action> {
+            due_actions(&LeaderView {
                 me: &id(1),
                 raft_id: self.raft_id,
                 term,
@@ -324,6 +342,27 @@ mod tests {
             leader.apply(add(number));
         }
         assert_eq!(leader.next(1, 0), Some(Action::Propose(rebalance())));
+    }
+
+    #[test]
+    fn no_duty_waits_for_another() {
+        let mut leader = Leader::of(6);
+        leader.apply(create());
+        leader.apply(Operation::GrantLease { lease: "l".to_owned(), owner: "o".to_owned(), ttl_ms: 5_000 });
+        leader.apply(Operation::RemoveNode(RemoveNode::new(id(6), LeaveReason::RemovedByAdmin)));
+        leader.voters.remove(&5);
+        leader.verdict = Some(id(4));
+        let failed =
+            RemoveNode { incarnation: Some(1), ..RemoveNode::new(id(4), LeaveReason::HealthCheckFailure) };
+        let all = [
+            Action::RemoveVoter(6),
+            Action::AddVoter { node: id(5), raft_id: 5, raft_addr: ":2".to_owned() },
+            Action::Propose(Operation::RemoveNode(failed)),
+            Action::Propose(rebalance()),
+            Action::Propose(Operation::ExpireLeases {}),
+        ];
+        assert_eq!(leader.due(1, 9), all);
+        assert_eq!(leader.due(2, 9).len(), 1, "all wait for a new leader's announcement");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Background tasks that perform the leader's actions one at a time, and keep the export file current.
+//! Background tasks that perform the leader's duties side by side, and keep the export file current.
 
 use std::{
     collections::BTreeSet,
@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tracing::{info, warn};
 
 use super::{ClusterKit, clock, join::Admission, votes};
@@ -13,7 +14,7 @@ use crate::{
     command::{LeaveReason, Operation, RemoveNode},
     export,
     name::NodeId,
-    reconcile::{Action, LeaderView, next_action},
+    reconcile::{Action, LeaderView, due_actions},
     state::State,
 };
 use queuebench_raft::node::{MembershipError, Role};
@@ -21,49 +22,93 @@ use queuebench_raft::node::{MembershipError, Role};
 const STEP: Duration = Duration::from_millis(50);
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
-pub(super) async fn run(kit: ClusterKit) {
-    while !kit.0.stopped() {
-        let pause = match next(&kit) {
-            None => STEP,
-            Some(action) => match execute(&kit, action.clone()).await {
-                Ok(()) => Duration::ZERO,
-                Err(error) => {
-                    warn!(%error, ?action, "a leader action failed and will be retried");
-                    FAILURE_PAUSE
-                }
-            },
-        };
-        tokio::time::sleep(pause).await;
+/// A duty has one action under way at a time, because each changes what the next must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Duty {
+    BeginTerm,
+    RemoveVoters,
+    AddVoters,
+    RemoveMembers,
+    AssignPartitions,
+    ExpireLeases,
+}
+
+impl Duty {
+    fn of(action: &Action) -> Self {
+        match action {
+            Action::RemoveVoter(_) => Self::RemoveVoters,
+            Action::AddVoter { .. } => Self::AddVoters,
+            Action::Propose(Operation::RemoveNode(_)) => Self::RemoveMembers,
+            Action::Propose(Operation::CreatePartitions(_) | Operation::RebalancePartitions(_)) => {
+                Self::AssignPartitions
+            }
+            Action::Propose(Operation::ExpireLeases {}) => Self::ExpireLeases,
+            Action::Propose(_) => Self::BeginTerm,
+        }
     }
 }
 
-fn next(kit: &ClusterKit) -> Option<Action> {
+pub(super) async fn run(kit: ClusterKit) {
+    perform(|| due(&kit), |action| execute(&kit, action)).await;
+}
+
+/// Executes the actions that are due, until it is dropped.
+async fn perform<F: Future<Output = Result<(), String>>>(
+    due: impl Fn() -> Vec<Action>,
+    execute: impl Fn(Action) -> F,
+) {
+    let mut busy = BTreeSet::new();
+    let mut under_way = FuturesUnordered::new();
+    loop {
+        for action in due() {
+            let duty = Duty::of(&action);
+            if !busy.insert(duty) {
+                continue;
+            }
+            let executed = execute(action.clone());
+            under_way.push(async move {
+                if let Err(error) = executed.await {
+                    warn!(%error, ?action, "a leader action failed and will be retried");
+                    tokio::time::sleep(FAILURE_PAUSE).await;
+                }
+                duty
+            });
+        }
+        tokio::select! {
+            Some(duty) = under_way.next() => {
+                busy.remove(&duty);
+            }
+            () = tokio::time::sleep(STEP) => {}
+        }
+    }
+}
+
+fn due(kit: &ClusterKit) -> Vec<Action> {
     let inner = &kit.0;
     let status = inner.raft.status();
     let verdict = inner.verdict(status.role == Role::Leader, status.term);
     if status.role != Role::Leader {
-        return None;
+        return Vec::new();
     }
     let Some(now) = inner.leader_time(status.term) else {
         let (leader, term) = (kit.node_id().clone(), status.term);
-        return Some(Action::Propose(Operation::LeaderStarted { leader, term }));
+        return vec![Action::Propose(Operation::LeaderStarted { leader, term })];
     };
     let (voters, learners) = votes(&status);
     let (answering, joining) = (inner.answering(), inner.joining.lock().clone());
     inner.machine.read(|state| {
         if state.cluster().is_none() {
-            return Some(Action::Propose(Operation::InitCluster(inner.settings.cluster.clone())));
+            return vec![Action::Propose(Operation::InitCluster(inner.settings.cluster.clone()))];
         }
         let options = &inner.settings.options;
         if (options.force_new_cluster || options.restore.is_some())
             && let Some(lost) = lost(state, kit.node_id(), &voters, &learners)
         {
-            return Some(Action::Propose(Operation::RemoveNode(RemoveNode::new(
-                lost,
-                LeaveReason::RemovedByAdmin,
-            ))));
+            // Nothing else is due: a lost member that still answers would get its vote back.
+            let remove = RemoveNode::new(lost, LeaveReason::RemovedByAdmin);
+            return vec![Action::Propose(Operation::RemoveNode(remove))];
         }
-        next_action(&LeaderView {
+        due_actions(&LeaderView {
             me: kit.node_id(),
             raft_id: status.node,
             term: status.term,
@@ -102,7 +147,7 @@ async fn execute(kit: &ClusterKit, action: Action) -> Result<(), String> {
         Action::AddVoter { node, raft_id, raft_addr } => {
             let admission = Admission::begin(kit, raft_id).ok_or("too many joins are under way")?;
             info!(%node, raft_id, "adding a member as a voter");
-            // Catching up may take long, so do not block other actions.
+            // Catching up may take long, and other members may need their votes meanwhile.
             let leader = kit.clone();
             kit.spawn(async move {
                 let url = leader.0.settings.raft_url(&raft_addr);
@@ -166,7 +211,31 @@ pub(super) async fn write_export(kit: &ClusterKit) {
 
 #[cfg(test)]
 mod tests {
+    use parking_lot::Mutex;
+
     use super::*;
+    use crate::fixtures::rebalance;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_action_that_hangs_or_fails_delays_only_its_own_duty() {
+        let hangs = Action::RemoveVoter(9);
+        let fails = Action::Propose(rebalance());
+        let works = Action::Propose(Operation::ExpireLeases {});
+        let begun = Mutex::new(Vec::new());
+        let execute = async |action: Action| {
+            begun.lock().push(action.clone());
+            if action == fails {
+                return Err("refused".to_owned());
+            }
+            tokio::time::sleep(if action == hangs { Duration::from_secs(60) } else { FAILURE_PAUSE / 5 })
+                .await;
+            Ok(())
+        };
+        let due = || vec![hangs.clone(), fails.clone(), works.clone()];
+        let _ = tokio::time::timeout(Duration::from_millis(950), perform(due, &execute)).await;
+        let count = |action| begun.lock().iter().filter(|begun| *begun == action).count();
+        assert_eq!([&hangs, &fails, &works].map(count), [1, 2, 10]);
+    }
 
     #[test]
     fn a_stall_in_one_export_delays_the_next_by_seconds_at_most() {
