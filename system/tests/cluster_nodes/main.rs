@@ -18,5 +18,6 @@ mod program;
 mod released;
 mod removals;
 mod security;
+mod slow_joins;
 mod storm;
 mod support;

@@ -74,6 +74,7 @@ pub(super) async fn join(State(kit): State<ClusterKit>, request: Request) -> Res
             Ok(answer("Node joined successfully", Some(data)))
         }
         JoinAnswer::Elsewhere(leader) => Ok(redirect_to_leader(&kit, leader.as_ref(), "/join", "join")),
+        JoinAnswer::UnderWay(reason) => Err((StatusCode::GATEWAY_TIMEOUT, reason)),
         JoinAnswer::Raft(reason) => {
             Err((StatusCode::INTERNAL_SERVER_ERROR, format!("failed to add to raft: {reason}")))
         }

@@ -21,21 +21,25 @@ use crate::{
     client::PeerClient,
     command::{AddNode, CommandOutput, LeaveReason, Operation},
     error::ChangeError,
-    name::default_node_name,
+    name::{NodeId, default_node_name},
     node::{Member, Node, check_reachable, with_host},
     options::Settings,
     state::State,
 };
-use queuebench_raft::node::MembershipError;
+use queuebench_raft::node::{MembershipError, Role};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// The maximum backoff of an existing member, which only waits for a leader.
 const MEMBERS_PAUSE: Duration = Duration::from_secs(1);
-/// How long the leader waits for its turn to change the membership.
+/// How long the leader retries a step of a join that it cannot take yet.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout of one join request. The node then retries, while the leader continues the join.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this long the leader tells a node that its join goes on, before the node's request times out.
+const NODES_WAIT: Duration = Duration::from_secs(8);
+/// The same for a third party, before the route times out.
+const THIRD_PARTYS_WAIT: Duration = Duration::from_secs(55);
 /// Maximum number of concurrent joins on a leader.
 const ADMISSIONS_MAX: usize = 64;
 const REDIRECTS_MAX: usize = 5;
@@ -68,6 +72,8 @@ pub(crate) enum JoinAnswer {
     },
     /// This node is not the leader. Holds the leader, if known.
     Elsewhere(Option<Node>),
+    /// The join is not done yet, and goes on.
+    UnderWay(String),
     /// `failed to add to raft`.
     Raft(String),
     /// `failed to propose`.
@@ -119,6 +125,8 @@ impl ClusterKit {
         if request.node.name.is_empty() {
             request.node.name = default_node_name(&request.node.id);
         }
+        let wait = if request.raft_id == 0 { THIRD_PARTYS_WAIT } else { self.scaled(NODES_WAIT) };
+        let deadline = tokio::time::Instant::now() + wait;
         if request.raft_id == 0 {
             let Some(raft_id) = self.raft_id_of(&request.node).await else {
                 let (id, address) = (&request.node.id, request.node.http_addr());
@@ -126,13 +134,33 @@ impl ClusterKit {
             };
             request.raft_id = raft_id;
         }
-        let deadline = Instant::now() + self.scaled(JOIN_TIMEOUT);
+        let (id, raft_id) = (request.node.id.clone(), request.raft_id);
+        let answer = tokio::time::timeout_at(deadline, self.admit_in_turn(request)).await;
+        answer.unwrap_or_else(|_| self.unfinished(&id, raft_id))
+    }
+
+    /// Why a join has no result yet.
+    fn unfinished(&self, id: &NodeId, raft_id: u64) -> JoinAnswer {
+        if !self.0.joining.lock().contains(&raft_id) {
+            return JoinAnswer::Raft("too many joins are under way".to_owned());
+        }
+        let status = self.0.raft.status();
+        let learner = status.members.iter().find(|member| member.node == raft_id && !member.voter);
+        JoinAnswer::UnderWay(match learner {
+            Some(learner) => format!(
+                "the join of {id} goes on while it catches up; it has {} of {} entries",
+                learner.matched_index.unwrap_or(0),
+                status.last_log_index.unwrap_or(0)
+            ),
+            None => format!("the join of {id} goes on"),
+        })
+    }
+
+    /// Waits for an earlier join of this node, and for room among the others. The caller must limit that wait.
+    async fn admit_in_turn(&self, request: JoinRequest) -> JoinAnswer {
         let admission = loop {
             if let Some(admission) = Admission::begin(self, request.raft_id) {
                 break admission;
-            }
-            if Instant::now() > deadline {
-                return JoinAnswer::Raft("too many joins are under way".to_owned());
             }
             tokio::time::sleep(FIRST_PAUSE).await;
         };
@@ -170,7 +198,7 @@ impl ClusterKit {
             match self.0.raft.add_member(request.raft_id, &url, true).await {
                 Ok(()) => break,
                 Err(MembershipError::NotLeader(_)) => return JoinAnswer::Elsewhere(self.leader()),
-                // Raft allows one membership change at a time.
+                // Other membership changes came first, and take long.
                 Err(MembershipError::InProgress) if Instant::now() < deadline => {
                     tokio::time::sleep(FIRST_PAUSE).await;
                 }
@@ -179,6 +207,8 @@ impl ClusterKit {
         }
         let member = Member { node: request.node, raft_id: request.raft_id, raft_addr: request.raft_addr };
         let add = AddNode { member, incarnation: request.incarnation, last_seen: None };
+        // Catching up may have taken any time.
+        let deadline = Instant::now() + self.scaled(JOIN_TIMEOUT);
         let mut added = self.change_here(Operation::AddNode(add.clone())).await;
         // A new leader refuses changes until it has announced itself, so retry.
         while added == Err(ChangeError::NoLeader) && self.is_leader() && Instant::now() < deadline {
@@ -219,10 +249,18 @@ impl ClusterKit {
         for contact in self.contacts() {
             match self.ask_one(contact, &request).await {
                 Ok(()) => return Ok(()),
+                // A leader is at work on this node's join, and the other contacts would only redirect to it.
+                Err(error) if self.is_catching_up() => return Err(error),
                 Err(error) => last = error,
             }
         }
         Err(last)
+    }
+
+    /// Whether a leader is sending this node the log, before the node gets its vote.
+    pub(super) fn is_catching_up(&self) -> bool {
+        let status = self.0.raft.status();
+        !self.0.joined.load(Ordering::Relaxed) && status.role == Role::Learner && status.leader.is_some()
     }
 
     /// Whether this node and all its contacts that answer only wait to join a cluster. A founder that is starting reports

@@ -362,7 +362,14 @@ impl ClusterKit {
 
     /// Why [`ClusterKit::readiness`] gave this denial.
     pub(crate) fn why_not_ready(&self, readiness: &Readiness) -> String {
-        if let Some(reason) = self.0.raft.refusal().or_else(|| self.read(missing_members)) {
+        if let Some(reason) = self.0.raft.refusal() {
+            return reason;
+        }
+        if self.is_catching_up() {
+            // Its state is that of the past, and explains nothing.
+            return "this node has not joined a cluster yet; it is catching up with the leader".to_owned();
+        }
+        if let Some(reason) = self.read(missing_members) {
             return reason;
         }
         let id = self.node_id();
