@@ -44,9 +44,11 @@ use commit_notify::CommitNotify;
 use heartbeats::Heartbeats;
 use link::PeerLink;
 use quorum_acks::QuorumAcks;
+use uplink::Uplink;
 use wire::{FrameKind, WireError};
 
 mod appends;
+mod byte_count;
 mod commit_notify;
 pub mod connector;
 mod flow;
@@ -58,6 +60,7 @@ mod overlap;
 pub(crate) mod quorum_acks;
 pub mod server;
 pub(crate) mod transfer;
+mod uplink;
 pub mod wire;
 
 /// Deprecated name of [`connector`].
@@ -87,6 +90,7 @@ pub(crate) struct Network {
     links: Arc<Mutex<BTreeMap<NodeId, Links>>>,
     /// Peers that announced a new address: the URL in the membership at that time, and the new URL.
     moved: Arc<Mutex<BTreeMap<NodeId, (String, String)>>>,
+    uplink: Arc<Uplink>,
     commit_notify: Arc<CommitNotify>,
     quorum_acks: Arc<QuorumAcks>,
     are_heartbeats_paused: Arc<AtomicBool>,
@@ -100,6 +104,7 @@ impl Network {
             timing,
             links: Arc::default(),
             moved: Arc::default(),
+            uplink: Arc::new(Uplink::new(timing)),
             commit_notify: Arc::default(),
             quorum_acks: Arc::default(),
             are_heartbeats_paused: Arc::default(),
@@ -160,7 +165,7 @@ impl Network {
     }
 
     fn new_link(&self, target: NodeId, url: &str) -> PeerLink {
-        PeerLink::new(self.identity.clone(), self.connector.clone(), self.timing, target, url.to_owned())
+        PeerLink::new(self, target, url.to_owned())
     }
 
     /// Verifies that the peer `target` answers at `url`, and uses that URL from now on.

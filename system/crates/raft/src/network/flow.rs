@@ -2,10 +2,10 @@
 //!
 //! The peer reports how many bytes of a connection it has read. So the sender can tell a slow transfer from a dead one.
 //! It also keeps few bytes in flight. TCP alone would fill the queue of a narrow link, and heartbeats and votes would
-//! wait in that queue although they have a connection of their own.
+//! wait in that queue although they have a connection of their own. A connection has a window for the way to its peer, and
+//! a share of the node's [`Uplink`].
 
 use std::{
-    collections::VecDeque,
     pin::pin,
     sync::{
         Arc,
@@ -17,52 +17,42 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
+use super::{
+    byte_count::{self, ByteCount},
+    uplink::{Share, Uplink},
+};
 use crate::timing::Timing;
 
-/// So many bytes may always be in flight. TCP begins with about as many.
-const WINDOW_BYTES_MIN: u64 = 16 << 10;
+/// The smallest window. TCP begins with about as many bytes.
+pub(super) const WINDOW_BYTES_MIN: u64 = 16 << 10;
 /// A peer reports once it has read so many more bytes. A sender that waits has sent more than that.
 pub(super) const REPORT_BYTES: u64 = WINDOW_BYTES_MIN / 4;
 /// The slowest link that works with a peer of 0.1.7, which reports nothing.
 const UNREPORTED_BYTES_PER_SECOND: u32 = 64 << 10;
-/// Bounds the samples that a window keeps.
-const SAMPLES_MAX: u32 = 16;
 
 /// As many bytes may be in flight as have arrived within the last `span`. A link needs about that long to carry them.
 #[derive(Debug)]
 struct Window {
     span: Duration,
-    arrived: u64,
+    arrived: ByteCount,
     reported_at: Instant,
-    /// How many bytes had arrived before each of these times.
-    samples: VecDeque<(Instant, u64)>,
+    share: Share,
 }
 
 impl Window {
-    fn forget_old_samples(&mut self, now: Instant) {
-        while self.samples.front().is_some_and(|(at, _)| now - *at > self.span) {
-            self.samples.pop_front();
-        }
-    }
-
     /// Returns how many bytes are new.
     fn note(&mut self, arrived: u64) -> u64 {
         let now = Instant::now();
-        self.forget_old_samples(now);
-        if self.samples.back().is_none_or(|(at, _)| now - *at > self.span / SAMPLES_MAX) {
-            self.samples.push_back((now, self.arrived));
-        }
-        let new = arrived.saturating_sub(self.arrived);
-        self.arrived += new;
         self.reported_at = now;
-        new
+        self.share.note_report(arrived, now);
+        self.arrived.raise_to(arrived, now)
     }
 
-    /// How many bytes may follow the first `written` now.
-    fn room(&mut self, written: u64) -> u64 {
-        self.forget_old_samples(Instant::now());
-        let recent = self.samples.front().map_or(0, |(_, before)| self.arrived - before);
-        recent.saturating_add(WINDOW_BYTES_MIN).saturating_sub(written.saturating_sub(self.arrived))
+    fn take_room(&mut self, written: u64, wanted: u64) -> u64 {
+        let now = Instant::now();
+        let in_flight = written.saturating_sub(self.arrived.total());
+        let size = self.arrived.within(self.span, now).saturating_add(WINDOW_BYTES_MIN);
+        self.share.take(written, in_flight, wanted.min(size.saturating_sub(in_flight)), now)
     }
 }
 
@@ -77,9 +67,18 @@ pub(crate) struct Flow {
 
 impl Flow {
     /// The flow to a peer that reports. Its bytes delay others by about a quarter of the election timeout.
-    pub(super) fn reported(timing: Timing, round_trip: Duration, delivered: Arc<AtomicU64>) -> Self {
-        let span = round_trip.min(timing.election) + timing.election / 4;
-        let window = Window { span, arrived: 0, reported_at: Instant::now(), samples: VecDeque::new() };
+    pub(super) fn reported(
+        timing: Timing,
+        round_trip: Duration,
+        uplink: Arc<Uplink>,
+        delivered: Arc<AtomicU64>,
+    ) -> Self {
+        let window = Window {
+            span: byte_count::span(timing, round_trip),
+            arrived: ByteCount::new(timing),
+            reported_at: Instant::now(),
+            share: Share::new(uplink, timing, round_trip),
+        };
         Self { window: Some(Mutex::new(window)), reported: Notify::new(), delivered }
     }
 
@@ -90,20 +89,21 @@ impl Flow {
         self.reported.notify_waiters();
     }
 
-    /// How many bytes may follow the first `written` now.
-    pub(super) fn room(&self, written: u64) -> usize {
-        let room = self.window.as_ref().map_or(u64::MAX, |window| window.lock().room(written));
-        usize::try_from(room).unwrap_or(usize::MAX)
+    /// Takes room for at most `wanted` bytes after the first `written`, and returns for how many. The caller must send them.
+    pub(super) fn take_room(&self, written: u64, wanted: usize) -> usize {
+        let Some(window) = &self.window else { return wanted };
+        usize::try_from(window.lock().take_room(written, wanted as u64)).unwrap_or(wanted)
     }
 
-    /// Waits for room. Somebody must read the connection meanwhile, and give up if it has stalled.
-    pub(super) async fn wait_for_room(&self, written: u64) {
+    /// Takes room as soon as there is some. Somebody must read the connection meanwhile, and give up if it has stalled.
+    pub(super) async fn wait_for_room(&self, written: u64, wanted: usize) -> usize {
         loop {
             let mut reported = pin!(self.reported.notified());
             // Register before the check below, so that no notification is missed.
             reported.as_mut().enable();
-            if self.room(written) > 0 {
-                return;
+            let room = self.take_room(written, wanted);
+            if room > 0 {
+                return room;
             }
             reported.await;
         }
@@ -150,7 +150,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_transfer_stalls_only_after_its_last_report() {
-        let flow = Flow::reported(Timing::default(), Duration::ZERO, Arc::default());
+        let uplink = Arc::new(Uplink::new(Timing::default()));
+        let flow = Flow::reported(Timing::default(), Duration::ZERO, uplink, Arc::default());
         let began = Instant::now();
         let report = async {
             for second in 1..=60 {

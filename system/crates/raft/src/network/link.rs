@@ -29,8 +29,10 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
+use super::Network;
 use super::connector::{PeerConnector, within};
 use super::flow::Flow;
+use super::uplink::Uplink;
 use super::wire::{
     Connection, Frame, FrameKind, Greeting, Hello, Receiver, Sender, Terms, Welcome, WireError,
 };
@@ -101,6 +103,9 @@ struct Dialer {
     target: NodeId,
     /// How long the last handshake or request took.
     round_trip: Arc<Mutex<Duration>>,
+    /// The round trip without a wait in the uplink, as far as the handshakes have shown it.
+    idle_round_trip: Arc<Mutex<Option<Duration>>>,
+    uplink: Arc<Uplink>,
     delivered_bytes: Arc<AtomicU64>,
 }
 
@@ -138,6 +143,7 @@ impl Dialer {
         let hello = self.identity.hello(self.target)?;
         let terms = Terms { reports: true, ..Terms::default() };
         let greeting = serde_json::to_vec(&self.identity.greet(&hello, terms))?;
+        let is_behind_queue = self.uplink.is_busy();
         let sent = Instant::now();
         connection.send(FrameKind::Hello, 0, &greeting).await?;
         let answer = connection.next().await?.ok_or(WireError::Closed)?;
@@ -150,7 +156,7 @@ impl Dialer {
         let Greeting { who: Welcome { name, incarnation }, starts, place, terms } = welcome;
         connection.terms = terms;
         if terms.reports {
-            connection.expect_reports(Flow::reported(self.timing, round_trip, self.delivered_bytes.clone()));
+            connection.expect_reports(self.new_flow(round_trip, is_behind_queue));
         }
         let who = Hello { cluster: hello.cluster, from: self.target, to: hello.from, name, incarnation };
         let greeting = Greeting { who, starts, place, terms };
@@ -162,6 +168,18 @@ impl Dialer {
             connection.send(FrameKind::Lost, 0, reason.as_bytes()).await?;
         }
         met
+    }
+
+    /// The flow of a connection whose handshake took `round_trip`. A window that took a wait in the queue for distance would
+    /// make that queue longer.
+    fn new_flow(&self, round_trip: Duration, was_behind_queue: bool) -> Flow {
+        let mut known = self.idle_round_trip.lock();
+        let idle = match *known {
+            Some(earlier) if was_behind_queue => earlier.min(round_trip),
+            _ => round_trip,
+        };
+        *known = Some(idle);
+        Flow::reported(self.timing, idle, self.uplink.clone(), self.delivered_bytes.clone())
     }
 }
 
@@ -186,20 +204,16 @@ impl fmt::Debug for PeerLink {
 }
 
 impl PeerLink {
-    pub(crate) fn new(
-        identity: Arc<Identity>,
-        connector: PeerConnector,
-        timing: Timing,
-        target: NodeId,
-        url: String,
-    ) -> Self {
+    pub(super) fn new(network: &Network, target: NodeId, url: String) -> Self {
         Self {
             dialer: Dialer {
-                identity,
-                connector,
-                timing,
+                identity: network.identity.clone(),
+                connector: network.connector.clone(),
+                timing: network.timing,
                 target,
                 round_trip: Arc::default(),
+                idle_round_trip: Arc::default(),
+                uplink: network.uplink.clone(),
                 delivered_bytes: Arc::default(),
             },
             url: Mutex::new(url),
@@ -428,10 +442,8 @@ mod tests {
         let own = "http://127.0.0.1:1";
         let founders = Membership::Founder(vec![own.to_owned(), peer.clone()]);
         let identity = Arc::new(Identity::open(dir, "own", own, &founders).unwrap());
-        (
-            PeerLink::new(identity, PeerConnector::default(), Timing::default(), founder_id(&peer), peer),
-            opened,
-        )
+        let network = Network::new(identity, PeerConnector::default(), Timing::default());
+        (PeerLink::new(&network, founder_id(&peer), peer), opened)
     }
 
     #[tokio::test]

@@ -215,14 +215,15 @@ impl Sender {
         self.written += HEADER_BYTES as u64;
         let mut rest = payload;
         while !rest.is_empty() {
-            let (part, later) = rest.split_at(self.flow.room(self.written).min(rest.len()));
+            let mut room = self.flow.take_room(self.written, rest.len());
+            if room == 0 {
+                self.sink.flush().await?;
+                room = self.flow.wait_for_room(self.written, rest.len()).await;
+            }
+            let (part, later) = rest.split_at(room);
             self.sink.write_all(part).await?;
             self.written += part.len() as u64;
             rest = later;
-            if !rest.is_empty() {
-                self.sink.flush().await?;
-                self.flow.wait_for_room(self.written).await;
-            }
         }
         Ok(())
     }

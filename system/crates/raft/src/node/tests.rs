@@ -39,6 +39,7 @@ mod narrow_links;
 mod networks;
 mod released;
 mod rollback;
+mod shared_uplinks;
 mod simulated_cluster;
 mod simulated_network;
 

@@ -5,6 +5,7 @@ use rand_pcg::Pcg64Mcg;
 use tokio::time::sleep;
 
 use super::{
+    shared_uplinks::time_to_store,
     simulated_cluster::{Call, SimulatedCluster},
     simulated_network::Losses,
     *,
@@ -189,21 +190,65 @@ async fn check_five_networks(seed: u64) {
     assert_eq!(cluster.stop().await, Vec::<String>::new(), "seed {seed}");
 }
 
-fn check_drawn_networks(seeds: impl IntoIterator<Item = u64>) {
+fn check_drawn(check: impl AsyncFn(u64), seeds: impl IntoIterator<Item = u64>) {
     for seed in seeds {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        runtime.unwrap().block_on(check_five_networks(seed));
+        runtime.unwrap().block_on(check(seed));
     }
+}
+
+/// Draws a cluster whose members each have one narrow uplink, and maybe a slow and a dead follower. No value may cost an
+/// election, or take much longer than the uplink needs for a copy to each follower.
+async fn check_shared_uplink(seed: u64) {
+    let mut random = Pcg64Mcg::seed_from_u64(seed);
+    let size = *[3, 5, 5, 7].choose(&mut random).unwrap();
+    let [round_trip, election] =
+        [[2, 500], [40, 500], [100, 500], [400, 1_000]].choose(&mut random).unwrap().map(ms);
+    let megabits = *[2, 2, 4, 10].choose(&mut random).unwrap();
+    let mut cluster = serving(&vec![election; size], round_trip, seed).await;
+    cluster.network.set_megabits_per_second(megabits);
+    let leader = cluster.leader().unwrap();
+    let mut healthy: Vec<usize> = (0..size).map(|offset| (leader + offset) % size).collect();
+    if random.random() {
+        cluster.network.set_downlink(healthy.pop().unwrap(), 1);
+    }
+    if size > 3 && random.random() {
+        let dead = healthy.pop().unwrap();
+        for member in 0..size {
+            cut(&mut cluster.network.loss.lock(), dead, member);
+        }
+    }
+    println!("seed {seed}: {size} members, {healthy:?} healthy, {round_trip:?}, {megabits} Mbit/s");
+    for _ in 0..3 {
+        let bytes = random.random_range(10_000..400_000);
+        let limit = cluster.network.time_for(leader, bytes * (size - 1)) * 5 / 4 + round_trip * 8 + election;
+        let took = time_to_store(&mut cluster, &healthy, bytes).await;
+        assert!(took < limit, "seed {seed}: {bytes} bytes took {took:?}");
+        sleep(ms(random.random_range(0..500))).await;
+    }
+    assert_eq!(cluster.stop().await, Vec::<String>::new(), "seed {seed}");
+}
+
+#[test]
+fn a_leader_stays_on_drawn_uplinks() {
+    // This draws five members at 2 Mbit/s, with a slow and a dead follower.
+    check_drawn(check_shared_uplink, [36]);
+}
+
+#[test]
+#[ignore = "needs several minutes"]
+fn long_check_a_leader_stays_on_forty_drawn_uplinks() {
+    check_drawn(check_shared_uplink, 0..40);
 }
 
 #[test]
 fn writes_resume_in_drawn_networks_with_a_connected_majority() {
     // These draw both sizes of cluster, mixed timeouts, and the largest values on the narrowest links.
-    check_drawn_networks([0, 3]);
+    check_drawn(check_five_networks, [0, 3]);
 }
 
 #[test]
 #[ignore = "needs several minutes"]
 fn long_check_writes_resume_in_five_hundred_drawn_networks() {
-    check_drawn_networks(0..100);
+    check_drawn(check_five_networks, 0..100);
 }

@@ -26,6 +26,10 @@ const FLUSH_TIME: Duration = Duration::from_millis(5);
 pub(super) struct Register(Mutex<BTreeMap<u64, Bytes>>);
 
 impl Register {
+    pub(super) fn has(&self, value: &Bytes) -> bool {
+        self.0.lock().values().any(|written| written == value)
+    }
+
     fn last_index(&self) -> u64 {
         self.0.lock().last_key_value().map_or(0, |(index, _)| *index)
     }
@@ -145,17 +149,31 @@ impl SimulatedCluster {
         Some(began.elapsed())
     }
 
-    /// Begins a write of so many bytes at the leader.
-    pub(super) async fn begin_write(&mut self, bytes: usize) {
-        let Some(leader) = self.leader() else { return };
-        let node = Arc::clone(&self.nodes[leader]);
-        let history = Arc::clone(&self.history);
+    /// Begins a write of so many bytes at the leader, if there is one. Returns the value.
+    pub(super) async fn begin_write(&mut self, bytes: usize) -> Bytes {
         let mut value = vec![0; bytes];
         // The check of the history tells writes apart by their values.
         self.large_writes += 1;
         value[0] = self.large_writes;
-        self.tasks.spawn(async move { history.call(&node, Call::Write, value.into()).await });
-        sleep(FLUSH_TIME).await;
+        let value = Bytes::from(value);
+        if let Some(leader) = self.leader() {
+            let node = Arc::clone(&self.nodes[leader]);
+            let history = Arc::clone(&self.history);
+            let value = value.clone();
+            self.tasks.spawn(async move { history.call(&node, Call::Write, value).await });
+            sleep(FLUSH_TIME).await;
+        }
+        value
+    }
+
+    /// Starts clients that each write one value of so many bytes after the other at the leader.
+    pub(super) fn keep_writing(&mut self, clients: usize, bytes: usize) {
+        let value = Bytes::from(vec![0; bytes]);
+        for _ in 0..clients {
+            let node = Arc::clone(&self.nodes[self.leader().unwrap()]);
+            let value = value.clone();
+            self.tasks.spawn(async move { while node.write(value.clone()).await.is_ok() {} });
+        }
     }
 
     /// Makes a member the leader.

@@ -1,6 +1,7 @@
 //! TCP between members, on the runtime's clock. A lost packet holds up its connection until it is sent again.
 //!
 //! All that a member sends leaves through one queue of any length. So a heartbeat waits behind what is in that queue.
+//! All that a member receives passes another such queue.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,32 +19,60 @@ const RETRANSMISSION: Duration = Duration::from_millis(200);
 /// The first wait for the packet that opens a connection.
 const SYN_RETRANSMISSION: Duration = Duration::from_secs(1);
 const BUFFER_BYTES: usize = 64 << 10;
-const PACKET_BYTES: usize = 16 << 10;
+/// A packet holds what its uplink sends in `PACKET_TIME`, within these sizes. Small ones would only cost time on a fast link.
+const PACKET_BYTES: [usize; 3] = [16 << 10, 4 << 10, 1_500];
+const PACKET_TIME: Duration = Duration::from_millis(10);
 
 /// The share of packets that are lost on each way: `loss[from][to]`. With 1, the way is cut.
 pub(super) type Losses = Vec<Vec<f64>>;
 
-/// The link through which one member sends.
+/// The link through which one member sends, or receives.
 #[derive(Clone)]
-struct Uplink {
+struct Link {
     bytes_per_second: f64,
     busy_until: Instant,
     sent_bytes: usize,
+    longest_wait: Duration,
+}
+
+impl Link {
+    fn time_for(&self, bytes: usize) -> Duration {
+        Duration::from_secs_f64(f64::from(u32::try_from(bytes).unwrap()) / self.bytes_per_second)
+    }
+
+    /// Queues a packet that comes at `at`, and returns when it will have left.
+    fn enqueue(&mut self, at: Instant, bytes: usize) -> Instant {
+        self.sent_bytes += bytes;
+        if self.bytes_per_second.is_infinite() {
+            return at;
+        }
+        self.busy_until = self.busy_until.max(at) + self.time_for(bytes);
+        self.longest_wait = self.longest_wait.max(self.busy_until - at);
+        self.busy_until
+    }
 }
 
 pub(super) struct SimulatedNetwork {
     round_trip: Duration,
     pub(super) loss: Mutex<Losses>,
-    uplinks: Mutex<Vec<Uplink>>,
+    uplinks: Mutex<Vec<Link>>,
+    downlinks: Mutex<Vec<Link>>,
     random: Mutex<Pcg64Mcg>,
 }
 
 impl SimulatedNetwork {
     pub(super) fn new(members: usize, round_trip: Duration, seed: u64) -> Arc<Self> {
         let loss = Mutex::new(vec![vec![0.0; members]; members]);
-        let uplink = Uplink { bytes_per_second: f64::INFINITY, busy_until: Instant::now(), sent_bytes: 0 };
-        let uplinks = Mutex::new(vec![uplink; members]);
-        Arc::new(Self { round_trip, loss, uplinks, random: Mutex::new(Pcg64Mcg::seed_from_u64(seed)) })
+        let link = Link {
+            bytes_per_second: f64::INFINITY,
+            busy_until: Instant::now(),
+            sent_bytes: 0,
+            longest_wait: Duration::ZERO,
+        };
+        let uplinks = Mutex::new(vec![link.clone(); members]);
+        let downlinks = Mutex::new(vec![link; members]);
+        let random = Mutex::new(Pcg64Mcg::seed_from_u64(seed));
+        Arc::new(Self { round_trip, loss, uplinks, downlinks, random })
     }
 
     /// Limits what each member can send, to all others together.
@@ -53,10 +82,19 @@ impl SimulatedNetwork {
         }
     }
 
+    /// Limits what one member can receive.
+    pub(super) fn set_downlink(&self, member: usize, megabits: u32) {
+        self.downlinks.lock()[member].bytes_per_second = f64::from(megabits) * 125_000.0;
+    }
+
     /// How long a member needs to send so many bytes.
     pub(super) fn time_for(&self, from: usize, bytes: usize) -> Duration {
-        let bytes = f64::from(u32::try_from(bytes).unwrap());
-        Duration::from_secs_f64(bytes / self.uplinks.lock()[from].bytes_per_second)
+        self.uplinks.lock()[from].time_for(bytes)
+    }
+
+    /// The longest time that a packet has spent in a member's uplink.
+    pub(super) fn longest_wait(&self, from: usize) -> Duration {
+        self.uplinks.lock()[from].longest_wait
     }
 
     /// The bytes that all members have sent.
@@ -64,13 +102,15 @@ impl SimulatedNetwork {
         self.uplinks.lock().iter().map(|uplink| uplink.sent_bytes).sum()
     }
 
-    /// Queues a packet, and returns when it will have left.
-    fn enqueue(&self, from: usize, bytes: usize) -> Instant {
-        let time = self.time_for(from, bytes);
-        let uplink = &mut self.uplinks.lock()[from];
-        uplink.busy_until = uplink.busy_until.max(Instant::now()) + time;
-        uplink.sent_bytes += bytes;
-        uplink.busy_until
+    /// Queues a packet, and returns when it will have passed both queues.
+    fn enqueue(&self, from: usize, to: usize, bytes: usize) -> Instant {
+        let left = self.uplinks.lock()[from].enqueue(Instant::now(), bytes);
+        self.downlinks.lock()[to].enqueue(left, bytes)
+    }
+
+    fn packet_bytes(&self, from: usize) -> usize {
+        let [.., smallest] = PACKET_BYTES;
+        PACKET_BYTES.into_iter().find(|bytes| self.time_for(from, *bytes) <= PACKET_TIME).unwrap_or(smallest)
     }
 
     fn passes(&self, from: usize, to: usize) -> bool {
@@ -104,12 +144,19 @@ impl SimulatedNetwork {
     ) {
         let (packets, mut in_flight) = mpsc::unbounded_channel();
         let send = async {
-            let mut buffer = vec![0; PACKET_BYTES];
+            let mut buffer = vec![0; PACKET_BYTES[0]];
             loop {
                 // An empty packet closes the connection.
                 let length = source.read(&mut buffer).await.unwrap_or(0);
-                let packet = (buffer[..length].to_vec(), self.enqueue(from, length), self.passes(from, to));
-                if packets.send(packet).is_err() || length == 0 {
+                let has_passed = self.passes(from, to);
+                let send = |bytes: &[u8]| {
+                    packets.send((bytes.to_vec(), self.enqueue(from, to, bytes.len()), has_passed))
+                };
+                if length == 0 {
+                    let _ = send(&[]);
+                    return;
+                }
+                if buffer[..length].chunks(self.packet_bytes(from)).try_for_each(send).is_err() {
                     return;
                 }
             }
