@@ -188,11 +188,15 @@ impl<M: Machine> Node<M> {
         self.reads.barrier(policy).await
     }
 
-    /// Why this node cannot commit now. For readiness probes: a follower also hears from a leader that has lost its
+    /// Why commits do not advance at this node. For readiness probes: a follower also hears from a leader that has lost its
     /// majority, or whose entries do not get through.
     #[doc(hidden)]
     pub async fn why_not_serving(&self) -> Option<&'static str> {
-        self.reads.why_not_serving((self.election_timeout + self.network.round_trip()) * 2).await
+        let limit = (self.election_timeout + self.network.round_trip()) * 2;
+        if self.liveness.take_longest_gap() > limit {
+            self.reads.require_catch_up();
+        }
+        self.reads.why_not_serving(limit).await
     }
 
     /// Index that is applied next.

@@ -8,6 +8,7 @@
 use std::{sync::Arc, time::Duration};
 
 use openraft::rt::WatchReceiver;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -85,6 +86,9 @@ pub struct ReadIndexes {
     waiting: mpsc::Sender<PendingRead>,
     applied: watch::Receiver<u64>,
     timeout: Duration,
+    /// The commit index that this node had to reach to become ready. Progress alone would let a rolling restart go on while
+    /// the last member is still far behind.
+    ready_from: Arc<Mutex<Option<u64>>>,
 }
 
 /// Starts the task that runs the rounds; it ends with `stop`.
@@ -105,7 +109,10 @@ pub(crate) fn start(
             () = rounds.run(queued) => {}
         }
     };
-    (ReadIndexes { waiting, applied, timeout }, AbortOnDropHandle::new(tokio::spawn(task)))
+    (
+        ReadIndexes { waiting, applied, timeout, ready_from: Arc::default() },
+        AbortOnDropHandle::new(tokio::spawn(task)),
+    )
 }
 
 impl ReadIndexes {
@@ -143,21 +150,34 @@ impl ReadIndexes {
         }
     }
 
-    /// Why a write would not get through here within `limit`. Heartbeats may pass where entries do not, so a read alone
-    /// proves too little. The entries that the leader has now must be committed and applied too.
+    /// This node is ready again only when it has applied all that is committed.
+    pub(super) fn require_catch_up(&self) {
+        *self.ready_from.lock() = None;
+    }
+
+    /// Why this node does not serve, after watching it for at most `limit`.
     pub(super) async fn why_not_serving(&self, limit: Duration) -> Option<&'static str> {
         let deadline = Instant::now() + limit;
+        let next_before = *self.applied.borrow();
         let Ok(Ok(read)) = timeout_at(deadline, self.ask(false, ReadPolicy::ReadIndex)).await else {
+            self.require_catch_up();
             return Some("no majority of the members confirms the leader");
         };
+        // Heartbeats may pass where entries do not, so a read alone proves too little. One more entry must be applied, if
+        // the leader has one. How many wait behind it only shows how busy the cluster is.
+        let next_entry = next_before.min(read.index.max(read.appended));
+        let ready_from = *self.ready_from.lock().get_or_insert(read.index);
         let mut applied = self.applied.clone();
-        let caught_up = applied.wait_for(|next| *next > read.index.max(read.appended));
-        match timeout_at(deadline, caught_up).await {
-            Ok(Ok(_)) => None,
-            _ => Some(
-                "the leader's newest entries are not committed and applied here yet; its log names the members that lag",
-            ),
+        let has_advanced = applied.wait_for(|next| *next > next_entry.max(ready_from));
+        if let Ok(Ok(_)) = timeout_at(deadline, has_advanced).await {
+            return None;
         }
+        self.require_catch_up();
+        Some(if *self.applied.borrow() > read.index {
+            "the leader's newest entries are not committed and applied here yet; its log names the members that lag"
+        } else {
+            "this member has not caught up with the committed entries yet; the leader's log says why it lags"
+        })
     }
 
     async fn caught_up(&self, policy: ReadPolicy) -> Result<ReadIndex, ReadError> {
@@ -258,7 +278,8 @@ mod tests {
     async fn barrier_with_applied(next: u64) -> Result<(), ReadError> {
         let (waiting, mut queued) = mpsc::channel(1);
         let (_machine, applied) = watch::channel(next);
-        let reads = ReadIndexes { waiting, applied, timeout: Duration::from_secs(1) };
+        let reads =
+            ReadIndexes { waiting, applied, timeout: Duration::from_secs(1), ready_from: Arc::default() };
         let confirm = async {
             let read = queued.recv().await.unwrap();
             read.answer.send(Ok(ReadIndex { index: 5, appended: 5, term: None, leased: false })).unwrap();

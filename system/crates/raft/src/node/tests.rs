@@ -37,6 +37,7 @@ mod joins;
 mod late_answers;
 mod narrow_links;
 mod networks;
+mod readiness;
 mod released;
 mod rollback;
 mod shared_uplinks;

@@ -13,9 +13,9 @@ use crate::{
     timing::ELECTION_TIMEOUT,
 };
 
-const LARGE: usize = 1_400_000;
+pub(super) const LARGE: usize = 1_400_000;
 
-async fn three_at(megabits: u32, round_trip_ms: u64) -> SimulatedCluster {
+pub(super) async fn three_at(megabits: u32, round_trip_ms: u64) -> SimulatedCluster {
     let cluster = serving(&[ELECTION_TIMEOUT; 3], ms(round_trip_ms), 0).await;
     cluster.network.set_megabits_per_second(megabits);
     cluster
@@ -30,7 +30,7 @@ async fn cause_of_lag(cluster: &SimulatedCluster, member: usize) -> Option<Cause
 }
 
 /// Waits for the next write, which comes after all that is in the log.
-async fn assert_writes_after(cluster: &SimulatedCluster, bytes: usize) {
+pub(super) async fn assert_writes_after(cluster: &SimulatedCluster, bytes: usize) {
     let needed = cluster.network.time_for(0, bytes);
     let limit = needed * 2 + ELECTION_TIMEOUT * 4;
     let took = cluster.time_to_serve(Call::Write, limit).await;
@@ -62,22 +62,6 @@ async fn a_large_value_crosses_a_narrow_link_once_and_delays_no_heartbeat() {
         let sent = cluster.network.sent_bytes() - sent_before;
         assert!(sent < LARGE * 2 * 11 / 10, "{sent} bytes were sent");
         assert_eq!(cluster.stop().await, Vec::<String>::new());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_member_is_ready_while_nothing_commits() {
-    let mut cluster = three_at(2, 2).await;
-    cluster.begin_write(LARGE).await;
-    for node in &cluster.nodes {
-        node.read_barrier(super::ReadPolicy::ReadIndex).await.unwrap();
-        let reason = node.why_not_serving().await;
-        assert!(reason.is_some_and(|reason| reason.contains("not committed")), "{reason:?}");
-    }
-    assert_writes_after(&cluster, LARGE * 2).await;
-    sleep(ELECTION_TIMEOUT).await;
-    for node in &cluster.nodes {
-        assert_eq!(node.why_not_serving().await, None);
     }
 }
 
