@@ -97,12 +97,12 @@ pub fn messages<'a>(js: &'a Context, name: &'a str) -> Answer<'a, u64> {
     })
 }
 
-/// When the stream was created, in nanoseconds since 1970. That tells it from an earlier stream of the same name.
+/// The stream as the server has it now.
 #[doc(hidden)]
-pub fn created_ns<'a>(js: &'a Context, name: &'a str) -> Answer<'a, i128> {
+pub fn info<'a>(js: &'a Context, name: &'a str) -> Answer<'a, jetstream::stream::Info> {
     Box::pin(async move {
         let stream = js.get_stream(name).await.map_err(|error| not_shown(name, &with_causes(&error)))?;
-        Ok(stream.cached_info().created.unix_timestamp_nanos())
+        Ok(stream.cached_info().clone())
     })
 }
 

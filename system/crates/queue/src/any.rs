@@ -168,6 +168,10 @@ macro_rules! family {
                 }
             }
 
+            fn check_size(&self, message: &Message) -> Result<(), crate::Oversize> {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.check_size(message)),+ }
+            }
+
             async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.publish_batch(batch).await),+ }
             }
@@ -234,6 +238,10 @@ macro_rules! family {
 
             fn position(&self) -> Option<crate::Position> {
                 match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.position()),+ }
+            }
+
+            fn origin(&self) -> Option<String> {
+                match self { $($(#[cfg($gate)])? Self::$variant(inner) => inner.origin()),+ }
             }
 
             fn partition(&self) -> Option<u32> {

@@ -45,6 +45,29 @@ impl PublishError {
     }
 }
 
+/// What [`Publisher::check_size`](crate::Publisher::check_size) finds over a limit. All figures are bytes.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Oversize {
+    /// The message, as its backend counts it.
+    Message { size: usize, limit: usize },
+    /// Its id, key and headers together.
+    Headers { size: usize, limit: usize },
+}
+
+impl Oversize {
+    pub(crate) fn check(size: usize, limit: usize) -> Result<(), Self> {
+        if size > limit { Err(Self::Message { size, limit }) } else { Ok(()) }
+    }
+}
+
+impl From<Oversize> for PublishError {
+    fn from(oversize: Oversize) -> Self {
+        let (Oversize::Message { size, limit } | Oversize::Headers { size, limit }) = oversize;
+        Self::TooLarge { size, limit }
+    }
+}
+
 /// Why a subscriber receives no more messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubscribeError {

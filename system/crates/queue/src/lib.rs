@@ -124,6 +124,8 @@ pub use client::{Client, ClientKind, Credentials};
 pub use client_errors::ClientErrors;
 pub use composite::{Composite, CompositeConfig};
 pub use config::QueueConfig;
+#[doc(hidden)]
+pub use error::Oversize;
 pub use error::{AckError, DepthError, PublishError, QueueError, SubscribeError, with_causes};
 pub use memory::{Memory, MemoryConfig};
 pub use options::{Options, WithOptions};
@@ -290,6 +292,13 @@ pub trait Publisher: Clone + Send + Sync + 'static {
         token: Token,
     ) -> impl Future<Output = Result<Submitted, PublishError>> + Send;
 
+    /// Fails if the queue is known not to take a message of this size. Sends nothing and counts nothing. A server may
+    /// still refuse a message that passes.
+    #[doc(hidden)]
+    fn check_size(&self, _message: &Message) -> Result<(), Oversize> {
+        Ok(())
+    }
+
     /// As [`publish`](Self::publish), but a queue in this process may let its consumers sleep until
     /// [`wake_consumers`](Self::wake_consumers). A wake-up costs many times what a message does. The queue wakes them by
     /// itself before it waits for room.
@@ -387,6 +396,12 @@ pub trait Delivery: Send + 'static {
         None
     }
 
+    /// Where an operator finds the message, in its server's terms. A composite names the copy that it delivered.
+    #[doc(hidden)]
+    fn origin(&self) -> Option<String> {
+        self.position().map(|Position { partition, offset }| format!("partition {partition} offset {offset}"))
+    }
+
     /// The message's partition, if the backend has several that can fail separately.
     #[doc(hidden)]
     fn partition(&self) -> Option<u32> {
@@ -452,6 +467,13 @@ pub trait Completions: Send + Sync + 'static {
     #[doc(hidden)]
     fn complete_in(&self, token: Token, outcome: Outcome, _partition: Option<u32>) {
         self.complete(token, outcome);
+    }
+
+    /// As [`complete`](Self::complete), for a message that a child of a composite refused as too large while others may
+    /// have it. The outcome is unknown, but no child has failed.
+    #[doc(hidden)]
+    fn complete_too_large_for_some(&self, token: Token) {
+        self.complete(token, Outcome::Unknown(UnknownReason::Partial));
     }
 
     /// Whether [`stored_at`](Self::stored_at) is worth the time that it takes to read a place from a response.

@@ -97,6 +97,8 @@ pub(crate) struct Inner {
     last_old_sequence: u64,
     /// `None` unless the stream's identity is pinned.
     identity: Mutex<Option<identity::Identity>>,
+    /// The stream's own limit in bytes, as of the last check of its identity. Only an operator sets one.
+    max_message_size: AtomicUsize,
     has_schedules: bool,
     delay: Mutex<Option<Duration>>,
     publishing: tokio::sync::Mutex<Vec<Arc<PublishConnection>>>,
@@ -175,6 +177,7 @@ impl Inner {
             stream_created: false,
             last_old_sequence: 0,
             identity: Mutex::default(),
+            max_message_size: AtomicUsize::new(usize::MAX),
             has_schedules: false,
             delay: Mutex::default(),
             publishing: tokio::sync::Mutex::default(),

@@ -301,6 +301,10 @@ impl OutboxPublisher {
 }
 
 impl Publisher for OutboxPublisher {
+    fn check_size(&self, message: &Message) -> Result<(), crate::Oversize> {
+        crate::Oversize::check(message.payload.len(), self.0.0.longest_payload)
+    }
+
     async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
         // All waiting happens here, because each further `async fn` would copy the message.
         let outbox = &*self.0.0;

@@ -87,6 +87,12 @@ impl<P: Publisher> Producer<P> {
         self.publisher.publish_batch(&mut guard.messages).await
     }
 
+    /// As [`Publisher::check_size`].
+    #[doc(hidden)]
+    pub fn check_size(&self, message: &Message) -> Result<(), crate::Oversize> {
+        self.publisher.check_size(message)
+    }
+
     /// Waits up to `deadline` until every message accepted so far has an outcome. Returns how many have none.
     pub async fn flush(&self, deadline: Duration) -> usize {
         self.publisher.flush(deadline).await

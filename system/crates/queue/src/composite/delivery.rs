@@ -118,6 +118,10 @@ impl<D: Delivery> Delivery for CompositeDelivery<D> {
         self.attempt > 1 || self.delivery.as_ref().is_some_and(Delivery::redelivered)
     }
 
+    fn origin(&self) -> Option<String> {
+        self.delivery.as_ref()?.origin()
+    }
+
     /// Fails only if no child accepted the ack. A child that missed it redelivers its copy, which is then recognised
     /// and dropped.
     async fn ack(mut self) -> Result<(), AckError> {

@@ -17,8 +17,8 @@ use super::{BACKEND, Inner};
 use crate::connections::{boxed_task, every};
 use crate::message::{Message, MessageId};
 use crate::{
-    Completions, Outcome, PublishError, Publisher, Queue, QueueError, RejectReason, Submitted, Token,
-    UnknownReason,
+    Completions, Outcome, Oversize, PublishError, Publisher, Queue, QueueError, RejectReason, Submitted,
+    Token, UnknownReason,
 };
 
 /// How often the sweeper checks pending messages for timeouts.
@@ -198,11 +198,23 @@ impl<Q: Queue> Publisher for CompositePublisher<Q> {
         let mark =
             if message.id.is_empty() { None } else { inner.marks().map(|marks| marks.mark(&mut message)) };
         ensure_id(&mut message);
+        if let Err(oversize) = self.check_size(&message) {
+            inner.common.counters.refused.fetch_add(1, Relaxed);
+            return Err(oversize.into());
+        }
         let slot = table.reserve(token, message.id.clone(), mark, plan).await;
         let mut guard = SlotGuard { table, slot: Some(slot) };
         let refusal = self.submit_to_all(plan.tried, message, slot).await;
         guard.slot = None;
         table.submitted(slot, refusal)
+    }
+
+    /// Only `fail-fast` needs every child to take the message.
+    fn check_size(&self, message: &Message) -> Result<(), Oversize> {
+        if self.0.inner.common.strategy != Strategy::FailFast {
+            return Ok(());
+        }
+        self.0.children.iter().try_for_each(|child| child.check_size(message))
     }
 
     /// Publishes one message at a time, each to all children concurrently.

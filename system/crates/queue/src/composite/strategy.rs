@@ -174,6 +174,11 @@ impl ChildOutcomes {
         !self.acknowledged.is_empty() && self.acknowledged.len() < self.children()
     }
 
+    /// Whether a child refused the message as too large, and none has left it unanswered.
+    pub(super) fn is_too_large_for_some(&self) -> bool {
+        self.reject_reason == Some(RejectReason::TooLarge) && self.unknown.is_empty()
+    }
+
     /// The outcome, once these answers decide it. Always decides when nothing is pending.
     pub(super) fn decide(&self, strategy: Strategy) -> Option<Outcome> {
         let children = self.children();

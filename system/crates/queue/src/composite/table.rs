@@ -53,6 +53,7 @@ struct Slots {
 #[derive(Default)]
 struct Notifications {
     outcome: Option<(Token, Outcome)>,
+    is_too_large_for_some: bool,
     /// The message, once every child has answered.
     answered: Option<(Token, MessageId, ChildOutcomes)>,
     freed: Option<u32>,
@@ -211,6 +212,8 @@ impl Table {
             slots.undecided -= 1;
             notifications.settled = slots.undecided == 0;
             notifications.outcome = Some((message.token, outcome));
+            notifications.is_too_large_for_some = outcome == Outcome::Unknown(UnknownReason::Partial)
+                && message.answers.is_too_large_for_some();
         }
         if message.answers.pending.is_empty() {
             notifications.answered =
@@ -226,7 +229,11 @@ impl Table {
         }
         if let Some((token, outcome)) = notifications.outcome {
             self.context.counters.settle(outcome);
-            self.completions.complete(token, outcome);
+            if notifications.is_too_large_for_some {
+                self.completions.complete_too_large_for_some(token);
+            } else {
+                self.completions.complete(token, outcome);
+            }
         }
         if let (Some((_, id, answers)), Some(watcher)) = (&notifications.answered, self.context.watcher.get())
         {

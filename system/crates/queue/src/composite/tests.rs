@@ -90,6 +90,10 @@ impl Publisher for ChildPublisher {
         }
     }
 
+    fn check_size(&self, message: &Message) -> Result<(), crate::Oversize> {
+        self.inner.check_size(message)
+    }
+
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
         self.inner.publish_batch(batch).await
     }

@@ -194,6 +194,10 @@ impl crate::Delivery for KafkaDelivery {
         self.shared.share.is_none().then_some(self.position)
     }
 
+    fn origin(&self) -> Option<String> {
+        Some(format!("kafka partition {} offset {}", self.position.partition, self.position.offset))
+    }
+
     fn partition(&self) -> Option<u32> {
         Some(self.position.partition)
     }

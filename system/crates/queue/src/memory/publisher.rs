@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::shared::Shared;
 use super::state::{Refusal, Wake};
 use crate::message::Message;
-use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
+use crate::{Completions, Outcome, Oversize, PublishError, Publisher, Submitted, Token};
 
 /// The most messages of a batch that are enqueued in one step. Bounds the time under the lock and the token array.
 const MAX_PER_STEP: usize = 64;
@@ -191,18 +191,19 @@ impl MemoryPublisher<Message> {
     /// The error for a message over the payload limit.
     #[inline]
     fn check(&self, message: &Message) -> Result<(), PublishError> {
-        let size = message.payload.len();
-        match self.shared.config().max_payload_bytes {
-            Some(limit) if size > limit => {
-                self.shared.refuse();
-                Err(PublishError::TooLarge { size, limit })
-            }
-            _ => Ok(()),
-        }
+        self.check_size(message).map_err(|oversize| {
+            self.shared.refuse();
+            oversize.into()
+        })
     }
 }
 
 impl Publisher for MemoryPublisher<Message> {
+    #[inline]
+    fn check_size(&self, message: &Message) -> Result<(), Oversize> {
+        Oversize::check(message.payload.len(), self.shared.config().max_payload_bytes.unwrap_or(usize::MAX))
+    }
+
     #[inline]
     async fn publish(&self, message: Message, _: Token) -> Result<Submitted, PublishError> {
         self.check(&message)?;

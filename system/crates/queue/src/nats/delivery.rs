@@ -165,6 +165,10 @@ impl Delivery for NatsDelivery {
             .map(|metadata| Position { partition: 0, offset: metadata.sequence })
     }
 
+    fn origin(&self) -> Option<String> {
+        self.position().map(|position| format!("nats sequence {}", position.offset))
+    }
+
     async fn ack(mut self) -> Result<(), AckError> {
         if !self.open {
             return Ok(());

@@ -21,6 +21,8 @@ const ID_HEX: &str = "Queuebench-Id-Hex";
 
 /// `NATS/1.0\r\n` and the closing line.
 const BLOCK_BYTES: usize = 12;
+/// No stream stores a longer header block.
+pub(super) const MAX_BLOCK_BYTES: usize = 65_535;
 
 /// The size of the header block of `message` on the wire; 0 if it has none.
 ///

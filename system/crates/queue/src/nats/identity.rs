@@ -5,6 +5,7 @@
 //! is still there proves that the stream is the same.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use queuebench_nats_admin as admin;
 
@@ -68,8 +69,12 @@ impl Inner {
         Ok(false)
     }
 
+    /// Also notes the stream's limit on the size of a message, which comes with the same answer.
     async fn stream_created_ns(&self) -> Result<i128, QueueError> {
-        admin::stream::created_ns(&self.js, &self.config.stream).await.map_err(failed)
+        let info = admin::stream::info(&self.js, &self.config.stream).await.map_err(failed)?;
+        let limit = usize::try_from(info.config.max_message_size).ok().filter(|limit| *limit > 0);
+        self.max_message_size.store(limit.unwrap_or(usize::MAX), Relaxed);
+        Ok(info.created.unix_timestamp_nanos())
     }
 
     /// `None` if the consumer does not exist.

@@ -106,6 +106,11 @@ impl PublishConnection {
         Handle::try_current().is_ok_and(|current| current.id() == self.runtime.id())
     }
 
+    /// The server's limit on the payload and the headers together, in bytes.
+    pub(super) fn max_payload(&self) -> usize {
+        self.max_payload.load(Relaxed)
+    }
+
     /// A timer that works on any thread.
     pub(super) fn sleep(&self, time: Duration) -> tokio::time::Sleep {
         let _runtime = self.runtime.enter();
@@ -129,7 +134,7 @@ impl PublishConnection {
             Ok(header_bytes) => header_bytes + message.payload.len(),
             Err(error) => return refuse(error),
         };
-        let limit = self.max_payload.load(Relaxed);
+        let limit = self.max_payload();
         if size > limit {
             return refuse(PublishError::TooLarge { size, limit });
         }

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::Inner;
 use super::publish_connection::PublishConnection;
+use super::{Inner, headers};
 use crate::message::Message;
 use crate::service::{Place, Published};
-use crate::{Completions, Outcome, PublishError, Publisher, Submitted, Token};
+use crate::{Completions, Outcome, Oversize, PublishError, Publisher, Submitted, Token};
 
 /// Publishes to a JetStream stream. Clones share the connection, the in-flight limit and the sink.
 ///
@@ -24,7 +24,7 @@ pub struct NatsPublisher {
     connection: Arc<PublishConnection>,
     owner: Arc<Owner>,
     /// Keeps the connection up while there is a publisher, even if the queue itself is gone.
-    _queue: Arc<Inner>,
+    queue: Arc<Inner>,
 }
 
 impl NatsPublisher {
@@ -34,7 +34,7 @@ impl NatsPublisher {
         completions: Arc<dyn Completions>,
     ) -> Self {
         let owner = Owner { published: queue.published.clone(), ..Owner::new(completions) };
-        Self { connection, owner: Arc::new(owner), _queue: queue }
+        Self { connection, owner: Arc::new(owner), queue }
     }
 }
 
@@ -45,6 +45,16 @@ impl Publisher for NatsPublisher {
         token: Token,
     ) -> impl Future<Output = Result<Submitted, PublishError>> + Send {
         self.connection.publish(message, token, &self.owner)
+    }
+
+    fn check_size(&self, message: &Message) -> Result<(), Oversize> {
+        // `publish` reports a header that NATS cannot carry.
+        let header_bytes = headers::check(message).unwrap_or(0);
+        if header_bytes > headers::MAX_BLOCK_BYTES {
+            return Err(Oversize::Headers { size: header_bytes, limit: headers::MAX_BLOCK_BYTES });
+        }
+        let limit = self.connection.max_payload().min(self.queue.max_message_size.load(Ordering::Relaxed));
+        Oversize::check(header_bytes + message.payload.len(), limit)
     }
 
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {

@@ -49,6 +49,22 @@ async fn fail_fast_reports_partial_acceptance_and_a_retry_is_deduplicated() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_fail_fast_refuses_a_message_that_is_too_large_for_one_child() {
+    let small = MemoryConfig { max_payload_bytes: Some(4), ..MemoryConfig::default() };
+    let children = [Child::new(10), Child::open(small)];
+    let fail_fast = composite(Strategy::FailFast, &children).await;
+    let producer = Producer::open(&fail_fast, 8).await.unwrap();
+    let refused = producer.publish(message("large")).await.unwrap_err();
+    assert_eq!(refused, PublishError::TooLarge { size: 5, limit: 4 });
+    assert_eq!(children[0].queue.statistics().accepted, 0);
+    assert_eq!(outcome(&producer, "fits").await, Outcome::Acknowledged);
+
+    let best_effort = composite(Strategy::BestEffort, &children).await;
+    let producer = Producer::open(&best_effort, 8).await.unwrap();
+    assert_eq!(outcome(&producer, "large").await, Outcome::Acknowledged);
+}
+
+#[tokio::test(start_paused = true)]
 async fn fail_fast_refuses_before_any_child_has_the_message_while_one_is_down() {
     let (children, _queue, producer) = setup(Strategy::FailFast, [10, 10]).await;
     children[1].set(FAILING);
