@@ -8,6 +8,7 @@ mod conforms;
 mod delivery;
 mod faults;
 mod groups;
+mod limits;
 #[cfg(feature = "kafka-tls")]
 mod secured;
 mod share_groups;

@@ -54,6 +54,7 @@ mod mock;
 mod native;
 mod options;
 mod poller;
+mod producers;
 mod publisher;
 mod reports;
 mod share;
@@ -61,6 +62,7 @@ mod spread;
 mod stats;
 mod stock;
 mod subscriber;
+mod topic_limit;
 mod tracker;
 mod transaction;
 

@@ -9,12 +9,10 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rdkafka::ClientContext;
 use rdkafka::Offset;
-use rdkafka::admin::{
-    AdminClient, AdminOptions, ConfigResource, NewTopic, ResourceSpecifier, TopicReplication,
-};
-use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
+use rdkafka::admin::{NewTopic, ResourceSpecifier, TopicReplication};
+use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
-use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::error::KafkaError;
 use rdkafka::types::RDKafkaErrorCode;
 
 use super::config::builtin_features;
@@ -28,8 +26,12 @@ mod assignment;
 mod examine;
 mod offsets;
 mod pinned;
+mod requests;
 mod service;
 mod share_groups;
+
+pub(super) use requests::max_message_bytes;
+use requests::{describe, request};
 
 /// The polling interval while waiting for the cluster.
 const STEP: Duration = Duration::from_millis(20);
@@ -240,24 +242,6 @@ impl Admin {
         }
     }
 
-    /// Runs one administrative request.
-    fn request<T>(
-        &self,
-        until: Instant,
-        send: impl AsyncFnOnce(&AdminClient<NoStatistics>, AdminOptions) -> KafkaResult<T>,
-    ) -> KafkaResult<T> {
-        let mut config: ClientConfig = self.config.admin();
-        // Nothing reads this client's log queue.
-        config.set_log_level(RDKafkaLogLevel::Emerg);
-        let client: AdminClient<NoStatistics> = config.create_with_context(NoStatistics)?;
-        let left = until.saturating_duration_since(Instant::now()).max(Duration::from_secs(1));
-        let options = AdminOptions::new().request_timeout(Some(left)).operation_timeout(Some(left));
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .build()
-            .map_err(|error| KafkaError::AdminOpCreation(error.to_string()))?;
-        runtime.block_on(send(&client, options))
-    }
-
     /// Creates the topic, or only asks whether it could. Returns `false` if another client created it first.
     fn create_topic(&self, until: Instant, only_asks: bool) -> Result<bool, QueueError> {
         let config = &self.config;
@@ -271,17 +255,15 @@ impl Admin {
         for (name, value) in &wanted {
             topic = topic.set(name, value);
         }
-        let results = self
-            .request(until, async |client, options| {
-                client.create_topics([&topic], &options.validate_only(only_asks)).await
-            })
-            .map_err(|error| match error {
-                KafkaError::AdminOp(RDKafkaErrorCode::UnsupportedFeature) => failed(
-                    "the brokers are too old",
-                    &"want Kafka 0.11 or later, and 2.4 for `replication = 0`",
-                ),
-                error => failed("creating the topic", &error),
-            })?;
+        let results = request(&self.config, until, async |client, options| {
+            client.create_topics([&topic], &options.validate_only(only_asks)).await
+        })
+        .map_err(|error| match error {
+            KafkaError::AdminOp(RDKafkaErrorCode::UnsupportedFeature) => {
+                failed("the brokers are too old", &"want Kafka 0.11 or later, and 2.4 for `replication = 0`")
+            }
+            error => failed("creating the topic", &error),
+        })?;
         match results.into_iter().next() {
             Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists))) => Ok(false),
             Some(Err((name, error))) => {
@@ -368,29 +350,8 @@ impl Admin {
         })
     }
 
-    fn describe(
-        &self,
-        until: Instant,
-        what: ResourceSpecifier<'_>,
-    ) -> Result<BTreeMap<String, String>, QueueError> {
-        let resources = self
-            .request(until, async |client, options| client.describe_configs([&what], &options).await)
-            .map_err(|error| failed("asking for settings", &error))?;
-        let resource: ConfigResource = match resources.into_iter().next() {
-            Some(Ok(resource)) => resource,
-            Some(Err(error)) => return Err(failed("asking for settings", &error)),
-            None => return Err(failed("asking for settings", &"no answer")),
-        };
-        Ok(resource
-            .entries
-            .into_iter()
-            .filter(|entry| !entry.is_sensitive)
-            .filter_map(|entry| Some((entry.name, entry.value?)))
-            .collect())
-    }
-
     fn describe_topic(&self, until: Instant) -> Result<BTreeMap<String, String>, QueueError> {
-        self.describe(until, ResourceSpecifier::Topic(&self.config.topic))
+        describe(&self.config, until, ResourceSpecifier::Topic(&self.config.topic))
     }
 
     /// The settings that the cluster reports for the topic and for one broker.
@@ -418,7 +379,11 @@ impl Admin {
         };
         quote("topic", TOPIC_EVIDENCE, &self.describe_topic(until)?);
         if let Some(broker) = metadata.brokers().first() {
-            quote("broker", BROKER_EVIDENCE, &self.describe(until, ResourceSpecifier::Broker(broker.id()))?);
+            quote(
+                "broker",
+                BROKER_EVIDENCE,
+                &describe(&self.config, until, ResourceSpecifier::Broker(broker.id()))?,
+            );
         }
         evidence.insert("client.librdkafka".to_owned(), rdkafka::util::get_rdkafka_version().1);
         evidence.insert("client.features".to_owned(), builtin_features());
@@ -435,7 +400,7 @@ impl Admin {
         }
         if !groups.is_empty() && !self.is_too_old_to_delete_groups() {
             // A group stays while another shard is a member. The broker expires those that nobody deletes.
-            drop(self.request(Instant::now(), async |client, options| {
+            drop(request(&self.config, Instant::now(), async |client, options| {
                 client.delete_groups(&groups, &options).await
             }));
         }
@@ -447,18 +412,21 @@ impl Admin {
     fn is_too_old_to_delete_groups(&self) -> bool {
         let metadata = self.probe.fetch_metadata(None, Duration::from_secs(1)).ok();
         let broker = metadata.and_then(|it| Some(ResourceSpecifier::Broker(it.brokers().first()?.id())));
-        broker.and_then(|broker| self.describe(Instant::now(), broker).ok()).is_some_and(|settings| {
-            settings.contains_key("zookeeper.connect")
-                && !settings.contains_key("delegation.token.max.lifetime.ms")
-        })
+        broker.and_then(|broker| describe(&self.config, Instant::now(), broker).ok()).is_some_and(
+            |settings| {
+                settings.contains_key("zookeeper.connect")
+                    && !settings.contains_key("delegation.token.max.lifetime.ms")
+            },
+        )
     }
 
     fn remove_topic(&self) -> Result<(), QueueError> {
         let until = Instant::now() + self.config.connect_timeout();
         let topic = self.config.topic.as_str();
-        let results = self
-            .request(until, async |client, options| client.delete_topics(&[topic], &options).await)
-            .map_err(|error| failed("deleting the topic", &error))?;
+        let results = request(&self.config, until, async |client, options| {
+            client.delete_topics(&[topic], &options).await
+        })
+        .map_err(|error| failed("deleting the topic", &error))?;
         match results.into_iter().next() {
             Some(Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))) | Some(Ok(_)) | None => {}
             Some(Err((name, error))) => return Err(failed(&format!("deleting topic `{name}`"), &error)),

@@ -19,7 +19,7 @@ pub(super) use native::{Assignors, builtin_features};
 pub(super) const ENVELOPE_BYTES: usize = 64 * 1024;
 
 /// The overhead of a batch of one record, beyond the payload.
-const AROUND_PAYLOAD: usize = 128;
+pub(super) const AROUND_PAYLOAD: usize = 128;
 
 /// One topic of one Kafka cluster and how this client works with it.
 ///

@@ -20,6 +20,7 @@ pub(super) struct InFlightLimit {
     most: usize,
     wake_below: usize,
     closed: AtomicBool,
+    paused: AtomicBool,
     freed: Notify,
     idle_waiting: AtomicUsize,
     idle_lock: Mutex<()>,
@@ -47,6 +48,11 @@ impl InFlightLimit {
                 self.leave();
             }
             return Err(Closed);
+        }
+        if entered && self.paused.load(SeqCst) {
+            // Only `resume` wakes the waiters, or they would wake each other in a loop.
+            self.in_flight.fetch_sub(1, SeqCst);
+            return Ok(false);
         }
         Ok(entered)
     }
@@ -106,6 +112,16 @@ impl InFlightLimit {
     /// Messages in flight now.
     pub(super) fn in_flight(&self) -> usize {
         self.in_flight.load(SeqCst)
+    }
+
+    /// Admits no message until [`resume`](Self::resume). Those admitted before count as in flight.
+    pub(super) fn pause(&self) {
+        self.paused.store(true, SeqCst);
+    }
+
+    pub(super) fn resume(&self) {
+        self.paused.store(false, SeqCst);
+        self.freed.notify_waiters();
     }
 
     /// Admits no more messages and wakes all waiters.
@@ -200,6 +216,18 @@ mod tests {
         assert!(first.as_mut().poll(&mut context).is_pending(), "one message is still to be answered");
         window.release_unused();
         assert!(first.as_mut().poll(&mut context).is_ready(), "nobody is left to wake it");
+    }
+
+    #[test]
+    fn a_pause_holds_every_publisher_until_it_ends() {
+        let window = InFlightLimit::new(2);
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        window.pause();
+        let mut waiters = [Box::pin(window.enter()), Box::pin(window.enter())];
+        assert!(waiters.iter_mut().all(|waiter| waiter.as_mut().poll(&mut context).is_pending()));
+        assert_eq!(window.in_flight(), 0);
+        window.resume();
+        assert!(waiters.iter_mut().all(|waiter| waiter.as_mut().poll(&mut context).is_ready()));
     }
 
     #[test]

@@ -444,6 +444,12 @@ pub(super) fn convert_borrowed(message: &BorrowedMessage<'_>) -> Fetched {
     unsafe { convert(&*message.ptr(), &mut Arena::default()) }
 }
 
+/// Copies the message of a delivery report, also of one that failed.
+pub(super) fn copy_reported(message: &BorrowedMessage<'_>, arena: &mut Arena) -> Message {
+    // SAFETY: the pointer is live for as long as the borrowed message.
+    unsafe { copy(&*message.ptr(), arena) }
+}
+
 /// # Safety
 /// `message` must be a live message of librdkafka.
 unsafe fn convert(message: &c::rd_kafka_message_t, arena: &mut Arena) -> Fetched {
@@ -451,13 +457,20 @@ unsafe fn convert(message: &c::rd_kafka_message_t, arena: &mut Arena) -> Fetched
     if message.err != c::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
         return Fetched { partition, offset, record: Err(message.err.into()) };
     }
+    // SAFETY: as required of this function's caller.
+    Fetched { partition, offset, record: Ok(unsafe { copy(message, arena) }) }
+}
+
+/// # Safety
+/// `message` must be a live message of librdkafka.
+unsafe fn copy(message: &c::rd_kafka_message_t, arena: &mut Arena) -> Message {
     // SAFETY: librdkafka gives pointers and lengths of live memory; null means absent.
     let (key, payload) =
         unsafe { (bytes_of(message.key, message.key_len), bytes_of(message.payload, message.len)) };
     let (key, payload) = arena.copy_pair(key, payload);
     // SAFETY: as required of this function's caller.
     let (id, headers) = unsafe { headers_of(message, arena) };
-    Fetched { partition, offset, record: Ok(Message { id, key, payload, headers }) }
+    Message { id, key, payload, headers }
 }
 
 /// # Safety

@@ -11,21 +11,22 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use rdkafka::ClientConfig;
-use rdkafka::producer::{Producer, PurgeConfig, ThreadedProducer};
+use rdkafka::producer::Producer;
 use rdkafka::types::RDKafkaErrorCode;
 
 use super::counters::Counters;
 use super::in_flight_limit::{Closed, InFlightLimit};
-use super::native::{self, TopicHandle};
+use super::native;
+use super::producers::Producers;
 use super::reports::Reports;
-use super::spread::{Spread, StickyPartition};
-use super::stats::ClientStatus;
+use super::spread::Spread;
+use super::topic_limit::TopicLimit;
 use super::transaction::Transaction;
 use super::{BACKEND, KafkaConfig, blocking, failed};
 use crate::message::Message;
-use crate::{Completions, Outcome, PublishError, QueueError, RejectReason, Submitted, Token};
+use crate::{Completions, Outcome, Oversize, PublishError, QueueError, RejectReason, Submitted, Token};
 
 // The token is the opaque pointer.
 const _: () = assert!(size_of::<usize>() >= size_of::<u64>(), "kafka needs a 64-bit target");
@@ -35,56 +36,15 @@ const PURGE: Duration = Duration::from_secs(2);
 
 /// The native producers of one publisher, and their state.
 pub(super) struct Core {
-    /// One for each connection of the `spread`.
-    topics: Vec<TopicHandle<Reports>>,
-    spread: Spread,
-    sticky: StickyPartition,
-    /// Those of the first producer. All share their window, sink and counters.
-    reports: Arc<Reports>,
-    max_payload_bytes: usize,
+    /// Replaced when the topic's limit changes.
+    producers: ArcSwap<Producers>,
+    /// What the reports of all producers share.
+    reports: Reports,
     drain: Duration,
 }
 
 /// The producers of one queue, so that closing it can wait for them.
 pub(super) type Registry = Mutex<Vec<Arc<Core>>>;
-
-/// Creates a native producer and blocks until it can send without delay.
-fn connect(
-    config: &KafkaConfig,
-    properties: &ClientConfig,
-    context: Reports,
-) -> Result<TopicHandle<Reports>, QueueError> {
-    let started = Instant::now();
-    let limit = config.connect_timeout();
-    let status = Arc::clone(&context.status);
-    let transaction = context.transaction.clone();
-    let unreachable = || QueueError::Unreachable {
-        backend: BACKEND,
-        address: config.brokers.clone(),
-        waited: started.elapsed(),
-        reason: status.recent_errors(),
-    };
-    let producer: ThreadedProducer<Reports> =
-        properties.create_with_context(context).map_err(|error| failed(error.to_string()))?;
-    if let Some(transaction) = &transaction {
-        transaction
-            .init(&producer, limit)
-            .map_err(|reason| failed(format!("{reason}; {}", status.recent_errors())))?;
-    }
-    // Without this the first message would wait for the partitions' leaders.
-    if let Err(error) = producer.client().fetch_metadata(Some(&config.topic), limit) {
-        tracing::debug!(%error, "no metadata for a new producer");
-        return Err(unreachable());
-    }
-    // An idempotent producer would also wait for its id, which takes half a second.
-    while !config.is_leader_only() && !status.producer_ready() {
-        if started.elapsed() >= limit {
-            return Err(unreachable());
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    TopicHandle::new(producer, &config.topic).map_err(failed)
-}
 
 impl Core {
     /// Creates the producers and blocks until they can send without delay.
@@ -95,70 +55,36 @@ impl Core {
         sink: &Arc<dyn Completions>,
         counters: &Arc<Counters>,
     ) -> Result<Arc<Self>, QueueError> {
-        let window = Arc::new(InFlightLimit::new(config.max_in_flight));
-        let transaction = config.transactions.clone().map(|settings| Arc::new(Transaction::new(settings)));
-        let mut properties = spread.config_of_each(config).producer(number);
-        properties
-            .set("max.in.flight.requests.per.connection", spread.requests_in_flight(config).to_string());
-        let connect_one = || {
-            let context = Reports {
-                status: Arc::new(ClientStatus::new(Arc::clone(counters))),
-                window: Arc::clone(&window),
-                sink: Arc::clone(sink),
-                counters: Arc::clone(counters),
-                transaction: transaction.clone(),
-            };
-            connect(config, &properties, context)
+        let reports = Reports {
+            status: Arc::default(),
+            window: Arc::new(InFlightLimit::new(config.max_in_flight)),
+            sink: Arc::clone(sink),
+            counters: Arc::clone(counters),
+            transaction: config.transactions.clone().map(|settings| Arc::new(Transaction::new(settings))),
+            limit: Arc::new(TopicLimit::new(config)),
         };
-        // Each takes several round trips, so all connect at once.
-        let topics = std::thread::scope(|scope| {
-            let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, connect_one);
-            let others: Vec<_> = (1..spread.connections).map(spawn).collect();
-            let mut topics = vec![connect_one()?];
-            for other in others {
-                let thread = other.map_err(|error| failed(format!("no thread to connect: {error}")))?;
-                topics.push(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
-            }
-            Ok::<_, QueueError>(topics)
-        })?;
         let core = Arc::new(Self {
-            reports: Arc::clone(topics[0].producer().client().context()),
-            topics,
-            spread,
-            sticky: StickyPartition::among(spread.partitions),
-            max_payload_bytes: config.longest_payload(),
+            producers: ArcSwap::from_pointee(Producers::connect(config, spread, number, &reports)?),
+            reports,
             drain: Duration::from_millis(config.delivery_timeout_ms.into()) + PURGE,
         });
-        if let Some(transaction) = &transaction {
+        core.reports.limit.attach(&core);
+        if let Some(transaction) = &core.reports.transaction {
             transaction.start(&core).map_err(failed)?;
         }
         Ok(core)
     }
 
-    /// The first producer. With transactions it is the only one.
-    pub(super) fn producer(&self) -> &ThreadedProducer<Reports> {
-        self.topics[0].producer()
+    pub(super) fn producers(&self) -> Arc<Producers> {
+        self.producers.load_full()
     }
 
-    /// The connection that takes a message, and its partition unless the partitioner chooses that.
-    ///
-    /// The connection follows from the key alone. So a key keeps its order also with another partitioner, or after the topic
-    /// has gained partitions.
-    fn route(&self, message: &Message) -> (&TopicHandle<Reports>, Option<u32>) {
-        match &self.topics[..] {
-            [only] => (only, None),
-            all if message.key.is_empty() => {
-                let partition = self.sticky.now();
-                (&all[self.spread.connection_of(partition)], Some(partition))
-            }
-            all => {
-                let partition = all[0].partition_of(&message.key, self.spread.partitions);
-                (&all[self.spread.connection_of(partition)], None)
-            }
-        }
+    /// Returns the old ones. Call it only while the window is paused and they have no message.
+    pub(super) fn replace_producers(&self, new: Producers) -> Arc<Producers> {
+        self.producers.swap(Arc::new(new))
     }
 
-    pub(super) fn reports(&self) -> &Arc<Reports> {
+    pub(super) fn reports(&self) -> &Reports {
         &self.reports
     }
 
@@ -177,10 +103,9 @@ impl Core {
     /// Blocks until nothing is in flight, and purges what is left at the deadline. Returns the number purged.
     pub(super) fn finish(&self, until: Instant) -> usize {
         let left = self.window().wait_idle(until);
+        self.reports.limit.stop(&self.reports);
         if left > 0 {
-            for topic in &self.topics {
-                topic.producer().purge(PurgeConfig::default().queue().inflight());
-            }
+            self.producers().purge();
             if let Some(transaction) = &self.reports.transaction {
                 transaction.give_up();
             }
@@ -193,12 +118,7 @@ impl Core {
     }
 
     fn check(&self, message: &Message) -> Result<(), PublishError> {
-        if message.payload.len() > self.max_payload_bytes {
-            return Err(PublishError::TooLarge {
-                size: message.payload.len(),
-                limit: self.max_payload_bytes,
-            });
-        }
+        Oversize::check(message.payload.len(), self.reports.limit.payload_bytes())?;
         for (name, _) in &message.headers {
             let reason = if name.is_empty() {
                 "a header without a name"
@@ -215,11 +135,12 @@ impl Core {
     }
 
     /// Hands an admitted message to librdkafka. `Ok(false)`: full, try again after progress.
-    fn hand_over(&self, message: &Message, token: Token) -> Result<bool, PublishError> {
+    pub(super) fn hand_over(&self, message: &Message, token: Token) -> Result<bool, PublishError> {
         // `usize` is 64 bits wide, see above.
         #[expect(clippy::cast_possible_truncation, reason = "checked at compile time above")]
         let opaque = token.0 as usize;
-        let (topic, partition) = self.route(message);
+        let producers = self.producers.load();
+        let (topic, partition) = producers.route(message);
         let result = match &self.reports.transaction {
             Some(transaction) => match transaction.within(|| topic.produce(message, partition, opaque)) {
                 Some(result) => result,
@@ -232,7 +153,7 @@ impl Core {
             Err(RDKafkaErrorCode::QueueFull) => Ok(false),
             Err(RDKafkaErrorCode::MessageSizeTooLarge) => Err(PublishError::TooLarge {
                 size: message.payload.len() + message.key.len(),
-                limit: self.max_payload_bytes,
+                limit: self.reports.limit.payload_bytes(),
             }),
             // The brokers have lost the topic. That is their answer to this message, and no failure of the client.
             Err(code @ (RDKafkaErrorCode::UnknownTopic | RDKafkaErrorCode::UnknownPartition)) => {
@@ -321,6 +242,10 @@ impl crate::Publisher for KafkaPublisher {
             Ok(()) => Ok(Submitted::Pending),
             Err(error) => Err(self.refused(error)),
         }
+    }
+
+    fn check_size(&self, message: &Message) -> Result<(), Oversize> {
+        self.0.core.reports.limit.check(message)
     }
 
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {
@@ -432,12 +357,16 @@ mod tests {
         }
         reader.assign(&partitions).unwrap();
         let mut last = [None; 12];
+        let producers = core.producers();
         for _ in 0..MESSAGES {
             let record = reader.poll(PATIENCE).unwrap().unwrap();
             let number: u64 = record.payload_view::<str>().unwrap().unwrap().parse().unwrap();
             let partition = usize::try_from(record.partition()).unwrap();
             assert!(last[partition].replace(number) < Some(number));
-            assert!(std::ptr::eq(core.route(&message(number)).0, &raw const core.topics[partition % 2]));
+            assert!(std::ptr::eq(
+                producers.route(&message(number)).0,
+                &raw const producers.topics[partition % 2]
+            ));
         }
     }
 

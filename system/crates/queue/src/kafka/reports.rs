@@ -16,6 +16,7 @@ use super::counters::Counters;
 use super::in_flight_limit::InFlightLimit;
 use super::native::{self, Persisted};
 use super::stats::ClientStatus;
+use super::topic_limit::TopicLimit;
 use super::transaction::Transaction;
 use crate::service::Place;
 use crate::{Completions, Outcome, RejectReason, Token, UnknownReason};
@@ -29,9 +30,29 @@ pub(super) struct Reports {
     pub(super) sink: Arc<dyn Completions>,
     pub(super) counters: Arc<Counters>,
     pub(super) transaction: Option<Arc<Transaction>>,
+    pub(super) limit: Arc<TopicLimit>,
 }
 
 impl Reports {
+    /// The context of a further producer of the same publisher.
+    pub(super) fn for_another_producer(&self) -> Self {
+        Self {
+            status: Arc::new(ClientStatus::new(Arc::clone(&self.counters))),
+            window: Arc::clone(&self.window),
+            sink: Arc::clone(&self.sink),
+            counters: Arc::clone(&self.counters),
+            transaction: self.transaction.clone(),
+            limit: Arc::clone(&self.limit),
+        }
+    }
+
+    /// Whether a failed message can go again in a smaller batch. A transaction has failed with its batch.
+    fn may_send_again(&self, error: &KafkaError, message: &BorrowedMessage<'_>) -> bool {
+        error.rdkafka_error_code() == Some(RDKafkaErrorCode::MessageSizeTooLarge)
+            && native::message_status(message) == Persisted::No
+            && self.transaction.is_none()
+    }
+
     pub(super) fn complete(&self, token: Token, outcome: Outcome) {
         self.complete_in(token, outcome, None);
     }
@@ -82,11 +103,17 @@ impl ProducerContext for Reports {
                 Outcome::Unknown(UnknownReason::Disconnected)
             }
             Err((error, message)) => {
+                if self.may_send_again(error, message) && self.limit.hold(token, message, &self.window) {
+                    return;
+                }
                 let outcome = outcome_of(error.rdkafka_error_code(), self.persisted(error, message));
                 self.counters.errors.explain(outcome, error)
             }
         };
         let (Ok(message) | Err((_, message))) = result;
+        if self.limit.is_holding() && !matches!(outcome, Outcome::Rejected(_)) {
+            self.limit.note_stored(message.key().unwrap_or_default());
+        }
         if outcome == Outcome::Acknowledged
             && self.sink.wants_places()
             && let Some(place) = place_of(message)

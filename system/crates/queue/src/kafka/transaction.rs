@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, RwLock};
 use rdkafka::error::KafkaError;
-use rdkafka::producer::{Producer, PurgeConfig, ThreadedProducer};
+use rdkafka::producer::{Producer, ThreadedProducer};
 use rdkafka::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
 
@@ -209,7 +209,7 @@ impl Transaction {
         state.first = None;
         state.end_requested = false;
         drop(state);
-        if let Err(error) = core.producer().begin_transaction()
+        if let Err(error) = core.producers().first().begin_transaction()
             && !self.is_shutting_down()
         {
             // From here on librdkafka refuses every message, and publishers return its error.
@@ -229,10 +229,11 @@ impl Transaction {
         let limit = Duration::from_millis(self.settings.timeout_ms.into());
         let mut until = Instant::now() + limit;
         let mut aborting = self.state.lock().give_up;
+        let producers = core.producers();
+        let producer = producers.first();
         loop {
             let late = Instant::now() >= until;
-            let answer =
-                if aborting { abort(core.producer()) } else { commit(core.producer(), &self.has_gap, !late) };
+            let answer = if aborting { abort(producer) } else { commit(producer, &self.has_gap, !late) };
             match answer {
                 EndResult::Ended(outcome) => return outcome,
                 EndResult::MustAbort => {
@@ -280,7 +281,7 @@ impl Transaction {
     /// Waits until every message of the transaction has a delivery report. Purged messages get one too.
     fn await_reports(&self, core: &Core, outcome: Outcome) {
         if outcome != Outcome::Acknowledged {
-            core.producer().purge(PurgeConfig::default().queue().inflight());
+            core.producers().purge();
         }
         let until = Instant::now() + REPORTS;
         while self.delivered.lock().len() < self.sent.load(SeqCst) && Instant::now() < until {

@@ -134,7 +134,11 @@ impl Admin {
                 },
             );
             let broker = cluster.brokers().first().map(|broker| ResourceSpecifier::Broker(broker.id()));
-            self.new_topic(&broker.and_then(|broker| self.describe(until, broker).ok()).unwrap_or_default())
+            self.new_topic(
+                &broker
+                    .and_then(|broker| super::describe(&self.config, until, broker).ok())
+                    .unwrap_or_default(),
+            )
         };
         let show = |name: &str| {
             topic.get(name).map_or(format!("{name} {UNREAD}"), |value| format!("{name} = {value}"))

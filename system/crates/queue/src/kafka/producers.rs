@@ -1,0 +1,123 @@
+//! The native producers of one publisher: one for each connection of its [`Spread`].
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rdkafka::ClientConfig;
+use rdkafka::producer::{Producer, PurgeConfig, ThreadedProducer};
+
+use super::native::TopicHandle;
+use super::reports::Reports;
+use super::spread::{Spread, StickyPartition};
+use super::{BACKEND, KafkaConfig, failed};
+use crate::QueueError;
+use crate::message::Message;
+
+pub(super) struct Producers {
+    pub(super) topics: Vec<TopicHandle<Reports>>,
+    spread: Spread,
+    sticky: StickyPartition,
+    /// Tells a queue's transactional producers apart.
+    number: usize,
+}
+
+impl Producers {
+    /// Creates the producers and blocks until they can send without delay.
+    pub(super) fn connect(
+        config: &KafkaConfig,
+        spread: Spread,
+        number: usize,
+        reports: &Reports,
+    ) -> Result<Self, QueueError> {
+        let mut properties = spread.config_of_each(config).producer(number);
+        properties
+            .set("max.in.flight.requests.per.connection", spread.requests_in_flight(config).to_string());
+        let connect_one = || connect(config, &properties, reports.for_another_producer());
+        // Each takes several round trips, so all connect at once.
+        let topics = std::thread::scope(|scope| {
+            let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, connect_one);
+            let others: Vec<_> = (1..spread.connections).map(spawn).collect();
+            let mut topics = vec![connect_one()?];
+            for other in others {
+                let thread = other.map_err(|error| failed(format!("no thread to connect: {error}")))?;
+                topics.push(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+            }
+            Ok::<_, QueueError>(topics)
+        })?;
+        let sticky = StickyPartition::among(spread.partitions);
+        Ok(Self { topics, spread, sticky, number })
+    }
+
+    /// Connects producers like these with other settings.
+    pub(super) fn connect_again(&self, config: &KafkaConfig) -> Result<Self, QueueError> {
+        Self::connect(config, self.spread, self.number, self.first().client().context())
+    }
+
+    /// With transactions it is the only one.
+    pub(super) fn first(&self) -> &ThreadedProducer<Reports> {
+        self.topics[0].producer()
+    }
+
+    /// The connection that takes a message, and its partition unless the partitioner chooses that.
+    ///
+    /// The connection follows from the key alone. So a key keeps its order also with another partitioner, or after the topic
+    /// has gained partitions.
+    pub(super) fn route(&self, message: &Message) -> (&TopicHandle<Reports>, Option<u32>) {
+        match &self.topics[..] {
+            [only] => (only, None),
+            all if message.key.is_empty() => {
+                let partition = self.sticky.now();
+                (&all[self.spread.connection_of(partition)], Some(partition))
+            }
+            all => {
+                let partition = all[0].partition_of(&message.key, self.spread.partitions);
+                (&all[self.spread.connection_of(partition)], None)
+            }
+        }
+    }
+
+    /// Fails every message that has no report yet.
+    pub(super) fn purge(&self) {
+        for topic in &self.topics {
+            topic.producer().purge(PurgeConfig::default().queue().inflight());
+        }
+    }
+}
+
+/// Creates a native producer and blocks until it can send without delay.
+fn connect(
+    config: &KafkaConfig,
+    properties: &ClientConfig,
+    context: Reports,
+) -> Result<TopicHandle<Reports>, QueueError> {
+    let started = Instant::now();
+    let limit = config.connect_timeout();
+    let status = Arc::clone(&context.status);
+    let transaction = context.transaction.clone();
+    let unreachable = || QueueError::Unreachable {
+        backend: BACKEND,
+        address: config.brokers.clone(),
+        waited: started.elapsed(),
+        reason: status.recent_errors(),
+    };
+    let producer: ThreadedProducer<Reports> =
+        properties.create_with_context(context).map_err(|error| failed(error.to_string()))?;
+    if let Some(transaction) = &transaction {
+        transaction
+            .init(&producer, limit)
+            .map_err(|reason| failed(format!("{reason}; {}", status.recent_errors())))?;
+    }
+    // Without this the first message would wait for the partitions' leaders.
+    if let Err(error) = producer.client().fetch_metadata(Some(&config.topic), limit) {
+        tracing::debug!(%error, "no metadata for a new producer");
+        return Err(unreachable());
+    }
+    // An idempotent producer would also wait for its id, which takes half a second.
+    while !config.is_leader_only() && !status.producer_ready() {
+        if started.elapsed() >= limit {
+            return Err(unreachable());
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    TopicHandle::new(producer, &config.topic).map_err(failed)
+}
