@@ -2,7 +2,8 @@
 //!
 //! Messages that arrive together are published as a batch, but each gets its own response. A message without an outcome
 //! in time is reported as failed, although the queue may still accept it. While the queue acknowledges nothing, a
-//! circuit breaker refuses all messages but an occasional probe. At most [`MAX_WAITING`] messages wait for an outcome.
+//! circuit breaker refuses all messages but an occasional probe. A message that is too large counts neither for nor
+//! against the queue. At most [`MAX_WAITING`] messages wait for an outcome.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,6 +31,9 @@ pub(super) enum EnqueueError {
     /// `limit` is in bytes. An outcome does not state it.
     #[error("message is larger than the queue takes")]
     TooLarge { limit: Option<usize> },
+    /// One child of a composite refused it as too large, and another may have it.
+    #[error("message is larger than one of the queues takes")]
+    TooLargeForSome,
     /// The queue rejected the message itself.
     #[error("{0}")]
     Refused(String),
@@ -79,7 +83,11 @@ impl PendingMessages {
     fn report(&self, callback: Callback, result: Result<(), EnqueueError>) {
         match &result {
             Err(error @ (EnqueueError::NotTaken(_) | EnqueueError::Failed(_))) => self.breaker.failed(error),
-            _ => self.breaker.answered(),
+            // If it was the probe, the next message is.
+            Err(EnqueueError::TooLarge { .. } | EnqueueError::TooLargeForSome) => {
+                self.breaker.abandoned(Duration::ZERO);
+            }
+            Ok(()) | Err(EnqueueError::Full | EnqueueError::Refused(_)) => self.breaker.answered(),
         }
         callback(result);
     }
@@ -98,6 +106,10 @@ impl Completions for PendingMessages {
             Outcome::Unknown(reason) => Err(EnqueueError::Failed(reason.to_string())),
         };
         self.settle(token, result);
+    }
+
+    fn complete_too_large_for_some(&self, token: Token) {
+        self.settle(token, Err(EnqueueError::TooLargeForSome));
     }
 }
 

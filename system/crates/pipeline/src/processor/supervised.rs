@@ -17,8 +17,8 @@ use super::standby::{Progress, Siblings, StandbyFilter};
 use queuebench_queue::any::AnyPublisher;
 use queuebench_queue::message::Message;
 use queuebench_queue::{
-    AnyQueue, Completions, DeliveryPromise, Depth, DepthError, Durability, Outcome, Promise, PublishError,
-    Publisher, Queue, QueueConfig, QueueError, Statistics, Submitted, SubscribeOptions, Token,
+    AnyQueue, Completions, DeliveryPromise, Depth, DepthError, Durability, Outcome, Oversize, Promise,
+    PublishError, Publisher, Queue, QueueConfig, QueueError, Statistics, Submitted, SubscribeOptions, Token,
 };
 
 mod subscriber;
@@ -267,6 +267,10 @@ impl Publisher for Supervised {
     async fn publish(&self, message: Message, token: Token) -> Result<Submitted, PublishError> {
         let client = self.client_to_publish()?;
         client.publisher.publish(message, token).await.inspect_err(|error| client.note(error))
+    }
+
+    fn check_size(&self, message: &Message) -> Result<(), Oversize> {
+        self.shared.client().map_or(Ok(()), |client| client.publisher.check_size(message))
     }
 
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {

@@ -4,6 +4,8 @@
 //! before it answers. Each message has a task, which ends within the children's patience; the processor bounds their
 //! number.
 //!
+//! `fail-fast` sends nothing unless each child's copy is within that child's known limits.
+//!
 //! All copies of a message have one [`Mark`], and a second message with the same id has another.
 
 use std::collections::VecDeque;
@@ -11,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -21,8 +23,8 @@ use crate::processor::supervised::Supervised;
 use queuebench_queue::composite::{Mark, Marks, Strategy};
 use queuebench_queue::message::Message;
 use queuebench_queue::{
-    Completions, Outcome, Producer, PublishError, Publisher, QueueError, RejectReason, Statistics, Submitted,
-    Token, UnknownReason,
+    Completions, Outcome, Oversize, Producer, PublishError, Publisher, QueueError, RejectReason, Statistics,
+    Submitted, Token, UnknownReason,
 };
 use queuebench_service::telemetry::throttle;
 
@@ -30,6 +32,15 @@ use queuebench_service::telemetry::throttle;
 const IN_FLIGHT: usize = 4_096;
 /// How long `best-effort` skips a child that has missed a message. By then the probes tell whether it is down.
 const SKIP_TIME: Duration = Duration::from_secs(3);
+
+const TOO_LARGE: Outcome = Outcome::Rejected(RejectReason::TooLarge);
+
+/// What became of a message.
+enum Conclusion {
+    Outcome(Outcome),
+    /// A broker has refused it by a limit that its client did not know, and the other children have it.
+    TooLargeForSome,
+}
 
 /// The children as publishers see them.
 pub(super) struct Children {
@@ -60,17 +71,31 @@ impl Child {
         !self.queue.is_open() || (self.missed_at.lock().is_some() && self.queue.health().is_err())
     }
 
-    async fn publish(&self, mut message: Message, mark: &Mark, limit: Duration) -> Outcome {
+    /// `copy` as this child gets it.
+    fn adapt(&self, mut copy: Message, mark: &Mark) -> Message {
         if self.queue.plan().drops_repeated_ids {
-            standby::make_id_unique(&mut message, mark);
+            standby::make_id_unique(&mut copy, mark);
         }
+        copy
+    }
+
+    fn fits(&self, copy: &Message) -> bool {
+        let Err(oversize) = self.producer.check_size(copy) else { return true };
+        *self.size_limit.lock() = match oversize {
+            Oversize::Message { limit, .. } => Some(limit),
+            Oversize::Headers { .. } => None,
+        };
+        false
+    }
+
+    async fn publish(&self, copy: Message, limit: Duration) -> Outcome {
         let publishing = async {
-            match self.producer.publish(message).await {
+            match self.producer.publish(copy).await {
                 Ok(acknowledgement) => acknowledgement.await,
                 Err(PublishError::Full) => Outcome::Rejected(RejectReason::Full),
                 Err(PublishError::TooLarge { limit, .. }) => {
                     *self.size_limit.lock() = Some(limit);
-                    Outcome::Rejected(RejectReason::TooLarge)
+                    TOO_LARGE
                 }
                 Err(PublishError::Invalid { .. }) => Outcome::Rejected(RejectReason::Refused),
                 Err(PublishError::Closed | PublishError::Client { .. }) => {
@@ -80,8 +105,14 @@ impl Child {
         };
         let outcome = tokio::time::timeout(limit, publishing).await;
         let outcome = outcome.unwrap_or(Outcome::Unknown(UnknownReason::TimedOut));
-        let is_missed = matches!(outcome, Outcome::Unknown(_) | Outcome::Rejected(RejectReason::NotSent));
-        *self.missed_at.lock() = is_missed.then(Instant::now);
+        match outcome {
+            // The client may say so without its broker.
+            TOO_LARGE => {}
+            Outcome::Unknown(_) | Outcome::Rejected(RejectReason::NotSent) => {
+                *self.missed_at.lock() = Some(Instant::now());
+            }
+            _ => *self.missed_at.lock() = None,
+        }
         outcome
     }
 }
@@ -142,9 +173,9 @@ impl Children {
         Ok(up)
     }
 
-    async fn publish(&self, mut message: Message, chosen: &[usize]) -> Outcome {
+    async fn publish(&self, mut message: Message, chosen: &[usize]) -> Conclusion {
         let Some((&owner, others)) = chosen.split_first() else {
-            return Outcome::Rejected(RejectReason::NotSent);
+            return Conclusion::Outcome(Outcome::Rejected(RejectReason::NotSent));
         };
         if message.id.is_empty() {
             // Without an id, another client's equal message could pass for a retry.
@@ -157,28 +188,44 @@ impl Children {
         let has_fallback = self.strategy != Strategy::FailFast && !others.is_empty();
         let limit = if has_fallback { plan.patience } else { plan.patience * 2 };
 
-        let copies = others.iter().map(|child| {
-            self.all[*child].publish(standby::copy_for_standby(&message, &plan.name), &mark, limit)
-        });
-        let hand_to = |child: usize| self.all[child].publish(message.clone(), &mark, limit);
-        let (of_owner, mut outcomes) = join(hand_to(owner), join_all(copies)).await;
-        outcomes.insert(0, of_owner);
-        let mut is_owned = of_owner == Outcome::Acknowledged;
+        let copy_for = |number: &usize| {
+            let copy = if *number == owner {
+                message.clone()
+            } else {
+                standby::copy_for_standby(&message, &plan.name)
+            };
+            let child = &self.all[*number];
+            (child, child.adapt(copy, &mark))
+        };
+        let copies: Vec<_> = chosen.iter().map(copy_for).collect();
+        if self.strategy == Strategy::FailFast && !copies.iter().all(|(child, copy)| child.fits(copy)) {
+            return Conclusion::Outcome(TOO_LARGE);
+        }
+        let outcomes = join_all(copies.into_iter().map(|(child, copy)| child.publish(copy, limit))).await;
+        let mut is_owned = outcomes[0] == Outcome::Acknowledged;
         if has_fallback && !is_owned {
             let standby =
                 chosen.iter().zip(&outcomes).find(|(_, outcome)| **outcome == Outcome::Acknowledged);
             if let Some((&next, _)) = standby {
-                is_owned = hand_to(next).await == Outcome::Acknowledged;
+                let next = &self.all[next];
+                is_owned =
+                    next.publish(next.adapt(message.clone(), &mark), limit).await == Outcome::Acknowledged;
             }
         }
-        let outcome = self.conclude(&message, chosen, &outcomes, is_owned);
-        if outcome == Outcome::Acknowledged {
+        let conclusion = self.conclude(&message, chosen, &outcomes, is_owned);
+        if matches!(conclusion, Conclusion::Outcome(Outcome::Acknowledged)) {
             mark.acknowledged();
         }
-        outcome
+        conclusion
     }
 
-    fn conclude(&self, message: &Message, chosen: &[usize], outcomes: &[Outcome], is_owned: bool) -> Outcome {
+    fn conclude(
+        &self,
+        message: &Message,
+        chosen: &[usize],
+        outcomes: &[Outcome],
+        is_owned: bool,
+    ) -> Conclusion {
         let stored = outcomes.iter().filter(|outcome| **outcome == Outcome::Acknowledged).count();
         if stored > 0 && stored < self.all.len() {
             self.partial.fetch_add(1, Relaxed);
@@ -190,11 +237,16 @@ impl Children {
         }
         if is_owned && stored >= self.strategy.needed(self.all.len()) {
             self.acknowledged.fetch_add(1, Relaxed);
-            return Outcome::Acknowledged;
+            return Conclusion::Outcome(Outcome::Acknowledged);
         }
+        let is_rejected = |outcome: &Outcome| matches!(outcome, Outcome::Rejected(_));
+        let is_no_failure = |outcome: &Outcome| matches!(*outcome, Outcome::Acknowledged | TOO_LARGE);
         match outcomes {
-            [first, ..] if outcomes.iter().all(|outcome| matches!(outcome, Outcome::Rejected(_))) => *first,
-            _ => Outcome::Unknown(UnknownReason::Partial),
+            [first, ..] if outcomes.iter().all(is_rejected) => Conclusion::Outcome(*first),
+            _ if outcomes.contains(&TOO_LARGE) && outcomes.iter().all(is_no_failure) => {
+                Conclusion::TooLargeForSome
+            }
+            _ => Conclusion::Outcome(Outcome::Unknown(UnknownReason::Partial)),
         }
     }
 }
@@ -218,7 +270,10 @@ impl RedundantPublisher {
     fn spawn(&self, message: Message, token: Token, chosen: Vec<usize>) {
         let Self { children, completions } = self.clone();
         self.children.tasks.spawn(async move {
-            completions.complete(token, children.publish(message, &chosen).await);
+            match children.publish(message, &chosen).await {
+                Conclusion::Outcome(outcome) => completions.complete(token, outcome),
+                Conclusion::TooLargeForSome => completions.complete_too_large_for_some(token),
+            }
         });
     }
 }
