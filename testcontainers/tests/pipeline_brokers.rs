@@ -14,6 +14,8 @@ mod migration;
 mod operator;
 #[path = "pipeline_brokers/outages.rs"]
 mod outages;
+#[path = "pipeline_brokers/oversize.rs"]
+mod oversize;
 #[path = "pipeline_brokers/repeats.rs"]
 mod repeats;
 

@@ -2,7 +2,7 @@
 //!
 //! The most recent ones are kept in memory for inspection, bounded in number and bytes (the oldest are dropped
 //! first). With a durable queue they also go to a queue of their own, and the original is acknowledged only
-//! once they are there.
+//! once they are there. Of a letter that this queue can never take, it gets [what fits](shorten).
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,16 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use queuebench_queue::message::Message;
-use queuebench_queue::{Outcome, Producer, Publisher};
+use queuebench_queue::{Producer, Publisher};
+
+mod shorten;
+
+const REASON: &[u8] = b"x-dead-letter-reason";
+const ATTEMPTS: &[u8] = b"x-dead-letter-attempts";
+/// The message's place in its queue.
+const ORIGIN: &[u8] = b"x-dead-letter-origin";
+/// The length of the original payload, on a letter that lacks some of its message.
+const ORIGINAL_BYTES: &[u8] = b"x-dead-letter-original-bytes";
 
 /// Most payload bytes kept for inspection.
 const MAX_KEPT_BYTES: usize = 16 << 20;
@@ -34,15 +43,10 @@ pub trait DeadLetterQueue: Send + Sync + 'static {
     fn put(&self, letter: Message) -> BoxFuture<'_, Result<(), String>>;
 }
 
+/// Keeps as much of a letter as the queue takes, and logs that it was shortened.
 impl<P: Publisher> DeadLetterQueue for Producer<P> {
     fn put(&self, letter: Message) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async move {
-            match self.publish(letter).await.map_err(|error| error.to_string())?.await {
-                Outcome::Acknowledged => Ok(()),
-                Outcome::Rejected(reason) => Err(reason.to_string()),
-                Outcome::Unknown(reason) => Err(reason.to_string()),
-            }
-        })
+        Box::pin(shorten::store_what_fits(self, letter))
     }
 }
 
@@ -64,17 +68,18 @@ impl DeadLetters {
         Self { kept: Mutex::default(), max, queue }
     }
 
-    /// Keeps a letter.
+    /// Keeps a letter. `origin` is its message's place in the queue.
     ///
     /// # Errors
     /// When the dead-letter queue did not accept it. The original must then stay in its queue.
-    pub(super) async fn put(&self, letter: DeadLetter) -> Result<(), String> {
+    pub(super) async fn put(&self, letter: DeadLetter, origin: Option<String>) -> Result<(), String> {
         if let Some(queue) = &self.queue {
             let mut copy = letter.message.clone();
-            let attempts = letter.attempts.to_string();
-            copy.headers
-                .push((b"x-dead-letter-reason".as_slice().into(), header_text(&letter.reason).into()));
-            copy.headers.push((b"x-dead-letter-attempts".as_slice().into(), attempts.into_bytes().into()));
+            copy.headers.push((REASON.into(), header_text(&letter.reason).into()));
+            copy.headers.push((ATTEMPTS.into(), letter.attempts.to_string().into()));
+            if let Some(origin) = origin {
+                copy.headers.push((ORIGIN.into(), origin.into()));
+            }
             queue.put(copy).await?;
         }
         let mut kept = self.kept.lock();

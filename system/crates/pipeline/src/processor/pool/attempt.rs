@@ -143,7 +143,7 @@ async fn dead_letter<Q: Queue, P: Processing, D: Delivery>(
     let Job { delivery, message, span } = job;
     span.failed("dead_letter");
     let letter = DeadLetter { message, reason: reason.clone(), attempts, at: unix_seconds() };
-    if let Err(error) = shared.dead_letters.put(letter).await {
+    if let Err(error) = shared.dead_letters.put(letter, delivery.origin()).await {
         tracing::warn!(%error, "cannot store the dead letter; the message stays in the queue");
         let pause = shared.retry_delay * MAX_BACK_OFF;
         if let Err(error) = delivery.nack(pause).await {
