@@ -69,6 +69,14 @@ impl<M: Machine> Node<M> {
             if began.elapsed() > SNAPSHOT_TIMEOUT {
                 return Err(ReadError::Behind);
             }
+            let progress = self.snapshot_progress();
+            if progress.did_not_fit
+                && progress.last_attempt.is_some_and(|(ended, _)| ended.into_std() > began)
+            {
+                return Err(ReadError::NoLeader(
+                    "this member's disk has no room for a snapshot; ask another".into(),
+                ));
+            }
             // An older snapshot may still be in progress; the next one covers everything.
             self.snapshot().await;
             tokio::time::sleep(Duration::from_millis(20)).await;

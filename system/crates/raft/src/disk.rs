@@ -41,6 +41,13 @@ pub trait DiskFile: Send + Sync + Debug {
     /// # Errors
     /// Any I/O error.
     fn bytes(&self) -> io::Result<u64>;
+    /// Frees the part of the file beyond `bytes`, which is not needed. By default the file keeps its size.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn shrink_to(&self, _bytes: u64) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// A directory tree of such files. Names are durable only after [`Disk::sync_dir`].
@@ -75,6 +82,18 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// # Errors
     /// Any I/O error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// How many more bytes the files in `dir` may take. `None`, the default, if the disk does not know.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn free_bytes(&self, _dir: &Path) -> io::Result<Option<u64>> {
+        Ok(None)
+    }
+}
+
+/// Whether a write failed only for lack of room.
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Makes a new, empty file for reading and writing that only its owner may open; an existing one is emptied.
@@ -175,6 +194,10 @@ impl DiskFile for RealFile {
     fn bytes(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }
+
+    fn shrink_to(&self, bytes: u64) -> io::Result<()> {
+        if self.bytes()? > bytes { self.0.set_len(bytes) } else { Ok(()) }
+    }
 }
 
 impl Disk for RealDisk {
@@ -207,5 +230,11 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         File::open(dir)?.sync_all()
+    }
+
+    fn free_bytes(&self, dir: &Path) -> io::Result<Option<u64>> {
+        let space = rustix::fs::statvfs(dir)?;
+        // A file system without a size, such as ramfs, reports no blocks at all.
+        Ok((space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize)))
     }
 }

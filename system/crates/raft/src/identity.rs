@@ -137,6 +137,17 @@ impl Identity {
     /// # Errors
     /// When the directory is in use, belongs to another node, or cannot be read or written.
     pub fn open(dir: &Path, name: &str, url: &str, membership: &Membership) -> Result<Self, IdentityError> {
+        Self::open_after(dir, name, url, membership, || {})
+    }
+
+    /// As [`Identity::open`]. Calls `make_room` once this process owns the directory, before it writes there.
+    pub(crate) fn open_after(
+        dir: &Path,
+        name: &str,
+        url: &str,
+        membership: &Membership,
+        make_room: impl FnOnce(),
+    ) -> Result<Self, IdentityError> {
         let at = |path: &Path| {
             let path = path.to_owned();
             move |source| IdentityError::Io { path, source }
@@ -146,6 +157,7 @@ impl Identity {
         let lock = create(&lock_path).map_err(at(&lock_path))?;
         lock.try_lock().map_err(|_| IdentityError::InUse(dir.into()))?;
         let lock = DirectoryLock(lock);
+        make_room();
         let path = dir.join("meta");
         let found = match fs::read(&path) {
             Ok(bytes) => Some(parse(&bytes).map_err(at(&path))?),

@@ -6,7 +6,7 @@
 //! stay inside this crate.
 //!
 //! Read in this order: [`disk`] (files, real or with simulated power loss), [`log`] (one ordered record stream with
-//! group commit), [`snapshot`], [`machine`], [`network`] with [`tls`], [`identity`], [`node`] (a running member),
+//! group commit), [`snapshot`], [`machine`], `space` (their bounds in bytes), [`network`] with [`tls`], [`identity`], [`node`] (a running member),
 //! [`instruments`] (its metrics), `serve` (the limits of its HTTP ports), [`program`] (a node as a process),
 //! [`backup`].
 
@@ -25,6 +25,7 @@ pub mod program;
 #[doc(hidden)]
 pub mod serve;
 pub mod snapshot;
+mod space;
 #[doc(hidden)]
 pub mod timing;
 pub mod tls;

@@ -37,6 +37,7 @@ use super::{
 use index::{Index, Stored};
 use queue::{Queue, Waiter};
 use record::Kind;
+use usage::Counters;
 use writer::Writer;
 
 mod commit_delay;
@@ -48,9 +49,12 @@ mod queue;
 mod record;
 mod recovery;
 mod segment;
+mod usage;
 mod writer;
 
 pub use recovery::OpenError;
+pub(crate) use segment::remove_spare;
+pub(crate) use usage::LogUsage;
 
 /// Queued bytes above which `append` waits for the writer.
 const QUEUE_BYTES: usize = 16 << 20;
@@ -112,6 +116,10 @@ struct State {
     asleep: bool,
     /// When the writer began its current write, flush or removal.
     busy_since: Option<Instant>,
+    /// Whether the writer should give disk space back.
+    release: bool,
+    /// The length of the stream at which [`LogUsage::grown_by`] returns.
+    notify_at: u64,
 }
 
 struct Shared {
@@ -119,6 +127,7 @@ struct Shared {
     wake: Condvar,
     room: Notify,
     seed: u32,
+    counters: Counters,
     instruments: Arc<Instruments>,
 }
 
@@ -143,7 +152,13 @@ impl Shared {
         }
         let seq = state.next_seq;
         state.next_seq += 1;
-        record::put(&mut state.queue.bytes, self.seed, seq, state.durable_seq, kind, fill)
+        let (at, bytes) = record::put(&mut state.queue.bytes, self.seed, seq, state.durable_seq, kind, fill)?;
+        state.index.count(bytes);
+        if state.index.stream_bytes() >= state.notify_at {
+            state.notify_at = u64::MAX;
+            self.counters.grown.notify_one();
+        }
+        Ok((at, bytes))
     }
 }
 
@@ -240,6 +255,8 @@ impl LogStore {
     pub fn open(disk: Arc<dyn Disk>, config: LogConfig) -> Result<(Self, LogHandle), OpenError> {
         let seed = record::seed(config.store);
         let recovered = recovery::recover(&*disk, &config, seed)?;
+        let counters = Counters::default();
+        counters.update(&recovered.index);
         let state = State {
             index: recovered.index,
             queue: Queue::default(),
@@ -250,12 +267,15 @@ impl LogStore {
             wanted: 0,
             asleep: false,
             busy_since: None,
+            release: false,
+            notify_at: u64::MAX,
         };
         let shared = Arc::new(Shared {
             state: Mutex::new(state),
             wake: Condvar::new(),
             room: Notify::new(),
             seed,
+            counters,
             instruments: config.instruments.clone(),
         });
         let (member, in_place) = (config.member, config.in_place);
@@ -268,6 +288,10 @@ impl LogStore {
             .map_err(|source| OpenError::Io { what: "starting the writer thread".into(), source })?;
         let log = Self { shared: shared.clone(), member, writer: in_place.then_some(writer) };
         Ok((log, LogHandle { shared, thread: Some(thread) }))
+    }
+
+    pub(crate) fn usage(&self) -> LogUsage {
+        LogUsage(self.shared.clone())
     }
 
     /// The vote that was saved last.
@@ -396,6 +420,7 @@ impl RaftLogStorage<Types> for LogStore {
             codec::put_log_id_option(out, committed.as_ref());
         })?;
         state.index.marks.committed = committed;
+        self.shared.counters.update(&state.index);
         // Otherwise the mark is written with the next entries, or after a short timeout.
         if state.asleep {
             self.shared.wake.notify_one();
@@ -425,6 +450,7 @@ impl RaftLogStorage<Types> for LogStore {
                 state.queue.entries.push(queue::QueuedEntry { log_id: entry.log_id, at });
                 state.index.push(entry, bytes);
             }
+            self.shared.counters.update(&state.index);
             if let Some(last) = state.queue.entries.last() {
                 self.shared.instruments.timeline.mark(Stage::Logged, last.log_id.index);
             }
@@ -458,6 +484,7 @@ impl RaftLogStorage<Types> for LogStore {
             codec::put_log_id_option(out, last_log_id.as_ref());
         })?;
         state.index.truncate_after(last_log_id.map(|id| id.index));
+        self.shared.counters.update(&state.index);
         // Needs no flush of its own: newer entries follow it in the stream, so none can be durable without it.
         if state.asleep {
             self.shared.wake.notify_one();
@@ -470,6 +497,7 @@ impl RaftLogStorage<Types> for LogStore {
             let mut state = self.shared.state.lock();
             self.shared.push(&mut state, Kind::Purge, |out| codec::put_log_id(out, &log_id))?;
             state.index.purge(log_id);
+            self.shared.counters.update(&state.index);
             state.queue.purged = Some(log_id);
             state.queue.flush = true;
         }

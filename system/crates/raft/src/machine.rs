@@ -6,7 +6,7 @@
 //!
 //! A snapshot holds the whole state, however little has changed. A large snapshot therefore waits until the log has
 //! grown by a quarter of its size. This keeps snapshot writes proportional to client writes, and log replay
-//! proportional to the snapshot's size.
+//! proportional to the snapshot's size. A snapshot that does not fit on the disk is left out, and the node goes on.
 
 use std::{
     io::{self, Read, Write},
@@ -25,7 +25,7 @@ use tokio::sync::watch;
 
 use super::{
     instruments::{Instruments, Stage},
-    snapshot::{SnapshotFile, SnapshotHead, SnapshotReader, SnapshotStore},
+    snapshot::{Attempt, SnapshotFile, SnapshotHead, SnapshotReader, SnapshotStore},
     types::{LogId, Payload, Reply, SnapshotMeta, StoredMembership, Types},
 };
 
@@ -106,8 +106,8 @@ impl<M: Machine> Replica<M> {
             let began = Instant::now();
             restore(&*replica.machine, &file)?;
             tracing::info!(bytes = file.bytes, took = ?began.elapsed(), "the newest snapshot is loaded");
-            replica.loaded(&head.meta);
-            replica.instruments.snapshot_size(file.bytes);
+            replica.loaded(&head.meta, file.bytes);
+            replica.store.remove_old()?;
         }
         Ok((replica, observer))
     }
@@ -124,7 +124,9 @@ impl<M: Machine> Replica<M> {
         self.store.is_wanted() || newest < SMALL_BYTES || self.grown >= newest / GROWTH
     }
 
-    fn loaded(&mut self, meta: &SnapshotMeta) {
+    fn loaded(&mut self, meta: &SnapshotMeta, bytes: u64) {
+        self.store.note(meta, bytes);
+        self.instruments.snapshot_size(bytes);
         self.grown = 0;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -191,7 +193,7 @@ impl<M: Machine> RaftStateMachine<Types> for Replica<M> {
         self.grown = 0;
         let meta = SnapshotMeta { last_log_id: self.last_applied, last_membership: self.membership.clone() };
         Builder {
-            frozen: Some(self.machine.freeze()),
+            frozen: Some((self.machine.freeze(), self.store.attempt())),
             meta,
             store: self.store.clone(),
             instruments: self.instruments.clone(),
@@ -209,8 +211,7 @@ impl<M: Machine> RaftStateMachine<Types> for Replica<M> {
         };
         // This takes seconds for millions of keys, and votes and heartbeats must continue meanwhile.
         let bytes = tokio::task::spawn_blocking(install).await.map_err(io::Error::other)??;
-        self.loaded(meta);
-        self.instruments.snapshot_size(bytes);
+        self.loaded(meta, bytes);
         Ok(())
     }
 
@@ -222,7 +223,7 @@ impl<M: Machine> RaftStateMachine<Types> for Replica<M> {
 
 /// Writes one snapshot of a frozen state.
 pub struct Builder<M: Machine> {
-    frozen: Option<M::Frozen>,
+    frozen: Option<(M::Frozen, Attempt)>,
     meta: SnapshotMeta,
     store: SnapshotStore,
     instruments: Arc<Instruments>,
@@ -238,17 +239,16 @@ impl<M: Machine> RaftSnapshotBuilder<Types> for Builder<M> {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, SnapshotFile>> {
-        let frozen = self.frozen.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))?;
+        let (frozen, _attempt) =
+            self.frozen.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))?;
         let (meta, store) = (self.meta.clone(), self.store.clone());
         let began = Instant::now();
-        let write = move || {
-            let mut out = store.begin(&SnapshotHead { meta })?;
-            M::write(&frozen, &mut out)?;
-            let file = out.finish()?;
-            store.remove_old()?;
-            io::Result::Ok(file)
+        let write = move || store.build(&SnapshotHead { meta }, &|out| M::write(&frozen, out));
+        let Some(snapshot) = tokio::task::spawn_blocking(write).await.map_err(io::Error::other)?? else {
+            // An error would stop the node. openraft reads only the metadata, and ignores a snapshot that covers nothing.
+            let snapshot = SnapshotFile::empty()?;
+            return Ok(SnapshotOf::<Types, _> { meta: SnapshotMeta::default(), snapshot });
         };
-        let snapshot = tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??;
         self.instruments.snapshot_seconds.observe(began.elapsed());
         self.instruments.snapshot_size(snapshot.bytes);
         Ok(SnapshotOf::<Types, _> { meta: self.meta.clone(), snapshot })

@@ -42,6 +42,7 @@ use super::{
 use appends::Appends;
 use commit_notify::CommitNotify;
 use heartbeats::Heartbeats;
+use laggards::Laggards;
 use link::PeerLink;
 use quorum_acks::QuorumAcks;
 use uplink::Uplink;
@@ -55,6 +56,7 @@ mod flow;
 #[cfg(any(fuzzing, test))]
 pub mod fuzz;
 mod heartbeats;
+mod laggards;
 pub mod link;
 mod overlap;
 pub(crate) mod quorum_acks;
@@ -93,6 +95,7 @@ pub(crate) struct Network {
     uplink: Arc<Uplink>,
     commit_notify: Arc<CommitNotify>,
     quorum_acks: Arc<QuorumAcks>,
+    laggards: Arc<Laggards>,
     are_heartbeats_paused: Arc<AtomicBool>,
 }
 
@@ -107,6 +110,7 @@ impl Network {
             uplink: Arc::new(Uplink::new(timing)),
             commit_notify: Arc::default(),
             quorum_acks: Arc::default(),
+            laggards: Arc::default(),
             are_heartbeats_paused: Arc::default(),
         }
     }
@@ -114,6 +118,10 @@ impl Network {
     /// When each peer last acknowledged this node as leader.
     pub(crate) fn quorum_acks(&self) -> &QuorumAcks {
         &self.quorum_acks
+    }
+
+    pub(crate) fn laggards(&self) -> &Laggards {
+        &self.laggards
     }
 
     /// During a pause, a heartbeat fails without being sent. So does a confirmation for reads.
@@ -247,7 +255,13 @@ impl RaftNetworkV2<Types> for PeerClient {
     {
         Box::pin(async move {
             let mut input = input.fuse();
-            let Some(first) = input.next().await else { return Ok(futures_util::stream::empty().boxed()) };
+            // After an error, openraft pauses before it yields the first request.
+            let first = tokio::select! {
+                biased;
+                first = input.next() => first,
+                error = self.network.laggards.interrupted(self.target) => return Err(unreachable(&error).into()),
+            };
+            let Some(first) = first else { return Ok(futures_util::stream::empty().boxed()) };
             let second = input.next().now_or_never();
             if first.entries.is_empty() && matches!(second, Some(None)) {
                 // A heartbeat, or a confirmation for reads.
@@ -257,7 +271,8 @@ impl RaftNetworkV2<Types> for PeerClient {
             let begun = [Some(first), second.flatten()].into_iter().flatten();
             let requests = futures_util::stream::iter(begun).chain(input).boxed();
             let appends = Appends { network: &self.network, links: &self.links, target: self.target, term };
-            Ok(appends.send(requests).map_err(|error| unreachable(&error).into()).boxed())
+            let answers = self.network.laggards.interruptible(self.target, appends.send(requests));
+            Ok(answers.map_err(|error| unreachable(&error).into()).boxed())
         })
     }
 
@@ -285,7 +300,10 @@ impl RaftNetworkV2<Types> for PeerClient {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let send = async {
-            transfer::send(self.links.data.connect().await?, self.network.timing, vote, snapshot).await
+            let connection = self.links.data.connect().await?;
+            let next_index = snapshot.meta.last_log_id.map_or(0, |id| id.index + 1);
+            let _sending = self.network.laggards.sending(self.target, next_index);
+            transfer::send(connection, self.network.timing, vote, snapshot).await
         };
         tokio::select! {
             closed = cancel => Err(closed.into()),

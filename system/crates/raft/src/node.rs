@@ -28,7 +28,8 @@ use super::{
         server::PeerServer,
         wire::{Connection, Listing},
     },
-    snapshot::SnapshotFile,
+    snapshot::{Progress, SnapshotFile},
+    space::Space,
     timing::Timing,
     types::{NodeId, Types},
 };
@@ -41,6 +42,7 @@ mod bootstrap;
 mod candidacy;
 mod catch_up;
 mod config;
+mod disk_keeper;
 pub(crate) mod exclusion;
 mod force_new_cluster;
 pub mod forward;
@@ -60,6 +62,8 @@ mod term;
 pub mod watchdog;
 mod writes;
 
+#[doc(hidden)]
+pub use crate::space::NoRoom;
 pub use config::NodeConfig;
 pub(crate) use force_new_cluster::alone;
 pub use membership::MembershipError;
@@ -99,6 +103,7 @@ pub struct Node<M: Machine> {
     log: parking_lot::Mutex<Option<LogHandle>>,
     applied: watch::Receiver<u64>,
     writes: Arc<Semaphore>,
+    space: Arc<Space>,
     write_timeout: Duration,
     election_timeout: Duration,
     changing: Arc<tokio::sync::Mutex<()>>,
@@ -279,6 +284,10 @@ impl<M: Machine> Node<M> {
         self.peers.snapshots.want();
         // Only a node that has stopped refuses.
         let _ = self.raft.trigger().snapshot().await;
+    }
+
+    pub(crate) fn snapshot_progress(&self) -> Progress {
+        self.peers.snapshots.progress()
     }
 
     /// The newest snapshot on disk.

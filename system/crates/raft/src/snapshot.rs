@@ -2,7 +2,7 @@
 //!
 //! A file holds a header (magic, then metadata as JSON), chunks of at most 256 KiB with their length and crc32c, and a
 //! trailer with the total length. It counts only after it was written under a temporary name, flushed and renamed, and
-//! its directory flushed. The two newest snapshots are kept. An incoming snapshot goes to a partial file named after
+//! its directory flushed. Only the newest snapshot is kept. An incoming snapshot goes to a partial file named after
 //! it, so that a broken transfer can resume. Every chunk is verified before the state machine sees it.
 
 use std::{
@@ -14,6 +14,7 @@ use std::{
     },
 };
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -22,9 +23,12 @@ use super::{
     types::{LogId, SnapshotMeta},
 };
 
+mod build;
 mod partial;
+mod progress;
 
 pub(crate) use partial::PartialSnapshot;
+pub(crate) use progress::{Attempt, Progress};
 
 const MAGIC: &[u8; 8] = b"QBSNAP01";
 const CHUNK_BYTES: usize = 256 << 10;
@@ -32,7 +36,6 @@ const CHUNK_BYTES: usize = 256 << 10;
 const FLUSH_BYTES: u64 = 8 << 20;
 /// Longest header that is accepted; a membership of thousands of nodes fits.
 const HEAD_BYTES_MAX: usize = 4 << 20;
-const KEPT: usize = 2;
 
 /// What a snapshot covers.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -69,6 +72,7 @@ pub struct SnapshotStore {
     dir: PathBuf,
     /// Whether to take the next snapshot even if it is not due.
     wanted: Arc<AtomicBool>,
+    progress: Arc<Mutex<Progress>>,
 }
 
 fn name_of(last: Option<&LogId>) -> String {
@@ -90,7 +94,31 @@ impl SnapshotStore {
                 disk.remove(&dir.join(name))?;
             }
         }
-        Ok(Self { disk, dir, wanted: Arc::default() })
+        Ok(Self { disk, dir, wanted: Arc::default(), progress: Arc::default() })
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        *self.progress.lock()
+    }
+
+    pub(crate) fn set_ample_room(&self, has_ample_room: bool) {
+        self.progress.lock().has_ample_room = has_ample_room;
+    }
+
+    pub(crate) fn attempt(&self) -> Attempt {
+        Attempt::begin(self.progress.clone())
+    }
+
+    /// Records a snapshot that the state was loaded from or written to.
+    pub(crate) fn note(&self, meta: &SnapshotMeta, bytes: u64) {
+        let next_index = meta.last_log_id.map_or(0, |id| id.index + 1);
+        let mut progress = self.progress.lock();
+        // A leader's snapshot may have overtaken this one.
+        if next_index >= progress.next_index {
+            progress.next_index = next_index;
+            progress.bytes = bytes;
+        }
+        progress.did_not_fit = false;
     }
 
     /// Forces the next snapshot, even if it is not due.
@@ -105,11 +133,23 @@ impl SnapshotStore {
 
     /// The newest snapshot and what it covers.
     pub(crate) fn newest(&self) -> io::Result<Option<(SnapshotHead, SnapshotFile)>> {
-        let names = self.disk.list(&self.dir)?;
-        let Some(name) = names.iter().rfind(|name| name.ends_with(".snap")) else { return Ok(None) };
-        let file = self.open_file(&self.dir.join(name))?;
-        let head = SnapshotReader::new(&file)?.head().clone();
-        Ok(Some((head, file)))
+        let mut missing = None;
+        loop {
+            let Some(name) = self.disk.list(&self.dir)?.into_iter().rfind(|name| name.ends_with(".snap"))
+            else {
+                return Ok(None);
+            };
+            match self.open_file(&self.dir.join(&name)) {
+                // A newer one has just replaced it.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && missing.as_ref() != Some(&name) => {
+                    missing = Some(name);
+                }
+                opened => {
+                    let file = opened?;
+                    return Ok(Some((SnapshotReader::new(&file)?.head().clone(), file)));
+                }
+            }
+        }
     }
 
     fn open_file(&self, path: &Path) -> io::Result<SnapshotFile> {
@@ -117,10 +157,14 @@ impl SnapshotStore {
         Ok(SnapshotFile { path: path.into(), bytes: file.bytes()?, file })
     }
 
+    fn temporary_path(&self, head: &SnapshotHead) -> PathBuf {
+        self.dir.join(format!("{}.tmp", name_of(head.meta.last_log_id.as_ref())))
+    }
+
     /// Begins a snapshot; it counts only once [`SnapshotWriter::finish`] returns.
     pub(crate) fn begin(&self, head: &SnapshotHead) -> io::Result<SnapshotWriter> {
         let name = name_of(head.meta.last_log_id.as_ref());
-        let temporary = self.dir.join(format!("{name}.tmp"));
+        let temporary = self.temporary_path(head);
         let file = self.disk.create(&temporary)?;
         let mut writer = SnapshotWriter {
             store: self.clone(),
@@ -185,13 +229,16 @@ impl SnapshotStore {
         Ok(SnapshotFile { path: path.into(), bytes: file.bytes()?, file })
     }
 
-    /// Removes all but the newest snapshots.
+    /// Removes the snapshots before the newest, also those that were only partly received.
     pub(crate) fn remove_old(&self) -> io::Result<()> {
         let names = self.disk.list(&self.dir)?;
-        let mut finished: Vec<_> = names.into_iter().filter(|name| name.ends_with(".snap")).collect();
-        finished.truncate(finished.len().saturating_sub(KEPT));
-        for name in finished {
-            self.disk.remove(&self.dir.join(name))?;
+        let newest = names.iter().rposition(|name| name.ends_with(".snap")).unwrap_or(0);
+        for name in names[..newest].iter().filter(|name| name.ends_with(".snap") || name.ends_with(".part")) {
+            match self.disk.remove(&self.dir.join(name)) {
+                // One snapshot may be installed while another is written.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed?,
+            }
         }
         Ok(())
     }
@@ -215,6 +262,7 @@ impl SnapshotWriter {
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_at(bytes, self.at)?;
         self.at += bytes.len() as u64;
+        self.store.progress.lock().written_bytes = self.at;
         if self.at - self.flushed >= FLUSH_BYTES {
             self.file.sync()?;
             self.flushed = self.at;

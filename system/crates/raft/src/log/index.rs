@@ -1,7 +1,7 @@
 //! The log's in-memory index: the marks, every entry's id, a cache of the newest entries and the file positions of
 //! older ones. It is a plain data structure. The store and recovery update it through the same functions.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use super::record::Extent;
 use crate::{
@@ -29,6 +29,8 @@ pub(super) enum Stored {
 struct RecordSpan {
     offset: u64,
     bytes: u32,
+    /// Bytes of all records before it, since the log was opened.
+    in_stream: u64,
 }
 
 /// A run-length encoded map from log index to value: each value holds from its index until the next run.
@@ -65,7 +67,7 @@ impl<T> Runs<T> {
     }
 }
 
-/// Keeps 16 bytes for every log entry, plus a cache of the newest entries.
+/// Keeps 24 bytes for every log entry, plus a cache of the newest entries.
 #[derive(Debug)]
 pub(super) struct Index {
     pub(super) marks: LogMetadata,
@@ -80,6 +82,8 @@ pub(super) struct Index {
     cached: VecDeque<Entry>,
     cached_bytes: usize,
     cache_bytes_max: usize,
+    /// Bytes of all records that were found or queued.
+    stream_bytes: u64,
 }
 
 impl Index {
@@ -94,7 +98,39 @@ impl Index {
             cached: VecDeque::new(),
             cached_bytes: 0,
             cache_bytes_max,
+            stream_bytes: 0,
         }
+    }
+
+    /// Counts a record of any kind. Call it before an entry is added.
+    pub(super) fn count(&mut self, bytes: u32) {
+        self.stream_bytes += u64::from(bytes);
+    }
+
+    pub(super) fn stream_bytes(&self) -> u64 {
+        self.stream_bytes
+    }
+
+    /// Where the oldest entry from `index` on begins in the stream.
+    fn in_stream(&self, index: u64) -> u64 {
+        let position = self.position(index.max(self.first));
+        position.map_or(self.stream_bytes, |position| self.spans[position].in_stream)
+    }
+
+    /// Bytes of the stream from the first of these entries that is kept to the end of the last.
+    pub(super) fn bytes_of(&self, entries: Range<u64>) -> u64 {
+        self.in_stream(entries.end).saturating_sub(self.in_stream(entries.start))
+    }
+
+    /// The oldest entry from which those before `end` have at most `bytes`.
+    pub(super) fn first_within(&self, end: u64, bytes: u64) -> u64 {
+        let from = self.in_stream(end).saturating_sub(bytes);
+        self.first + self.spans.partition_point(|span| span.in_stream < from) as u64
+    }
+
+    /// Where the entries of the last leader begin.
+    pub(super) fn first_of_last_leader(&self) -> u64 {
+        self.leaders.0.back().map_or(0, |(from, _)| *from)
     }
 
     /// One above the last entry.
@@ -131,7 +167,7 @@ impl Index {
         self.leaders.get(index).map(|&leader_id| LogId { leader_id, index })
     }
 
-    fn add(&mut self, log_id: LogId, span: RecordSpan) {
+    fn add(&mut self, log_id: LogId, offset: u64, bytes: u32) {
         if self.spans.is_empty() {
             self.first = log_id.index;
             self.written = log_id.index;
@@ -139,19 +175,19 @@ impl Index {
             self.files.0.clear();
         }
         self.leaders.begin(log_id.index, &log_id.leader_id, PartialEq::eq);
-        self.spans.push_back(span);
+        self.spans.push_back(RecordSpan { offset, bytes, in_stream: self.stream_bytes - u64::from(bytes) });
     }
 
     /// Adds an entry that is queued but not written.
     pub(super) fn push(&mut self, entry: Entry, bytes: u32) {
-        self.add(entry.log_id, RecordSpan { offset: 0, bytes });
+        self.add(entry.log_id, 0, bytes);
         self.cached_bytes += bytes as usize;
         self.cached.push_back(entry);
     }
 
     /// Adds an entry found on disk. All of them come before the first that is pushed.
     pub(super) fn push_on_disk(&mut self, log_id: LogId, file: &Arc<dyn DiskFile>, offset: u64, bytes: u32) {
-        self.add(log_id, RecordSpan { offset, bytes });
+        self.add(log_id, offset, bytes);
         self.files.begin(log_id.index, file, Arc::ptr_eq);
         self.written = self.end();
     }
@@ -206,6 +242,10 @@ impl Index {
         self.leaders.purge(self.first);
         self.files.purge(self.first);
         self.written = self.written.max(self.first);
+        if self.written == self.first {
+            // A removed segment keeps its space for as long as it is open.
+            self.files.0.clear();
+        }
         self.marks.purged = self.marks.purged.max(Some(upto));
     }
 

@@ -90,7 +90,7 @@ pub(super) fn recover(disk: &dyn Disk, config: &LogConfig, seed: u32) -> Result<
         let mut scan = Scan {
             seed,
             last: position + 1 == numbers.len(),
-            segment: Segment { number, path, file, last_index: None },
+            segment: Segment { number, path, file, last_index: None, unused_from: None },
             unconfirmed: VecDeque::new(),
         };
         let content = scan.read()?;
@@ -112,6 +112,9 @@ pub(super) fn recover(disk: &dyn Disk, config: &LogConfig, seed: u32) -> Result<
         let mut seq = header.first_seq;
         end = scan.replay(&content, &mut seq, &mut index)?;
         next_seq = Some(seq);
+        if !scan.last {
+            scan.segment.unused_from = Some(end);
+        }
         all.push(scan.segment);
     }
     // Segments are removed from the front only after a purge that is found further on.
@@ -135,7 +138,7 @@ pub(super) fn recover(disk: &dyn Disk, config: &LogConfig, seed: u32) -> Result<
         None => {
             let marks = LogMetadata::default();
             let make = || {
-                let file = segment::prepare(disk, &config.dir, config.segment_bytes, None)?;
+                let file = segment::prepare(disk, &config.dir, segment::bytes_within(disk, config, 0), None)?;
                 let header = Header { number: 1, first_seq: FIRST_SEQ, marks };
                 segment::begin(disk, &config.dir, file, &header, seed)
             };
@@ -235,6 +238,7 @@ impl Scan {
 
     fn apply(&mut self, record: Record, at: u64, index: &mut Index) -> Result<(), OpenError> {
         let bytes = u32::try_from(record.bytes).map_err(|_| self.damaged(at, "a record is too long"))?;
+        index.count(bytes);
         let mut payload = record.payload;
         let invalid = |error: CodecError| self.damaged(at, error.to_string());
         match record.kind {

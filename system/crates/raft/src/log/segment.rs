@@ -3,7 +3,7 @@
 //!
 //! The header repeats the marks as of the segment's start, so that older segments can be removed whole. A segment gets
 //! its name only after its header and the space after it are durable. Until then it is `next.tmp`, which recovery
-//! discards.
+//! discards. On a disk with little room only the start of a segment is pre-allocated, and the file grows with its records.
 
 use std::{
     io,
@@ -17,7 +17,7 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::index::LogMetadata;
+use super::{LogConfig, index::LogMetadata};
 use crate::{
     codec,
     disk::{Disk, DiskFile, write_zeros},
@@ -29,6 +29,8 @@ pub(super) const MAGIC: &[u8; 8] = b"QBRLOG01";
 const SPARE: &str = "next.tmp";
 /// Chunk size for pre-allocating a file in the background.
 const PART_BYTES: u64 = 1 << 20;
+/// The most that is pre-allocated on a disk with little room.
+const SHORT_BYTES: u64 = 1 << 20;
 /// Pause between two chunks: 64 MiB take about two seconds.
 const PAUSE: Duration = Duration::from_millis(25);
 
@@ -40,6 +42,8 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn DiskFile>,
     /// Highest entry index in it.
     pub(super) last_index: Option<u64>,
+    /// Where the records of a finished segment end, unless the file was shrunk to that.
+    pub(super) unused_from: Option<u64>,
 }
 
 impl Segment {
@@ -104,6 +108,32 @@ impl Header {
     }
 }
 
+pub(super) fn short_bytes(config: &LogConfig) -> u64 {
+    SHORT_BYTES.min(config.segment_bytes / 4)
+}
+
+fn free_bytes(disk: &dyn Disk, config: &LogConfig) -> u64 {
+    disk.free_bytes(&config.dir).ok().flatten().unwrap_or(u64::MAX)
+}
+
+/// How much of a segment to pre-allocate on a disk with little room.
+pub(super) fn short_bytes_within(disk: &dyn Disk, config: &LogConfig) -> u64 {
+    short_bytes(config).min(free_bytes(disk, config) / 2).max(HEADER_BYTES)
+}
+
+/// How much of a segment to pre-allocate: all, if that leaves `reserve` bytes free and room for two more segments.
+pub(super) fn bytes_within(disk: &dyn Disk, config: &LogConfig, reserve: u64) -> u64 {
+    let reserve = reserve.max(config.segment_bytes.saturating_mul(2));
+    let fits = free_bytes(disk, config).saturating_sub(config.segment_bytes) >= reserve;
+    if fits { config.segment_bytes } else { short_bytes_within(disk, config) }
+}
+
+/// Removes the file that was to become the next segment, if there is one.
+pub(crate) fn remove_spare(disk: &dyn Disk, dir: &Path) {
+    // If it stays, the next segment replaces it.
+    let _ = disk.remove(&dir.join(SPARE));
+}
+
 /// Creates a file full of zeros, durable except for its name. While the sender of `throttle` exists, it writes small
 /// chunks with pauses, because the log's flushes share the disk. A message on `throttle` cancels it.
 pub(super) fn prepare(
@@ -113,10 +143,15 @@ pub(super) fn prepare(
     throttle: Option<&mpsc::Receiver<()>>,
 ) -> io::Result<Arc<dyn DiskFile>> {
     let file = disk.create(&dir.join(SPARE))?;
+    fill(&*file, bytes, throttle).inspect_err(|_| remove_spare(disk, dir))?;
+    Ok(file)
+}
+
+fn fill(file: &dyn DiskFile, bytes: u64, throttle: Option<&mpsc::Receiver<()>>) -> io::Result<()> {
     let mut at = 0;
     while at < bytes {
         let end = bytes.min(at + PART_BYTES);
-        write_zeros(&*file, at..end)?;
+        write_zeros(file, at..end)?;
         at = end;
         match throttle.map(|throttle| throttle.recv_timeout(PAUSE)) {
             Some(Ok(())) => return Err(io::ErrorKind::Interrupted.into()),
@@ -125,8 +160,7 @@ pub(super) fn prepare(
             Some(Err(RecvTimeoutError::Disconnected)) | None => {}
         }
     }
-    file.sync()?;
-    Ok(file)
+    file.sync()
 }
 
 /// Recycles a purged segment as the file of the next one. The rename is durable before the header is overwritten;
@@ -150,5 +184,5 @@ pub(super) fn begin(
     let path = dir.join(file_name(header.number));
     disk.rename(&dir.join(SPARE), &path)?;
     disk.sync_dir(dir)?;
-    Ok(Segment { number: header.number, path, file, last_index: None })
+    Ok(Segment { number: header.number, path, file, last_index: None, unused_from: None })
 }

@@ -7,7 +7,7 @@
 
 use std::{
     io,
-    sync::{Arc, mpsc},
+    sync::{Arc, atomic::Ordering::Relaxed, mpsc},
     thread::JoinHandle,
     time::{Duration, Instant},
 };
@@ -26,12 +26,17 @@ use super::{
 use crate::{
     disk::{Disk, DiskFile},
     instruments::Stage,
+    types::LogId,
 };
+
+mod release;
 
 /// Segments up to this size are prepared when needed rather than ahead.
 const PREPARE_AHEAD_BYTES: u64 = 4 << 20;
 /// Purged segments kept for reuse.
 const SEGMENTS_KEPT: usize = 1;
+/// At most this part of a segment stays unused. A batch that would leave more makes the file longer instead.
+const UNUSED_PART: u64 = 8;
 /// How long a commit mark waits to be written together with entries.
 const MARKS_WAIT: Duration = Duration::from_millis(50);
 
@@ -45,6 +50,8 @@ pub(super) struct Writer {
     /// Marks and next sequence number as of the last written batch.
     written: (LogMetadata, u64),
     unflushed: bool,
+    /// The purge mark when this process began the newest segment.
+    purged_at_rotation: Option<LogId>,
     spare: Option<NextSegment>,
     commit_delay: CommitDelay,
     single_writer: SingleWriterDetector,
@@ -64,12 +71,18 @@ impl NextSegment {
     }
 }
 
-/// Waits until the queue should be written. Returns false when the writer must stop.
-fn wait_for_work(shared: &Shared) -> bool {
+enum Work {
+    Write,
+    ReleaseSpace,
+}
+
+/// Waits until there is something to do. Returns `None` when the writer must stop.
+fn wait_for_work(shared: &Shared) -> Option<Work> {
     let mut state = shared.state.lock();
     // A mark follows most flushes. Waking for it alone would cost more than writing it.
     let mut waited = false;
     while !state.queue.flush
+        && !state.release
         && !state.stop
         && state.failed.is_none()
         && (state.queue.bytes.is_empty() || !waited)
@@ -82,7 +95,15 @@ fn wait_for_work(shared: &Shared) -> bool {
             waited = shared.wake.wait_for(&mut state, MARKS_WAIT).timed_out();
         }
     }
-    state.failed.is_none() && !state.queue.bytes.is_empty()
+    if state.failed.is_some() {
+        None
+    } else if std::mem::take(&mut state.release) {
+        Some(Work::ReleaseSpace)
+    } else if state.queue.bytes.is_empty() {
+        None
+    } else {
+        Some(Work::Write)
+    }
 }
 
 impl Writer {
@@ -99,6 +120,7 @@ impl Writer {
             end: found.end,
             written,
             unflushed: false,
+            purged_at_rotation: None,
             spare: None,
             commit_delay: CommitDelay::default(),
             single_writer: SingleWriterDetector::default(),
@@ -108,14 +130,24 @@ impl Writer {
     /// The writer thread's main loop.
     pub(super) fn run(writer: &Mutex<Self>, shared: &Shared) {
         writer.lock().prepare_ahead();
-        while wait_for_work(shared) {
-            writer.lock().write_queue(true);
+        while let Some(work) = wait_for_work(shared) {
+            let mut writer = writer.lock();
+            writer.write_queue(true);
+            if matches!(work, Work::ReleaseSpace) && shared.state.lock().failed.is_none() {
+                shared.state.lock().busy_since = Some(Instant::now());
+                let released = writer.release_space();
+                writer.end_work(released);
+            }
         }
-        let spare = writer.lock().spare.take();
-        if let Some(spare) = spare {
-            let _ = spare.throttle.send(());
-            let _ = spare.join();
-        }
+        writer.lock().cancel_spare();
+    }
+
+    /// Returns whether a segment was being prepared.
+    fn cancel_spare(&mut self) -> bool {
+        let Some(spare) = self.spare.take() else { return false };
+        let _ = spare.throttle.send(());
+        let _ = spare.join();
+        true
     }
 
     /// Whether the appending thread should flush the queue inline. `reads` counts the reads of the state so far.
@@ -142,7 +174,12 @@ impl Writer {
             (batch, (state.index.marks, state.next_seq))
         };
         self.shared.room.notify_waiters();
-        match self.write_batch(batch, after) {
+        let written = self.write_batch(batch, after);
+        self.end_work(written);
+    }
+
+    fn end_work(&self, result: io::Result<()>) {
+        match result {
             Ok(()) => self.shared.state.lock().busy_since = None,
             Err(error) => {
                 tracing::error!(%error, dir = %self.config.dir.display(), "the log failed");
@@ -211,14 +248,16 @@ impl Writer {
         self.shared.room.notify_waiters();
         self.written = after;
         if let Some(purged) = batch.purged {
-            self.remove_upto(purged.index)?;
+            self.remove_upto(purged.index, SEGMENTS_KEPT)?;
         }
         Ok(())
     }
 
     /// Writes the batch and returns its file and offset.
     fn write(&mut self, batch: &Queue) -> io::Result<(Arc<dyn DiskFile>, u64)> {
-        if self.end > HEADER_BYTES && self.end + batch.bytes.len() as u64 > self.config.segment_bytes {
+        let left = self.config.segment_bytes.saturating_sub(self.end);
+        let is_used_up = left < batch.bytes.len() as u64 && left <= self.config.segment_bytes / UNUSED_PART;
+        if self.end > HEADER_BYTES && is_used_up {
             self.rotate()?;
         }
         let Some(segment) = self.segments.last_mut() else {
@@ -244,16 +283,11 @@ impl Writer {
             segment.last_index.max(batch.entries.iter().map(|entry| entry.log_id.index).max());
         let at = self.end;
         self.end += batch.bytes.len() as u64;
+        self.shared.counters.written.fetch_add(batch.bytes.len() as u64, Relaxed);
         Ok((segment.file.clone(), at))
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        let Some(last) = self.segments.last() else { return Err(io::Error::other("the log has no segment")) };
-        if self.unflushed {
-            last.file.sync()?;
-            self.unflushed = false;
-        }
-        let number = last.number + 1;
         // The error that prevented the spare may have passed, such as a full disk or too many open files.
         let spare = self.spare.take().map(NextSegment::join).transpose().unwrap_or_else(|error| {
             tracing::warn!(%error, "the next log segment could not be prepared ahead");
@@ -261,20 +295,42 @@ impl Writer {
         });
         let file = match spare {
             Some(file) => file,
-            None => self.make_next()(None)?,
+            None => self.make_next(self.bytes_to_allocate())(None)?,
         };
-        let header = Header { number, first_seq: self.written.1, marks: self.written.0 };
-        self.segments.push(segment::begin(&*self.disk, &self.config.dir, file, &header, self.shared.seed)?);
-        self.end = HEADER_BYTES;
+        self.begin_segment(file)?;
         self.prepare_ahead();
         Ok(())
     }
 
+    /// Finishes the newest segment, and goes on in `file`.
+    fn begin_segment(&mut self, file: Arc<dyn DiskFile>) -> io::Result<()> {
+        let Some(last) = self.segments.last_mut() else {
+            return Err(io::Error::other("the log has no segment"));
+        };
+        if self.unflushed {
+            last.file.sync()?;
+            self.unflushed = false;
+        }
+        last.unused_from = Some(self.end);
+        let number = last.number + 1;
+        let header = Header { number, first_seq: self.written.1, marks: self.written.0 };
+        self.segments.push(segment::begin(&*self.disk, &self.config.dir, file, &header, self.shared.seed)?);
+        self.end = HEADER_BYTES;
+        self.purged_at_rotation = header.marks.purged;
+        Ok(())
+    }
+
+    fn bytes_to_allocate(&self) -> u64 {
+        segment::bytes_within(&*self.disk, &self.config, self.shared.counters.reserve.load(Relaxed))
+    }
+
     fn prepare_ahead(&mut self) {
-        if self.config.segment_bytes <= PREPARE_AHEAD_BYTES {
+        if self.config.segment_bytes <= PREPARE_AHEAD_BYTES
+            || self.bytes_to_allocate() < self.config.segment_bytes
+        {
             return;
         }
-        let make = self.make_next();
+        let make = self.make_next(self.config.segment_bytes);
         let (throttle, throttled) = mpsc::channel();
         // Without a second thread the segment is prepared when it is needed.
         let thread = std::thread::Builder::new()
@@ -287,8 +343,10 @@ impl Writer {
     /// Returns a closure that creates the next segment's file.
     fn make_next(
         &mut self,
+        bytes: u64,
     ) -> impl FnOnce(Option<&mpsc::Receiver<()>>) -> io::Result<Arc<dyn DiskFile>> + Send + use<> {
-        let (disk, dir, bytes) = (self.disk.clone(), self.config.dir.clone(), self.config.segment_bytes);
+        let disk = self.disk.clone();
+        let dir = self.config.dir.clone();
         let used = self.take_purged();
         move |throttle| match used {
             Some(used) => segment::reuse(&*disk, &dir, used),
@@ -302,15 +360,20 @@ impl Writer {
         let oldest = self.segments.first().filter(|_| self.segments.len() > 1)?;
         // A reader may still hold entries that were purged meanwhile.
         let free = oldest.is_purged(purged) && Arc::strong_count(&oldest.file) == 1;
-        let fits = || oldest.file.bytes().is_ok_and(|bytes| bytes == self.config.segment_bytes);
-        (free && fits()).then(|| self.segments.remove(0))
+        (free && self.has_usual_size(oldest)).then(|| self.segments.remove(0))
     }
 
-    /// Removes all fully purged segments except the newest of them. The purge record is already durable.
-    fn remove_upto(&mut self, index: u64) -> io::Result<()> {
+    fn has_usual_size(&self, segment: &Segment) -> bool {
+        segment.file.bytes().is_ok_and(|bytes| bytes == self.config.segment_bytes)
+    }
+
+    /// Removes all fully purged segments except up to `kept` that can be reused. The purge record is already durable.
+    fn remove_upto(&mut self, index: u64, kept: usize) -> io::Result<()> {
         let others = self.segments.iter().take(self.segments.len() - 1);
+        let purged = others.take_while(|segment| segment.is_purged(index)).count();
+        let newest_first = self.segments[..purged].iter().rev();
         let count =
-            others.take_while(|segment| segment.is_purged(index)).count().saturating_sub(SEGMENTS_KEPT);
+            purged - newest_first.take(kept).take_while(|segment| self.has_usual_size(segment)).count();
         for segment in self.segments.drain(..count) {
             self.disk.remove(&segment.path)?;
         }

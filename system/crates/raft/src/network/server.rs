@@ -2,7 +2,7 @@
 //!
 //! Each connection has one task. Appends go to the Raft core and are answered in order, with up to 64 in flight. Other
 //! requests are answered in any order, with up to 256 in flight per connection. Forwarded writes go to the application.
-//! A protocol violation closes the connection.
+//! Entries wait briefly for room in the log, and are then refused. A protocol violation closes the connection.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -37,8 +37,9 @@ use crate::{
         removal,
     },
     snapshot::{PartialSnapshot, SnapshotStore},
+    space::{Receipts, Space},
     timing::Timing,
-    types::Types,
+    types::{Entry, NodeId, Types},
 };
 
 /// Timeout for a peer's handshake.
@@ -52,6 +53,7 @@ pub(crate) struct PeerServer {
     pub(crate) raft: Core,
     pub(crate) identity: Arc<Identity>,
     pub(crate) snapshots: SnapshotStore,
+    pub(crate) space: Arc<Space>,
     pub(crate) reads: ReadIndexes,
     pub(crate) liveness: LeaderLiveness,
     pub(crate) timing: Timing,
@@ -103,6 +105,7 @@ impl PeerServer {
             reports: greeting.terms.reports,
             promise: self.promise,
             listing: removal::listing(&self.raft, greeting.who.from),
+            knows_no_room: true,
         };
         connection
             .send(FrameKind::Answer, 0, &serde_json::to_vec(&self.identity.greet(welcome, terms))?)
@@ -115,6 +118,8 @@ impl PeerServer {
         let (identity, peer) = (self.identity.clone(), greeting.who.from);
         let mut is_new = true;
         let mut session = Session {
+            peer,
+            receipts: Arc::new(Receipts::new(self.space.clone())),
             server: self,
             application,
             answers,
@@ -182,6 +187,8 @@ struct Appends {
 }
 
 struct Session {
+    peer: NodeId,
+    receipts: Arc<Receipts>,
     server: Arc<PeerServer>,
     application: Arc<dyn Forwarded>,
     answers: mpsc::Sender<Frame>,
@@ -194,6 +201,10 @@ impl Session {
     async fn take(&mut self, frame: Frame) -> Result<(), WireError> {
         match frame.kind {
             FrameKind::Append => self.append(frame.payload).await,
+            FrameKind::NoRoom => {
+                self.server.space.note_full_peer(self.peer);
+                Ok(())
+            }
             FrameKind::SnapshotBegin | FrameKind::SnapshotChunk | FrameKind::SnapshotEnd => {
                 self.snapshot(frame).await
             }
@@ -223,13 +234,16 @@ impl Session {
 
     async fn append(&mut self, payload: Bytes) -> Result<(), WireError> {
         let request = codec::get_append(payload).map_err(std::io::Error::from)?;
+        self.server.wait_for_room(&request.entries, &self.receipts).await?;
         let appends = self.appends.get_or_insert_with(|| {
             let (requests, taken) = mpsc::channel(APPENDS_MAX);
             let results = self.server.raft.stream_append(ReceiverStream::new(taken));
             let (answers, liveness) = (self.answers.clone(), self.server.liveness.clone());
+            let receipts = self.receipts.clone();
             let task = AbortOnDropHandle::new(tokio::spawn(async move {
                 let mut results = std::pin::pin!(results);
                 while let Some(result) = results.next().await {
+                    receipts.answer_oldest();
                     if let Ok(Ok(_)) = &result {
                         liveness.beat();
                     }
@@ -250,6 +264,7 @@ impl Session {
             (FrameKind::SnapshotBegin, _) => {
                 let offer: SnapshotOffer = serde_json::from_slice(&frame.payload)?;
                 let partial = self.server.snapshots.partial(offer.meta.last_log_id.as_ref(), offer.bytes)?;
+                self.server.check_room_for_snapshot(offer.bytes - partial.have())?;
                 let have = json(&SnapshotProgress { bytes: partial.have(), reports: offer.reports })?;
                 self.snapshot = Some((offer, partial));
                 self.answers.send(Frame::answer(frame.id, have)).await.map_err(|_| WireError::Closed)
@@ -288,6 +303,25 @@ impl Session {
 }
 
 impl PeerServer {
+    /// Gives up before the leader takes the wait for silence.
+    async fn wait_for_room(&self, entries: &[Entry], receipts: &Receipts) -> Result<(), WireError> {
+        if self.space.receive(entries, receipts, self.timing.election * 2).await {
+            return Ok(());
+        }
+        Err(WireError::Refused("this member has no room for more entries".into()))
+    }
+
+    fn check_room_for_snapshot(&self, bytes: u64) -> Result<(), WireError> {
+        if self.space.has_room_for_snapshot(bytes) {
+            return Ok(());
+        }
+        let reason = "this member's disk has no room for the leader's snapshot";
+        if queuebench_service::telemetry::throttle::allows((self.identity.node(), reason)) {
+            tracing::warn!(bytes, "{reason}");
+        }
+        Err(WireError::Refused(reason.into()))
+    }
+
     async fn answer(&self, frame: &Frame, application: &dyn Forwarded) -> Result<Bytes, WireError> {
         let refused = |error: &dyn std::fmt::Display| WireError::Refused(error.to_string());
         if matches!(frame.kind, FrameKind::Vote | FrameKind::PreVote | FrameKind::Transfer) {
@@ -296,6 +330,10 @@ impl PeerServer {
         match frame.kind {
             FrameKind::Heartbeat => {
                 let request = codec::get_append(frame.payload.clone()).map_err(std::io::Error::from)?;
+                let receipts = Receipts::new(self.space.clone());
+                if !request.entries.is_empty() {
+                    self.wait_for_room(&request.entries, &receipts).await?;
+                }
                 let answer = self.raft.append_entries(request).await.map_err(|e| refused(&e))?;
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
                     self.liveness.beat();

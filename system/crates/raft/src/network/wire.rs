@@ -77,10 +77,12 @@ pub(crate) enum FrameKind {
     Lost = 14,
     /// The id is the number of bytes that the peer has read since the handshake. See [`Terms::reports`].
     Progress = 15,
+    /// A follower's disk has no room for more data. It gets no answer. See [`Terms::knows_no_room`].
+    NoRoom = 16,
 }
 
 impl FrameKind {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 16] = [
         Self::Hello,
         Self::Append,
         Self::Heartbeat,
@@ -96,6 +98,7 @@ impl FrameKind {
         Self::Write,
         Self::Lost,
         Self::Progress,
+        Self::NoRoom,
     ];
 }
 
@@ -159,6 +162,8 @@ pub(crate) struct Terms {
     pub(crate) promise: Duration,
     /// What the node's log says about the one that greets it.
     pub(crate) listing: Option<Listing>,
+    /// Whether the node understands [`FrameKind::NoRoom`]. Release 0.1.8 does not.
+    pub(crate) knows_no_room: bool,
 }
 
 /// Whether a list of members has a certain node.

@@ -28,9 +28,10 @@ pub struct NodeConfig {
     /// Minimum time without a leader before an election; the maximum is a third longer. A vote must be flushed and
     /// answered within this time, so a slower disk or a longer round trip prevents any election.
     pub election_timeout: Duration,
-    /// Entries after which a snapshot is taken.
+    /// Entries after which a snapshot is taken. Large entries cause one sooner.
     pub snapshot_entries: u64,
-    /// Pre-allocated size of a log segment.
+    /// Pre-allocated size of a log segment. The log grows by this much, and by at least 16 MiB, before its size causes a
+    /// snapshot.
     pub segment_bytes: u64,
     /// How peers are reached.
     pub dial: PeerConnector,
@@ -118,10 +119,9 @@ impl NodeConfig {
             install_snapshot_timeout: 120_000,
             max_payload_entries: 4096,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
-            // Kept for members that were away for a short time, so that they need no snapshot.
-            max_in_snapshot_log_to_keep: (self.snapshot_entries / 2).max(100),
+            // `disk_keeper` cuts the log.
+            max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.snapshot_entries.saturating_mul(2).max(5000),
-            purge_batch_size: 256,
             enable_pre_vote: Some(true),
             // Elections are enabled once the other members were asked whether this node has lost data.
             enable_elect: false,

@@ -11,21 +11,26 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    Core, LeaderLiveness, Node, NodeConfig, WRITES_MAX, candidacy, exclusion, force_new_cluster, lag,
-    peer_contact, reads, removal, status, watchdog,
+    Core, LeaderLiveness, Node, NodeConfig, WRITES_MAX, candidacy,
+    disk_keeper::{self, DiskKeeper},
+    exclusion, force_new_cluster, lag, peer_contact, reads, removal, status, watchdog,
 };
 use crate::{
     disk::{Disk, RealDisk},
     identity::{Identity, IdentityError, Membership},
     instruments::{Instruments, Timeline},
-    log::{LogConfig, LogStore, OpenError},
+    log::{self, LogConfig, LogStore, OpenError},
     machine::{AnyMachine, Machine, Replica},
     network::{Network, server::PeerServer},
     snapshot::SnapshotStore,
+    space::{Limits, Space},
     timing::Timing,
     tls::TlsError,
     types::NodeId,
 };
+
+const LOG_DIR: &str = "wal";
+const SNAPSHOT_DIR: &str = "snap";
 
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
@@ -68,12 +73,21 @@ impl<M: Machine> Node<M> {
         machine: Arc<M>,
         disk: Arc<dyn Disk>,
     ) -> Result<Arc<Self>, StartError> {
+        let limits = Limits::new(config.segment_bytes);
+        Self::start_within(config, machine, disk, limits).await
+    }
+
+    pub(super) async fn start_within(
+        config: NodeConfig,
+        machine: Arc<M>,
+        disk: Arc<dyn Disk>,
+        limits: Limits,
+    ) -> Result<Arc<Self>, StartError> {
         let began = Instant::now();
         let config = config.with_room_for_heartbeats();
         let raft_config = Arc::new(config.raft()?);
-        let identity = Identity::open(&config.dir, &config.name, &config.url, &config.membership)?;
-        let identity = identity.with_detours(config.detours.clone()).with_namesakes(config.namesakes);
-        let identity = Arc::new(identity);
+        let identity = Arc::new(open_identity(&config, &disk)?);
+        let mut keeper = DiskKeeper::new(disk.clone(), config.dir.clone(), config.snapshot_entries);
         let timeline = if config.timeline { Timeline::on() } else { Timeline::off() };
         let instruments = Arc::new(Instruments::new(&config.registry, timeline));
         let log_config = LogConfig {
@@ -82,10 +96,10 @@ impl<M: Machine> Node<M> {
             in_place: config.flush_in_place,
             member: Some(identity.node()),
             instruments: instruments.clone(),
-            ..LogConfig::new(config.dir.join("wal"), identity.incarnation())
+            ..LogConfig::new(config.dir.join(LOG_DIR), identity.incarnation())
         };
         let snapshots =
-            SnapshotStore::open(disk.clone(), config.dir.join("snap")).map_err(StartError::Snapshot)?;
+            SnapshotStore::open(disk.clone(), config.dir.join(SNAPSHOT_DIR)).map_err(StartError::Snapshot)?;
         // Another thread reads and flushes the log while this one loads the state. The state stays here because the
         // main thread gets memory from the system in larger pieces than other threads do.
         let log = tokio::task::spawn_blocking(|| LogStore::open(disk, log_config));
@@ -112,6 +126,7 @@ impl<M: Machine> Node<M> {
         let began_at = log_state.last_log_id.max(snapshot).map_or(0, |last| last.index + 1);
         let timing = Timing { election: config.election_timeout };
         let network = Network::new(identity.clone(), config.dial.clone(), timing);
+        let space = Arc::new(Space::new(limits, log.usage()));
         let raft = start_core(identity.node(), raft_config, network.clone(), log, replica).await?;
 
         let stop = CancellationToken::new();
@@ -130,6 +145,7 @@ impl<M: Machine> Node<M> {
             raft: raft.clone(),
             identity: identity.clone(),
             snapshots,
+            space: space.clone(),
             reads: reads.clone(),
             liveness: liveness.clone(),
             timing,
@@ -149,6 +165,7 @@ impl<M: Machine> Node<M> {
             log: parking_lot::Mutex::new(Some(log_handle)),
             applied,
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
+            space: space.clone(),
             write_timeout: Duration::from_secs(5) + config.election_timeout * 2,
             election_timeout: config.election_timeout,
             changing: Arc::default(),
@@ -164,7 +181,9 @@ impl<M: Machine> Node<M> {
             tasks: parking_lot::Mutex::new(Vec::new()),
         });
         node.prepare_greeting(began_at).await;
+        keeper.look(&node).await;
         status::register_gauges(&node, &config.registry);
+        disk_keeper::register_gauges(&space, &config.registry);
         let candidacy = candidacy::run(Arc::downgrade(&node), config.follower_lease());
         let watchdog = watchdog::run(Arc::downgrade(&node), config.registry, fatal_out);
         let contact = peer_contact::run(Arc::downgrade(&node), network);
@@ -174,6 +193,8 @@ impl<M: Machine> Node<M> {
             tokio::spawn(watchdog),
             tokio::spawn(contact),
             tokio::spawn(candidacy),
+            tokio::spawn(keeper.run(Arc::downgrade(&node), space)),
+            tokio::spawn(disk_keeper::report_shortage(Arc::downgrade(&node), config.election_timeout)),
             tokio::spawn(lag::run(Arc::downgrade(&node), config.election_timeout)),
             tokio::spawn(removal::run(Arc::downgrade(&node), config.election_timeout)),
         ];
@@ -187,6 +208,18 @@ impl<M: Machine> Node<M> {
         }
         Ok(node)
     }
+}
+
+/// A process that died of a full disk has left an unfinished file there. Removing it makes room to record this start.
+fn open_identity(config: &NodeConfig, disk: &Arc<dyn Disk>) -> Result<Identity, IdentityError> {
+    let remove_unfinished = || {
+        log::remove_spare(&**disk, &config.dir.join(LOG_DIR));
+        // An error comes again when the snapshots are opened for use.
+        let _ = SnapshotStore::open(disk.clone(), config.dir.join(SNAPSHOT_DIR));
+    };
+    let NodeConfig { dir, name, url, membership, .. } = config;
+    let identity = Identity::open_after(dir, name, url, membership, remove_unfinished)?;
+    Ok(identity.with_detours(config.detours.clone()).with_namesakes(config.namesakes))
 }
 
 fn start_core(

@@ -1,7 +1,7 @@
 //! Writes that are valid in only one term.
 
 use bytes::Bytes;
-use openraft::{errors::ClientWriteError, impls::OneshotResponder};
+use openraft::errors::ClientWriteError;
 
 use super::{Node, WriteError};
 use crate::{
@@ -15,20 +15,20 @@ impl<M: Machine> Node<M> {
     /// # Errors
     /// As [`Node::write`].
     pub async fn write_in(&self, term: u64, command: Bytes) -> Result<Bytes, WriteError> {
-        let _permit = self.admit()?;
+        let (_permit, mut proposal) = self.admit(&command)?;
         let leader = LeaderId { term, node_id: self.identity.node() };
-        let (responder, answer) = OneshotResponder::new_pair();
+        let responder = proposal.responder();
         let write = async {
             let sent = self.raft.write(Command(command)).with_leader(leader).responder(responder).await;
             sent.map_err(|error| WriteError::Stopped(error.to_string()))?;
-            match answer.await {
-                Ok(Ok(done)) => Ok(done.data.0),
-                Ok(Err(ClientWriteError::ForwardToLeader(to))) => {
+            match proposal.answer().await {
+                Some(Ok(done)) => Ok(done.data.0),
+                Some(Err(ClientWriteError::ForwardToLeader(to))) => {
                     Err(WriteError::NotLeader(self.redirect_target(to)))
                 }
-                Ok(Err(error)) => Err(WriteError::Unknown(error.to_string())),
+                Some(Err(error)) => Err(WriteError::Unknown(error.to_string())),
                 // The core may have replicated the write before it stopped.
-                Err(error) => Err(WriteError::Unknown(error.to_string())),
+                None => Err(WriteError::Unknown("Raft has stopped".into())),
             }
         };
         let written = tokio::time::timeout(self.write_timeout, write).await;

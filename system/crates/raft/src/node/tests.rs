@@ -33,6 +33,7 @@ use cluster::{found, listen, poll, serve, stop_all, until, write};
 
 mod changes;
 mod cluster;
+mod disk_space;
 mod joins;
 mod late_answers;
 mod narrow_links;
@@ -43,6 +44,7 @@ mod rollback;
 mod shared_uplinks;
 mod simulated_cluster;
 mod simulated_network;
+mod small_disk;
 
 /// Echoes each command and keeps the last one. Blocks while it is held.
 #[derive(Default)]

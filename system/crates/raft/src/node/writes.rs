@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use openraft::{
-    errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError},
+    errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, RaftError},
     rt::WatchReceiver as _,
 };
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ use super::{Leader, Node};
 use crate::{
     machine::Machine,
     network::quorum_acks::Since,
+    space::{NoRoom, Proposal},
     types::{Command, Types},
 };
 
@@ -24,7 +25,7 @@ pub enum WriteError {
     /// Not applied: this node is not the leader. Holds the leader, if known.
     #[error("this node does not lead")]
     NotLeader(Option<Leader>),
-    /// Not applied: too many writes are in flight here.
+    /// Not applied: too many writes or bytes are in flight here, or the log has no room for now.
     #[error("too many requests under way")]
     Busy,
     /// The write may have been applied, or may still be.
@@ -49,8 +50,8 @@ impl<M: Machine> Node<M> {
     /// # Errors
     /// As [`Node::write`].
     pub async fn write_at(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
-        let _permit = self.admit()?;
-        self.replicate(command).await
+        let (_permit, proposal) = self.admit(&command)?;
+        self.in_time(self.replicate_until_decided(command, proposal)).await
     }
 
     /// As [`Node::write_at`], but waits until Raft knows the outcome. The caller must limit that wait.
@@ -59,35 +60,71 @@ impl<M: Machine> Node<M> {
     /// As [`Node::write`].
     #[doc(hidden)]
     pub async fn write_until_decided(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
-        let _permit = self.admit()?;
-        self.replicate_until_decided(command).await
+        let (_permit, proposal) = self.admit(&command)?;
+        self.replicate_until_decided(command, proposal).await
+    }
+
+    /// Whether the disks have room for a command of so many bytes. One that adds no data, such as a delete, passes for
+    /// longer. A member that does not lead refuses nothing here, because it sends the client to the leader.
+    ///
+    /// # Errors
+    /// Says whose disk is nearly full.
+    #[doc(hidden)]
+    pub fn check_room(&self, command_bytes: usize, adds_data: bool) -> Result<(), NoRoom> {
+        match self.space.check_room(command_bytes, adds_data) {
+            Err(no_room) if self.leads() => Err(no_room),
+            _ => Ok(()),
+        }
     }
 
     /// Admits one more write, unless this node is overloaded or stopped.
-    pub(super) fn admit(&self) -> Result<SemaphorePermit<'_>, WriteError> {
+    pub(super) fn admit(&self, command: &Bytes) -> Result<(SemaphorePermit<'_>, Proposal<'_>), WriteError> {
         let permit = self.writes.try_acquire().map_err(|_| WriteError::Busy)?;
         if self.stop.is_cancelled() {
             return Err(WriteError::Stopped("shutdown was requested".into()));
         }
+        let proposal = self.space.propose(command.len());
         // A follower redirects the client to the leader, however far behind it is.
-        if self.behind.load(Ordering::Relaxed) && self.leads() {
+        if (self.behind.load(Ordering::Relaxed) || !proposal.is_within_bounds()) && self.leads() {
             return Err(WriteError::Busy);
         }
-        Ok(permit)
+        Ok((permit, proposal))
     }
 
-    /// Replicates a command without admission control. Meant for maintenance, such as compacting history.
+    /// Replicates a command without admission control. Meant for maintenance, such as compacting history. On a full disk it
+    /// waits for room.
     ///
     /// # Errors
     /// As [`Node::write`], but never [`WriteError::Busy`].
     pub async fn replicate(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
-        let written = tokio::time::timeout(self.write_timeout, self.replicate_until_decided(command)).await;
+        let proposal = self.space.propose(command.len());
+        self.in_time(async {
+            if self.leads() {
+                proposal.wait_for_disk().await;
+            }
+            self.replicate_until_decided(command, proposal).await
+        })
+        .await
+    }
+
+    async fn in_time<T>(&self, write: impl Future<Output = Result<T, WriteError>>) -> Result<T, WriteError> {
+        let written = tokio::time::timeout(self.write_timeout, write).await;
         written.unwrap_or_else(|_| Err(WriteError::Unknown("it was not committed in time".into())))
     }
 
-    async fn replicate_until_decided(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
+    async fn replicate_until_decided(
+        &self,
+        command: Bytes,
+        mut proposal: Proposal<'_>,
+    ) -> Result<(u64, Bytes), WriteError> {
         let written = loop {
-            let written = self.raft.client_write(Command(command.clone())).await;
+            let written =
+                match self.raft.client_write_ff(Command(command.clone()), Some(proposal.responder())).await {
+                    Ok(()) => proposal.answer().await.ok_or(Fatal::Stopped),
+                    Err(fatal) => Err(fatal),
+                };
+            let written =
+                written.map_err(RaftError::Fatal).and_then(|answer| answer.map_err(RaftError::APIError));
             if !lacks_quorum(&written) || !self.has_quorum().await {
                 break written;
             }

@@ -40,7 +40,7 @@ pub(super) async fn found(dir: &Path, size: usize) -> Vec<Arc<Node<Echo>>> {
 }
 
 /// Does what an application's HTTP server does for peers.
-async fn upgrade(mut stream: TcpStream, node: Arc<Node<Echo>>) -> io::Result<()> {
+async fn upgrade<M: Machine>(mut stream: TcpStream, node: Arc<Node<M>>) -> io::Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await?);
@@ -51,7 +51,7 @@ async fn upgrade(mut stream: TcpStream, node: Arc<Node<Echo>>) -> io::Result<()>
 }
 
 /// Lets peers reach a node, until the test ends or the task is aborted.
-pub(super) fn serve(listener: TcpListener, node: Arc<Node<Echo>>) -> tokio::task::JoinHandle<()> {
+pub(super) fn serve<M: Machine>(listener: TcpListener, node: Arc<Node<M>>) -> tokio::task::JoinHandle<()> {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             tokio::spawn(upgrade(stream, node.clone()));

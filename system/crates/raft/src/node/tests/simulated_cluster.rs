@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{simulated_network::SimulatedNetwork, *};
-use crate::network::connector::PeerConnector;
+use crate::{network::connector::PeerConnector, space::Limits};
 
 /// Each member gets a write and two reads at this interval.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -128,7 +128,10 @@ impl SimulatedCluster {
                 dial: connector(&network, member, Arc::downgrade(&started)),
                 ..config(url, url, Membership::Founder(urls.clone()), &dir.path().join(member.to_string()))
             };
-            let node = Node::start_on(config, Arc::default(), Arc::new(MemoryDisk::default())).await.unwrap();
+            // A register cannot be written to a snapshot.
+            let limits = Limits { step: 1 << 40, ..Limits::new(config.segment_bytes) };
+            let disk = Arc::new(MemoryDisk::default());
+            let node = Node::start_within(config, Arc::default(), disk, limits).await.unwrap();
             started.lock().push(node);
         }
         let nodes = started.lock().clone();
