@@ -15,6 +15,7 @@ mod disks;
 mod failover;
 mod faults;
 mod forward;
+mod full_disks;
 mod grpc;
 mod healing;
 mod interface;

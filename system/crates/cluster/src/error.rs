@@ -7,7 +7,10 @@ use super::{
     name::{NodeId, PartitionId},
     options::OptionsError,
 };
-use queuebench_raft::node::WriteError;
+use queuebench_raft::node::{NoRoom, WriteError};
+
+/// Begins the reason of a rejection for lack of disk space. Members of 0.1.8 could not decode a new variant.
+const NO_ROOM: &str = "no space: ";
 
 /// A node failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -88,10 +91,10 @@ pub enum ChangeError {
     /// Not applied: the removal would leave no responsive majority.
     #[error("removing {0} would leave no majority that answers")]
     Majority(NodeId),
-    /// Not applied: too many changes are in flight.
+    /// Not applied: too many changes or bytes are in flight.
     #[error("too many changes under way")]
     Busy,
-    /// Not applied: the leader rejected the request.
+    /// Not applied: the leader rejected the request, as it does when [a disk is nearly full](Self::is_disk_full).
     #[error("the leader refused: {0}")]
     Rejected(String),
     /// The change may have been applied, or may still be.
@@ -100,6 +103,18 @@ pub enum ChangeError {
     /// This node has stopped.
     #[error("this node has stopped")]
     Stopped,
+}
+
+impl ChangeError {
+    /// Whether the change was not applied because a disk is nearly full. It may succeed once there is room.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Rejected(reason) if reason.starts_with(NO_ROOM))
+    }
+
+    pub(crate) fn disk_full(no_room: &NoRoom) -> Self {
+        Self::Rejected(format!("{NO_ROOM}{no_room}"))
+    }
 }
 
 impl From<WriteError> for ChangeError {

@@ -59,7 +59,7 @@ pub struct Args {
     /// once, and again only after a start without it
     #[arg(long, env = "KV_FORCE_NEW_CLUSTER", value_parser = FalseyValueParser::new())]
     force_new_cluster: bool,
-    /// Log entries after which a snapshot is taken
+    /// Log entries after which a snapshot is taken; large entries cause one sooner
     #[arg(long, env = "KV_SNAPSHOT_ENTRIES", default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(10..))]
     snapshot_entries: u64,
     /// Estimated bytes of data at which writes stop; 0 for the default of 2 GiB, negative for no limit
@@ -77,7 +77,7 @@ pub struct Args {
     /// Minimum milliseconds without a leader before an election; a disk flush must take at most a third of it
     #[arg(long, env = "KV_ELECTION_MS", default_value_t = 500, value_parser = clap::value_parser!(u64).range(50..))]
     election_ms: u64,
-    /// Pre-allocated bytes of a log segment
+    /// Pre-allocated bytes of a log segment; smaller ones lower the most disk space that a member takes
     #[arg(long, env = "KV_SEGMENT_BYTES", default_value_t = 64 << 20, value_parser = clap::value_parser!(u64).range(65_536..))]
     segment_bytes: u64,
     /// Reach the peer with this public URL at another one, as in http://kv2:8080=http://127.0.0.1:9002;

@@ -77,7 +77,7 @@ pub enum KvError {
     /// Over the size limit.
     #[error("request is too large: {0} bytes, at most {COMMAND_BYTES_MAX}")]
     TooLarge(usize),
-    /// The quota is used up.
+    /// The quota is used up, or a disk is nearly full.
     #[error("database space exceeded")]
     NoSpace,
     /// A different write used the same id; this one was not applied.
@@ -200,7 +200,7 @@ impl Kv {
         let bytes = encoded(command)?;
         // A member that does not lead refuses a retry like any other write.
         if command.request_id.is_empty() || !self.node.leads() {
-            self.check_quota(command).await?;
+            self.check_space(command, bytes.len()).await?;
             let (index, answer) = self.propose(bytes).await?;
             return Ok((Some(index), answer));
         }
@@ -209,15 +209,17 @@ impl Kv {
             Turn::Answered(reply) => return Ok((None, decoded(reply)?)),
             Turn::Send(claim) => claim,
         };
-        self.check_quota(command).await?;
+        self.check_space(command, bytes.len()).await?;
         let node = self.node.clone();
         let written = self.send(attempt, claim, async move { node.write_until_decided(bytes).await }).await;
         let (index, answer) = self.counted(written)?;
         Ok((Some(index), answer))
     }
 
-    async fn check_quota(&self, command: &Command) -> Result<(), KvError> {
+    /// Checks the disks and the quota for a command that is encoded in `bytes`.
+    async fn check_space(&self, command: &Command, bytes: usize) -> Result<(), KvError> {
         let cost = command.cost_bytes();
+        self.node.check_room(bytes, cost > 0).map_err(|_| KvError::NoSpace)?;
         if cost == 0 || self.limits.quota_bytes == 0 {
             return Ok(());
         }
@@ -234,6 +236,14 @@ impl Kv {
             // An attempt at an earlier leader may be in the log but not yet applied, so the state machine must decide.
         }
         Ok(())
+    }
+
+    /// The message of [`KvError::NoSpace`], with the cause if that is a disk.
+    pub(super) fn no_space_message(&self) -> String {
+        match self.node.check_room(0, true) {
+            Ok(()) => KvError::NoSpace.to_string(),
+            Err(no_room) => format!("{}: {no_room}", KvError::NoSpace),
+        }
     }
 
     async fn propose(&self, command: Bytes) -> Result<(u64, CommandResult), KvError> {

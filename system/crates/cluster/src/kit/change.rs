@@ -272,6 +272,14 @@ impl ClusterKit {
     /// Writes a command and waits for its result. Fails if `term` has ended.
     pub(super) async fn write(&self, term: u64, command: &Command) -> Result<CommandOutput, ChangeError> {
         let bytes = serde_json::to_vec(command).map_err(|error| ChangeError::Rejected(error.to_string()))?;
+        // Members, leases and locks go on for as long as any entry fits.
+        let adds_data = matches!(command.operation, Operation::SetCustomData { .. });
+        if adds_data || matches!(command.operation, Operation::DeleteCustomData(_)) {
+            self.0
+                .raft
+                .check_room(bytes.len(), adds_data)
+                .map_err(|no_room| ChangeError::disk_full(&no_room))?;
+        }
         let answer = self.0.raft.write_in(term, bytes.into()).await?;
         Ok(decode(&answer).map_err(|error| ChangeError::Unknown(error.to_string()))??)
     }

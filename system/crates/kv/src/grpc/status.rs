@@ -45,7 +45,8 @@ pub(super) fn of_write(kv: &Kv, error: &KvError) -> Status {
     match error {
         KvError::Refused(Refusal::Corrupt) => Status::data_loss(ReadError::Corrupt.to_string()),
         KvError::TooLarge(_) | KvError::IdReused | KvError::Refused(_) => Status::invalid_argument(text),
-        KvError::NoSpace | KvError::Write(WriteError::Busy) => Status::resource_exhausted(text),
+        KvError::NoSpace => Status::resource_exhausted(kv.no_space_message()),
+        KvError::Write(WriteError::Busy) => Status::resource_exhausted(text),
         KvError::Write(WriteError::NotLeader(leader)) => not_leader(kv, leader.as_ref()),
         KvError::Write(WriteError::Unknown(_)) => Status::deadline_exceeded(text),
         KvError::Write(WriteError::Stopped(_)) => Status::unavailable(text),

@@ -91,7 +91,9 @@ impl ApiError {
     pub(super) fn of_write(api: &Api, error: &KvError, uri: &Uri) -> Self {
         match error {
             KvError::TooLarge(_) => Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", error),
-            KvError::NoSpace => Self::new(StatusCode::INSUFFICIENT_STORAGE, "no_space", error),
+            KvError::NoSpace => {
+                Self::new(StatusCode::INSUFFICIENT_STORAGE, "no_space", api.kv.no_space_message())
+            }
             KvError::IdReused => Self::new(StatusCode::UNPROCESSABLE_ENTITY, "idempotency_key_reused", error),
             KvError::Refused(Refusal::Corrupt) => {
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, "corrupt", ReadError::Corrupt)

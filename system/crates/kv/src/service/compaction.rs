@@ -46,7 +46,10 @@ impl Kv {
     /// That catches up at any rate, and costs no more than applying those writes did.
     async fn compact_to_limit(&self) {
         let reached = || {
-            let read = |store: &Store| (store.revision(), store.compacted(), self.limits.kept(store.bytes()));
+            // History would keep deleted values in every snapshot, so a disk without room gets none.
+            let has_room = self.node.check_room(0, true).is_ok();
+            let kept = |store: &Store| if has_room { self.limits.kept(store.bytes()) } else { 0 };
+            let read = |store: &Store| (store.revision(), store.compacted(), kept(store));
             self.node.machine().read(read)
         };
         let (mut before, _, keep) = reached();
