@@ -115,15 +115,16 @@ async fn receive<T: DeserializeOwned>(request: Request) -> Result<T, Rejection> 
 fn failure(error: &ChangeError) -> Rejection {
     let status = match error {
         _ if error.is_disk_full() => StatusCode::INSUFFICIENT_STORAGE,
-        ChangeError::Busy => StatusCode::TOO_MANY_REQUESTS,
         ChangeError::Refused(Refusal::UnknownNode(_)) => StatusCode::NOT_FOUND,
         ChangeError::Refused(Refusal::ValueTooLarge(_)) => StatusCode::PAYLOAD_TOO_LARGE,
         ChangeError::Refused(Refusal::Invalid(_)) | ChangeError::Rejected(_) => StatusCode::BAD_REQUEST,
         ChangeError::Refused(Refusal::CustomDataFull { .. }) => StatusCode::INSUFFICIENT_STORAGE,
         ChangeError::Refused(_) | ChangeError::Majority(_) => StatusCode::CONFLICT,
-        ChangeError::NoLeader | ChangeError::Late | ChangeError::OnlyLeader(_) | ChangeError::Stopped => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
+        ChangeError::NoLeader
+        | ChangeError::Late
+        | ChangeError::OnlyLeader(_)
+        | ChangeError::Stopped
+        | ChangeError::Busy => StatusCode::SERVICE_UNAVAILABLE,
         ChangeError::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
     };
     (status, error.to_string())
