@@ -49,7 +49,7 @@ impl Limits {
             step: segment_bytes.max(16 * unit),
             uncommitted: 32 * unit,
             margin: 16 * unit,
-            floor: 4 * unit,
+            floor: unit,
             portion: 2 * unit,
         }
     }
@@ -92,10 +92,13 @@ impl Plan {
     /// member without room goes on in portions, and cuts its log after each. If no snapshot fits anyway, it has no room to
     /// protect, and goes on to the floor.
     pub(crate) fn room_for_entries(&self) -> u64 {
-        let Limits { floor, portion, .. } = self.limits;
-        let mut room = self.room_within(floor * 2);
-        if self.applied <= portion || self.snapshots.did_not_fit {
+        let Limits { margin, floor, portion, .. } = self.limits;
+        let mut room = self.room_within(margin / 2);
+        if self.applied == 0 || self.snapshots.did_not_fit {
             room = room.max(portion);
+        } else if self.applied <= portion {
+            // A snapshot may begin at any moment.
+            room = room.max(portion.min(self.room_within(floor)));
         }
         let promised = self.snapshots.expected_bytes.saturating_sub(self.snapshots.written_bytes);
         room.min(self.free.saturating_sub(floor + promised))
@@ -180,11 +183,13 @@ mod tests {
     fn entries_leave_room_for_the_snapshot_that_cuts_them() {
         assert_eq!(plan(100, 10, 146).room_to_grow(), 10 * MIB);
         assert_eq!(plan(100, 1, 110).room_for_entries(), 2 * MIB, "one portion");
-        let mut full = plan(100, 3, 110);
+        assert_eq!(plan(100, 1, 102).room_for_entries(), 0, "the snapshot would only just fit");
+        assert_eq!(plan(100, 0, 50).room_for_entries(), 2 * MIB, "no snapshot is due");
+        let mut full = plan(100, 3, 108);
         assert_eq!(full.room_for_entries(), 0, "the snapshot comes first");
         full.snapshots.did_not_fit = true;
         assert_eq!(full.room_for_entries(), 2 * MIB, "deletes may make it fit");
-        full.free = 4 * MIB;
+        full.free = MIB;
         assert_eq!(full.room_for_entries(), 0);
     }
 }
