@@ -1,6 +1,8 @@
 //! `cluster-state.json`: a human-readable export of the state. The node writes it beside the log and never reads it.
 //!
-//! The file is replaced atomically. Another implementation keeps its only state in a file of the same name, so a node
+//! The file is replaced atomically. It is as large as a snapshot, so a node removes it while its disk is nearly full.
+//!
+//! Another implementation keeps its only state in a file of the same name, so a node
 //! refuses to start in that implementation's data directory ([`check_owner`]).
 
 use std::{
@@ -51,19 +53,50 @@ pub fn check_owner(directory: &Path) -> io::Result<()> {
 ///
 /// When the write fails. The error names the file, and the previous export stays intact.
 pub fn write(directory: &Path, state: &State) -> Result<(), ExportError> {
+    write_within(directory, state, u64::MAX)
+}
+
+/// As [`write`], but an export of more than `room` bytes fails, and the previous one is then removed.
+pub(crate) fn write_within(directory: &Path, state: &State, room: u64) -> Result<(), ExportError> {
     let Some(cluster) = Cluster::of(state, Show::Everything) else { return Ok(()) };
     let path = directory.join(FILE_NAME);
     let text = serde_json::to_vec_pretty(&cluster).map_err(io::Error::from);
-    let written = text.and_then(|text| replace(&path, &[&text[..], b"\n"].concat()));
+    let written = text.and_then(|mut text| {
+        text.push(b'\n');
+        if text.len() as u64 <= room {
+            return replace(&path, &text);
+        }
+        // There may be none.
+        let _ = std::fs::remove_file(&path);
+        Err(io::Error::new(io::ErrorKind::StorageFull, "the log needs the room that is left on the disk"))
+    });
     written.map_err(|source| ExportError { path, source })
+}
+
+/// Removes what an earlier process has left of an export. It may hold the last bytes of a full disk.
+pub(crate) fn remove_unfinished(directory: &Path) {
+    // Usually there is none.
+    let _ = std::fs::remove_file(directory.join(FILE_NAME).with_extension("tmp"));
 }
 
 #[cfg(test)]
 mod tests {
     use jiff::Timestamp;
 
-    use super::{FILE_NAME, write};
+    use super::{FILE_NAME, remove_unfinished, write, write_within};
     use crate::{command::Command, fixtures::init, state::State};
+
+    #[test]
+    fn an_export_leaves_a_full_disk_to_the_log() {
+        let directory = tempfile::tempdir().unwrap();
+        write(directory.path(), &initialized()).unwrap();
+        let bytes = directory.path().join(FILE_NAME).metadata().unwrap().len();
+        write_within(directory.path(), &initialized(), bytes).unwrap();
+        write_within(directory.path(), &initialized(), bytes - 1).unwrap_err();
+        std::fs::write(directory.path().join("cluster-state.tmp"), "{").unwrap();
+        remove_unfinished(directory.path());
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+    }
 
     fn initialized() -> State {
         let mut state = State::default();

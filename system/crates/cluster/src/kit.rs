@@ -162,6 +162,7 @@ impl ClusterKit {
         };
         create.recursive(true).mode(0o700).create(&directory).map_err(named)?;
         export::check_owner(&directory).map_err(StartError::DataDirectory)?;
+        export::remove_unfinished(&directory);
         warn_if_unauthenticated(&settings.options);
         let http_listener = bind("HTTP server", &settings.http_listen).await?;
         let raft_listener = bind("Raft", &settings.raft_listen).await?;

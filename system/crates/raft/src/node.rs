@@ -286,6 +286,12 @@ impl<M: Machine> Node<M> {
         let _ = self.raft.trigger().snapshot().await;
     }
 
+    /// How many bytes the application may write to this node's disk without making it refuse writes.
+    #[doc(hidden)]
+    pub fn spare_disk_bytes(&self) -> u64 {
+        self.space.spare_bytes()
+    }
+
     pub(crate) fn snapshot_progress(&self) -> Progress {
         self.peers.snapshots.progress()
     }

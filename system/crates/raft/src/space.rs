@@ -41,8 +41,8 @@ type Answer = ClientWriteResult<Types>;
 pub enum NoRoom {
     /// This member's own.
     #[error(
-        "the disk is nearly full: {free} bytes are free, and the next snapshot and a reserve need {needed}; writes \
-         resume when there is room"
+        "the disk is nearly full: {free} bytes are free, and the next snapshot and a reserve need up to {needed}; \
+         writes resume when there is room"
     )]
     Here {
         /// Free bytes.
@@ -147,6 +147,11 @@ impl Space {
         }
         self.check_own_room()?;
         if self.is_majority_full.load(Relaxed) { Err(NoRoom::Followers) } else { Ok(()) }
+    }
+
+    /// Free bytes beyond the next snapshot and the margin.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        self.free.load(Relaxed).saturating_sub(self.needed.load(Relaxed))
     }
 
     /// Whether so many more bytes of a leader's snapshot fit.

@@ -193,6 +193,7 @@ pub(super) async fn export(kit: ClusterKit) {
 pub(super) async fn write_export(kit: &ClusterKit) {
     let (machine, exported) = (kit.0.machine.clone(), kit.0.exported.clone());
     let directory = kit.0.settings.options.data_dir.clone();
+    let room = kit.0.raft.spare_disk_bytes();
     let written = tokio::task::spawn_blocking(move || {
         let mut exported = exported.lock();
         let state = machine.read(Clone::clone);
@@ -200,11 +201,13 @@ pub(super) async fn write_export(kit: &ClusterKit) {
         if *exported == Some(versions) {
             return Ok(());
         }
-        export::write(&directory, &state)?;
+        export::write_within(&directory, &state, room)?;
         *exported = Some(versions);
         Ok::<_, export::ExportError>(())
     });
-    if let Ok(Err(error)) = written.await {
+    if let Ok(Err(error)) = written.await
+        && queuebench_service::telemetry::throttle::allows(&error.path)
+    {
         warn!(%error, "the exported file is out of date");
     }
 }
