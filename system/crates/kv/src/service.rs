@@ -117,6 +117,11 @@ impl Kv {
         tracer: Option<SdkTracer>,
     ) -> Arc<Self> {
         register_gauges(&node, registry);
+        node.set_quota(if limits.quota_bytes > 0 {
+            limits.quota_bytes
+        } else {
+            Limits::default().quota_bytes
+        });
         let proposals = |outcome| {
             registry.counter(
                 "kv_proposals_total",

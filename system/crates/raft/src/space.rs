@@ -61,6 +61,8 @@ pub enum NoRoom {
 pub(crate) struct Space {
     pub(crate) limits: Limits,
     pub(crate) log: LogUsage,
+    /// See [`Plan::quota`].
+    pub(crate) quota: AtomicU64,
     /// Bytes of this node's own writes that Raft has not answered, whether or not a client still waits.
     proposed: AtomicU64,
     /// Those for which nobody waits.
@@ -85,6 +87,7 @@ impl Space {
         Self {
             limits,
             log,
+            quota: AtomicU64::default(),
             proposed: AtomicU64::default(),
             abandoned: Mutex::default(),
             received: AtomicU64::default(),

@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeSet,
     path::PathBuf,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -50,6 +50,14 @@ fn next_index(id: Option<&LogId>) -> u64 {
     id.map_or(0, |id| id.index + 1)
 }
 
+impl<M: Machine> Node<M> {
+    /// Says how large the state may get. While the disk has room, the log may then grow by half of that between two snapshots.
+    #[doc(hidden)]
+    pub fn set_quota(&self, bytes: u64) {
+        self.space.quota.store(bytes, Relaxed);
+    }
+}
+
 impl DiskKeeper {
     pub(super) fn new(disk: Arc<dyn Disk>, dir: PathBuf, snapshot_entries: u64) -> Self {
         let disk = Some(disk).filter(|disk| !matches!(disk.free_bytes(&dir), Ok(None)));
@@ -85,6 +93,7 @@ impl DiskKeeper {
         let plan = Plan {
             limits: space.limits,
             free,
+            quota: space.quota.load(Relaxed),
             snapshots,
             appended: space.log.bytes_of(snapshots.next_index..u64::MAX),
             applied: space.log.bytes_of(snapshots.next_index..node.applied_next()),

@@ -118,13 +118,15 @@ impl<M: Machine> Node<M> {
         mut proposal: Proposal<'_>,
     ) -> Result<(u64, Bytes), WriteError> {
         let written = loop {
-            let written =
+            let answer =
                 match self.raft.client_write_ff(Command(command.clone()), Some(proposal.responder())).await {
                     Ok(()) => proposal.answer().await.ok_or(Fatal::Stopped),
                     Err(fatal) => Err(fatal),
                 };
-            let written =
-                written.map_err(RaftError::Fatal).and_then(|answer| answer.map_err(RaftError::APIError));
+            let written = match answer {
+                Ok(answer) => answer.map_err(RaftError::APIError),
+                Err(fatal) => Err(RaftError::Fatal(fatal)),
+            };
             if !lacks_quorum(&written) || !self.has_quorum().await {
                 break written;
             }

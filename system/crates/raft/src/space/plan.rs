@@ -1,6 +1,7 @@
 //! The rules for disk space, as arithmetic: when a snapshot is due, how much log to keep, and how much more may be written.
 //!
-//! The sizes of the log are multiples of one *span*: the newest snapshot's size, or two steps if that is more.
+//! The sizes of the log are multiples of one *span*: the largest of the newest snapshot, the state's quota and two steps.
+//! The disk must have room for a state at its quota anyway, and a longer log makes snapshots rarer.
 //!
 //! | committed entries | what happens |
 //! |---|---|
@@ -61,6 +62,8 @@ pub(crate) struct Plan {
     pub(crate) limits: Limits,
     /// Free bytes on the disk; `u64::MAX` if it does not say.
     pub(crate) free: u64,
+    /// The bytes that the state may have; 0 if nobody has said so.
+    pub(crate) quota: u64,
     pub(crate) snapshots: Progress,
     /// Bytes of the entries after the newest snapshot.
     pub(crate) appended: u64,
@@ -70,7 +73,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     fn span(&self) -> u64 {
-        self.snapshots.bytes.max(self.limits.step.saturating_mul(2))
+        self.snapshots.bytes.max(self.quota).max(self.limits.step.saturating_mul(2))
     }
 
     /// What the next snapshot has yet to write, if the state has grown by all that was appended.
@@ -154,6 +157,7 @@ mod tests {
         Plan {
             limits: Limits::new(64 * MIB),
             free: free_mib * MIB,
+            quota: 0,
             snapshots: Progress { bytes: snapshot_mib * MIB, ..Progress::default() },
             appended: log_mib * MIB,
             applied: log_mib * MIB,
@@ -166,6 +170,15 @@ mod tests {
             assert!(!plan(snapshot_mib, due_mib - 1, 100_000).is_snapshot_due(), "{snapshot_mib}");
             assert!(plan(snapshot_mib, due_mib, 100_000).is_snapshot_due(), "{snapshot_mib}");
         }
+    }
+
+    #[test]
+    fn a_state_far_below_its_quota_is_written_after_half_of_that_unless_room_is_short() {
+        let is_due =
+            |log_mib, free_mib| Plan { quota: 2000 * MIB, ..plan(100, log_mib, free_mib) }.is_snapshot_due();
+        assert!(!is_due(999, 100_000));
+        assert!(is_due(1000, 100_000));
+        assert!(is_due(100, 300));
     }
 
     #[tokio::test(start_paused = true)]
