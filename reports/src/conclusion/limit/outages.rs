@@ -1,6 +1,6 @@
 //! Reads how long a subject was unavailable in a phase without a fault.
 
-use queuebench_model::{Doubt, Phase, Trial, UnplannedOutage, recovery::may_hide_outage};
+use queuebench_model::{Doubt, Phase, Trial, UnplannedOutage, Waits, recovery::may_hide_outage};
 
 use super::{Judge, Reading, evidence::Evidence, of_trial::Observed};
 use crate::conclusion::statistics::fault_cost::LASTING_S;
@@ -22,7 +22,9 @@ impl Observed<'_> {
         let waits = if is_read { phase.end_to_end_us } else { phase.response_us };
         let longest_s = f64::max((waits.max - waits.min) / 1e6, failures.share() * phase.length_s());
         if longest_s >= LASTING_S {
-            let silent_s = phase.silence.map_or(phase.length_s(), |silence| silence.suspect_s);
+            let silent_s = phase
+                .silence
+                .map_or_else(|| waiting_s(phase, is_read, waits.min), |silence| silence.suspect_s);
             reading.widen(
                 longest_s.max(silent_s) * 1e6,
                 "messages waited or failed for that long, which may hide outages; look at the chart over time, or raise the limit",
@@ -59,4 +61,19 @@ impl Judge<'_> {
             )
         })
     }
+}
+
+/// For a trial that did not record its silence: the most that its spells of long waits may hide.
+fn waiting_s(phase: &Phase, is_read: bool, fastest_us: f64) -> f64 {
+    let Some(timeline) = &phase.timeline else { return phase.length_s() };
+    let track = timeline.deliveries.as_ref().filter(|_| is_read).unwrap_or(&timeline.responses);
+    let slice_s = timeline.length_s() / track.slices.len().max(1) as f64;
+    let spells = track.slices.split(|waits| waits.p95_us - fastest_us < LASTING_S * 1e6);
+    let length_s = |spell: &[Waits]| {
+        let longest_s = spell.iter().map(|waits| (waits.p95_us - fastest_us) / 1e6).fold(0.0, f64::max);
+        // After one outage the waits only fall. Any other spell may have been silent throughout.
+        let is_one = spell.is_sorted_by(|earlier, later| earlier.p95_us >= later.p95_us);
+        if is_one { longest_s } else { spell.len() as f64 * slice_s + LASTING_S }
+    };
+    spells.map(length_s).sum()
 }

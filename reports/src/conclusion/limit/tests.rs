@@ -174,7 +174,9 @@ fn outages_add_up_whether_or_not_they_were_found() {
     assert_line(&gate(&run, &["unavailable < 2s"]), Failed, "2.40 s");
     // A record of an earlier release does not say how long its subject was silent.
     run.subjects[0].trials[0].phases[0].silence = None;
-    assert_line(&gate(&run, &["unavailable < 3s"]), Inconclusive, "may hide outages");
+    run.subjects[0].trials[0].outages.clear();
+    assert_line(&gate(&run, &["unavailable < 2s"]), Inconclusive, "may hide outages");
+    assert_line(&gate(&run, &["unavailable < 3s"]), Passed, "");
 }
 
 #[test]
