@@ -24,6 +24,7 @@ use crate::{
     types::{Entry, NodeId, Payload, Types},
 };
 
+pub(crate) mod ballast;
 mod plan;
 
 pub(crate) use plan::{Limits, Plan};
@@ -131,7 +132,11 @@ impl Space {
     }
 
     fn no_room_here(&self) -> NoRoom {
-        NoRoom::Here { free: self.free.load(Relaxed), needed: self.needed.load(Relaxed) }
+        let free = self.free.load(Relaxed);
+        // Writes since the free space was measured need room in the log and in the snapshot.
+        let taken = self.log.written_bytes() + self.proposed.load(Relaxed);
+        let beyond = taken.saturating_sub(self.grow_until.load(Relaxed));
+        NoRoom::Here { free, needed: self.needed.load(Relaxed).max(free.saturating_add(2 * beyond + 1)) }
     }
 
     /// Whether this member's own disk has room for more data.

@@ -22,7 +22,7 @@ use crate::{
         quorum_acks::BootInstant,
         wire::{FrameKind, WireError},
     },
-    space::{Plan, Space},
+    space::{Plan, Space, ballast},
     types::{LogId, NodeId, Types},
 };
 
@@ -44,6 +44,7 @@ pub(super) struct DiskKeeper {
     cut_at: u64,
     /// Whether this node's log last said that writes are refused.
     has_warned: bool,
+    has_ballast: bool,
 }
 
 fn next_index(id: Option<&LogId>) -> u64 {
@@ -61,7 +62,14 @@ impl<M: Machine> Node<M> {
 impl DiskKeeper {
     pub(super) fn new(disk: Arc<dyn Disk>, dir: PathBuf, snapshot_entries: u64) -> Self {
         let disk = Some(disk).filter(|disk| !matches!(disk.free_bytes(&dir), Ok(None)));
-        Self { disk, dir, tail_entries: (snapshot_entries / 2).max(100), cut_at: 0, has_warned: false }
+        Self {
+            disk,
+            dir,
+            tail_entries: (snapshot_entries / 2).max(100),
+            cut_at: 0,
+            has_warned: false,
+            has_ballast: false,
+        }
     }
 
     pub(super) async fn run<M: Machine>(mut self, node: Weak<Node<M>>, space: Arc<Space>) {
@@ -84,6 +92,12 @@ impl DiskKeeper {
         }
     }
 
+    async fn create_ballast(&self) -> bool {
+        let Some(disk) = self.disk.clone() else { return true };
+        let dir = self.dir.clone();
+        matches!(tokio::task::spawn_blocking(move || ballast::create(&*disk, &dir)).await, Ok(Ok(())))
+    }
+
     pub(super) async fn look<M: Machine>(&mut self, node: &Node<M>) {
         let Node { space, peers, .. } = node;
         let written = space.log.written_bytes();
@@ -99,6 +113,9 @@ impl DiskKeeper {
             applied: space.log.bytes_of(snapshots.next_index..node.applied_next()),
         };
         space.follow(&plan, written);
+        if !self.has_ballast && free > space.limits.floor {
+            self.has_ballast = self.create_ballast().await;
+        }
         space.log.set_reserve(plan.reserve());
         peers.snapshots.set_ample_room(!plan.is_tight());
         if plan.is_tight() {

@@ -23,7 +23,7 @@ use crate::{
     machine::{AnyMachine, Machine, Replica},
     network::{Network, server::PeerServer},
     snapshot::SnapshotStore,
-    space::{Limits, Space},
+    space::{Limits, Space, ballast},
     timing::Timing,
     tls::TlsError,
     types::NodeId,
@@ -210,9 +210,11 @@ impl<M: Machine> Node<M> {
     }
 }
 
-/// A process that died of a full disk has left an unfinished file there. Removing it makes room to record this start.
+/// A process that died of a full disk has left an unfinished file there. Removing it and the ballast makes room to record
+/// this start.
 fn open_identity(config: &NodeConfig, disk: &Arc<dyn Disk>) -> Result<Identity, IdentityError> {
     let remove_unfinished = || {
+        ballast::remove(&**disk, &config.dir);
         log::remove_spare(&**disk, &config.dir.join(LOG_DIR));
         // An error comes again when the snapshots are opened for use.
         let _ = SnapshotStore::open(disk.clone(), config.dir.join(SNAPSHOT_DIR));

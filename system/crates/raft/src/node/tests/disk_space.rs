@@ -396,3 +396,19 @@ async fn a_log_that_has_filled_its_disk_is_read_and_then_cut() {
     assert!(again.node.machine.freeze() == state);
     stop_unfailed(&[again]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_makes_room_for_itself_on_a_full_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = found_on(dir.path(), &[AMPLE], limits()).await.remove(0);
+    let has_ballast = |member: &Member| member.disk.open(&member.config.dir.join("ballast")).is_ok();
+    assert!(has_ballast(&member));
+    member.stop().await;
+    member.disk.leave_free(0);
+    let member = member.restart().await;
+    member.until_readable().await;
+    assert!(!has_ballast(&member));
+    member.disk.leave_free(AMPLE);
+    poll("the ballast is back", async || has_ballast(&member).then_some(())).await;
+    stop_unfailed(&[member]).await;
+}
