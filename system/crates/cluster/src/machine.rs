@@ -154,7 +154,8 @@ impl Machine for ClusterMachine {
     }
 
     fn write(frozen: &State, out: &mut dyn Write) -> io::Result<()> {
-        serde_json::to_writer(out, frozen).map_err(io::Error::other)
+        // This keeps the error's kind, by which Raft tells a full disk from a broken one.
+        serde_json::to_writer(out, frozen).map_err(io::Error::from)
     }
 
     fn restore(&self, input: &mut dyn Read) -> io::Result<()> {
@@ -304,5 +305,13 @@ mod tests {
         assert_eq!(next(&mut events).await.index, 7);
         assert!(machine.restore(&mut &snapshot[1..]).is_err());
         assert_eq!(machine.topology().read().version(), 7, "all or nothing");
+    }
+
+    #[test]
+    fn a_snapshot_fails_with_the_error_of_its_file() {
+        let mut no_room: &mut [u8] = &mut [];
+        let error =
+            <ClusterMachine as super::Machine>::write(&super::State::default(), &mut no_room).unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::WriteZero);
     }
 }
