@@ -282,10 +282,13 @@ impl KvClient {
     ) -> Result<HttpAnswer, KvClientError> {
         let deadline = Instant::now() + self.timeout;
         let mut unanswered = None;
+        let mut reason = "the time limit is over".to_owned();
         loop {
             let timeout = deadline.saturating_duration_since(Instant::now()).min(TRY_TIMEOUT);
             let leader = if any_node { Ok(None) } else { self.leader(timeout).await.map(Some) };
-            let mut reason = leader.as_ref().err().cloned().unwrap_or_default();
+            if let Err(why) = &leader {
+                reason.clone_from(why);
+            }
             // If no seed knows a leader, none of the seeds is the leader either.
             let targets = leader.map(|leader| leader.into_iter().chain(self.seeds.iter().cloned()));
             let targets: Vec<_> = targets.into_iter().flatten().collect();
@@ -310,6 +313,9 @@ impl KvClient {
                     }
                     Err(error) => {
                         reason = format!("{url}: {error}");
+                        if Instant::now() >= deadline {
+                            reason.push_str("; a large value on a slow link needs a longer timeout");
+                        }
                         if matches!(error, HttpError::Timeout | HttpError::Connection(_)) {
                             unanswered = Some(reason.clone());
                         }

@@ -198,7 +198,10 @@ impl Children {
             (child, child.adapt(copy, &mark))
         };
         let copies: Vec<_> = chosen.iter().map(copy_for).collect();
-        if self.strategy == Strategy::FailFast && !copies.iter().all(|(child, copy)| child.fits(copy)) {
+        // Every child is asked, so that the response can name the lowest limit.
+        if self.strategy == Strategy::FailFast
+            && copies.iter().filter(|(child, copy)| !child.fits(copy)).count() > 0
+        {
             return Conclusion::Outcome(TOO_LARGE);
         }
         let outcomes = join_all(copies.into_iter().map(|(child, copy)| child.publish(copy, limit))).await;
