@@ -310,8 +310,7 @@ mod tests {
     #[test]
     fn a_snapshot_fails_with_the_error_of_its_file() {
         let mut no_room: &mut [u8] = &mut [];
-        let error =
-            <ClusterMachine as super::Machine>::write(&super::State::default(), &mut no_room).unwrap_err();
+        let error = ClusterMachine::write(&super::State::default(), &mut no_room).unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::WriteZero);
     }
 }
