@@ -88,7 +88,8 @@ impl Subject {
 
     /// The most data that a message with an id of five characters can have. None that it tries is partly stored.
     async fn most_data(&self) -> usize {
-        let (mut fits, mut refused) = (785_000, 790_000);
+        let mut fits = 785_000;
+        let mut refused = 790_000;
         while refused - fits > 1 {
             let bytes = usize::midpoint(fits, refused);
             match self.send(&format!("{:05}", bytes % 100_000), bytes).await {

@@ -134,7 +134,8 @@ impl ClusterKit {
             };
             request.raft_id = raft_id;
         }
-        let (id, raft_id) = (request.node.id.clone(), request.raft_id);
+        let id = request.node.id.clone();
+        let raft_id = request.raft_id;
         let answer = tokio::time::timeout_at(deadline, self.admit_in_turn(request)).await;
         answer.unwrap_or_else(|_| self.unfinished(&id, raft_id))
     }

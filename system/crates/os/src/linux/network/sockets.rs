@@ -165,7 +165,8 @@ mod tests {
         for address in ["127.0.0.1:0", "[::1]:0"] {
             let listener = TcpListener::bind(address).unwrap();
             let mut stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-            let (local, remote) = (stream.local_addr().unwrap(), stream.peer_addr().unwrap());
+            let local = stream.local_addr().unwrap();
+            let remote = stream.peer_addr().unwrap();
             assert_eq!(unacknowledged_bytes(local, remote), Some(0));
             stream.set_nonblocking(true).unwrap();
             while io::Write::write(&mut stream, &[0; 4096]).is_ok() {}

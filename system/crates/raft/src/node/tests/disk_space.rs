@@ -375,7 +375,8 @@ async fn a_log_that_has_filled_its_disk_is_read_and_then_cut() {
     for round in 0..200 {
         old.write_with_room(command(round % 3, VALUE_BYTES - usize::from(round))).await;
     }
-    let (state, index) = (old.node.machine.freeze(), old.node.applied_next());
+    let state = old.node.machine.freeze();
+    let index = old.node.applied_next();
     old.stop().await;
     assert!(old.disk.volume.used.load(SeqCst) > 200 * UNIT);
     // It died while it prepared the next segment.

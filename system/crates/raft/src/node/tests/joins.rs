@@ -127,7 +127,8 @@ impl Growing {
     }
 
     fn add(&self, host: usize) -> Added {
-        let (leader, id) = (self.leader(), self.id(host));
+        let leader = self.leader();
+        let id = self.id(host);
         tokio::spawn(async move { leader.add_member(id, &url(host), true).await })
     }
 
