@@ -1,9 +1,7 @@
-//! What users rely on: the flags, the manual, and the items of the releases.
+//! What users rely on: the flags, the manual and the generated reference.
 
 mod flags;
 mod generated;
 mod images;
 mod limits;
 mod manual;
-mod released_api;
-mod released_types;
