@@ -1,36 +1,62 @@
-# Short recipes; each calls cargo. `just --list` names them.
+# Short recipes; each calls cargo. `just` lists them, beginning with the six that have no group.
 
 # Recipes pass on "$@", which keeps an argument such as 'p99 < 100ms' whole. Only bash can slice it.
 set positional-arguments
 set shell := ["bash", "-cu"]
 
+[private]
+list:
+    @{{quote(just_executable())}} --list --unsorted
+
 # Compare the four queues on this machine and draw the report.
 compare-queues *ARGS:
     cargo compare-queues "$@"
+
+# Regenerate a run's report: `just report reports/runs/latest`.
+report RUN="reports/runs/latest" *ARGS:
+    cargo queuebench report {{quote(RUN)}} "${@:2}"
 
 # All tests that need only this machine.
 test *ARGS:
     cargo test --workspace "$@"
 
+# Apply automatic fixes.
+fix:
+    cargo fmt --all
+    cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+
+# Format, lints, documentation and the plain tests, without writing to the tree.
+verify:
+    cargo fmt --all --check
+    cargo clippy --workspace --all-targets --locked -- -D warnings
+    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
+    INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
+
+# p95 and throughput of the queues, the pipeline and the store; then criterion's loops.
+bench *ARGS:
+    cargo bench "$@"
+
+# Start one subject's servers and print the address: `just up nats`.
+[group('servers')]
+up SUBJECT *ARGS:
+    cargo queuebench up {{quote(SUBJECT)}} "${@:2}"
+
 # Every test, also with brokers, containers, mounts and Kubernetes; needs root and cargo-nextest.
+[group('longer checks')]
 test-all $FEATURES="queuebench/journeys,queuebench/kafka-tls":
     cargo test --workspace --features "$FEATURES"
-    .ci/test-servers
-    .ci/test-servers --long
-    .ci/test-servers --kafka
-    .ci/test-servers --timed
-    .ci/example
-    .ci/kubernetes --long
+    .ci/tests/servers
+    .ci/tests/servers --long
+    .ci/tests/servers --kafka
+    .ci/tests/servers --timed
+    .ci/tests/example
+    .ci/checks/kubernetes --long
 
 # Run COUNT generated scenarios from SEED on, with real servers; see docs/CONTRIBUTING.md.
+[group('longer checks')]
 scenarios SEED COUNT *ARGS:
     cargo build -p queuebench
     python3 -m harness.scenarios {{quote(SEED)}} {{quote(COUNT)}} "${@:3}"
-
-# Load each backend for five minutes at half its top rate, and print what grows; about 35 minutes.
-growth *ARGS:
-    cargo build --release
-    benches/growth.py "$@"
 
 # The long kill test of key-value nodes: 200 kills.
 [group('longer checks')]
@@ -50,18 +76,6 @@ test-production *ARGS:
 test-outages BACKENDS="nats,kafka,rabbitmq,postgres":
     QUEUEBENCH_OUTAGES={{quote(BACKENDS)}} cargo test --workspace --test queues outages:: -- --ignored --nocapture
 
-# Overhead of the link proxies and the FUSE disk without faults; three minutes.
-[group('measurements')]
-fault-costs ROUNDS="3":
-    cargo build --release
-    benches/fault_costs.sh {{quote(ROUNDS)}}
-
-# Short rounds on real servers: `calm`, beside a bursty `neighbour`, with cores kept `awake`, or both `lengths`.
-[group('measurements')]
-rounds CASE *ARGS:
-    cargo build --release
-    benches/rounds.py {{quote(CASE)}} "${@:2}"
-
 # 50 fail-overs of the key-value store and 20 leadership transfers, checked against the targets; needs an idle machine.
 [group('longer checks')]
 test-failover *ARGS:
@@ -78,19 +92,10 @@ test-storms SEEDS="10000" SECONDS="300" *ARGS:
     QUEUEBENCH_SIM_SEEDS={{quote(SEEDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation "${@:3}" -- --include-ignored --nocapture
     QUEUEBENCH_STORM_SECONDS={{quote(SECONDS)}} cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_nodes storm "${@:3}" -- --include-ignored --nocapture --test-threads 1
 
-# Messages per second and time to agree against the number of nodes, up to a hundred, simulated.
-[group('measurements')]
-cluster-scale:
-    cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation agree -- --include-ignored --nocapture --test-threads 1
-
 # Run the cluster example: kill one of three nodes under load, and check that no acknowledged write is lost.
 [group('longer checks')]
 cluster-examples:
     for mode in server-side sync-replication async-replication custom-data; do system/examples/cluster/run-$mode.sh; done
-
-# p95 and throughput of the queues, the pipeline and the store; then criterion's loops.
-bench *ARGS:
-    cargo bench "$@"
 
 # Fuzz one parser; `ls harness/fuzz/targets` lists them (needs cargo-fuzz). A panic, a hang or 256 MB is a finding.
 [group('longer checks')]
@@ -98,34 +103,39 @@ fuzz TARGET SECONDS="3600":
     cp Cargo.lock harness/fuzz && mkdir -p harness/fuzz/corpus/{{quote(TARGET)}}
     cd harness && cargo fuzz run --dev --sanitizer none {{quote(TARGET)}} fuzz/corpus/{{quote(TARGET)}} fuzz/seeds/{{quote(TARGET)}} -- -max_total_time={{quote(SECONDS)}} -rss_limit_mb=256 -timeout=30
 
-# Format, lints, documentation and the plain tests, without writing to the tree.
-verify:
-    cargo fmt --all --check
-    cargo clippy --workspace --all-targets --locked -- -D warnings
-    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
-    INSTA_UPDATE=no PROPTEST_DISABLE_FAILURE_PERSISTENCE=true cargo test --workspace --locked
-
 # The checks of what seldom breaks: `just verify-long raft`. Without a part, `.ci/run` and then all of them.
+[group('longer checks')]
 verify-long *PARTS:
     [ $# -gt 0 ] || .ci/run
     .ci/run --long "$@"
 
+# Load each backend for five minutes at half its top rate, and print what grows; about 35 minutes.
+[group('measurements')]
+growth *ARGS:
+    cargo build --release
+    benches/growth.py "$@"
+
+# Overhead of the link proxies and the FUSE disk without faults; three minutes.
+[group('measurements')]
+fault-costs ROUNDS="3":
+    cargo build --release
+    benches/fault_costs.sh {{quote(ROUNDS)}}
+
+# Short rounds on real servers: `calm`, beside a bursty `neighbour`, with cores kept `awake`, or both `lengths`.
+[group('measurements')]
+rounds CASE *ARGS:
+    cargo build --release
+    benches/rounds.py {{quote(CASE)}} "${@:2}"
+
+# Messages per second and time to agree against the number of nodes, up to a hundred, simulated.
+[group('measurements')]
+cluster-scale:
+    cargo test --release -p queuebench-system --no-default-features --features cluster --test cluster_simulation agree -- --include-ignored --nocapture --test-threads 1
+
 # Package every crate, and run the main job and the README's load test from the packages.
+[group('upkeep')]
 packages:
-    .ci/packages
-
-# Apply automatic fixes.
-fix:
-    cargo fmt --all
-    cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
-
-# Regenerate a run's report: `just report reports/runs/latest`.
-report RUN="reports/runs/latest" *ARGS:
-    cargo queuebench report {{quote(RUN)}} "${@:2}"
-
-# Start one subject's servers and print the address: `just up nats`.
-up SUBJECT *ARGS:
-    cargo queuebench up {{quote(SUBJECT)}} "${@:2}"
+    .ci/release/packages
 
 # Licences, sources and advisories of the dependencies (needs cargo-deny).
 [group('upkeep')]

@@ -22,7 +22,7 @@ jobs:
       - uses: actions/checkout@v6
       - id: list
         env:
-          # `.ci/kubernetes` needs cgroup v1, which GitHub's own runners lack. The variable names a runner that has it.
+          # `.ci/checks/kubernetes` needs cgroup v1, which GitHub's own runners lack. The variable names a runner that has it.
           CGROUP_V1_RUNNER: ${{ vars.CGROUP_V1_RUNNER }}
         run: |
           commands=.ci/run
@@ -62,7 +62,7 @@ jobs:
         run: find /unused/android -mindepth 1 -delete
       - uses: actions/checkout@v6
         with:
-          # The part `api` reads the last release from the history.
+          # The parts `raft` and `released` read the last release from the history.
           fetch-depth: 0
       # The runner's user owns the clone, and git runs as root in the container.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
@@ -77,15 +77,6 @@ jobs:
       # Not the runner's engine, whose containers would see neither our files nor our loopback. Under `env`, the variable
       # would also reach the `docker exec` with which the runner starts each step.
       - run: DOCKER_HOST=unix:///run/queuebench-docker.sock ${{ matrix.command }}
-  semver:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          # The script reads the last release from the history.
-          fetch-depth: 0
-      - run: .ci/semver
   image:
     runs-on: ubuntu-24.04
     timeout-minutes: 40

@@ -45,7 +45,7 @@ jobs:
         run: |
           target/release/queuebench compare queues --backends nats --at nats=nats:4222 --on kubernetes --dry-run >"$RUNNER_TEMP/job.json"
           grep -F "$QUEUEBENCH_IMAGE" "$RUNNER_TEMP/job.json"
-      - run: .ci/pack-programs "$GITHUB_REF_NAME-$(uname -m)-linux"
+      - run: .ci/release/pack-programs "$GITHUB_REF_NAME-$(uname -m)-linux"
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
@@ -64,7 +64,7 @@ jobs:
       - run: target/release/queuebench compare queues --profile smoke --backends memory
       - name: The program needs only the system's libraries
         run: "! otool -L target/release/queuebench | grep /opt/homebrew"
-      - run: .ci/pack-programs "$GITHUB_REF_NAME-aarch64-macos"
+      - run: .ci/release/pack-programs "$GITHUB_REF_NAME-aarch64-macos"
       - uses: actions/upload-artifact@v7
         with:
           name: macos
@@ -90,7 +90,7 @@ jobs:
           name: ${{ matrix.runner }}
           path: ${{ runner.temp }}/dist
       - run: tar -xzf "$RUNNER_TEMP"/dist/*.tar.gz -C "$RUNNER_TEMP/dist" --strip-components 1
-      - run: .ci/pack-image "$RUNNER_TEMP/dist/queuebench" "$IMAGE" --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - run: .ci/release/pack-image "$RUNNER_TEMP/dist/queuebench" "$IMAGE" --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
       - run: docker run --rm "$IMAGE" compare queues --profile smoke --trials 1 --backends memory
       - run: docker run --rm --entrypoint sh "$IMAGE" -c 'kubectl version --client && ssh -G localhost'
       - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"

@@ -7,5 +7,5 @@ A failing scenario prints its findings and commands, and keeps its folder in `/v
 seed, as in `just scenarios 44 1`. With `--list`, the scenarios are only described.
 
 A theme in `draw` leans towards one kind of edge. Any change to what is drawn can give a seed another
-scenario. So choose the seeds in `.ci/scenarios` again, and make each finding a test of its own.
+scenario. So choose the seeds in `.ci/tests/scenarios` again, and make each finding a test of its own.
 """

@@ -18,7 +18,7 @@ while read -ra recipe; do
 done <"$work/recipes"
 ! grep -nE '\{\{ *[A-Z_]+ *\}\}' Justfile system/deploy/*.just ||
     fail 'the shell would split this argument; write "$@" or {{quote(NAME)}}'
-for file in $(grep -ohE '\b(system|benches)/[a-z0-9_./-]+\.(sh|py|yaml)\b|\.ci/[a-z-]+' "$work/commands" | sort -u); do
+for file in $(grep -ohE '\b(system|benches)/[a-z0-9_./-]+\.(sh|py|yaml)\b|\.ci/[a-z/-]+' "$work/commands" | sort -u); do
     [[ -e $file && ($file == *.yaml || -x $file) ]] || fail "a recipe names $file, which cannot be run"
 done
 cargo metadata --no-deps --format-version 1 --locked >"$work/targets"

@@ -1,4 +1,4 @@
-//! `--on kubernetes` against a real cluster of at least two nodes. `.ci/kubernetes` starts one and sets the variables:
+//! `--on kubernetes` against a real cluster of at least two nodes. `.ci/checks/kubernetes` starts one and sets the variables:
 //!
 //! - `QUEUEBENCH_TEST_KUBECONFIG`: an administrator's configuration.
 //! - `QUEUEBENCH_TEST_IMAGE`: an image with this build of `queuebench` and with `nats-server`.
@@ -29,8 +29,8 @@ struct Namespace {
 
 impl Namespace {
     fn create(duration: &str) -> Self {
-        let config =
-            var("QUEUEBENCH_TEST_KUBECONFIG").expect("`.ci/kubernetes` sets QUEUEBENCH_TEST_KUBECONFIG");
+        let config = var("QUEUEBENCH_TEST_KUBECONFIG")
+            .expect("`.ci/checks/kubernetes` sets QUEUEBENCH_TEST_KUBECONFIG");
         let (name, image) =
             (format!("qb-test-{:x}", rand::random::<u32>()), var("QUEUEBENCH_TEST_IMAGE").expect("set"));
         let this = Self { name, config, image, dir: with_profile(&light_load(duration)) };

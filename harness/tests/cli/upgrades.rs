@@ -1,4 +1,4 @@
-//! An upgrade under load. `.ci/upgrades` covers the other servers.
+//! An upgrade under load. `.ci/checks/upgrades` covers the other servers.
 
 use crate::evidence::{first_trial, load};
 use crate::{assert_exit, assert_fails, queuebench, record, text, words};
