@@ -5,10 +5,9 @@
 use std::io::IsTerminal as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use queuebench_harness::runtime::text_of_panic;
 use queuebench_testcontainers::{Server, StartOptions, engine_socket};
@@ -16,9 +15,6 @@ use tracing_subscriber::EnvFilter;
 
 /// The subcommands with which a run starts this program again.
 const OF_A_RUN: [&str; 5] = ["shard", "victim", "serve", "kvnode", "clusternode"];
-/// Marks the process of [`has_our_commands`], so that it does not start a further one.
-const PROBE_VARIABLE: &str = "QUEUEBENCH_PROBE";
-const PROBE_LIMIT: Duration = Duration::from_secs(10);
 const MAIN_STACK_BYTES: usize = 8 << 20;
 
 static IS_HOST: AtomicBool = AtomicBool::new(false);
@@ -36,19 +32,6 @@ pub(crate) fn is_started_by_run() -> bool {
     // `cargo bench shard` is a filter.
     std::env::args_os().nth(1).is_some_and(|first| OF_A_RUN.iter().any(|it| first == *it))
         && std::env::args_os().all(|word| word != "--bench")
-}
-
-/// Asks this program whether it hands its arguments to [`Cli`](crate::cli::Cli), as callers of `run::run` had to.
-pub(crate) async fn has_our_commands() -> bool {
-    let Ok(program) = path() else { return false };
-    let mut command = tokio::process::Command::new(program);
-    command.args(["shard", "--help"]).env(PROBE_VARIABLE, "1").stdin(Stdio::null()).kill_on_drop(true);
-    let help = tokio::time::timeout(PROBE_LIMIT, command.output()).await;
-    matches!(help, Ok(Ok(help)) if String::from_utf8_lossy(&help.stdout).contains("`queuebench plan`"))
-}
-
-pub(crate) fn is_probe() -> bool {
-    std::env::var_os(PROBE_VARIABLE).is_some()
 }
 
 /// Starts a thread with the stack of a main thread, which the futures of an unoptimised run need.

@@ -27,12 +27,10 @@
 use std::rc::Rc;
 
 use queuebench_reports::folder::RunFolder;
-use queuebench_reports::gate::Gate;
 use queuebench_reports::run::Run;
 use queuebench_reports::sweep::{self, Axis, POINTS_FOLDER};
 use tokio_util::sync::CancellationToken;
 
-use crate::program;
 use crate::ui::Ui;
 
 mod engine;
@@ -49,53 +47,21 @@ use engine::schedule::{Climbs, Rounds, Schedule, Searches};
 use engine::{AnyTestbed, Engine, Part, follow_up};
 use experiment::compare::given_servers;
 use experiment::record::short_id;
-pub use experiment::{CapacityTask, Gates, RunSpec, Task};
-use experiment::{Experiment, Isolation, Point, Resolved, folder_profile, programs, remote_servers, secrets};
+pub use experiment::{CapacityTask, Gates, Task};
+use experiment::{Experiment, Point, Resolved, folder_profile, programs, remote_servers, secrets};
 use testbed::Testbed;
-use testbed::servers::Servers;
 use testbed::servers::log_names::LogNames;
+use testbed::servers::{Provisioning, Servers};
 use trial::remote::Machines;
 pub use trial::shards::ShardFailure;
 pub use trial::timeline::TimelineError;
-
-/// Runs all trials and draws the report. The gates of the profile apply beside those of `spec`.
-///
-/// [`LoadTest`](crate::LoadTest) is easier to use and can do more.
-///
-/// # Errors
-/// When the folder cannot be written, or the run needs [`Harness::host`](crate::Harness::host) and lacks it.
-/// A subject that cannot be started is skipped and listed; a trial that fails is listed; neither is an error here.
-pub async fn run(mut spec: RunSpec, ui: &Ui, stop: &CancellationToken) -> anyhow::Result<RunReport> {
-    // The caller may have the profile from someone else.
-    anyhow::ensure!(
-        !spec.subjects.iter().any(programs::needs_consent),
-        "a program runs only from the command line, with --allow-programs; so does a server with a file, or with text in its settings"
-    );
-    anyhow::ensure!(!program::is_probe(), "a run has started this process, so it starts no further run");
-    for gate in &spec.profile.gates {
-        let gate: Gate = gate.parse()?;
-        if spec.gates.gates.iter().all(|known| known.to_string() != gate.to_string())
-            && matches!(spec.task, Task::Rounds)
-        {
-            spec.gates.gates.push(gate);
-        }
-    }
-    let mut experiment = Experiment::from(spec);
-    let isolation = match experiment.check_without_processes() {
-        _ if program::is_host() => Isolation::Processes,
-        Ok(()) => Isolation::Threads,
-        Err(refusal) => program::has_our_commands().await.then_some(Isolation::Processes).ok_or(refusal)?,
-    };
-    experiment.run_for_caller(isolation);
-    Box::pin(run_on(experiment, None, ui, stop)).await
-}
 
 /// Refuses a program that the user has not allowed, and a server that this build lacks.
 pub(crate) fn refuse_what_cannot_start(resolved: &Resolved) -> anyhow::Result<()> {
     if !resolved.options.allow_programs {
         programs::refuse(&resolved.experiment)?;
     }
-    crate::own_servers::require(resolved.experiment.spec.subjects.iter().map(|subject| subject.backend))?;
+    crate::own_servers::require(resolved.experiment.subjects.iter().map(|subject| subject.backend))?;
     Ok(())
 }
 
@@ -112,7 +78,7 @@ pub(crate) async fn run_resolved(
         return Box::pin(run_on(experiment, None, ui, stop)).await.map(Some);
     }
     programs::of_servers(&experiment).iter().for_each(|line| ui.say(line));
-    let RunSpec { subjects, profile, .. } = &experiment.spec;
+    let Experiment { subjects, profile, .. } = &experiment;
     let mut of_environment = given_servers(&options, subjects);
     of_environment.retain(|(server, _)| options.place.servers.iter().all(|(named, _)| named != server));
     // The last point of a sweep usually has its heaviest load.
@@ -135,56 +101,63 @@ pub(crate) async fn run_resolved(
     report
 }
 
-/// As [`run`], with the shards on `machines` if there are any.
+/// Runs all trials and draws the report. The shards run on `machines` if there are any.
 async fn run_on(
-    experiment: Experiment,
+    mut experiment: Experiment,
     machines: Option<Rc<Machines>>,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<RunReport> {
     let forecast = experiment::preview::forecast(&experiment);
-    let Experiment { spec, name, axes, points, repeat, data_dir, isolation, notes, user_code, whereabouts } =
-        experiment;
-    let short_id = short_id(spec.seed);
-    let id = RunFolder::id_of(jiff::Timestamp::now(), &spec.profile.name, &short_id);
-    let profile = secrets::shown(&spec.profile)?;
+    // From here on the parts own the points, and free their traces once those are in the folder.
+    let points = std::mem::take(&mut experiment.points);
+    let axes = &experiment.axes;
+    let short_id = short_id(experiment.seed);
+    let id = RunFolder::id_of(jiff::Timestamp::now(), &experiment.profile.name, &short_id);
+    let profile = secrets::shown(&experiment.profile)?;
     let environment = match &machines {
         Some(machines) => machines.environment().await?,
-        None => environment::gather(&spec.out).await,
+        None => environment::gather(&experiment.out).await,
     };
-    spec.gates.check_fit(&profile, &environment)?;
-    let folder = RunFolder::create(&spec.out, &id)?;
+    experiment.gates.check_fit(&profile, &environment)?;
+    let folder = RunFolder::create(&experiment.out, &id)?;
     ui.log_to(folder.log_file()?);
-    let mut servers = Servers::new(&spec, &short_id, folder.path(), ui, stop);
-    servers.keep_data_in(data_dir);
-    servers.log_names = LogNames::of_sweep(&axes, &points);
+    let provisioning = Provisioning {
+        via: experiment.via,
+        given: &experiment.servers,
+        profile: &experiment.profile,
+        out: &experiment.out,
+    };
+    let mut servers = Servers::new(&provisioning, &short_id, folder.path(), ui, stop);
+    servers.keep_data_in(experiment.data_dir.clone());
+    servers.log_names = LogNames::of_sweep(axes, &points);
     points.iter().for_each(|point| servers.size_for(&point.profile, &point.subjects));
-    let (compared, command) = (spec.compared.clone(), spec.command.clone());
     let record = Run {
-        compared,
-        command,
-        seed: spec.seed,
+        compared: experiment.compared.clone(),
+        command: experiment.command.clone(),
+        seed: experiment.seed,
         profile: profile.into(),
         environment,
         id,
-        name,
+        name: experiment.name.clone(),
         ..Run::default()
     };
     let path = folder.path().to_owned();
     let whole = Journal::begin(record, folder, short_id)?;
-    let (sweep, mut parts) = begin_parts(whole, &axes, points)?;
-    for remark in write_profiles(&spec, sweep.as_ref(), &axes, &parts, &repeat)? {
+    let (sweep, mut parts) = begin_parts(whole, axes, points)?;
+    for remark in write_profiles(&experiment, sweep.as_ref(), &parts)? {
         ui.say(&remark);
     }
     share_traces(&mut parts)?;
-    parts.iter_mut().for_each(|part| part.journal.warn(notes.clone()));
+    parts.iter_mut().for_each(|part| part.journal.warn(experiment.notes.clone()));
 
-    let mut engine =
-        Engine::new(&spec, Testbed::new(servers, machines, isolation, user_code, spec.seed, ui, stop));
-    engine.testbed.whereabouts = whereabouts;
+    let user_code = experiment.user_code.clone();
+    let testbed = Testbed::new(servers, machines, experiment.isolation, user_code, experiment.seed, ui, stop);
+    let mut engine = Engine::new(&experiment, testbed);
+    engine.testbed.whereabouts = experiment.whereabouts.clone();
     engine.testbed.has_one_benchmark = matches!(&parts[..], [only] if only.point.subjects.len() == 1);
     let table = ui.open_table(forecast);
-    let measured = Box::pin(measure(&mut engine, &axes, &mut parts)).await;
+    let measured = Box::pin(measure(&mut engine, axes, &mut parts)).await;
     drop(table);
     // Stop every server that was started, also after an error.
     engine.testbed.clear().await;
@@ -197,7 +170,7 @@ async fn run_on(
     for Part { journal, .. } in parts.iter_mut().filter(|part| part.journal.failures.is_empty()) {
         journal.failures.extend(engine.testbed.user_code.failure().map(str::to_owned));
     }
-    finish(&engine, sweep, &axes, parts)
+    finish(&engine, sweep, axes, parts)
 }
 
 /// Gives each point a record. The one point of a plain run takes the run's own; that of a sweep is returned.
@@ -219,12 +192,11 @@ fn begin_parts(
 
 /// Writes what repeats the run and each of its points. Returns what the user should know of that.
 fn write_profiles(
-    spec: &RunSpec,
+    experiment: &Experiment,
     sweep: Option<&Journal>,
-    axes: &[Axis],
     parts: &[Part],
-    repeat: &folder_profile::Repeat,
 ) -> anyhow::Result<Vec<String>> {
+    let Experiment { axes, repeat, .. } = experiment;
     let Some(whole) = sweep else {
         let Part { point, journal } = &parts[0];
         return folder_profile::Writer::new(&journal.folder, repeat).finish(
@@ -237,7 +209,7 @@ fn write_profiles(
     for (number, Part { point, journal }) in (1..).zip(parts) {
         writer.write_point(&journal.folder, number, point)?;
     }
-    writer.finish(&spec.profile, &spec.subjects, axes)
+    writer.finish(&experiment.profile, &experiment.subjects, axes)
 }
 
 /// Writes one copy of a trace for all points that read it alike.
@@ -261,12 +233,16 @@ async fn measure(
     parts: &mut [Part],
 ) -> anyhow::Result<()> {
     let labels = parts.iter().map(|part| sweep::label(axes, &part.point.values)).collect();
-    let mut schedule: Box<dyn Schedule> = match &engine.spec.task {
+    let mut schedule: Box<dyn Schedule> = match &engine.experiment.task {
         Task::Rounds if let Some(curve) = &parts[0].point.curve => {
-            let rounds = Rounds::new(&engine.spec.profile, &engine.spec.gates, labels);
-            Box::new(Climbs::new(curve.clone(), rounds, parts[0].point.wants_all_rounds(&engine.spec.gates)))
+            let rounds = Rounds::new(&engine.experiment.profile, &engine.experiment.gates, labels);
+            Box::new(Climbs::new(
+                curve.clone(),
+                rounds,
+                parts[0].point.wants_all_rounds(&engine.experiment.gates),
+            ))
         }
-        Task::Rounds => Box::new(Rounds::new(&engine.spec.profile, &engine.spec.gates, labels)),
+        Task::Rounds => Box::new(Rounds::new(&engine.experiment.profile, &engine.experiment.gates, labels)),
         Task::Capacity(task) => Box::new(Searches::new(task.clone(), None)),
     };
     Box::pin(engine.stage(parts, &mut *schedule)).await?;
@@ -284,7 +260,7 @@ fn finish(
     mut parts: Vec<Part>,
 ) -> anyhow::Result<RunReport> {
     // If a required subject is missing, no load ran and there is nothing to judge.
-    let gates = parts.iter().all(|part| part.journal.missing.is_empty()).then_some(&engine.spec.gates);
+    let gates = parts.iter().all(|part| part.journal.missing.is_empty()).then_some(&engine.experiment.gates);
     let Some(mut whole) = sweep else { return engine.finish(parts.remove(0), gates) };
     let mut points = Vec::new();
     for part in parts {
@@ -292,7 +268,7 @@ fn finish(
         let point = whole.take_part(engine.finish(part, gates)?, &label);
         whole.record.environment = point.environment.clone();
         whole.record.calibration = point.calibration;
-        whole.warn(point.calibration.and_then(|_| engine.spec.calibration_length().warning()));
+        whole.warn(point.calibration.and_then(|_| engine.experiment.calibration_length().warning()));
         let skipped = &mut whole.record.skipped;
         skipped.extend(Vec::from_iter(point.skipped.iter().filter(|it| !skipped.contains(it)).cloned()));
         points.push(point);

@@ -40,7 +40,7 @@ pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
         programs::of_experiment(experiment).iter().for_each(|line| print(line));
         return Ok(Exit::Done);
     }
-    let baseline = experiment.spec.gates.baseline.clone();
+    let baseline = experiment.gates.baseline.clone();
     let endpoint = resolved.options.metrics.as_deref().map(Endpoint::open).transpose()?;
     let ui = Ui::detect().with_metrics(endpoint.as_ref().map(Endpoint::metrics));
     let stop = runtime.block_on(async { stop_on_signal() });

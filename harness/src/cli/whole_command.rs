@@ -103,7 +103,7 @@ fn resolve(folder: &CommandFolder) -> anyhow::Result<Resolved> {
     options.placement.whereabouts = Some(whereabouts);
     // The runner has made the same remarks.
     let mut resolved = request.resolve(Remarks(&|_| ()))?;
-    resolved.experiment.spec.require = require;
+    resolved.experiment.require = require;
     resolved.experiment.set_command_lines(lines);
     Ok(resolved)
 }

@@ -114,7 +114,7 @@ impl Load {
         let experiment = request.resolve(Remarks(&|_| ()))?.experiment;
         let load = test.plain_name();
         let mut benches = Vec::new();
-        for subject in &experiment.spec.subjects {
+        for subject in &experiment.subjects {
             // The load `pipeline` has subjects like `pipeline-nats`.
             let short = subject.name.strip_prefix(&format!("{load}-")).unwrap_or(&subject.name);
             let of_subject = format!("load/{load}/{short}");
@@ -133,7 +133,7 @@ impl Load {
                 });
             }
         }
-        Ok(Self { test, benches, has_faults: experiment.spec.profile.has_faults() })
+        Ok(Self { test, benches, has_faults: experiment.profile.has_faults() })
     }
 
     /// Gives the test the chosen subjects, and the length that the flags ask for.

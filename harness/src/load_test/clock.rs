@@ -29,13 +29,13 @@ pub(super) fn latency_condition(experiment: &Experiment) -> Option<String> {
     let is_latency = |metric: Metric| metric.unit() == Unit::Microseconds;
     let objectives = experiment.points.iter().filter_map(|point| point.objective.as_ref());
     let mut conditions: Vec<_> = objectives.flat_map(|objective| &objective.conditions).collect();
-    if let Task::Capacity(search) = &experiment.spec.task {
+    if let Task::Capacity(search) = &experiment.task {
         conditions.extend(&search.slo);
     }
     if let Some(slo) = conditions.iter().find(|slo| is_latency(slo.metric())) {
         return Some(slo.to_string());
     }
-    let gates = &experiment.spec.gates.gates;
+    let gates = &experiment.gates.gates;
     gates.iter().find(|gate| gate.metric().is_some_and(is_latency)).map(ToString::to_string)
 }
 

@@ -83,5 +83,5 @@ pub(super) fn set_command(experiment: &mut Experiment, thread: Option<&str>) {
     for point in &mut experiment.points {
         point.command.clone_from(&command);
     }
-    experiment.spec.command = command;
+    experiment.command = command;
 }

@@ -115,9 +115,9 @@ fn run_blocking(
     if test.turn == Turn::SideBySide {
         resolved.experiment.notes.push(turn::side_by_side_note());
     }
-    let required = resolved.experiment.spec.require.clone();
+    let required = resolved.experiment.require.clone();
     run::refuse_what_cannot_start(&resolved)?;
-    let out = &resolved.experiment.spec.out;
+    let out = &resolved.experiment.out;
     std::fs::create_dir_all(out).with_context(|| format!("cannot make {}", out.display()))?;
 
     // Every value has been checked, so no wrong one waits for another test.
@@ -205,7 +205,7 @@ fn isolation(resolved: &Resolved, own_code: Option<OwnCode>, has_clients: bool) 
             "{code} runs in this process, and {what} needs another; leave out one of them"
         )));
     }
-    let mut backends = experiment.spec.subjects.iter().map(|subject| subject.backend);
+    let mut backends = experiment.subjects.iter().map(|subject| subject.backend);
     if own_code == Some(OwnCode::Messages)
         && let Some(other) = backends.find(|backend| !backend.traits().has_consumers)
     {

@@ -14,7 +14,7 @@ use queuebench_reports::so_far::so_far;
 
 use super::environment::CpuTicks;
 use super::experiment::probe::per_second;
-use super::experiment::{Gates, Point, RunSpec, Task};
+use super::experiment::{Experiment, Gates, Point, Task};
 use super::testbed::Skip;
 use super::testbed::benchmark::{Benchmark, TrialResult};
 use super::testbed::trial_process::TrialParams;
@@ -42,7 +42,7 @@ const ENDED_EARLY: &str = "the run ended early";
 const RESULTS_PAUSES: u32 = 20;
 
 pub(crate) struct Engine<'s, S> {
-    pub(crate) spec: &'s RunSpec,
+    pub(crate) experiment: &'s Experiment,
     pub(crate) testbed: S,
     calibration: Option<Calibration>,
     /// When the servers were built; `None` before the first stage.
@@ -59,8 +59,8 @@ pub(crate) struct Part {
 }
 
 impl<'s, S: AnyTestbed> Engine<'s, S> {
-    pub(crate) fn new(spec: &'s RunSpec, testbed: S) -> Self {
-        Self { spec, testbed, calibration: None, built: None, trials_begun: 0, results_due: None }
+    pub(crate) fn new(experiment: &'s Experiment, testbed: S) -> Self {
+        Self { experiment, testbed, calibration: None, built: None, trials_begun: 0, results_due: None }
     }
 
     /// Tries the benchmarks of these parts for as long as the schedule asks.
@@ -70,10 +70,10 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         schedule: &mut dyn Schedule,
     ) -> anyhow::Result<()> {
         let mut benchmarks = self.benchmarks(parts);
-        let (profile, is_first) = (&self.spec.profile, self.built.is_none());
+        let (profile, is_first) = (&self.experiment.profile, self.built.is_none());
         // A server that recovers from a disk fault needs the cores that dozens of idle ones would take.
         let is_one_at_a_time = is_first
-            && matches!(self.spec.task, Task::Rounds)
+            && matches!(self.experiment.task, Task::Rounds)
             && profile.trials == 1
             && profile.breaks_disks();
         // The machine is idle now. But servers are busy for a second or two after their start, so without a warm-up
@@ -139,13 +139,18 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
 
     /// Skips the subjects that cannot do what their load asks, before their servers are built.
     fn benchmarks(&self, parts: &mut [Part]) -> Vec<Benchmark> {
-        let is_on_budget =
-            matches!(self.spec.task, Task::Rounds) && self.spec.profile.trials == Profile::AUTO_TRIALS;
+        let is_on_budget = matches!(self.experiment.task, Task::Rounds)
+            && self.experiment.profile.trials == Profile::AUTO_TRIALS;
         let mut benchmarks = Vec::new();
         for (at, Part { point, journal }) in parts.iter_mut().enumerate() {
             for request in &point.subjects {
                 if let Some(reason) = request.obstacle(&point.profile) {
-                    journal.skip(&request.name, Skip::Unable(reason), &self.spec.require, self.testbed.ui());
+                    journal.skip(
+                        &request.name,
+                        Skip::Unable(reason),
+                        &self.experiment.require,
+                        self.testbed.ui(),
+                    );
                     continue;
                 }
                 benchmarks.push(Benchmark {
@@ -176,7 +181,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     point.objective.iter().for_each(|objective| objective.describe(&mut subject));
                     let ignored = point.ignored_keys.iter().filter(|(subject, _)| subject == name);
                     subject.ignored_keys = ignored.map(|(_, key)| key.clone()).collect();
-                    subject.allowances = self.spec.allowances();
+                    subject.allowances = self.experiment.allowances();
                     subject.worker_limit_per_s = benchmark.profile.worker_limit_per_s();
                     journal.record.subjects.push(subject);
                     ready.push(benchmark);
@@ -184,7 +189,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                 Err(skip) if self.testbed.lacks_version(&benchmark) => {
                     journal.skip(name, skip, std::slice::from_ref(name), self.testbed.ui())
                 }
-                Err(skip) => journal.skip(name, skip, &self.spec.require, self.testbed.ui()),
+                Err(skip) => journal.skip(name, skip, &self.experiment.require, self.testbed.ui()),
             }
             self.save(journal)?;
             if self.testbed.is_stopped() {
@@ -204,11 +209,12 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     }
 
     async fn calibrate(&mut self, journal: &mut Journal) {
-        let length = self.spec.calibration_length();
+        let length = self.experiment.calibration_length();
         if length == calibrate::Length::Short && self.calibration.is_some() {
             return;
         }
-        let request = calibrate::Request { load: &self.spec.profile, length, folder: journal.folder.path() };
+        let request =
+            calibrate::Request { load: &self.experiment.profile, length, folder: journal.folder.path() };
         match Box::pin(self.testbed.calibrate(request)).await {
             Ok(latest) => self.calibration = calibrate::least_disturbed(self.calibration, latest),
             Err(failure) => journal.failures.push(format!("calibration: {}", with_causes(&*failure))),
@@ -219,7 +225,7 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     fn record_calibration(&self, journal: &mut Journal) {
         journal.record.calibration = self.calibration;
         if self.calibration.is_some() {
-            journal.warn(self.spec.calibration_length().warning());
+            journal.warn(self.experiment.calibration_length().warning());
         }
     }
 

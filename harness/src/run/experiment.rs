@@ -5,15 +5,18 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use queuebench_harness::user_code::UserCode;
+use queuebench_model::TRIALS_MIN;
 use queuebench_queue::Durability;
+use queuebench_reports::gate::Gate;
 use queuebench_reports::objective::Objective;
 use queuebench_reports::run::Warning;
 use queuebench_reports::sweep::Axis;
+use queuebench_testcontainers::{External, Server, Via};
 
 use crate::profile::Profile;
+use crate::run::trial::calibrate::Length;
 use crate::subject::SubjectRequest;
 
-mod baseline;
 pub(crate) mod caller;
 pub(crate) mod capacity;
 pub(crate) mod checks;
@@ -46,7 +49,6 @@ pub(crate) mod secrets;
 pub(crate) mod servers;
 pub(crate) mod service;
 mod set;
-mod spec;
 mod standard;
 mod sweep;
 mod systems;
@@ -57,13 +59,41 @@ pub(crate) use isolation::Isolation;
 pub use probe::CapacityTask;
 pub(crate) use request::{Kind, Remarks, Request};
 pub(crate) use resolve::Resolved;
-pub use spec::{RunSpec, Task};
 pub(crate) use usage::{Names, Usage};
+
+/// What is done with the subjects.
+#[derive(Clone, Debug)]
+pub enum Task {
+    /// The profile's trials, round by round.
+    Rounds,
+    /// A search for the highest rate that holds an objective.
+    Capacity(CapacityTask),
+}
 
 #[derive(Debug)]
 pub(crate) struct Experiment {
-    /// What all points share: the task, the gates and where the servers come from.
-    pub(crate) spec: RunSpec,
+    /// What is done with the subjects.
+    pub(crate) task: Task,
+    /// The gates that the finished run must pass.
+    pub(crate) gates: Gates,
+    /// `queues`, or what else was compared.
+    pub(crate) compared: String,
+    /// In the order of the command.
+    pub(crate) subjects: Vec<SubjectRequest>,
+    /// The load.
+    pub(crate) profile: Profile,
+    /// The seed of payloads, keys, arrivals and trial order.
+    pub(crate) seed: u64,
+    /// How servers may be started.
+    pub(crate) via: Via,
+    /// Servers that run already, beside those that the environment names.
+    pub(crate) servers: Vec<(Server, External)>,
+    /// Subjects that must not be skipped, and servers that no subject may be skipped for.
+    pub(crate) require: Vec<String>,
+    /// Where run folders go.
+    pub(crate) out: PathBuf,
+    /// The command line that repeats it.
+    pub(crate) command: String,
     /// What the user calls the run.
     pub(crate) name: Option<String>,
     /// The swept keys; none in a plain run.
@@ -101,36 +131,33 @@ pub(crate) struct Point {
     pub(crate) command: String,
 }
 
-impl From<RunSpec> for Experiment {
-    fn from(spec: RunSpec) -> Self {
-        let point = Point {
-            command: spec.command.clone(),
-            ..Point::new(spec.profile.clone(), spec.subjects.clone())
-        };
-        Self {
-            repeat: folder_profile::Repeat::of(&spec),
-            spec,
-            name: None,
-            axes: Vec::new(),
-            points: vec![point],
-            data_dir: None,
-            isolation: Isolation::Processes,
-            notes: Vec::new(),
-            user_code: UserCode::default(),
-            whereabouts: None,
-        }
-    }
-}
-
 impl Experiment {
+    /// The gates and conditions that may allow messages to fail. A part of a run has no gates of its own.
+    pub(crate) fn allowances(&self) -> Vec<String> {
+        let gates = self.gates.gates.iter().map(ToString::to_string);
+        let of_search = match &self.task {
+            Task::Capacity(search) => &search.slo[..],
+            Task::Rounds => &[],
+        };
+        let is_allowance = |text: &String| text.parse::<Gate>().is_ok_and(|gate| gate.is_allowance());
+        gates.chain(of_search.iter().map(|slo| format!("*.*.{slo}"))).filter(is_allowance).collect()
+    }
+
+    /// A full calibration is for a run that compares speeds: of its subjects, of the rates in a search, or with a baseline.
+    pub(crate) fn calibration_length(&self) -> Length {
+        let compares_speed = self.profile.trials as usize >= TRIALS_MIN
+            || matches!(self.task, Task::Capacity(_))
+            || self.gates.baseline.is_some();
+        if compares_speed { Length::Full } else { Length::Short }
+    }
+
     /// The command lines that repeat it and each of its points.
     pub(crate) fn command_lines(&self) -> impl Iterator<Item = &String> {
-        [&self.spec.command].into_iter().chain(self.points.iter().map(|point| &point.command))
+        [&self.command].into_iter().chain(self.points.iter().map(|point| &point.command))
     }
 
     pub(crate) fn set_command_lines(&mut self, lines: Vec<String>) {
-        let own =
-            [&mut self.spec.command].into_iter().chain(self.points.iter_mut().map(|it| &mut it.command));
+        let own = [&mut self.command].into_iter().chain(self.points.iter_mut().map(|it| &mut it.command));
         own.zip(lines).for_each(|(own, line)| *own = line);
     }
 }

@@ -106,19 +106,22 @@ impl Played {
 }
 
 fn run(
-    Experiment { spec, axes, points, .. }: Experiment,
+    mut experiment: Experiment,
     case: &Case,
     out: &Path,
     is_drawn: bool,
 ) -> anyhow::Result<(RunReport, Vec<Tried>)> {
-    let (compared, profile) = (spec.compared.clone(), secrets::shown(&spec.profile)?);
+    let points = std::mem::take(&mut experiment.points);
+    let axes = &experiment.axes;
+    let compared = experiment.compared.clone();
+    let profile = secrets::shown(&experiment.profile)?;
     let record = run::Run { id: "model".to_owned(), compared, profile: profile.into(), ..Default::default() };
     let mut whole = Journal::begin(record, RunFolder::create(out, "model")?, String::new())?;
     whole.writes_all = is_drawn;
-    let (sweep, mut parts) = begin_parts(whole, &axes, points)?;
-    let mut engine = Engine::new(&spec, SimulatedTestbed::new(case));
-    measure(&mut engine, &axes, &mut parts).now_or_never().expect("the simulated testbed never waits")?;
-    Ok((finish(&engine, sweep, &axes, parts)?, engine.testbed.tried))
+    let (sweep, mut parts) = begin_parts(whole, axes, points)?;
+    let mut engine = Engine::new(&experiment, SimulatedTestbed::new(case));
+    measure(&mut engine, axes, &mut parts).now_or_never().expect("the simulated testbed never waits")?;
+    Ok((finish(&engine, sweep, axes, parts)?, engine.testbed.tried))
 }
 
 fn findings(seed: u64) -> Findings {

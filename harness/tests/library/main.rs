@@ -4,12 +4,8 @@
 
 use std::time::Duration;
 
-use queuebench::profile::Profile;
-use queuebench::run::{Gates, RunSpec, Task};
-use queuebench::subject::SubjectRequest;
-use queuebench::ui::Ui;
+use queuebench::finding::FindingKind;
 use queuebench::{LoadTest, Report};
-use queuebench_testcontainers::Via;
 use tempfile::TempDir;
 
 mod broken;
@@ -125,30 +121,11 @@ async fn what_cannot_run_is_an_error_that_says_what_to_change() {
 }
 
 #[tokio::test]
-async fn the_released_function_runs_here_and_applies_the_gates_of_the_profile() {
-    let out = tempfile::tempdir().unwrap();
-    let profile =
-        Profile::parse(&[LOAD, PAYLOAD, "gates = ['*.delivery.lost > 5']"].concat(), "test").unwrap();
-    let run = async |backend| {
-        let spec = RunSpec {
-            task: Task::Rounds,
-            gates: Gates::default(),
-            compared: "queues".to_owned(),
-            subjects: vec![SubjectRequest::new(backend, &profile, None).unwrap()],
-            profile: profile.clone(),
-            seed: 1,
-            via: Via::Native,
-            servers: Vec::new(),
-            require: Vec::new(),
-            out: out.path().to_owned(),
-            command: String::new(),
-        };
-        queuebench::run::run(spec, &Ui::detect(), &Default::default()).await
-    };
-    let report = run("memory").await.unwrap();
-    assert_eq!(report.run.subjects[0].trials[0].delivery.received, 50, "{:?}", report.failures);
-    assert_eq!(report.run.verdicts.gate.as_deref(), Some("failed"));
-    assert!(run("pipeline-memory").await.unwrap_err().to_string().contains("a process of its own"));
+async fn the_gates_of_the_profile_apply() {
+    let (test, _folder) = short("gates", &format!("{PAYLOAD}gates = ['*.delivery.lost > 5']\n"));
+    let report = test.run().await.unwrap();
+    assert_eq!(report.subject("memory").unwrap().received, 50, "{report}");
+    assert!(report.findings().iter().any(|finding| finding.kind() == FindingKind::GateFailed), "{report}");
 }
 
 #[test]

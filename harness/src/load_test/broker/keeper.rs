@@ -20,9 +20,8 @@ use crate::run::experiment::record::{short_id, uuid_seed};
 use crate::run::experiment::scenario::{self, Scenario};
 use crate::run::experiment::{Remarks, faults, servers};
 use crate::run::testbed::deployment::read_back;
-use crate::run::testbed::servers::Servers;
+use crate::run::testbed::servers::{Provisioning, Servers};
 use crate::run::trial::nemesis::{LEADER_LIMIT, ServerSet};
-use crate::run::{Gates, RunSpec, Task};
 use crate::subject::{Backend, BackendName, Deployment, SubjectRequest};
 use crate::ui::{Ui, say};
 use crate::units::Size;
@@ -87,23 +86,11 @@ impl<'a> Keeper<'a> {
         let folder = std::fs::create_dir_all(&root)
             .and_then(|()| TempDir::with_prefix_in(subject.plain_name() + "-", &root))
             .with_context(|| format!("cannot use {}", root.display()))?;
-        let spec = RunSpec {
-            task: Task::Rounds,
-            gates: Gates::default(),
-            compared: String::new(),
-            subjects,
-            profile,
-            seed: 0,
-            via: Via::Auto,
-            servers: Vec::new(),
-            require: Vec::new(),
-            out: root,
-            command: String::new(),
-        };
-        let mut servers = Servers::new(&spec, &short_id(0), folder.path(), &Ui::plain(), stop);
+        let provisioning = Provisioning { via: Via::Auto, given: &[], profile: &profile, out: &root };
+        let mut servers = Servers::new(&provisioning, &short_id(0), folder.path(), &Ui::plain(), stop);
         servers.ignore_external();
         servers.keep_data_in(servers::data_dir_of_environment()?);
-        Ok(Self { servers, subject, profile: spec.profile, queue: builder.queue.as_deref(), folder, stop })
+        Ok(Self { servers, subject, profile, queue: builder.queue.as_deref(), folder, stop })
     }
 
     async fn start(&mut self) -> Result<Started, Error> {

@@ -132,7 +132,7 @@ async fn hold(
     let Part { point, journal } = &mut *part;
     // An objective has a rate of its own to check.
     let curve = point.curve.as_ref().filter(|_| point.objective.is_none());
-    let (slo, phase) = match &engine.spec.task {
+    let (slo, phase) = match &engine.experiment.task {
         Task::Rounds if let Some(curve) = curve => (&[][..], Some(curve.phase().clone())),
         Task::Capacity(task) => {
             (&task.slo[..], task.probe(&point.profile, task.bounds.from_per_s).phases.pop())
@@ -148,7 +148,7 @@ async fn hold(
         point.holds.iter().filter(|(subject, _)| names.contains(&subject.as_str())).cloned()
     {
         let highest = found.iter().find(|it| it.subject == subject).and_then(|it| it.highest_per_s);
-        let mut rates_per_s = match (&engine.spec.task, &phase.rate) {
+        let mut rates_per_s = match (&engine.experiment.task, &phase.rate) {
             _ if curve.is_some() => rates_of_curve(&Curve::reported(&journal.subject(&subject).curve)),
             (Task::Capacity(_), _) => highest.into_iter().flat_map(rates_of_capacity).map(Some).collect(),
             (_, Some(RateShape::Constant(own))) => rates_of_headroom(highest, own.get()).map(Some).collect(),

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::sweep::{Axis, POINTS_FOLDER};
-use queuebench_testcontainers::{ServerSetup, Via};
+use queuebench_testcontainers::ServerSetup;
 
 use super::gate_options::needs_baseline;
-use super::{Point, RunSpec, secrets, sweep};
+use super::{Point, secrets, sweep};
 use crate::profile::Profile;
 use crate::subject::{Deployment, SubjectRequest};
 
@@ -34,17 +34,6 @@ pub(crate) struct Repeat {
     pub(crate) sweep: String,
     /// A baseline is another run, and holds only on its own machine. So the commands leave it out.
     pub(crate) has_baseline: bool,
-}
-
-impl Repeat {
-    /// For a run that had no flags.
-    pub(super) fn of(spec: &RunSpec) -> Self {
-        let mut command = format!("run {FILE} --seed {}", spec.seed);
-        if spec.via != Via::Auto {
-            command += &format!(" --via {}", spec.via);
-        }
-        Self { point: command.clone(), sweep: command, has_baseline: spec.gates.baseline.is_some() }
-    }
 }
 
 /// Writes the profiles of one run, and the files that they name.

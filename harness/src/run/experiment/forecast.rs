@@ -38,11 +38,11 @@ pub(crate) fn warnings(experiment: &Experiment) -> Vec<String> {
     found.into_iter().collect()
 }
 
-fn is_started_here(Experiment { spec, .. }: &Experiment, subject: &SubjectRequest) -> bool {
+fn is_started_here(experiment: &Experiment, subject: &SubjectRequest) -> bool {
     let is_given = |server: &Server| {
-        spec.servers.iter().any(|(given, _)| given == server) || External::from_env(*server).is_some()
+        experiment.servers.iter().any(|(given, _)| given == server) || External::from_env(*server).is_some()
     };
-    let is_ours = |server: &Server| spec.via != Via::Auto || !is_given(server);
+    let is_ours = |server: &Server| experiment.via != Via::Auto || !is_given(server);
     subject.parts().iter().any(|part| part.deployment.at.is_none() && is_ours(&part.server))
 }
 

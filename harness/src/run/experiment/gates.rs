@@ -19,17 +19,6 @@ impl Gates {
         self.gates.is_empty()
     }
 
-    /// Checks that every gate that compares with a baseline has one.
-    ///
-    /// # Errors
-    /// Names the first gate without a baseline.
-    pub fn check_baseline(&self) -> Result<(), GateError> {
-        match self.lacking_baseline() {
-            Some(gate) => Err(GateError::NoBaseline { gate: gate.to_string() }),
-            None => Ok(()),
-        }
-    }
-
     pub(super) fn lacking_baseline(&self) -> Option<&Gate> {
         self.gates.iter().find(|gate| gate.needs_baseline() && self.baseline.is_none())
     }

@@ -324,7 +324,7 @@ pub(super) fn read(
     let shards = most_shards(&experiment.points);
     let words = flags.command_line.clone().filter(|_| flags.runs_whole(shards));
     let whole = words.map(|words| WholeCommand { words, files });
-    let warning = left_behind::warning(on, &addresses, &experiment.spec.subjects);
+    let warning = left_behind::warning(on, &addresses, &experiment.subjects);
     let deadline =
         longest_run(experiment).saturating_add(if whole.is_some() { KEEPING } else { Duration::ZERO });
     Ok(Some(Placement { addresses, whole, warning, ..flags.place(on, shards, deadline)? }))
@@ -380,7 +380,7 @@ fn longest_run(experiment: &Experiment) -> Duration {
     let [_, forecast] = super::preview::forecast(experiment);
     let of_point = |Point { profile, subjects, headroom, curve, holds, .. }: &Point| {
         let has_stages = headroom.is_some() || curve.is_some() || !holds.is_empty();
-        let is_open = has_stages || !matches!(experiment.spec.task, Task::Rounds);
+        let is_open = has_stages || !matches!(experiment.task, Task::Rounds);
         let rounds = if profile.trials == Profile::AUTO_TRIALS { 3 } else { profile.trials };
         // One more round covers the calibration and the last pass of the warm-up. A search has some dozens of trials.
         let trials = rounds + 1 + if is_open { 32 } else { 0 };

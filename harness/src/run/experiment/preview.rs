@@ -19,7 +19,8 @@ const LONG_RUN: Duration = Duration::from_secs(5 * 60);
 const USUAL_STEPS: usize = 65;
 
 /// What `--dry-run` prints.
-pub(crate) fn plan(Experiment { spec, axes, points, .. }: &Experiment) -> String {
+pub(crate) fn plan(experiment: &Experiment) -> String {
+    let Experiment { axes, points, .. } = experiment;
     let mut lines = Vec::new();
     for point @ Point { profile, subjects, values, headroom, curve, holds, .. } in points {
         lines.extend((!axes.is_empty()).then(|| format!("At {}:", label(axes, values))));
@@ -29,7 +30,7 @@ pub(crate) fn plan(Experiment { spec, axes, points, .. }: &Experiment) -> String
                 .iter()
                 .filter_map(|it| Some(format!("{} is skipped: {}", it.name, it.obstacle(profile)?))),
         );
-        match &spec.task {
+        match &experiment.task {
             Task::Rounds => lines.push(timeline(profile, &able(point))),
             Task::Capacity(search) => {
                 lines.push(timeline(&search.probe(profile, search.bounds.from_per_s), &able(point)));
@@ -39,7 +40,7 @@ pub(crate) fn plan(Experiment { spec, axes, points, .. }: &Experiment) -> String
                 ));
             }
         }
-        lines.extend(service::preview(profile, subjects, point.has_more_trials(&spec.task)));
+        lines.extend(service::preview(profile, subjects, point.has_more_trials(&experiment.task)));
         if let Some(curve) = curve {
             let first = per_second(curve.first_per_s);
             let step = Span(curve.step_at(curve.first_per_s));
@@ -91,29 +92,31 @@ fn timeline(profile: &Profile, subjects: &[&SubjectRequest]) -> String {
 
 /// What a run says about its length before it starts.
 pub(crate) fn length(experiment: &Experiment) -> Vec<String> {
-    let Experiment { spec, points, .. } = experiment;
+    let points = &experiment.points;
     let mut lines = vec![estimate(&parts(experiment))];
     let round = round_length(points);
     let curves: Duration = points.iter().map(curve_length).sum();
-    let has_fixed_rounds = spec.profile.trials != Profile::AUTO_TRIALS && matches!(spec.task, Task::Rounds);
-    if has_fixed_rounds && round.saturating_mul(spec.profile.trials) + curves >= LONG_RUN {
+    let has_fixed_rounds =
+        experiment.profile.trials != Profile::AUTO_TRIALS && matches!(experiment.task, Task::Rounds);
+    if has_fixed_rounds && round.saturating_mul(experiment.profile.trials) + curves >= LONG_RUN {
         lines.extend(shorter(experiment, round));
     }
     lines
 }
 
 /// Names a run that gives a first impression sooner.
-fn shorter(Experiment { spec, points, .. }: &Experiment, round: Duration) -> Option<String> {
-    let steady = format!("{}-steady", spec.compared);
-    if spec.profile.name == spec.compared
+fn shorter(experiment: &Experiment, round: Duration) -> Option<String> {
+    let points = &experiment.points;
+    let steady = format!("{}-steady", experiment.compared);
+    if experiment.profile.name == experiment.compared
         && let Some(text) = builtin::text(&steady)
     {
         let profile = Profile::parse(text, &steady).ok()?;
-        let total = times(trial_length(&profile), spec.subjects.len()).saturating_mul(profile.trials);
+        let total = times(trial_length(&profile), experiment.subjects.len()).saturating_mul(profile.trials);
         return Some(format!("for a first look, `--profile {steady}` measures for about {}", rough(total)));
     }
     let has_curve = points.iter().any(|point| point.curve.is_some());
-    (spec.profile.trials > 1 && !has_curve)
+    (experiment.profile.trials > 1 && !has_curve)
         .then(|| format!("for a first look, `--trials 1` takes about {}", rough(round)))
 }
 
@@ -159,23 +162,24 @@ impl Part {
 }
 
 /// The trials that give the figures, and all that comes with them.
-fn parts(Experiment { spec, points, .. }: &Experiment) -> Vec<Part> {
-    let profile = &spec.profile;
+fn parts(experiment: &Experiment) -> Vec<Part> {
+    let points = &experiment.points;
+    let profile = &experiment.profile;
     let is_auto = profile.trials == Profile::AUTO_TRIALS;
     let rounds = if is_auto { TRIALS_MIN } else { profile.trials as usize };
-    let servers: usize = (0..spec.subjects.len())
+    let servers: usize = (0..experiment.subjects.len())
         .map(|at| sweep::deployments(points.iter().map(|point| &point.subjects[at])))
         .sum();
     // Each hold has fresh servers.
     let held: usize = points.iter().map(|point| point.holds.len()).sum();
     let mut warm_ups = servers + held;
-    let main = match &spec.task {
+    let main = match &experiment.task {
         Task::Capacity(search) => Part::up_to(search.time_limit, "to search"),
         Task::Rounds
             if is_auto
                 && points
                     .iter()
-                    .all(|point| point.curve.is_none() || point.wants_all_rounds(&spec.gates)) =>
+                    .all(|point| point.curve.is_none() || point.wants_all_rounds(&experiment.gates)) =>
         {
             // The budget includes the first warm-ups.
             warm_ups = held;
@@ -193,7 +197,7 @@ fn parts(Experiment { spec, points, .. }: &Experiment) -> Vec<Part> {
             Part::about(times(round_length(points), rounds), &purpose)
         }
     };
-    let warm_up = WarmUpPlan::of(profile, is_auto && matches!(spec.task, Task::Rounds)).limit;
+    let warm_up = WarmUpPlan::of(profile, is_auto && matches!(experiment.task, Task::Rounds)).limit;
     let searches = points
         .iter()
         .filter_map(|point| Some(times(point.headroom.as_ref()?.time_limit, point.subjects.len())));

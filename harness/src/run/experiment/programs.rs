@@ -32,8 +32,8 @@ pub(crate) fn needs_consent(subject: &SubjectRequest) -> bool {
 /// Refuses a run that can run commands, for a user who has not allowed them.
 pub(crate) fn refuse(experiment: &Experiment) -> Result<(), Usage> {
     let mut subjects = experiment.points.iter().flat_map(|point| &point.subjects);
-    let danger = if experiment.spec.subjects.iter().any(|subject| subject.backend.traits().runs_commands) {
-        format!("profile {} runs commands with your rights; if you trust them", experiment.spec.profile.name)
+    let danger = if experiment.subjects.iter().any(|subject| subject.backend.traits().runs_commands) {
+        format!("profile {} runs commands with your rights; if you trust them", experiment.profile.name)
     } else if subjects.any(needs_consent) {
         "a server's configuration can run commands with your rights; if you trust this one".to_owned()
     } else {

@@ -8,8 +8,8 @@ use super::key::{Key, Place};
 use super::options::RunOptions;
 use super::placement::{self, Placement};
 use super::{
-    Experiment, Gates, Isolation, Point, Remarks, RunSpec, Task, Usage, baseline, capacity, compare, curve,
-    faults, platform, question, repeat, scenario, service, set, standard, sweep, systems,
+    Experiment, Gates, Isolation, Point, Remarks, Task, Usage, capacity, compare, curve, faults, platform,
+    question, repeat, scenario, service, set, standard, sweep, systems,
 };
 use crate::profile::{Profile, RateShape};
 use crate::subject::SubjectRequest;
@@ -114,9 +114,6 @@ impl Draft {
         systems::warn_of_bare_queues(&self.profile, &self.subjects, remarks);
         let groups = options.load.shape.groups.unwrap_or(self.profile.workload.groups);
         systems::fit_objective(&mut options.load.slo, &self.subjects, groups);
-        if let Some(baseline) = &self.gates.baseline {
-            baseline::keep_durability(&mut self.subjects, baseline, options, remarks);
-        }
         let brokers = self.subjects.iter().filter(|subject| !subject.backend.is_embedded()).count();
         let has_faults =
             !options.faults.is_empty() || options.upgrade_to.is_some() || options.has_own_faults();
@@ -187,7 +184,7 @@ impl Draft {
         let swept = sweep::words(&axes, &Vec::from_iter(axes.iter().map(|axis| axis.values.join(","))));
         let repeat = repeat::in_folder(&self, options);
         let files = placement::files(options, &self.profile, &points);
-        let spec = RunSpec {
+        let experiment = Experiment {
             task: self.task,
             gates: self.gates,
             compared: self.compared,
@@ -199,15 +196,11 @@ impl Draft {
             require,
             out: options.out.clone(),
             command: command + &swept,
-        };
-        let data_dir = options.place.data_dir.clone();
-        let experiment = Experiment {
-            spec,
             name: options.name.clone(),
             axes,
             points,
             repeat,
-            data_dir,
+            data_dir: options.place.data_dir.clone(),
             isolation: Isolation::Processes,
             notes: Vec::new(),
             user_code: options.caller.as_ref().map(|caller| caller.user_code.clone()).unwrap_or_default(),

@@ -13,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 use super::reserve::Reserves;
 use crate::profile::Profile;
 use crate::program::with_own_program;
-use crate::run::experiment::RunSpec;
 use crate::run::trial::nemesis::ServerSet;
 use crate::run::trial::sampler::Device;
 use crate::subject::{Backend, Deployment, Endpoints, Part, SubjectRequest};
@@ -117,9 +116,20 @@ const TIME_FOR_A_REPLICA: Duration = Duration::from_secs(60);
 /// How long a server may take to stop at the end.
 const STOP_DEADLINE: Duration = Duration::from_secs(15);
 
+/// Where servers come from, and what they are set up for.
+pub(crate) struct Provisioning<'a> {
+    pub(crate) via: containers::Via,
+    /// Servers that run already, beside those that the environment names.
+    pub(crate) given: &'a [(containers::Server, containers::External)],
+    /// Its faults decide whether links and disks must be breakable.
+    pub(crate) profile: &'a Profile,
+    /// The folder that takes the logs. Its disk keeps a reserve.
+    pub(crate) out: &'a Path,
+}
+
 impl Servers {
     pub(crate) fn new(
-        spec: &RunSpec,
+        provisioning: &Provisioning<'_>,
         run_label: &str,
         folder: &Path,
         ui: &Ui,
@@ -128,16 +138,16 @@ impl Servers {
         Self {
             ui: ui.clone(),
             stop: stop.clone(),
-            via: spec.via,
-            given: spec.servers.clone(),
+            via: provisioning.via,
+            given: provisioning.given.to_vec(),
             takes_external: true,
-            store_via: spec.profile.degrades_links().then_some(containers::Via::Native),
-            breakable_disks: spec.profile.breaks_disks(),
-            cuttable: spec.profile.cuts(),
+            store_via: provisioning.profile.degrades_links().then_some(containers::Via::Native),
+            breakable_disks: provisioning.profile.breaks_disks(),
+            cuttable: provisioning.profile.cuts(),
             run_label: run_label.to_owned(),
             logs: folder.join("logs"),
             needs: containers::Needs::default(),
-            reserves: Reserves::new(&spec.out),
+            reserves: Reserves::new(provisioning.out),
             facts: facts::Facts::default(),
             device: parking_lot::Mutex::default(),
             releases: releases::Releases::default(),

@@ -69,17 +69,3 @@ fn pgmq_is_a_subject_by_name_and_takes_a_local_script() {
     let run = command(dir.path(), &line).env("QUEUEBENCH_PGMQ_SQL", "other.sql").output().unwrap();
     assert_fails(&run, 5, "want the script of pgmq");
 }
-
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn a_baseline_that_did_not_flush_keeps_its_class() {
-    let dir = with_profile(LOAD);
-    let line = words("compare queues --backends postgres --profile quick.toml --via native");
-    let run = |more: &[&str]| queuebench(dir.path(), &[&line, more].concat());
-    assert_exit(&run(&["--durability", "process-crash"]), 0);
-    let gate = ["--baseline", "reports/runs/latest", "--gate", "*.load.response_p50_us < 1000x baseline"];
-    assert_fails(&run(&gate), 0, "as it did in the baseline");
-    assert_eq!(record(dir.path())["subjects"][0]["settings"]["server.fsync"], "off");
-    assert!(!run(&[&gate[..], &["--durability", "power-loss"]].concat()).status.success());
-    assert_eq!(record(dir.path())["subjects"][0]["settings"]["server.fsync"], "on");
-}

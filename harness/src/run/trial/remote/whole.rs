@@ -50,7 +50,7 @@ impl Machines {
         experiment: &Experiment,
     ) -> anyhow::Result<Option<RunReport>> {
         // No load may go out whose record could not be kept.
-        let out = &experiment.spec.out;
+        let out = &experiment.out;
         check_writable(out)?;
         let link = self.links().await?.swap_remove(0);
         for (path, limit) in &whole.files {
@@ -63,7 +63,7 @@ impl Machines {
             words: whole.words,
             current: std::env::current_dir().context("cannot read the current folder")?,
             at: addresses.map(|(server, address)| format!("{server}={address}")).collect(),
-            require: experiment.spec.require.clone(),
+            require: experiment.require.clone(),
             lines: experiment.command_lines().cloned().collect(),
             whereabouts: Whereabouts {
                 platform: self.platform().to_owned(),
