@@ -45,10 +45,9 @@ pub use engine::RunReport;
 use engine::journal::Journal;
 use engine::schedule::{Climbs, Rounds, Schedule, Searches};
 use engine::{AnyTestbed, Engine, Part, follow_up};
-use experiment::compare::given_servers;
 use experiment::record::short_id;
 pub use experiment::{CapacityTask, Gates, Task};
-use experiment::{Experiment, Point, Resolved, folder_profile, programs, remote_servers, secrets};
+use experiment::{Experiment, Point, folder_profile, programs, remote_servers, secrets};
 use testbed::Testbed;
 use testbed::servers::log_names::LogNames;
 use testbed::servers::{Provisioning, Servers};
@@ -57,36 +56,34 @@ pub use trial::shards::ShardFailure;
 pub use trial::timeline::TimelineError;
 
 /// Refuses a program that the user has not allowed, and a server that this build lacks.
-pub(crate) fn refuse_what_cannot_start(resolved: &Resolved) -> anyhow::Result<()> {
-    if !resolved.options.allow_programs {
-        programs::refuse(&resolved.experiment)?;
+pub(crate) fn refuse_what_cannot_start(experiment: &Experiment) -> anyhow::Result<()> {
+    if !experiment.allow_programs {
+        programs::refuse(experiment)?;
     }
-    crate::own_servers::require(resolved.experiment.subjects.iter().map(|subject| subject.backend))?;
+    crate::own_servers::require(experiment.subjects.iter().map(|subject| subject.backend))?;
     Ok(())
 }
 
 /// Runs a command, on this machine or on those that it names. `None` if it was stopped before it had a folder.
-pub(crate) async fn run_resolved(
-    resolved: Resolved,
+pub(crate) async fn run_experiment(
+    mut experiment: Experiment,
     ui: &Ui,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<RunReport>> {
-    refuse_what_cannot_start(&resolved)?;
-    let Resolved { experiment, placement, options } = resolved;
+    refuse_what_cannot_start(&experiment)?;
     if experiment.whereabouts.is_some() {
         // The runner has announced the load.
         return Box::pin(run_on(experiment, None, ui, stop)).await.map(Some);
     }
     programs::of_servers(&experiment).iter().for_each(|line| ui.say(line));
     let Experiment { subjects, profile, .. } = &experiment;
-    let mut of_environment = given_servers(&options, subjects);
-    of_environment.retain(|(server, _)| options.place.servers.iter().all(|(named, _)| named != server));
+    let of_environment = experiment.sources.named_by_environment(subjects);
     // The last point of a sweep usually has its heaviest load.
     let heaviest = experiment.points.last().map_or(profile, |point| &point.profile);
     if !remote_servers::announce(&of_environment, heaviest, stop).await {
         return Ok(None);
     }
-    let Some(mut placement) = placement else {
+    let Some(mut placement) = experiment.placement.take() else {
         return Box::pin(run_on(experiment, None, ui, stop)).await.map(Some);
     };
     let whole = placement.whole.take();
@@ -123,8 +120,8 @@ async fn run_on(
     let folder = RunFolder::create(&experiment.out, &id)?;
     ui.log_to(folder.log_file()?);
     let provisioning = Provisioning {
-        via: experiment.via,
-        given: &experiment.servers,
+        via: experiment.sources.via,
+        given: &experiment.sources.given,
         profile: &experiment.profile,
         out: &experiment.out,
     };

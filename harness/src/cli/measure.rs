@@ -11,7 +11,7 @@ use super::{print, print_summary, stop_on_signal, whole_command};
 use crate::exit::Exit;
 use crate::metrics::Endpoint;
 use crate::program::runtime;
-use crate::run::experiment::{Remarks, Resolved, faults, forecast, placement, preview, programs};
+use crate::run::experiment::{Remarks, faults, forecast, placement, preview, programs};
 use crate::run::{self, RunReport};
 use crate::ui::{Ui, say};
 
@@ -20,7 +20,8 @@ pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
     let (mut request, output) = command.into_request();
     request.options.placement.command_line = words;
     let resolved = request.resolve(Remarks(&say))?;
-    let Resolved { experiment, placement, .. } = &resolved;
+    let experiment = &resolved;
+    let placement = &experiment.placement;
     let runtime = runtime()?;
     preview::length(experiment).iter().for_each(|line| say(line));
     if placement.is_none() {
@@ -41,10 +42,10 @@ pub(super) fn run(command: Command) -> anyhow::Result<Exit> {
         return Ok(Exit::Done);
     }
     let baseline = experiment.gates.baseline.clone();
-    let endpoint = resolved.options.metrics.as_deref().map(Endpoint::open).transpose()?;
+    let endpoint = experiment.metrics.as_deref().map(Endpoint::open).transpose()?;
     let ui = Ui::detect().with_metrics(endpoint.as_ref().map(Endpoint::metrics));
     let stop = runtime.block_on(async { stop_on_signal() });
-    let report = runtime.block_on(run::run_resolved(resolved, &ui, &stop))?;
+    let report = runtime.block_on(run::run_experiment(resolved, &ui, &stop))?;
     let Some(report) = report else { return Ok(Exit::Interrupted) };
     let exit = show(&report, baseline.as_ref(), output.json)?;
     if let Some(endpoint) = endpoint {

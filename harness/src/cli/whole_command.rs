@@ -16,7 +16,7 @@ use crate::clock;
 use crate::exit::Exit;
 use crate::metrics::Metrics;
 use crate::program::runtime;
-use crate::run::experiment::{Remarks, Resolved};
+use crate::run::experiment::{Experiment, Remarks};
 use crate::run::testbed::command_folder::CommandFolder;
 use crate::run::testbed::pod;
 use crate::run::trial::remote::protocol::command::{Command, Ending, KEEPING};
@@ -60,12 +60,12 @@ pub(super) fn run(folder: &CommandFolder, is_in_pod: bool) -> anyhow::Result<Exi
     let mut pod = is_in_pod.then(|| runtime.block_on(pod::join())).transpose()?;
     let told_to_end = runtime.block_on(async { stop_on_signal() });
     let stop = told_to_end.child_token();
-    let measured = resolve(folder).and_then(|resolved| {
+    let measured = resolve(folder).and_then(|experiment| {
         // The address of `--metrics` is the runner's. Nothing listens here.
-        let ui = Ui::plain().with_metrics(resolved.options.metrics.is_some().then(Metrics::default));
+        let ui = Ui::plain().with_metrics(experiment.metrics.is_some().then(Metrics::default));
         let report = runtime.block_on(async {
             tokio::select! {
-                report = Box::pin(run::run_resolved(resolved, &ui, &stop)) => report,
+                report = Box::pin(run::run_experiment(experiment, &ui, &stop)) => report,
                 never = watch(folder, &stop) => match never {},
                 never = watch_pod(pod.as_mut(), folder, &told_to_end) => match never {},
                 never = pass_on_metrics(folder, &ui) => match never {},
@@ -92,7 +92,7 @@ pub(super) fn run(folder: &CommandFolder, is_in_pod: bool) -> anyhow::Result<Exi
     written.map(|()| Exit::Done)
 }
 
-fn resolve(folder: &CommandFolder) -> anyhow::Result<Resolved> {
+fn resolve(folder: &CommandFolder) -> anyhow::Result<Experiment> {
     let Command { words, at, require, lines, whereabouts, .. } =
         serde_json::from_reader(std::io::stdin().lock()).context("cannot read the runner's command")?;
     folder.forget_command().context("cannot empty the file of the runner's command")?;
@@ -102,10 +102,10 @@ fn resolve(folder: &CommandFolder) -> anyhow::Result<Resolved> {
     options.out = folder.out();
     options.placement.whereabouts = Some(whereabouts);
     // The runner has made the same remarks.
-    let mut resolved = request.resolve(Remarks(&|_| ()))?;
-    resolved.experiment.require = require;
-    resolved.experiment.set_command_lines(lines);
-    Ok(resolved)
+    let mut experiment = request.resolve(Remarks(&|_| ()))?;
+    experiment.require = require;
+    experiment.set_command_lines(lines);
+    Ok(experiment)
 }
 
 /// Stops the run when an agent asks for that, or when the runner is gone.

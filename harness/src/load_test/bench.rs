@@ -111,7 +111,7 @@ impl Load {
         // These need the handler, which only the run gives to the request. They change no subject.
         caller(&mut request).max_attempts = None;
         caller(&mut request).backoff = None;
-        let experiment = request.resolve(Remarks(&|_| ()))?.experiment;
+        let experiment = request.resolve(Remarks(&|_| ()))?;
         let load = test.plain_name();
         let mut benches = Vec::new();
         for subject in &experiment.subjects {

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::turn::{self, Turn};
 use super::{Error, ErrorKind, LoadTest, Report, clock, own_subjects};
 use crate::metrics::Endpoint;
-use crate::run::experiment::{Isolation, Remarks, Resolved, Usage};
+use crate::run::experiment::{Experiment, Isolation, Remarks, Usage};
 use crate::ui::{Ui, say};
 use crate::{program, run};
 
@@ -100,33 +100,33 @@ fn run_blocking(
     let supervisor = Supervisor::new(test.handler_timeout, caller.cloned(), stop.clone());
     let user_code = UserCode { handler: handler.clone(), messages, ..supervised(&mut test, &supervisor) };
     super::caller(&mut request).user_code = user_code.clone();
-    let mut resolved = request.resolve(Remarks(&say))?;
-    let isolation = isolation(&resolved, own_code, !test.clients.is_empty())?;
-    resolved.experiment.run_for_caller(isolation);
+    let mut experiment = request.resolve(Remarks(&say))?;
+    let isolation = isolation(&experiment, own_code, !test.clients.is_empty())?;
+    experiment.run_for_caller(isolation);
     if is_subject || !user_code.faults.is_empty() {
-        own_subjects::set_command(&mut resolved.experiment, callers_thread);
+        own_subjects::set_command(&mut experiment, callers_thread);
     }
     let is_paused = || (handler.is_some() || is_subject) && caller.is_some_and(clock::is_paused);
-    let latency_condition = clock::latency_condition(&resolved.experiment);
+    let latency_condition = clock::latency_condition(&experiment);
     if is_paused() {
         clock::refuse(latency_condition.as_deref())?;
-        resolved.experiment.notes.push(clock::note());
+        experiment.notes.push(clock::note());
     }
     if test.turn == Turn::SideBySide {
-        resolved.experiment.notes.push(turn::side_by_side_note());
+        experiment.notes.push(turn::side_by_side_note());
     }
-    let required = resolved.experiment.require.clone();
-    run::refuse_what_cannot_start(&resolved)?;
-    let out = &resolved.experiment.out;
+    let required = experiment.require.clone();
+    run::refuse_what_cannot_start(&experiment)?;
+    let out = &experiment.out;
     std::fs::create_dir_all(out).with_context(|| format!("cannot make {}", out.display()))?;
 
     // Every value has been checked, so no wrong one waits for another test.
     let _turn = test.turn.wait(&root, &clients, stop)?;
     // The test harness captures lines, but it would not capture progress bars.
     let ui = if program::is_host() { Ui::detect() } else { Ui::plain() };
-    let endpoint = resolved.options.metrics.as_deref().map(Endpoint::open).transpose()?;
+    let endpoint = experiment.metrics.as_deref().map(Endpoint::open).transpose()?;
     let ui = ui.with_metrics(endpoint.as_ref().map(Endpoint::metrics));
-    let report = program::runtime()?.block_on(Box::pin(run::run_resolved(resolved, &ui, stop)))?;
+    let report = program::runtime()?.block_on(Box::pin(run::run_experiment(experiment, &ui, stop)))?;
     if let Some(endpoint) = endpoint {
         endpoint.close(stop);
     }
@@ -196,8 +196,12 @@ impl OwnCode {
 }
 
 /// Trials get processes of their own where that is possible.
-fn isolation(resolved: &Resolved, own_code: Option<OwnCode>, has_clients: bool) -> anyhow::Result<Isolation> {
-    let Resolved { experiment, placement, .. } = resolved;
+fn isolation(
+    experiment: &Experiment,
+    own_code: Option<OwnCode>,
+    has_clients: bool,
+) -> anyhow::Result<Isolation> {
+    let placement = &experiment.placement;
     let elsewhere = placement.as_ref().map(|_| "--on".to_owned()).or(experiment.needs_trial_processes());
     if let Some((code, what)) = own_code.filter(|code| *code != OwnCode::Client).zip(elsewhere) {
         let code = code.name();

@@ -11,9 +11,8 @@ use queuebench_reports::gate::Gate;
 use queuebench_reports::objective::Objective;
 use queuebench_reports::run::Warning;
 use queuebench_reports::sweep::Axis;
-use queuebench_testcontainers::{External, Server, Via};
 
-use crate::profile::Profile;
+use crate::profile::{Phase, Profile};
 use crate::run::trial::calibrate::Length;
 use crate::subject::SubjectRequest;
 
@@ -58,7 +57,6 @@ pub use gates::Gates;
 pub(crate) use isolation::Isolation;
 pub use probe::CapacityTask;
 pub(crate) use request::{Kind, Remarks, Request};
-pub(crate) use resolve::Resolved;
 pub(crate) use usage::{Names, Usage};
 
 /// What is done with the subjects.
@@ -70,7 +68,6 @@ pub enum Task {
     Capacity(CapacityTask),
 }
 
-#[derive(Debug)]
 pub(crate) struct Experiment {
     /// What is done with the subjects.
     pub(crate) task: Task,
@@ -84,10 +81,13 @@ pub(crate) struct Experiment {
     pub(crate) profile: Profile,
     /// The seed of payloads, keys, arrivals and trial order.
     pub(crate) seed: u64,
-    /// How servers may be started.
-    pub(crate) via: Via,
-    /// Servers that run already, beside those that the environment names.
-    pub(crate) servers: Vec<(Server, External)>,
+    pub(crate) sources: servers::Sources,
+    /// Present if the shards run on other machines.
+    pub(crate) placement: Option<placement::Placement>,
+    /// Whether the user has allowed what can run commands.
+    pub(crate) allow_programs: bool,
+    /// The address on which Prometheus gets the counts and latencies.
+    pub(crate) metrics: Option<String>,
     /// Subjects that must not be skipped, and servers that no subject may be skipped for.
     pub(crate) require: Vec<String>,
     /// Where run folders go.
@@ -196,6 +196,11 @@ impl Point {
             || self.objective.is_some()
             || !gates.is_empty()
             || self.subjects.iter().enumerate().any(is_variant)
+    }
+
+    /// The phase that a hold prolongs.
+    pub(crate) fn held_phase(&self) -> Option<&Phase> {
+        probe::held_phase(self)
     }
 
     /// Another load for some of the subjects.

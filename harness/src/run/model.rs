@@ -86,7 +86,7 @@ impl Played {
         std::fs::write(&profile, case.profile()).unwrap();
         let words = case.command(&profile, baseline.as_ref().map(|it| it.report.folder.as_path()));
         let (request, _) = Line::try_parse_from(words).unwrap().command.into_request();
-        let experiment = request.resolve(Remarks(&|_| ())).unwrap().experiment;
+        let experiment = request.resolve(Remarks(&|_| ())).unwrap();
         let (report, tried) = run(experiment, case, folder.path(), is_drawn).unwrap();
         let sweep = Sweep::open(&RunFolder::open(&report.folder).unwrap()).unwrap();
         let conclusion = report.conclusion(sweep.as_ref());

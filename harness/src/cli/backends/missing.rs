@@ -3,22 +3,21 @@
 use queuebench_testcontainers::{StartOptions, Via, missing_tools};
 
 use crate::program::with_own_program;
-use crate::run::experiment::Resolved;
-use crate::run::experiment::compare::external_server;
+use crate::run::experiment::Experiment;
 use crate::subject::{Deployment, Part, SubjectRequest};
 
 /// Lines with all that is missing, and one command that gets it. A server with an address or a program needs nothing.
-pub(in crate::cli) async fn lines(Resolved { experiment, options, .. }: &Resolved) -> Vec<String> {
+pub(in crate::cli) async fn lines(experiment: &Experiment) -> Vec<String> {
     let mut wanted = Vec::new();
     for point in &experiment.points {
         for Part { server, deployment, .. } in point.subjects.iter().flat_map(SubjectRequest::parts) {
             let Deployment { at, image, program, setup, .. } = deployment;
-            let is_given = at.is_some() || program.is_some() || external_server(options, server).is_some();
+            let is_given = at.is_some() || program.is_some() || experiment.sources.external(server).is_some();
             let via = match image {
                 Some(_) => Via::Docker,
                 None if is_given => continue,
                 None if point.profile.breaks_disks() => Via::Native,
-                None => options.via,
+                None => experiment.sources.via,
             };
             let is_known =
                 wanted.iter().any(|(known, _, known_setup)| *known == server && *known_setup == setup);

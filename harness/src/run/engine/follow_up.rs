@@ -11,7 +11,7 @@ use super::schedule::{Holds, Ladder, Schedule, Searches, lasted};
 use super::{AnyTestbed, ENDED_EARLY, Engine, Part};
 use crate::capacity::round_rate;
 use crate::profile::RateShape;
-use crate::run::experiment::probe::{held_phase, hold_profile};
+use crate::run::experiment::probe::hold_profile;
 use crate::run::experiment::{Point, Task, curve};
 
 /// The shares of a capacity that are held, until one lasts. A limit from short trials is often a little too high.
@@ -138,7 +138,7 @@ async fn hold(
             (&task.slo[..], task.probe(&point.profile, task.bounds.from_per_s).phases.pop())
         }
         Task::Rounds => {
-            (point.objective.as_ref().map_or(&[][..], |it| &it.conditions), held_phase(point).cloned())
+            (point.objective.as_ref().map_or(&[][..], |it| &it.conditions), point.held_phase().cloned())
         }
     };
     let Some(phase) = phase else { return Ok(()) };

@@ -40,9 +40,10 @@ pub(crate) fn warnings(experiment: &Experiment) -> Vec<String> {
 
 fn is_started_here(experiment: &Experiment, subject: &SubjectRequest) -> bool {
     let is_given = |server: &Server| {
-        experiment.servers.iter().any(|(given, _)| given == server) || External::from_env(*server).is_some()
+        experiment.sources.given.iter().any(|(given, _)| given == server)
+            || External::from_env(*server).is_some()
     };
-    let is_ours = |server: &Server| experiment.via != Via::Auto || !is_given(server);
+    let is_ours = |server: &Server| experiment.sources.via != Via::Auto || !is_given(server);
     subject.parts().iter().any(|part| part.deployment.at.is_none() && is_ours(&part.server))
 }
 

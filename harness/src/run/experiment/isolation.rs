@@ -52,8 +52,8 @@ impl Experiment {
 
     fn starts_own_server(&self, subject: &SubjectRequest) -> bool {
         let Deployment { at, program, .. } = Deployment::of(subject);
-        let is_given = self.servers.iter().any(|(server, _)| *server == Server::Kv)
-            || self.via == Via::Auto && External::from_env(Server::Kv).is_some();
+        let is_given = self.sources.given.iter().any(|(server, _)| *server == Server::Kv)
+            || self.sources.via == Via::Auto && External::from_env(Server::Kv).is_some();
         subject.backend.has_own_processes()
             || subject.backend == Backend::Kv && !is_given && at.is_none() && program.is_none()
     }

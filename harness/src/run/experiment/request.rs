@@ -3,9 +3,8 @@
 use super::capacity::SearchOptions;
 use super::options::RunOptions;
 use super::pipeline::PipelineOptions;
-use super::resolve::Resolved;
 use super::service::ServiceOptions;
-use super::{Names, Usage, capacity, compare, pipeline, service, set};
+use super::{Experiment, Names, Usage, capacity, compare, pipeline, service, set};
 use crate::profile::builtin;
 use crate::subject::{Backend, BackendName};
 
@@ -53,7 +52,7 @@ impl Remarks<'_> {
 
 impl Request {
     /// Reads the profile and checks everything that can be checked without a server.
-    pub(crate) fn resolve(self, remarks: Remarks<'_>) -> anyhow::Result<Resolved> {
+    pub(crate) fn resolve(self, remarks: Remarks<'_>) -> anyhow::Result<Experiment> {
         Usage::check(|names| self.needless_option(names))?;
         let Self { kind, mut backends, profile, pipeline, search, service, mut options } = self;
         set::take_flags(&mut options)?;

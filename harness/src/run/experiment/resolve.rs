@@ -6,7 +6,8 @@ use toml::Value;
 
 use super::key::{Key, Place};
 use super::options::RunOptions;
-use super::placement::{self, Placement};
+use super::placement;
+use super::servers::Sources;
 use super::{
     Experiment, Gates, Isolation, Point, Remarks, Task, Usage, capacity, compare, curve, faults, platform,
     question, repeat, scenario, service, set, standard, sweep, systems,
@@ -27,14 +28,6 @@ pub(super) struct Draft {
     pub(super) task: Task,
     /// The keys of `--set` with their values.
     pub(super) fixed: Vec<(Key, Value)>,
-}
-
-/// A checked request.
-pub(crate) struct Resolved {
-    pub(crate) experiment: Experiment,
-    /// Present if the shards run on other machines.
-    pub(crate) placement: Option<Placement>,
-    pub(crate) options: RunOptions,
 }
 
 impl Draft {
@@ -130,7 +123,7 @@ impl Draft {
         mut self,
         mut fitted: RunOptions,
         remarks: Remarks<'_>,
-    ) -> anyhow::Result<Resolved> {
+    ) -> anyhow::Result<Experiment> {
         self.fit(&mut fitted, remarks)?;
         let options = &fitted;
         placement::check_flags(options, &mut self.profile)?;
@@ -191,8 +184,10 @@ impl Draft {
             subjects,
             profile,
             seed: options.seed,
-            via: options.via,
-            servers: options.place.servers.clone(),
+            sources: Sources { via: options.via, given: options.place.servers.clone() },
+            placement: None,
+            allow_programs: options.allow_programs,
+            metrics: options.metrics.clone(),
             require,
             out: options.out.clone(),
             command: command + &swept,
@@ -207,6 +202,6 @@ impl Draft {
             whereabouts: options.placement.whereabouts.clone(),
         };
         let placement = placement::read(options, &experiment, addresses, files)?;
-        Ok(Resolved { experiment, placement, options: fitted })
+        Ok(Experiment { placement, ..experiment })
     }
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use queuebench_queue::Durability;
-use queuebench_testcontainers::{External, Server};
+use queuebench_testcontainers::{External, Server, Via};
 
 use super::{Remarks, Usage};
 use crate::cluster::ClusterConfig;
@@ -11,6 +11,45 @@ use crate::subject::{Backend, Deployment, Replicas, SubjectRequest};
 
 /// The environment variable that stands in for `--data-dir`.
 pub(crate) const DATA_DIR_VARIABLE: &str = "QUEUEBENCH_DATA_DIR";
+
+/// Where a run's servers come from.
+#[derive(Clone, Debug)]
+pub(crate) struct Sources {
+    /// How servers may be started.
+    pub(crate) via: Via,
+    /// The servers that `--at` names by their kind. They run already.
+    pub(crate) given: Vec<(Server, External)>,
+}
+
+impl Sources {
+    /// The running server that `--at` or the environment names, if any. Its settings are not under our control.
+    pub(crate) fn external(&self, server: Server) -> Option<External> {
+        match self.given.iter().rfind(|(given, _)| *given == server) {
+            Some((_, external)) => Some(external.clone()),
+            None if self.via == Via::Auto => External::from_env(server),
+            None => None,
+        }
+    }
+
+    /// The servers of these subjects that run already.
+    pub(crate) fn used_by(&self, subjects: &[SubjectRequest]) -> Vec<(Server, External)> {
+        let mut used = Vec::new();
+        for server in Server::ALL {
+            let is_used = subjects.iter().any(|subject| subject.backend.server_kinds().contains(&server));
+            if is_used && let Some(external) = self.external(server) {
+                used.push((server, external));
+            }
+        }
+        used
+    }
+
+    /// The servers of these subjects that run already, and that only a variable names.
+    pub(crate) fn named_by_environment(&self, subjects: &[SubjectRequest]) -> Vec<(Server, External)> {
+        let mut servers = self.used_by(subjects);
+        servers.retain(|(server, _)| self.given.iter().all(|(given, _)| given != server));
+        servers
+    }
+}
 
 /// Server options shared by `compare`, `run`, `capacity` and `plan`.
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! PostgreSQL's variants, and baselines from before it flushed by default.
+//! PostgreSQL's variants.
 
 use queuebench_queue::Durability;
 use queuebench_reports::record::Run;
