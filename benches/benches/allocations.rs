@@ -8,8 +8,8 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use queuebench_system::message::Message;
-use queuebench_system::queue::{
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     Acknowledge, Delivery as _, Memory, MemoryConfig, Publisher as _, Queue as _, SubscribeOptions,
     Subscriber as _, Token,
 };

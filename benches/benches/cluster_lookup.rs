@@ -16,7 +16,7 @@ use std::{
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use queuebench_benches::RESAMPLES;
-use queuebench_system::cluster::{Assignment, Node, Topology, TopologyCell};
+use queuebench_cluster::{Assignment, Node, Topology, TopologyCell};
 
 fn topology(version: u64, partitions: u32) -> Topology {
     let node = |number: u32| Node {

@@ -19,9 +19,9 @@ use std::time::Duration;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use futures_util::FutureExt as _;
 use queuebench_benches::RESAMPLES;
-use queuebench_system::message::Message;
-use queuebench_system::queue::memory::{MemoryPublisher, MemorySubscriber};
-use queuebench_system::queue::{
+use queuebench_queue::memory::{MemoryPublisher, MemorySubscriber};
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     Acknowledge, Delivery as _, Memory, MemoryConfig, Publisher as _, Queue as _, QueueConfig,
     SubscribeOptions, Subscriber as _, Token,
 };

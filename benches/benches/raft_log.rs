@@ -29,15 +29,13 @@ use openraft::{
     type_config::{TypeConfigExt as _, alias::EntryOf},
 };
 use queuebench_benches::RESAMPLES;
-use queuebench_system::{
-    kv::{command::Command as KvCommand, machine::KvMachine},
-    raft::{
-        disk::{Disk as _, RealDisk, memory::MemoryDisk, write_zeros},
-        identity::Membership,
-        log::{LogConfig, LogStore},
-        node::{Node, NodeConfig},
-        types::{Command, Types},
-    },
+use queuebench_kv::{command::Command as KvCommand, machine::KvMachine};
+use queuebench_raft::{
+    disk::{Disk as _, RealDisk, memory::MemoryDisk, write_zeros},
+    identity::Membership,
+    log::{LogConfig, LogStore},
+    node::{Node, NodeConfig},
+    types::{Command, Types},
 };
 use tokio::{runtime::Runtime, task::JoinSet};
 

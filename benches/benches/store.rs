@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use criterion::{Criterion, SamplingMode, Throughput};
 use queuebench_benches::{Flags, RESAMPLES};
-use queuebench_system::kv::client::KvClient;
+use queuebench_kv::client::KvClient;
 use queuebench_testcontainers::{Cluster, Server, StartOptions, Via, start_cluster};
 
 const LIMIT: Duration = Duration::from_secs(30);

@@ -9,8 +9,8 @@
 use std::process::Command;
 use std::time::Instant;
 
-use queuebench_system::queue::memory::FullPolicy;
-use queuebench_system::queue::{Acknowledge, Memory, MemoryConfig, SubscribeOptions};
+use queuebench_queue::memory::FullPolicy;
+use queuebench_queue::{Acknowledge, Memory, MemoryConfig, SubscribeOptions};
 
 type Item = [u64; 19];
 

@@ -12,10 +12,8 @@ pub(crate) use absent::{Unread as Serve, refuse as serve};
 #[cfg(feature = "pipeline")]
 pub(crate) use pipeline::{Serve, serve};
 #[cfg(feature = "servers")]
-pub(crate) use queuebench_system::{
-    cluster::program::{Args as ClusterArgs, run as clusternode},
-    kv::program::{Args as KvArgs, run as kvnode},
-};
+pub(crate) use queuebench_cluster::program::{Args as ClusterArgs, run as clusternode};
+pub(crate) use queuebench_kv::program::{Args as KvArgs, run as kvnode};
 
 use crate::subject::Backend;
 

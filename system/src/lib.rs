@@ -48,6 +48,3 @@ pub use queuebench_queue::message;
 #[cfg(feature = "raft")]
 #[doc(inline)]
 pub use queuebench_raft as raft;
-#[cfg(feature = "rpc")]
-#[doc(inline)]
-pub use queuebench_service::{open_files, telemetry};

@@ -8,8 +8,8 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::sync::Arc;
 
-use queuebench_system::message::Message;
-use queuebench_system::queue::{
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     Acknowledge, Delivery, Memory, MemoryConfig, Outcome, Producer, Publisher, Queue, QueueConfig,
     SubscribeOptions, Subscriber, Token,
 };

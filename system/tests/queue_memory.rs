@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use queuebench_system::message::Message;
-use queuebench_system::queue::composite::Strategy;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements, Verdict};
-use queuebench_system::queue::memory::FullPolicy;
-use queuebench_system::queue::{AnyQueue, CompositeConfig, Memory, MemoryConfig, QueueConfig, QueueError};
+use queuebench_queue::composite::Strategy;
+use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Requirements, Verdict};
+use queuebench_queue::memory::FullPolicy;
+use queuebench_queue::message::Message;
+use queuebench_queue::{AnyQueue, CompositeConfig, Memory, MemoryConfig, QueueConfig, QueueError};
 
 struct Memories(FullPolicy);
 

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-use queuebench_system::pipeline::program::{self, Program};
+use queuebench_pipeline::program::{self, Program};
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Serve {

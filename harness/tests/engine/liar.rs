@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use queuebench::clock;
 use queuebench::subject::null::{Null, NullPublisher, NullSubscriber};
-use queuebench_system::message::Message;
-use queuebench_system::queue::{
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     AckError, Assignment, ClientErrors, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome,
     Position, Promise, PublishError, Publisher, Queue, QueueError, Statistics, Submitted, SubscribeError,
     SubscribeOptions, Subscriber, Token, UnknownReason,

@@ -1,7 +1,7 @@
 //! The harness knows the limits of our own servers without depending on their crates.
 
 use queuebench::subject::{Backend, longest_message};
-use queuebench_system::kv::service::REQUEST_BYTES_MAX;
+use queuebench_kv::service::REQUEST_BYTES_MAX;
 
 #[test]
 fn the_longest_value_is_our_stores_request_limit_less_room_for_the_key() {

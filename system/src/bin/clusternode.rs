@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use queuebench_system::cluster::program::{Args, run};
+use queuebench_cluster::program::{Args, run};
 
 fn main() -> ExitCode {
     run(Args::parse())

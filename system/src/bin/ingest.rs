@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use queuebench_system::pipeline::program::{self, Program};
+use queuebench_pipeline::program::{self, Program};
 
 fn main() -> ExitCode {
     program::ingest(Program {

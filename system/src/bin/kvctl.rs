@@ -14,14 +14,12 @@ use std::{
 
 use base64::Engine;
 use clap::{Parser, Subcommand, ValueEnum, builder::NonEmptyStringValueParser};
-use queuebench_system::{
-    kv::{
-        client::{BackupError, HttpAnswer, HttpClient, KvClient, KvClientError},
-        program,
-        service::REQUEST_BYTES_MAX,
-    },
-    raft::{backup, tls},
+use queuebench_kv::{
+    client::{BackupError, HttpAnswer, HttpClient, KvClient, KvClientError},
+    program,
+    service::REQUEST_BYTES_MAX,
 };
+use queuebench_raft::{backup, tls};
 use serde_json::json;
 
 const FAILED: u8 = 1;

@@ -5,7 +5,7 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use queuebench_system::kv::program::{Args, run};
+use queuebench_kv::program::{Args, run};
 
 fn main() -> ExitCode {
     run(Args::parse())

@@ -1,6 +1,6 @@
 //! The HTTP API as existing clients use it.
 
-use queuebench_system::cluster::{ClusterKit, Options};
+use queuebench_cluster::{ClusterKit, Options};
 use serde_json::{Value, json};
 
 use crate::support::{

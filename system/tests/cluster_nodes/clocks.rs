@@ -2,7 +2,7 @@
 
 use std::{fs::File, os::unix::fs::FileExt, time::Duration};
 
-use queuebench_system::cluster::{ChangeError, ClusterKit, Options, Refusal};
+use queuebench_cluster::{ChangeError, ClusterKit, Options, Refusal};
 
 use crate::{
     common::wall_clock::compile,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use queuebench_system::cluster::{
+use queuebench_cluster::{
     Builder, ChangeError, ClusterKit, Event, Hooks, PartitionRole, QueryError, Refusal, event::LeaseEnd,
     hooks::StreamItem,
 };
@@ -182,7 +182,7 @@ async fn every_query_answers_alike_on_every_node() {
     for kit in &nodes {
         let partition = kit.partition("user:1").unwrap();
         assert_eq!(partition.id.to_string(), "partition-0");
-        let ids = |nodes: Vec<Arc<queuebench_system::cluster::Node>>| -> Vec<String> {
+        let ids = |nodes: Vec<Arc<queuebench_cluster::Node>>| -> Vec<String> {
             nodes.iter().map(|node| node.id.to_string()).collect()
         };
         assert_eq!(ids(kit.nodes(&partition)), ["node-3", "node-2", "node-1"]);

@@ -1,6 +1,6 @@
 //! `/join` as it is documented, called by a client other than the joining node.
 
-use queuebench_system::cluster::{ClusterKit, Options};
+use queuebench_cluster::{ClusterKit, Options};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 

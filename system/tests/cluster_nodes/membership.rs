@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use queuebench_system::cluster::{
+use queuebench_cluster::{
     ChangeError, ClusterKit, Hooks, Refusal,
     event::{
         ClusterStatus, NodeLeave, NodeRejoin, PartitionChange, Rebalance, RebalanceComplete, RejoinKind,

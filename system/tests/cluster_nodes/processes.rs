@@ -69,7 +69,7 @@ impl Process {
             ("HEALTH_TIMEOUT_MS", millis(HEALTH.timeout)),
             ("HEALTH_FAILURES", HEALTH.failure_threshold.to_string()),
             // Every event, to be compared with the other nodes'.
-            ("LOG", "info,openraft=warn,queuebench_system::cluster::program=debug".to_owned()),
+            ("LOG", "info,openraft=warn,queuebench_cluster::program=debug".to_owned()),
         ];
         let variables = variables.iter().map(|(name, value)| (*name, value.as_str()));
         self.spawn(directory, &variables.chain(more.iter().copied()).collect::<Vec<_>>());

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use queuebench_system::cluster::placement::partition_of;
+use queuebench_cluster::placement::partition_of;
 use serde_json::{Value, json};
 
 use crate::{

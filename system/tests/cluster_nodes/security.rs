@@ -2,7 +2,7 @@
 
 use std::{fs::Permissions, os::unix::fs::PermissionsExt, path::Path};
 
-use queuebench_system::cluster::{ClusterKit, Options, tls::TlsOptions};
+use queuebench_cluster::{ClusterKit, Options, tls::TlsOptions};
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -13,7 +13,7 @@ use crate::support::{alone, ask_at, ask_on, options, status_of, stop_all, until}
 /// A client that trusts the authority, with a member's certificate or without.
 pub(crate) fn connector(tls: &TlsOptions, certified: bool) -> TlsConnector {
     let identity = certified.then_some((&*tls.certificates, &*tls.key));
-    TlsConnector::from(queuebench_system::raft::tls::client(&tls.authority, identity).unwrap())
+    TlsConnector::from(queuebench_raft::tls::client(&tls.authority, identity).unwrap())
 }
 
 /// Status line with headers, and body.

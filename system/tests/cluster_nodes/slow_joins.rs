@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use queuebench_system::cluster::{ClusterKit, Options};
+use queuebench_cluster::{ClusterKit, Options};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},

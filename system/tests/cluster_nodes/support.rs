@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use queuebench_system::cluster::{Builder, ClusterKit, Hooks, Options, health::HealthSettings};
+use queuebench_cluster::{Builder, ClusterKit, Hooks, Options, health::HealthSettings};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use queuebench_system::cluster::{
+use queuebench_cluster::{
     Applied, Command, CommandOutput, NodeId, Operation,
     command::{ClusterConfig, LeaveReason},
     health::{FailureDetector, Report, VerdictInput},

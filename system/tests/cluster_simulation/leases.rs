@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use queuebench_system::cluster::{Applied, Command, Event, Operation};
+use queuebench_cluster::{Applied, Command, Event, Operation};
 
 /// A lease that ran out.
 #[derive(Clone, Debug)]

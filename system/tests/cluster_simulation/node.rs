@@ -7,7 +7,7 @@ use std::{
 };
 
 use jiff::{SignedDuration, Timestamp};
-use queuebench_system::cluster::{
+use queuebench_cluster::{
     Event, Member, Node, NodeId, State,
     clock::TermClock,
     command::AddNode,

@@ -1,6 +1,6 @@
 //! How messages and convergence grow with the number of nodes, up to a hundred; and how soon a death is agreed on.
 
-use queuebench_system::cluster::{Assignment, command::ClusterConfig};
+use queuebench_cluster::{Assignment, command::ClusterConfig};
 
 use super::world::{HEALTH, TICK_MS, World};
 

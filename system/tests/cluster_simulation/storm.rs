@@ -8,7 +8,7 @@ use std::{
 };
 
 use jiff::SignedDuration;
-use queuebench_system::cluster::{
+use queuebench_cluster::{
     Operation,
     command::{ClusterConfig, LeaveReason, RemoveNode, SetPartitions},
     reconcile::can_spare,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use queuebench_system::cluster::{
+use queuebench_cluster::{
     Applied, Event, NodeId, Operation, State,
     bytes64::Base64Bytes,
     command::LeaveReason,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use queuebench_system::raft::tls::TlsOptions;
+use queuebench_raft::tls::TlsOptions;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
 /// An authority and one certificate for this host, in files.

@@ -7,10 +7,8 @@ use std::{
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use queuebench_system::{
-    kv::client::{HttpAnswer, HttpClient, HttpError},
-    raft::tls::{TlsOptions, client},
-};
+use queuebench_kv::client::{HttpAnswer, HttpClient, HttpError};
+use queuebench_raft::tls::{TlsOptions, client};
 use serde_json::Value;
 use tempfile::TempDir;
 

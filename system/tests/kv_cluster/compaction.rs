@@ -2,15 +2,13 @@
 
 use std::{path::Path, time::Duration};
 
-use queuebench_system::{
-    kv::{
-        command::{Command, Delete, Operation, Step, Txn},
-        server::{KvConfig, KvServer},
-        service::{KvError, Limits},
-        store::Store,
-    },
-    raft::{identity::Membership, node::NodeConfig},
+use queuebench_kv::{
+    command::{Command, Delete, Operation, Step, Txn},
+    server::{KvConfig, KvServer},
+    service::{KvError, Limits},
+    store::Store,
 };
+use queuebench_raft::{identity::Membership, node::NodeConfig};
 use tokio::task::JoinSet;
 
 use crate::common::{listen, wait_for};

@@ -1,9 +1,7 @@
 //! A member whose state differs from the others'.
 
-use queuebench_system::{
-    kv::{command::Command, service::KvError},
-    raft::{machine::Machine as _, node::reads::ReadError},
-};
+use queuebench_kv::{command::Command, service::KvError};
+use queuebench_raft::{machine::Machine as _, node::reads::ReadError};
 
 use super::*;
 

@@ -14,18 +14,16 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use queuebench_system::{
-    kv::{
-        client::{KvClient, KvClientError},
-        server::KvServer,
-        service::Consistency,
-        store::Store,
-    },
-    raft::{
-        disk::memory::{Fault, MemoryDisk},
-        identity::Membership,
-        node::NodeConfig,
-    },
+use queuebench_kv::{
+    client::{KvClient, KvClientError},
+    server::KvServer,
+    service::Consistency,
+    store::Store,
+};
+use queuebench_raft::{
+    disk::memory::{Fault, MemoryDisk},
+    identity::Membership,
+    node::NodeConfig,
 };
 use tempfile::TempDir;
 use tokio::{net::TcpListener, task::JoinSet};

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use queuebench_system::kv::client::HttpClient;
+use queuebench_kv::client::HttpClient;
 use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, HEAL, body, others, until};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
-use queuebench_system::kv::grpc::proto::{CompareAndSetRequest, DeleteRequest, PutRequest};
+use queuebench_kv::grpc::proto::{CompareAndSetRequest, DeleteRequest, PutRequest};
 use tonic::Code;
 
 use crate::{

@@ -8,13 +8,11 @@ use std::{
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use queuebench_system::{
-    kv::{client::HttpClient, server::KvServer},
-    raft::{
-        disk::{Disk, DiskFile, RealDisk},
-        identity::Membership,
-        node::NodeConfig,
-    },
+use queuebench_kv::{client::HttpClient, server::KvServer};
+use queuebench_raft::{
+    disk::{Disk, DiskFile, RealDisk},
+    identity::Membership,
+    node::NodeConfig,
 };
 
 use crate::{

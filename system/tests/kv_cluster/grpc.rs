@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
-use queuebench_system::kv::grpc::proto::{
+use queuebench_kv::grpc::proto::{
     AddMemberRequest, CompareAndSetRequest, Consistency, DeleteRequest, GetRequest, PutRequest, RangeRequest,
     RemoveMemberRequest, StatusRequest, TransferLeadershipRequest, cluster_client::ClusterClient,
     key_value_client::KeyValueClient,

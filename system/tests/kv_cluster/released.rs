@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use queuebench_system::{
-    kv::{client::KvClient, server::KvServer, service::Consistency, store::Store},
-    raft::{identity::Membership, node::NodeConfig},
-};
+use queuebench_kv::{client::KvClient, server::KvServer, service::Consistency, store::Store};
+use queuebench_raft::{identity::Membership, node::NodeConfig};
 
 use crate::{
     cluster::{HEAL, until},

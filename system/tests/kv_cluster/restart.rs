@@ -8,7 +8,7 @@ use std::{
 };
 
 use http::StatusCode;
-use queuebench_system::kv::grpc::proto::{PutRequest, key_value_client::KeyValueClient};
+use queuebench_kv::grpc::proto::{PutRequest, key_value_client::KeyValueClient};
 
 use crate::{
     cluster::{Cluster, HEAL},

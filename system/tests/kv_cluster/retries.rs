@@ -5,21 +5,19 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::join_all};
 use http::{Method, StatusCode};
-use queuebench_system::{
-    kv::{
-        client::{FORWARD, HttpAnswer, KvClient},
-        command::Command,
-        grpc::proto::PutRequest,
-        server::KvServer,
-        service::{Kv, KvError, Limits},
-    },
-    raft::{
-        disk::memory::{Fault, MemoryDisk},
-        identity::Membership,
-        node::{NodeConfig, WriteError},
-    },
-    telemetry::metrics::Registry,
+use queuebench_kv::{
+    client::{FORWARD, HttpAnswer, KvClient},
+    command::Command,
+    grpc::proto::PutRequest,
+    server::KvServer,
+    service::{Kv, KvError, Limits},
 };
+use queuebench_raft::{
+    disk::memory::{Fault, MemoryDisk},
+    identity::Membership,
+    node::{NodeConfig, WriteError},
+};
+use queuebench_service::telemetry::metrics::Registry;
 use tempfile::TempDir;
 
 use crate::{

@@ -2,10 +2,8 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use queuebench_system::{
-    kv::client::HttpClient,
-    raft::tls::{Tls, TlsOptions, client},
-};
+use queuebench_kv::client::HttpClient;
+use queuebench_raft::tls::{Tls, TlsOptions, client};
 
 use crate::{
     cluster::{Cluster, HEAL, until},
@@ -36,7 +34,7 @@ async fn members_replicate_over_tls_and_clients_present_the_required_credentials
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn administration_and_replication_each_have_their_own_secret() {
-    use queuebench_system::kv::grpc::proto::{RemoveMemberRequest, cluster_client::ClusterClient};
+    use queuebench_kv::grpc::proto::{RemoveMemberRequest, cluster_client::ClusterClient};
 
     let cluster = Cluster::start(3, &["--admin-token=root", "--cluster-secret=peer"]).await;
     assert_eq!(cluster.write(Method::PUT, "/kv/k", "v").await.status, StatusCode::OK);

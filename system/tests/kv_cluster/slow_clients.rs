@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use http::Method;
-use queuebench_system::kv::client::KvClient;
+use queuebench_kv::client::KvClient;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpSocket, TcpStream},

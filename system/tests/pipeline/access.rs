@@ -1,7 +1,7 @@
 //! Access control: certificate and token rotation, and the warnings that the programs log at startup.
 
-use queuebench_system::pipeline::config::{GatewayConfig, ServerConfig, TlsConfig};
-use queuebench_system::pipeline::gateway;
+use queuebench_pipeline::config::{GatewayConfig, ServerConfig, TlsConfig};
+use queuebench_pipeline::gateway;
 use rcgen::{CertificateParams, KeyPair};
 
 use crate::client::{Http, eventually, nowhere};

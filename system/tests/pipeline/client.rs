@@ -9,14 +9,14 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::client::legacy::Client as Pool;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use queuebench_system::message::Message;
-use queuebench_system::pipeline::config::{
+use queuebench_pipeline::config::{
     GatewayConfig, IngestConfig, ProcessorConfig, ServerConfig, Settings, UpstreamConfig,
 };
-use queuebench_system::pipeline::embedded::{self, Embedded};
-use queuebench_system::pipeline::processor::{Parts, Processing, ProcessingError};
-use queuebench_system::pipeline::wire::DataMessage;
-use queuebench_system::queue::{Memory, MemoryConfig};
+use queuebench_pipeline::embedded::{self, Embedded};
+use queuebench_pipeline::processor::{Parts, Processing, ProcessingError};
+use queuebench_pipeline::wire::DataMessage;
+use queuebench_queue::message::Message;
+use queuebench_queue::{Memory, MemoryConfig};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_system::pipeline::config::{ProcessorConfig, ServerConfig};
-use queuebench_system::pipeline::processor::{Parts, ProcessingResult};
-use queuebench_system::pipeline::{gateway, ingest, processor};
-use queuebench_system::queue::{Memory, MemoryConfig};
+use queuebench_pipeline::config::{ProcessorConfig, ServerConfig};
+use queuebench_pipeline::processor::{Parts, ProcessingResult};
+use queuebench_pipeline::{gateway, ingest, processor};
+use queuebench_queue::{Memory, MemoryConfig};
 
 use crate::client::{Http, eventually, gateway_config, ingest_config, nowhere, pipeline, processor_config};
 
@@ -90,7 +90,7 @@ async fn nothing_acknowledged_is_lost_when_everything_stops_under_load() {
         ..Parts::over(queue)
     };
     let settings = crate::client::settings();
-    let pipeline = queuebench_system::pipeline::embedded::start_with(settings, parts).await.unwrap();
+    let pipeline = queuebench_pipeline::embedded::start_with(settings, parts).await.unwrap();
     let to = pipeline.address();
     let started = Arc::new(tokio::sync::Barrier::new(17));
     let mut clients = tokio::task::JoinSet::new();

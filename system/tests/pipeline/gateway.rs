@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{Method, Request};
 use http_body_util::Full;
-use queuebench_system::pipeline::config::GatewayConfig;
-use queuebench_system::pipeline::gateway;
-use queuebench_system::pipeline::wire::DataMessage;
+use queuebench_pipeline::config::GatewayConfig;
+use queuebench_pipeline::gateway;
+use queuebench_pipeline::wire::DataMessage;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::client::{

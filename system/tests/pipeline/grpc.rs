@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use prost::Message as _;
-use queuebench_system::pipeline::config::{GrpcConfig, ProcessorConfig, ServerConfig, UpstreamConfig};
-use queuebench_system::pipeline::grpc::proto::ingest_service_client::IngestServiceClient;
-use queuebench_system::pipeline::grpc::proto::{IngestRequest, IngestResponse};
-use queuebench_system::pipeline::grpc::{self, GrpcServer};
-use queuebench_system::pipeline::processor;
+use queuebench_pipeline::config::{GrpcConfig, ProcessorConfig, ServerConfig, UpstreamConfig};
+use queuebench_pipeline::grpc::proto::ingest_service_client::IngestServiceClient;
+use queuebench_pipeline::grpc::proto::{IngestRequest, IngestResponse};
+use queuebench_pipeline::grpc::{self, GrpcServer};
+use queuebench_pipeline::processor;
 use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request};

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use queuebench_system::pipeline::config::{GatewayConfig, ServerConfig, UpstreamConfig};
-use queuebench_system::pipeline::gateway::{self, Gateway};
-use queuebench_system::pipeline::{grpc, ingest};
+use queuebench_pipeline::config::{GatewayConfig, ServerConfig, UpstreamConfig};
+use queuebench_pipeline::gateway::{self, Gateway};
+use queuebench_pipeline::{grpc, ingest};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 

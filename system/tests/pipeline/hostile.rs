@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use queuebench_system::pipeline::config::{ProcessorConfig, ServerConfig};
-use queuebench_system::pipeline::embedded::{self, Embedded};
-use queuebench_system::pipeline::processor;
+use queuebench_pipeline::config::{ProcessorConfig, ServerConfig};
+use queuebench_pipeline::embedded::{self, Embedded};
+use queuebench_pipeline::processor;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 

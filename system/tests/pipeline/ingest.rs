@@ -3,7 +3,7 @@
 use http::Method;
 
 use crate::client::{Http, ingest_config, nowhere, pipeline};
-use queuebench_system::pipeline::ingest;
+use queuebench_pipeline::ingest;
 
 #[tokio::test]
 async fn accepted_bodies_get_a_fresh_id() {
@@ -102,8 +102,7 @@ async fn a_body_at_the_limit_gets_through_in_plain_http_too() {
 async fn validation_is_opt_in() {
     let (pipeline, http) = (pipeline().await, Http::new());
     let processor = format!("http://{}", pipeline.processor.address());
-    let strict =
-        queuebench_system::pipeline::config::IngestConfig { validate: true, ..ingest_config(&processor) };
+    let strict = queuebench_pipeline::config::IngestConfig { validate: true, ..ingest_config(&processor) };
     let strict = ingest::start(strict).await.unwrap();
     http.post(strict.address(), "/ingest", "{}").await.assert_plain(400, "Invalid request body");
     let answer = http.post(strict.address(), "/ingest", r#"{"source":"a","data":"b"}"#).await;

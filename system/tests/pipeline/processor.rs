@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use http::Method;
 use parking_lot::Mutex;
-use queuebench_system::pipeline::config::{ProcessorConfig, TlsConfig};
-use queuebench_system::pipeline::embedded;
-use queuebench_system::pipeline::processor::{self, Parts, Processing, ProcessingError, ProcessingResult};
-use queuebench_system::pipeline::wire::DataMessage;
-use queuebench_system::queue::{
+use queuebench_pipeline::config::{ProcessorConfig, TlsConfig};
+use queuebench_pipeline::embedded;
+use queuebench_pipeline::processor::{self, Parts, Processing, ProcessingError, ProcessingResult};
+use queuebench_pipeline::wire::DataMessage;
+use queuebench_queue::{
     Acknowledge, Delivery as _, Memory, MemoryConfig, Publisher as _, Queue as _, Submitted,
     SubscribeOptions, Subscriber as _, Token,
 };
@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 
 use crate::client::{Http, eventually, processor_config};
 
-fn memory(capacity: usize) -> Memory<queuebench_system::message::Message> {
+fn memory(capacity: usize) -> Memory<queuebench_queue::message::Message> {
     Memory::open(MemoryConfig { capacity, ..MemoryConfig::default() }).unwrap()
 }
 
@@ -244,7 +244,7 @@ async fn an_unparsable_message_becomes_a_dead_letter_at_once() {
     let queue = memory(10);
     let processor = processor::start_with(processor_config(), Parts::over(queue.clone())).await.unwrap();
     let publisher = queue.publisher(Arc::new(())).await.unwrap();
-    let junk = queuebench_system::message::Message::new(&b"\xff not json"[..]);
+    let junk = queuebench_queue::message::Message::new(&b"\xff not json"[..]);
     assert_eq!(publisher.publish(junk, Token(1)).await.unwrap(), Submitted::Acknowledged);
     let (http, to) = (Http::new(), processor.address());
     eventually("a dead letter", || http.json(to, "/stats"), |s| s["pool"]["ErrorCount"] == 1).await;
@@ -255,7 +255,7 @@ async fn an_unparsable_message_becomes_a_dead_letter_at_once() {
 #[tokio::test]
 async fn a_message_that_was_delivered_often_and_never_tried_is_processed() {
     let queue = memory(10);
-    let message = queuebench_system::message::Message::new(body("m-1", "x").into_bytes());
+    let message = queuebench_queue::message::Message::new(body("m-1", "x").into_bytes());
     let publisher = queue.publisher(Arc::new(())).await.unwrap();
     assert_eq!(publisher.publish(message, Token(1)).await.unwrap(), Submitted::Acknowledged);
     let config = processor_config();

@@ -4,11 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use queuebench_system::pipeline::config::{
-    IngestConfig, ProcessorConfig, Resolver, ServerConfig, UpstreamConfig,
-};
-use queuebench_system::pipeline::processor::{self, Processor};
-use queuebench_system::pipeline::{gateway, ingest};
+use queuebench_pipeline::config::{IngestConfig, ProcessorConfig, Resolver, ServerConfig, UpstreamConfig};
+use queuebench_pipeline::processor::{self, Processor};
+use queuebench_pipeline::{gateway, ingest};
 
 use crate::client::{Http, eventually, gateway_config, ingest_config, processor_config};
 

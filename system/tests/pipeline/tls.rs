@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use queuebench_system::pipeline::config::{Settings, TlsConfig};
-use queuebench_system::pipeline::embedded::{self, Embedded};
+use queuebench_pipeline::config::{Settings, TlsConfig};
+use queuebench_pipeline::embedded::{self, Embedded};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;

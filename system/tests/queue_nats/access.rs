@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use nkeys::KeyPair as Nkey;
-use queuebench_system::queue::nats::{Nats, NatsAuth, NatsConfig, NatsTls, Secret};
-use queuebench_system::queue::{Publisher, Queue};
+use queuebench_queue::nats::{Nats, NatsAuth, NatsConfig, NatsTls, Secret};
+use queuebench_queue::{Publisher, Queue};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
 use crate::server::Server;

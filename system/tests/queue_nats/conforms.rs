@@ -3,9 +3,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use queuebench_system::queue::QueueError;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
-use queuebench_system::queue::nats::{Nats, NatsConfig, NatsRetention};
+use queuebench_queue::QueueError;
+use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Requirements};
+use queuebench_queue::nats::{Nats, NatsConfig, NatsRetention};
 
 use crate::server::Server;
 

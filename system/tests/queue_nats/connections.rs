@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use queuebench_system::queue::nats::{Nats, NatsConfig};
-use queuebench_system::queue::{Outcome, Publisher, Queue};
+use queuebench_queue::nats::{Nats, NatsConfig};
+use queuebench_queue::{Outcome, Publisher, Queue};
 
 use crate::server::Server;
 use crate::sink::Sink;

@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use queuebench_system::queue::nats::{Nats, NatsConfig, NatsRetention};
-use queuebench_system::queue::{
-    Acknowledge, Delivery, Publisher, Queue, SingleQueue, SubscribeOptions, Subscriber,
-};
+use queuebench_queue::nats::{Nats, NatsConfig, NatsRetention};
+use queuebench_queue::{Acknowledge, Delivery, Publisher, Queue, SingleQueue, SubscribeOptions, Subscriber};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
@@ -253,10 +251,9 @@ async fn a_backlog_of_large_messages_does_not_overflow_the_connection() {
     let server = Server::start("");
     let (queue, _sink, publisher) = open_publisher(server.config("LARGE")).await;
     // Four times the server's `max_pending`, which the prefetch alone would let it send at once.
-    let large = queuebench_system::message::Message::new(vec![b'x'; 512 * 1024]);
+    let large = queuebench_queue::message::Message::new(vec![b'x'; 512 * 1024]);
     for number in 0..512 {
-        let _pending =
-            publisher.publish(large.clone(), queuebench_system::queue::Token(number)).await.unwrap();
+        let _pending = publisher.publish(large.clone(), queuebench_queue::Token(number)).await.unwrap();
         assert_eq!(publisher.flush(Duration::from_secs(20)).await, 0);
     }
     let mut subscriber = queue.subscriber(options(4_096)).await.unwrap();

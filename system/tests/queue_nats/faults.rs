@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures_executor::block_on;
 use futures_util::FutureExt;
-use queuebench_system::message::Message;
-use queuebench_system::queue::nats::{Nats, NatsConfig};
-use queuebench_system::queue::{
+use queuebench_queue::message::Message;
+use queuebench_queue::nats::{Nats, NatsConfig};
+use queuebench_queue::{
     Delivery, Outcome, Publisher, Queue, QueueError, RejectReason, Subscriber, Token, UnknownReason,
 };
 

@@ -16,9 +16,9 @@ mod sink;
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench_system::message::Message;
-use queuebench_system::queue::nats::{Nats, NatsConfig, NatsPublisher, NatsSubscriber};
-use queuebench_system::queue::{
+use queuebench_queue::message::Message;
+use queuebench_queue::nats::{Nats, NatsConfig, NatsPublisher, NatsSubscriber};
+use queuebench_queue::{
     Acknowledge, Delivery, Outcome, Publisher, Queue, SubscribeOptions, Subscriber, Token,
 };
 use server::Server;

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use queuebench_system::message::Message;
-use queuebench_system::queue::nats::{Nats, NatsConfig, NatsRetention, NatsStorage};
-use queuebench_system::queue::{
+use queuebench_queue::message::Message;
+use queuebench_queue::nats::{Nats, NatsConfig, NatsRetention, NatsStorage};
+use queuebench_queue::{
     Durability, Outcome, PublishError, Publisher, Queue, QueueError, RejectReason, Token,
 };
 

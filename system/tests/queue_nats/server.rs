@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use queuebench_system::queue::nats::NatsConfig;
+use queuebench_queue::nats::NatsConfig;
 
 use crate::common::{ChildProcess, free_port, show_log_if_panicking};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use queuebench_system::queue::{Completions, Outcome, Token};
+use queuebench_queue::{Completions, Outcome, Token};
 
 #[derive(Default)]
 pub(crate) struct Sink {

@@ -14,7 +14,7 @@ use openraft::{
     type_config::TypeConfigExt,
 };
 use proptest::prelude::*;
-use queuebench_system::raft::{
+use queuebench_raft::{
     disk::{
         Disk as _,
         memory::{Fault, MemoryDisk},

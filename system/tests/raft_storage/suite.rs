@@ -7,15 +7,13 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
     testing::log::{StoreBuilder, Suite},
 };
-use queuebench_system::{
-    kv::machine::KvMachine,
-    raft::{
-        disk::{Disk, memory::MemoryDisk},
-        log::{LogHandle, LogStore},
-        machine::Replica,
-        snapshot::SnapshotStore,
-        types::Types,
-    },
+use queuebench_kv::machine::KvMachine;
+use queuebench_raft::{
+    disk::{Disk, memory::MemoryDisk},
+    log::{LogHandle, LogStore},
+    machine::Replica,
+    snapshot::SnapshotStore,
+    types::Types,
 };
 use tokio::sync::Mutex;
 

@@ -10,7 +10,7 @@ use openraft::{
     type_config::TypeConfigExt,
     type_config::alias::{EntryOf, LogIdOf, VoteOf},
 };
-use queuebench_system::raft::{
+use queuebench_raft::{
     disk::{Disk, memory::MemoryDisk},
     log::{LogConfig, LogHandle, LogStore, OpenError},
     types::{Command, Types},

@@ -356,7 +356,7 @@ fn cluster_id(random: u128) -> String {
 
 #[cfg(test)]
 mod tests {
-    use queuebench_system::pipeline::config::ProcessorConfig;
+    use queuebench_pipeline::config::ProcessorConfig;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use queuebench_system::queue::Queue as _;
-use queuebench_system::queue::kafka::{Kafka, KafkaConfig};
+use queuebench_queue::Queue as _;
+use queuebench_queue::kafka::{Kafka, KafkaConfig};
 use queuebench_testcontainers::Server;
 
 use super::deployment::{Broker, Processors, QueueKind, message, until};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use async_nats::jetstream::{self, Context, consumer, stream};
-use queuebench_system::pipeline::wire::DataMessage;
+use queuebench_pipeline::wire::DataMessage;
 use queuebench_testcontainers::Server;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;

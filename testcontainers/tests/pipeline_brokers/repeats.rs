@@ -5,9 +5,9 @@ use std::sync::Arc;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use parking_lot::Mutex;
-use queuebench_system::pipeline::config::{ProcessorConfig, ServerConfig};
-use queuebench_system::pipeline::processor::{self, Processing, ProcessingError};
-use queuebench_system::pipeline::wire::DataMessage;
+use queuebench_pipeline::config::{ProcessorConfig, ServerConfig};
+use queuebench_pipeline::processor::{self, Processing, ProcessingError};
+use queuebench_pipeline::wire::DataMessage;
 use queuebench_testcontainers::Server;
 use tokio::sync::Semaphore;
 

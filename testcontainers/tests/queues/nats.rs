@@ -10,12 +10,10 @@ use std::time::{Duration, Instant};
 use async_nats::jetstream::consumer::{AckPolicy, PriorityPolicy, pull};
 use async_nats::jetstream::{self, stream};
 use futures_util::StreamExt as _;
-use queuebench_system::message::Message;
-use queuebench_system::queue::conformance::{
-    self, Capabilities, Factory, Full, Protocol, Relay, Requirements,
-};
-use queuebench_system::queue::nats::{Nats, NatsConfig, NatsRetention};
-use queuebench_system::queue::{
+use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Protocol, Relay, Requirements};
+use queuebench_queue::message::Message;
+use queuebench_queue::nats::{Nats, NatsConfig, NatsRetention};
+use queuebench_queue::{
     Acknowledge, Delivery, DepthError, Durability, Outcome, Producer, Queue, QueueError, SubscribeError,
     SubscribeOptions, Subscriber,
 };

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use queuebench_system::queue::Durability;
+use queuebench_queue::Durability;
 use queuebench_testcontainers::{Availability, Provisioner, Server, StartOptions, Via, survey};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, ResourceSpecifier};

@@ -25,7 +25,7 @@ pub(super) fn changed_defaults(config: &Value) -> impl Iterator<Item = String> {
 
 #[cfg(all(test, feature = "servers", feature = "pipeline"))]
 mod tests {
-    use queuebench_system::{cluster, pipeline::config::ProcessorConfig};
+    use queuebench_pipeline::config::ProcessorConfig;
     use serde_json::json;
 
     use super::*;
@@ -33,8 +33,8 @@ mod tests {
 
     #[test]
     fn the_defaults_are_those_of_the_programs() {
-        let (node, processor) = (cluster::Options::default(), ProcessorConfig::default());
-        let health = cluster::health::HealthSettings::default();
+        let (node, processor) = (queuebench_cluster::Options::default(), ProcessorConfig::default());
+        let health = queuebench_cluster::health::HealthSettings::default();
         let shipped = json!([
             health.interval.as_millis(),
             health.timeout.as_millis(),

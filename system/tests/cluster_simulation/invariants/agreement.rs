@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use queuebench_system::cluster::Assignment;
+use queuebench_cluster::Assignment;
 
 use crate::{node::Intent, storm::REPLICATION_FACTOR, world::World};
 

@@ -1,7 +1,7 @@
 //! Events arrive in order. Each process receives exactly the events of its log, with gaps only where a snapshot event
 //! replaces them. The events of a rebalance are complete and follow their cause.
 
-use queuebench_system::cluster::{Event, event::StateReplaced};
+use queuebench_cluster::{Event, event::StateReplaced};
 
 use crate::{node::SimNode, world::World};
 

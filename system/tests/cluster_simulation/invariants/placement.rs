@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use queuebench_system::cluster::{Assignment, Operation, Placement, State, event::Trigger};
+use queuebench_cluster::{Assignment, Operation, Placement, State, event::Trigger};
 
 use crate::{consensus::Entry, storm::REPLICATION_FACTOR, world::World};
 

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
-use queuebench_system::message::Message;
-use queuebench_system::queue::kafka::{Kafka, KafkaConfig, KafkaDelivery, KafkaPublisher, KafkaSubscriber};
-use queuebench_system::queue::{
+use queuebench_queue::kafka::{Kafka, KafkaConfig, KafkaDelivery, KafkaPublisher, KafkaSubscriber};
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     Acknowledge, Completions, Delivery, Outcome, Publisher, Queue, SubscribeOptions, Subscriber, Token,
 };
 use queuebench_testcontainers::{Running, Server, StartOptions, Via, start};

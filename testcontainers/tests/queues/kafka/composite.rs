@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use queuebench_system::queue::composite::Strategy;
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements, Verdict};
-use queuebench_system::queue::kafka::KafkaConfig;
-use queuebench_system::queue::nats::NatsConfig;
-use queuebench_system::queue::{AnyQueue, CompositeConfig, QueueConfig, QueueError};
+use queuebench_queue::composite::Strategy;
+use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Requirements, Verdict};
+use queuebench_queue::kafka::KafkaConfig;
+use queuebench_queue::nats::NatsConfig;
+use queuebench_queue::{AnyQueue, CompositeConfig, QueueConfig, QueueError};
 use queuebench_testcontainers::{MAX_PAYLOAD_BYTES, Running, Server};
 
 use super::common::{PATIENCE, fresh, own_server};

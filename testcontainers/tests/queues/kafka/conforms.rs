@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use queuebench_system::queue::conformance::{self, Capabilities, Factory, Full, Requirements};
-use queuebench_system::queue::driver::Driven;
-use queuebench_system::queue::kafka::{Kafka, StockKafka, Transactions};
-use queuebench_system::queue::{Client as _, Options, QueueError};
+use queuebench_queue::conformance::{self, Capabilities, Factory, Full, Requirements};
+use queuebench_queue::driver::Driven;
+use queuebench_queue::kafka::{Kafka, StockKafka, Transactions};
+use queuebench_queue::{Client as _, Options, QueueError};
 use queuebench_testcontainers::Server;
 use serde_json::json;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_executor::block_on;
-use queuebench_system::message::Message;
-use queuebench_system::queue::{
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     Acknowledge, Delivery, Outcome, PublishError, Publisher, Queue, RejectReason, Subscriber, Token,
 };
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use queuebench_system::queue::{Delivery, Outcome, Publisher, Queue, UnknownReason};
+use queuebench_queue::{Delivery, Outcome, Publisher, Queue, UnknownReason};
 use queuebench_testcontainers::Server;
 
 use super::common::{

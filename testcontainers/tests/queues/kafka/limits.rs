@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use queuebench_system::message::Message;
-use queuebench_system::queue::kafka::{Kafka, KafkaPublisher};
-use queuebench_system::queue::{Delivery, Outcome, PublishError, Publisher, RejectReason, Token};
+use queuebench_queue::kafka::{Kafka, KafkaPublisher};
+use queuebench_queue::message::Message;
+use queuebench_queue::{Delivery, Outcome, PublishError, Publisher, RejectReason, Token};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use queuebench_system::queue::kafka::{Kafka, KafkaConfig, Sasl, SaslMechanism, Secret, Tls};
+use queuebench_queue::kafka::{Kafka, KafkaConfig, Sasl, SaslMechanism, Secret, Tls};
 use queuebench_testcontainers::{
     Credentials, External, Needs, Port, Provisioner, Running, Server, StartOptions, Via, start, start_with,
 };

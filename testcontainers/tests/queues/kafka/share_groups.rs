@@ -1,7 +1,7 @@
 //! What share groups do beyond the conformance suite.
 
-use queuebench_system::queue::kafka::Kafka;
-use queuebench_system::queue::{Client as _, Delivery, Options, Queue};
+use queuebench_queue::kafka::Kafka;
+use queuebench_queue::{Client as _, Delivery, Options, Queue};
 use serde_json::json;
 
 use super::common::{

@@ -3,8 +3,8 @@
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use queuebench_system::queue::kafka::{Kafka, Sasl, SaslMechanism, Secret};
-use queuebench_system::queue::{DepthError, Durability, Queue, QueueError};
+use queuebench_queue::kafka::{Kafka, Sasl, SaslMechanism, Secret};
+use queuebench_queue::{DepthError, Durability, Queue, QueueError};
 
 use super::common::{
     PATIENCE, close_and_remove, eventually, fresh, open, publish_all, shared_topic, subscribe, take,

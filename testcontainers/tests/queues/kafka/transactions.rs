@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use queuebench_system::queue::kafka::{KafkaConfig, Transactions};
-use queuebench_system::queue::{
+use queuebench_queue::kafka::{KafkaConfig, Transactions};
+use queuebench_queue::{
     Delivery, DeliveryPromise, Outcome, PublishError, Publisher, Queue, RejectReason, Token,
 };
 

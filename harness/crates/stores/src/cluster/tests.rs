@@ -6,12 +6,12 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use queuebench_cluster::placement::partition_of;
 use queuebench_harness::event::Event;
 use queuebench_harness::plan::{Plan, Shard};
 use queuebench_harness::profile::{MessageIds, Profile};
 use queuebench_harness::trial::TrialSpec;
 use queuebench_model::{DeliveryVerdict, Trial};
-use queuebench_system::cluster::placement::partition_of;
 use tokio_util::sync::CancellationToken;
 
 use super::ClusterConfig;
