@@ -26,7 +26,6 @@ impl Server {
     }
 
     /// As [`url`](Self::url), or the address alone if the server's clients take no scheme.
-    #[doc(hidden)]
     pub fn client_url(self, address: &str) -> String {
         if self.recipe().has_url_scheme() { self.url(address) } else { address.to_owned() }
     }
@@ -47,7 +46,6 @@ impl Server {
     }
 
     /// Refuses what this system cannot do with the server as a child process.
-    #[doc(hidden)]
     pub fn check_as_process(self, durability: Durability, setup: &ServerSetup) -> Result<(), NeedsLinux> {
         if setup.cores.is_some() || setup.memory_bytes.is_some() {
             LinuxOnly::ProcessLimits.require()?;

@@ -1,5 +1,7 @@
 //! Starts real brokers and stores for tests and benchmarks, waits until they are ready, injects faults and stops them.
 //!
+//! This crate is internal, and any release may change it. A user's test starts a server with `queuebench::Broker`.
+//!
 //! [`start`] takes a [`Server`] and [`StartOptions`] and returns a [`Running`] server: at an address the user gave
 //! (`external`), in a container (`docker`), or as a child process (`native`), by default in that order. A server is
 //! ready when it answers a client in its own protocol and proves to be the one that was started; an open port is not
@@ -43,60 +45,38 @@
 //! | `running` | starts one server, and breaks, upgrades and stops it |
 //! | `cluster` | several of them |
 
+#![expect(missing_docs, reason = "internal: a comment stands only where a name does not say enough")]
+
 mod catalog;
 mod cluster;
 mod install;
 mod machine;
 mod recipe;
 mod request;
-pub mod require;
 mod running;
 mod servers;
 mod ways;
 
-#[doc(hidden)]
 pub use catalog::Release;
 pub use cluster::{Cluster, start_cluster, start_cluster_with};
 pub use install::Availability;
-#[doc(hidden)]
 pub use machine::{Cgroup, Cores, show_logs, show_logs_if_panicking};
 pub use machine::{Port, Service, ServiceError, ServiceSpec, Storage};
-#[doc(hidden)]
 pub use queuebench_faults::descendants;
-#[doc(inline)]
 pub use queuebench_faults::{Degradation, Disk, DiskFault, LinkFault};
-#[doc(hidden)]
 pub use recipe::limit::{LimitEvidence, ReachedLimit};
-#[doc(hidden)]
 pub use recipe::setup::AppliedSettings;
-#[doc(hidden)]
 pub use recipe::setup::settings::{Settings as ServerSettings, SetupError};
-#[doc(hidden)]
 pub use request::ServerSetup;
 pub use request::{
     ContainerNetwork, Credentials, External, FaultError, LogTail, MAX_PAYLOAD_BYTES, Needs, Progress,
     Provisioner, Server, StartError, StartOptions, UnknownWord, Via,
 };
 pub use running::Running;
-#[doc(hidden)]
 pub use running::extension::{Extension, install_pgmq};
-#[doc(hidden)]
 pub use running::missing::missing_tools;
 pub use running::start::{prepare, prepare_with, start, start_with, sweep};
 pub use running::survey::{ProvisionerStatus, survey};
 pub use ways::docker::engine_socket;
-#[doc(hidden)]
 pub use ways::docker::engine_version;
 pub use ways::{Ending, ServerInfo};
-
-/// Deprecated name of [`Server`].
-#[deprecated(note = "a backend is what is compared; this is its `Server`")]
-pub type Backend = Server;
-
-/// Deprecated name of [`ProvisionerStatus`].
-#[deprecated(note = "renamed to `ProvisionerStatus`")]
-pub type Way = ProvisionerStatus;
-
-/// Deprecated name of [`ServerInfo`].
-#[deprecated(note = "renamed to `ServerInfo`")]
-pub type Facts = ServerInfo;

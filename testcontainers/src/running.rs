@@ -117,7 +117,6 @@ impl Running {
     }
 
     /// The election timeout of a store's member that we started.
-    #[doc(hidden)]
     pub fn election_timeout(&self) -> Option<Duration> {
         let (_, configuration) = self.facts.configuration.first()?;
         self.backend.recipe().members()?.election_timeout(configuration)
@@ -135,7 +134,6 @@ impl Running {
     }
 
     /// Whether its load passes through a port that the container engine publishes.
-    #[doc(hidden)]
     pub fn is_published(&self) -> bool {
         matches!(&self.inner, Inner::Docker(server) if server.is_published())
     }
@@ -211,7 +209,6 @@ impl Running {
     }
 
     /// The end of its log, without control characters.
-    #[doc(hidden)]
     pub fn last_lines(&self, count: usize) -> Vec<String> {
         let lines = self.log_path().map(|log| crate::machine::log::tail(log, true).lines).unwrap_or_default();
         let last = &lines[lines.len().saturating_sub(count)..];
@@ -220,7 +217,6 @@ impl Running {
 
     /// Each time since the last call that it ended without [`kill`](Self::kill), [`restart`](Self::restart) or
     /// [`stop`](Self::stop).
-    #[doc(hidden)]
     pub fn take_endings(&self) -> BoxFuture<'_, Vec<Ending>> {
         Box::pin(async move {
             match &self.inner {
@@ -232,7 +228,6 @@ impl Running {
     }
 
     /// The cores that it is confined to.
-    #[doc(hidden)]
     pub fn cores(&self) -> Option<&Cores> {
         match &self.inner {
             Inner::Native(server) => server.cores.as_ref(),

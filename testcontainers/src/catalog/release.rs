@@ -8,7 +8,6 @@ use crate::request::{Request, Server, ServerSetup, StartError};
 
 impl Server {
     /// Why our own client cannot use the version that a user's `program` or `image` reports.
-    #[doc(hidden)]
     pub fn too_old(self, reported: &str) -> Option<String> {
         let releases =
             self.recipe().releases().first().filter(|_| self.recipe().old_releases_fail_our_client())?;
@@ -16,12 +15,10 @@ impl Server {
     }
 
     /// The name of the fork of this server that `word` means, as `Valkey` for `valkey`.
-    #[doc(hidden)]
     pub fn fork(self, word: &str) -> Option<&'static str> {
         self.forks().find(|name| name.eq_ignore_ascii_case(word))
     }
 
-    #[doc(hidden)]
     pub fn forks(self) -> impl Iterator<Item = &'static str> {
         self.recipe().releases().iter().skip(1).map(|releases| releases.name)
     }

@@ -10,7 +10,6 @@ mod tests;
 
 impl Server {
     /// Those lines of its log in which the server refuses a setting.
-    #[doc(hidden)]
     pub fn complaints_in(self, lines: &[String]) -> impl Iterator<Item = &String> {
         lines.iter().filter(move |line| !complaints(self, line).is_empty())
     }

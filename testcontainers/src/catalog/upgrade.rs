@@ -22,7 +22,6 @@ pub struct Release {
 
 impl Server {
     /// Whether the release of an upgrade, like `2.12.1` or `valkey@9.1`, can be one of this server.
-    #[doc(hidden)]
     pub fn takes_release(self, word: &str) -> bool {
         let is_its_name = |name: &str| canonical(name) == self.name() || self.fork(name).is_some();
         !self.recipe().releases().is_empty() && split(word).0.is_none_or(is_its_name)

@@ -44,7 +44,6 @@ impl External {
     }
 
     /// The variables with credentials for `server` that are set.
-    #[doc(hidden)]
     pub fn login_variables(server: Server) -> Vec<String> {
         let mut names = Self::possible_login_variables(server);
         names.retain(|name| from_environment(name).is_some());

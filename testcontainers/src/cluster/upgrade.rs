@@ -21,7 +21,6 @@ type Step = for<'a> fn(&'a dyn Members, &'a [String], &'a Change<'a>) -> BoxFutu
 
 impl Cluster {
     /// Does what the makers want done before the first member changes.
-    #[doc(hidden)]
     pub fn prepare_upgrade<'a>(
         &'a self,
         from: &Release,
@@ -33,7 +32,6 @@ impl Cluster {
     }
 
     /// Waits until the cluster has followed its last member to the new release.
-    #[doc(hidden)]
     pub fn confirm_upgrade<'a>(
         &'a self,
         from: &Release,
@@ -69,7 +67,6 @@ impl Cluster {
     }
 
     /// The member that changes last, so that the cluster elects a leader as seldom as possible.
-    #[doc(hidden)]
     pub fn last_to_upgrade<'a>(&'a self, queue: &'a str) -> LocalBoxFuture<'a, Option<usize>> {
         Box::pin(async move {
             let endpoints = self.endpoints();
@@ -82,7 +79,6 @@ impl Cluster {
     }
 
     /// Runs the makers' check that the cluster can do without this member. Two members never can.
-    #[doc(hidden)]
     pub fn until_spare(&self, member: usize) -> LocalBoxFuture<'_, Result<(), FaultError>> {
         let check = self.backend.recipe().upgrade_rules().await_spare.filter(|_| self.members.len() > 2);
         Box::pin(self.members[member].run_tool(check))

@@ -18,10 +18,10 @@ pub struct Cgroup {
 impl Cgroup {
     /// The group of this process for a controller such as `memory`, then those above it. The limits of all apply.
     pub fn own(controller: &str) -> Vec<Self> {
-        Self::of(process::own_pid(), controller).unwrap_or_default()
+        Self::holding_process(process::own_pid(), controller).unwrap_or_default()
     }
 
-    pub(crate) fn of(pid: i32, controller: &str) -> Option<Vec<Self>> {
+    pub(crate) fn holding_process(pid: i32, controller: &str) -> Option<Vec<Self>> {
         let groups = machine::cgroups_of(pid, controller)?;
         Some(groups.into_iter().map(|group| Self { folder: group.path, is_v2: group.is_v2 }).collect())
     }

@@ -1,6 +1,5 @@
 //! A call of a program, and the search for one on `PATH`.
 
-use std::env;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -29,9 +28,7 @@ impl Invocation {
 
 /// The first executable of this name on `PATH`.
 pub(crate) fn on_path(name: &str) -> Option<PathBuf> {
-    env::split_paths(&env::var_os("PATH")?)
-        .map(|directory| directory.join(name))
-        .find(|path| is_executable(path))
+    which::which(name).ok()
 }
 
 pub(crate) fn is_executable(path: &Path) -> bool {

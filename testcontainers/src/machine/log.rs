@@ -52,14 +52,12 @@ pub(crate) fn tail(path: &Path, kept: bool) -> LogTail {
 }
 
 /// Prints the last lines of the log at `path`, or of the logs below that folder.
-#[doc(hidden)]
 #[expect(clippy::print_stderr, reason = "the test harness captures this with the test's other output")]
 pub fn show_logs(path: &Path) {
     eprint!("{}", last_lines_below(path));
 }
 
 /// The same, but only while a test fails. Call it from a `Drop`, before the logs are removed.
-#[doc(hidden)]
 pub fn show_logs_if_panicking(path: &Path) {
     if std::thread::panicking() {
         show_logs(path);

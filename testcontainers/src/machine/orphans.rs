@@ -22,17 +22,17 @@ pub(crate) struct ProcessId {
 
 impl ProcessId {
     /// The living process of this pid.
-    pub(crate) fn of(pid: i32) -> Option<Self> {
+    pub(crate) fn living(pid: i32) -> Option<Self> {
         let found = process::of(pid)?;
         (!found.has_ended).then_some(Self { pid, start_ticks: found.start })
     }
 
     pub(crate) fn own() -> Option<Self> {
-        Self::of(process::own_pid())
+        Self::living(process::own_pid())
     }
 
     pub(crate) fn is_alive(self) -> bool {
-        Self::of(self.pid) == Some(self)
+        Self::living(self.pid) == Some(self)
     }
 }
 
@@ -74,7 +74,7 @@ impl Record {
     }
 
     pub(crate) fn set_server(&mut self, pid: i32) -> io::Result<()> {
-        self.entry.server = ProcessId::of(pid);
+        self.entry.server = ProcessId::living(pid);
         self.write()
     }
 

@@ -41,7 +41,7 @@ impl Process {
         let mut command = die_with_parent(invocation);
         // Cargo sets it for the compiler. A program that uses jemalloc would read it too.
         command.env_remove("MALLOC_CONF");
-        Self::of(command, invocation, log, None).await
+        Self::from_command(command, invocation, log, None).await
     }
 
     /// As [`spawn`](Self::spawn), with only the variables that a server may inherit.
@@ -52,10 +52,10 @@ impl Process {
     ) -> io::Result<Self> {
         let mut command = die_with_parent(invocation);
         command.env_clear().envs(super::environment::of_server());
-        Self::of(command, invocation, log, cores).await
+        Self::from_command(command, invocation, log, cores).await
     }
 
-    async fn of(
+    async fn from_command(
         mut command: Command,
         invocation: &Invocation,
         log: &Path,

@@ -50,7 +50,6 @@ pub struct ReachedLimit {
 
 /// What is known of a server after a trial.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct LimitEvidence {
     /// Lines of its log, its errors and its counters.
     pub said: String,

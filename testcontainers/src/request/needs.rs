@@ -23,10 +23,8 @@ pub struct Needs {
     pub payload_bytes: usize,
     /// The most connections that clients hold at once.
     pub connections: usize,
-    #[doc(hidden)]
     pub setup: ServerSetup,
     /// The user's client settings, without which the probe may not get into a given Kafka.
-    #[doc(hidden)]
     pub kafka_client: Option<Box<queuebench_queue::kafka::KafkaConfig>>,
 }
 

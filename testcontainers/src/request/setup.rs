@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 /// The default is our usual server. Every replica gets the same setup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct ServerSetup {
     pub version: Option<String>,
     /// A fork that takes the server's place, from [`Server::fork`](crate::Server::fork).

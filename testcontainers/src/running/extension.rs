@@ -11,7 +11,6 @@ type Install = for<'a> fn(&'a Running, &'a StartOptions) -> LocalBoxFuture<'a, R
 
 /// An addition to one kind of server.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Extension {
     pub name: &'static str,
     pub server: Server,
@@ -49,7 +48,6 @@ impl Extension {
 }
 
 /// Installs pgmq unless the server has it. A server that was given by its address is left as it is.
-#[doc(hidden)]
 pub fn install_pgmq<'a>(
     server: &'a Running,
     options: &'a StartOptions,

@@ -12,7 +12,6 @@ const COUNT_LIMIT: Duration = Duration::from_secs(5);
 
 impl Running {
     /// The limits that `evidence` shows.
-    #[doc(hidden)]
     pub fn limits_in(&self, evidence: &LimitEvidence) -> Vec<ReachedLimit> {
         let limits = self.backend().recipe().limits().iter();
         limits.filter_map(|limit| limit.find(evidence, || self.current_settings())).collect()
@@ -30,13 +29,11 @@ impl Running {
 
     /// The lines that raised an alarm which still stands at the end of the log. `read_log` is called only for a server
     /// that has alarms.
-    #[doc(hidden)]
     pub fn standing_alarms(&self, read_log: &dyn Fn() -> String) -> Vec<String> {
         self.backend().recipe().standing_alarms(read_log)
     }
 
     /// Counts what the server does without logging it, such as evictions. Empty if it does not answer.
-    #[doc(hidden)]
     pub fn limit_counters(&self) -> LocalBoxFuture<'_, Vec<(String, u64)>> {
         Box::pin(async move {
             let Some(asking) = self.backend().recipe().limit_counters(self.address()) else {

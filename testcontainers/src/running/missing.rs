@@ -10,7 +10,6 @@ use crate::ways::docker::Engine;
 const GET_MICROMAMBA: &str = "bash <(curl -L https://micro.mamba.pm/install.sh)";
 
 /// Lines with all that is missing for these servers, and with one command that gets it. Empty if nothing is.
-#[doc(hidden)]
 pub fn missing_tools(servers: &[(Server, StartOptions, ServerSetup)]) -> LocalBoxFuture<'_, Vec<String>> {
     Box::pin(async move {
         let mut lines = Vec::new();

@@ -64,7 +64,6 @@ pub fn prepare(backend: Server, options: &StartOptions) -> LocalBoxFuture<'_, Re
 }
 
 /// As [`prepare`], for the release that `needs` ask for. Returns the provisioner that has it.
-#[doc(hidden)]
 pub fn prepare_with(
     backend: Server,
     options: StartOptions,

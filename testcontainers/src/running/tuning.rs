@@ -4,7 +4,6 @@ use crate::running::Running;
 
 impl Running {
     /// The settings that can change a figure and are not the maker's defaults, each as `key=value`.
-    #[doc(hidden)]
     pub fn changed_defaults(&self) -> Vec<String> {
         let defaults = self.backend().recipe().defaults();
         let lines = self.facts().configuration.iter().flat_map(|(_, text)| text.lines());
@@ -13,7 +12,6 @@ impl Running {
 
     /// The limits that the server's configuration raises, and that as shipped would refuse messages of `payload_bytes` or so
     /// many `clients`. Each is its key and the maker's default.
-    #[doc(hidden)]
     pub fn raised_limits(&self, payload_bytes: usize, clients: usize) -> Vec<(&'static str, &'static str)> {
         let recipe = self.backend().recipe();
         let changed = self.changed_defaults();
@@ -30,7 +28,6 @@ impl Running {
     }
 
     /// The memory that the server reserves whatever the load, if that is known.
-    #[doc(hidden)]
     pub fn fixed_heap_bytes(&self) -> Option<u64> {
         self.backend()
             .recipe()

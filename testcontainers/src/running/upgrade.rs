@@ -32,7 +32,6 @@ impl Running {
     }
 
     /// Pulls or installs a release for [`upgrade`](Self::upgrade), in the way in which this server was started.
-    #[doc(hidden)]
     pub fn obtain<'a>(
         &'a self,
         release: &Release,
@@ -46,7 +45,6 @@ impl Running {
 
     /// Stops the server as its makers advise, and starts `release` at the same address on the same data. `None` is the
     /// release that it was started with. Returns the version that it then reports; [`version`](Self::version) stays.
-    #[doc(hidden)]
     pub fn upgrade<'a>(
         &'a self,
         release: Option<&'a Release>,
@@ -63,13 +61,11 @@ impl Running {
     }
 
     /// Enables the features of the running release in the whole cluster, if its makers want that around an upgrade.
-    #[doc(hidden)]
     pub fn enable_features(&self) -> LocalBoxFuture<'_, Result<(), FaultError>> {
         Box::pin(self.run_tool(self.backend.recipe().upgrade_rules().enable_features))
     }
 
     /// Waits after an upgrade until [`enable_features`](Self::enable_features) is safe.
-    #[doc(hidden)]
     pub fn await_features(&self) -> LocalBoxFuture<'_, Result<(), FaultError>> {
         Box::pin(self.run_tool(self.backend.recipe().upgrade_rules().await_features))
     }
@@ -93,7 +89,6 @@ impl Running {
     }
 
     /// Checks that the settings of `release`, which it runs now, are in effect. It must be the first of its cluster.
-    #[doc(hidden)]
     pub fn check_settings<'a>(&'a self, release: &'a Release) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let Some((request, _)) = self.request() else { return Ok(()) };
@@ -108,7 +103,6 @@ impl Running {
 
 impl Server {
     /// Makes the running release of all `members` write the files that a long life leaves.
-    #[doc(hidden)]
     pub fn write_lasting_files(self, members: &[Running]) -> LocalBoxFuture<'_, Result<(), FaultError>> {
         Box::pin(async move {
             for member in members {
@@ -124,13 +118,11 @@ impl Server {
     }
 
     /// Takes the makers' step after which `members` cannot go back to an older minor version.
-    #[doc(hidden)]
     pub fn finalize_upgrade(self, members: &[Running]) -> LocalBoxFuture<'_, Result<(), FaultError>> {
         Box::pin(self.repeat_step(members, "finalized", |recipe, members| recipe.finalize_upgrade(members)))
     }
 
     /// Gives `members` back what they led before their restarts.
-    #[doc(hidden)]
     pub fn balance_leaders(self, members: &[Running]) -> LocalBoxFuture<'_, Result<(), FaultError>> {
         Box::pin(self.repeat_step(members, "balanced", |recipe, members| recipe.balance_leaders(members)))
     }

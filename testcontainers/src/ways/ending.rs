@@ -5,7 +5,6 @@ use std::path::Path;
 use crate::machine::{MemoryKills, log};
 
 /// How a server ended by itself, or by a signal from outside.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Ending {
     /// The name of its log, without `.log`.

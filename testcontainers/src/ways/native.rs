@@ -165,7 +165,7 @@ impl NativeServer {
         self.note_ending(&mut state);
         state.endings.is_known = true;
         let process = self.running_process(&state)?;
-        let family: Vec<_> = descendants(process.pid()).into_iter().filter_map(ProcessId::of).collect();
+        let family: Vec<_> = descendants(process.pid()).into_iter().filter_map(ProcessId::living).collect();
         self.signal(process, Signal::KILL, "killed")?;
         let gone = async {
             process.exited().await;

@@ -1,5 +1,5 @@
-//! Links and disks that can be broken: TCP proxies between the members of a cluster, and a FUSE file system. Use them
-//! through `queuebench-testcontainers`.
+//! Links and disks that can be broken: TCP proxies between the members of a cluster, and a FUSE file system. This crate is
+//! internal, and any release may change it.
 //!
 //! A server's traffic passes through this code while it is measured, so this crate is optimised. The code that starts
 //! and stops servers is not, which saves build time.

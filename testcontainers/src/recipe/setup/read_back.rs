@@ -10,7 +10,6 @@ use super::settings::Settings;
 
 /// What a started server made of a user's settings.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct AppliedSettings {
     /// Each setting with the value that the server reports, or else with the one that it accepted.
     pub values: BTreeMap<String, String>,

@@ -12,7 +12,6 @@ use crate::request::ServerSetup;
 
 /// Why a setup cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[doc(hidden)]
 pub enum SetupError {
     #[error("server_file: {0}")]
     File(String),
@@ -21,7 +20,6 @@ pub enum SetupError {
 }
 
 /// What a server gets of a user's file and settings.
-#[doc(hidden)]
 pub struct Settings {
     pub(crate) dialect: &'static dyn Dialect,
     pub(crate) taken: BTreeMap<String, Setting>,

@@ -1,4 +1,6 @@
 //! Just enough of Kafka's protocol for the requests that our client library lacks. It works over plaintext only.
+//!
+//! The crate `kafka-protocol` would add 99,000 generated lines to every first build, for these few requests.
 
 use std::io;
 

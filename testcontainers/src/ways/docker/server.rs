@@ -158,7 +158,8 @@ impl DockerServer {
         state.endings.is_known = false;
         let pid = self.find_pid(&id).await;
         self.pid.store(pid, Ordering::Relaxed);
-        let groups = self.layout.needs.setup.memory_bytes.and_then(|_| Cgroup::of(pid, "memory"));
+        let groups =
+            self.layout.needs.setup.memory_bytes.and_then(|_| Cgroup::holding_process(pid, "memory"));
         state.endings.kills = groups.into_iter().flatten().next().map(MemoryKills::from_now);
         Ok(workspace.version(ready, log_start).await)
     }
