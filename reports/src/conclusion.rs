@@ -82,7 +82,7 @@ pub use statistics::{
 pub use subject::{Counts, StageCounts, SubjectConclusion};
 pub use summarize::{follow_gates, summarize};
 
-use table::Table;
+use table::VerdictTable;
 
 /// The words of each verdict, the worst first.
 const CONSISTENCY: [&str; 3] = ["violated", "undecided", "linearizable"];
@@ -125,7 +125,7 @@ pub enum Ending {
 impl Conclusion {
     /// Of a run that is no sweep. Its statistics must be filled in.
     pub fn of(run: &Run) -> Self {
-        Self::of_run(run, &Table::of(run), Vec::new())
+        Self::of_run(run, &VerdictTable::from_run(run), Vec::new())
     }
 
     #[cfg(test)]
@@ -133,12 +133,12 @@ impl Conclusion {
         Self::of(&Run::decode(record))
     }
 
-    fn of_run(whole: &Run, table: &Table, points: Vec<Self>) -> Self {
-        let objective = Objective::of(whole);
+    fn of_run(whole: &Run, table: &VerdictTable, points: Vec<Self>) -> Self {
+        let objective = Objective::from_run(whole);
         let subjects: Vec<_> = whole
             .subjects
             .iter()
-            .map(|subject| SubjectConclusion::of(whole, table, subject, objective.as_ref()))
+            .map(|subject| SubjectConclusion::from_subject(whole, table, subject, objective.as_ref()))
             .collect();
 
         let mut findings = findings::of_run(whole, table, &subjects);
@@ -159,7 +159,7 @@ impl Conclusion {
             .iter()
             .any(|finding| matches!(finding.kind, FindingKind::NotVerified | FindingKind::NoFaultInjected));
         let has_measured = has_measured(whole) || points.iter().any(|point| point.has_measured);
-        let ending = match Ending::of(&whole.verdicts, whole.partial, unmet) {
+        let ending = match Ending::from_verdicts(&whole.verdicts, whole.partial, unmet) {
             // A CI would take a failed limit for a regression.
             Ending::GateFailed | Ending::ObjectiveNotMet | Ending::ObjectiveNotJudged if !has_measured => {
                 if whole.partial {
@@ -172,7 +172,7 @@ impl Conclusion {
             Ending::Done if is_unproven => Ending::NotVerified,
             ending => ending,
         };
-        Self { ending, findings, subjects, points, curve: Curves::of(whole), objective, has_measured }
+        Self { ending, findings, subjects, points, curve: Curves::from_run(whole), objective, has_measured }
     }
 
     pub(crate) fn subject(&self, name: &str) -> Option<&SubjectConclusion> {
@@ -207,7 +207,11 @@ fn unmet_objective(whole: &Run, verdicts: &[Verdict], is_measured: bool) -> Opti
 }
 
 impl Ending {
-    pub(crate) fn of(verdicts: &Verdicts, is_partial: bool, unmet_objective: Option<Self>) -> Self {
+    pub(crate) fn from_verdicts(
+        verdicts: &Verdicts,
+        is_partial: bool,
+        unmet_objective: Option<Self>,
+    ) -> Self {
         let (delivery, consistency) = (verdicts.delivery, verdicts.consistency.as_deref());
         if delivery == Some(DeliveryVerdict::Violated) || consistency == Some("violated") {
             Self::PromiseBroken

@@ -3,7 +3,7 @@
 use queuebench_outputs::listings;
 
 use crate::{
-    conclusion::{self, Concluded, RunComparison, undecided::Undecided},
+    conclusion::{self, Concluded, undecided::Undecided},
     record,
     run::Run,
     views::{history::Row, listings::bars},
@@ -24,7 +24,7 @@ pub mod terminal;
 
 /// Builds the answer. The run's statistics must be filled in.
 pub fn answer(run: &record::Run) -> Answer {
-    Answer::of(&concluded(run))
+    Answer::from_run(&concluded(run))
 }
 
 /// The results of a run that is under way. Its statistics must be filled in.
@@ -49,13 +49,9 @@ pub fn summarize(run: &mut record::Run) {
     run.judge_with(conclusion::summarize);
 }
 
-/// Names of the measured phases of a run, in order of time.
-pub fn measured_phases(run: &record::Run) -> Vec<String> {
-    Run::decode(run).measured_phases()
-}
-
 /// Every key metric that both runs measured for the same subject and phase.
-pub fn compare_runs(first: &record::Run, second: &record::Run) -> Vec<RunComparison> {
+#[cfg(test)]
+pub(crate) fn compare_runs(first: &record::Run, second: &record::Run) -> Vec<conclusion::RunComparison> {
     concluded(first).compared_with(&concluded(second))
 }
 
@@ -70,7 +66,7 @@ pub fn imprecise(run: &record::Run) -> Vec<Undecided> {
     conclusion::undecided::imprecise(&Run::decode(run))
 }
 
-/// The released record goes no further than this folder.
+/// The stored form goes no further than this folder.
 fn concluded(record: &record::Run) -> Concluded {
-    Concluded::of(Run::decode(record))
+    Concluded::from_run(Run::decode(record))
 }

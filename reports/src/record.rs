@@ -13,7 +13,6 @@ mod gate;
 
 pub use environment::{ContainerEngine, Environment};
 pub use gate::{AgainstBaseline, GateResult};
-#[doc(inline)]
 pub use queuebench_model::{
     Backlog, Capacity, CapacityLimit, CapacitySearch, Delivery, DeliveryVerdict, Durability, Failover,
     Interval, Latency, LoadVerdict, Model, Outcome, PhaseSummary, Probe, ProbeKind, Promise, Provisioner,
@@ -75,11 +74,6 @@ pub struct Run {
 }
 
 impl Run {
-    /// The profile's name, for headings.
-    pub fn profile_name(&self) -> &str {
-        self.profile.get("name").and_then(serde_json::Value::as_str).unwrap_or("unnamed")
-    }
-
     /// The subject of that name.
     pub(crate) fn subject(&self, name: &str) -> Option<&Subject> {
         self.subjects.iter().find(|subject| subject.name == name)
@@ -166,7 +160,3 @@ pub struct Calibration {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed_per_s: Option<f64>,
 }
-
-/// Deprecated name of [`Failover`].
-#[deprecated(note = "renamed to `Failover`")]
-pub type Death = Failover;

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::warnings::{bottleneck::what_to_raise, not_watched};
 use crate::{
     conclusion::{
-        Concluded, Range, SubjectConclusion, Table,
+        Concluded, Range, SubjectConclusion, VerdictTable,
         statistics::{Rule, is_busy},
     },
     run::{Run, Warning, WarningCode},
@@ -39,7 +39,7 @@ pub(crate) struct Placed<'r> {
 
 /// Places the warnings of a run. `is_open` says that more trials may change its answer.
 pub(crate) fn place(run: &Concluded, is_open: bool) -> Placed<'_> {
-    let question = Question::of(run);
+    let question = Question::asked_by(run);
     let mut alike = IndexMap::<_, (String, Vec<&Warning>)>::new();
     let mut notes = Vec::new();
     for warning in &run.warnings {
@@ -61,7 +61,7 @@ pub(crate) fn place(run: &Concluded, is_open: bool) -> Placed<'_> {
         }
         warnings.push(warning);
     }
-    let caveats = alike.into_values().map(|(text, warnings)| Caveat::of(&text, &warnings));
+    let caveats = alike.into_values().map(|(text, warnings)| Caveat::from_warnings(&text, &warnings));
     Placed { caveats: caveats.chain(undecided_caveat(run, is_open)).collect(), notes }
 }
 
@@ -71,7 +71,7 @@ impl Caveat {
     }
 
     /// `text` is about the first of `warnings`, which are alike.
-    fn of(text: &str, warnings: &[&Warning]) -> Self {
+    fn from_warnings(text: &str, warnings: &[&Warning]) -> Self {
         let mut others: Vec<&str> =
             warnings.iter().filter_map(|warning| warning.subject.as_deref()).collect();
         others.retain(|name| Some(*name) != warnings[0].subject.as_deref());
@@ -149,7 +149,7 @@ pub(crate) fn is_routine(run: &Concluded, note: &Warning) -> bool {
 /// What a run was asked.
 struct Question<'r> {
     run: &'r Run,
-    table: &'r Table,
+    table: &'r VerdictTable,
     concluded: &'r Concluded,
     /// The figures that the answer rests on, each with its phase.
     figures: Vec<(Metric, String)>,
@@ -158,7 +158,7 @@ struct Question<'r> {
 }
 
 impl<'r> Question<'r> {
-    fn of(concluded: &'r Concluded) -> Self {
+    fn asked_by(concluded: &'r Concluded) -> Self {
         let (run, objective) = (&*concluded.run, concluded.objective());
         let (events, mut usual) = concluded.ranking_metrics();
         // A curve takes the place of that ranking, and marks its own points.

@@ -5,7 +5,7 @@ use queuebench_model::{Metric, Subject};
 use super::{
     own_choice::Stake,
     statistics::Rule,
-    table::{Compared, Pairing, Table},
+    table::{Compared, Pairing, VerdictTable},
 };
 use crate::{
     record::{Comparison, ComparisonVerdict},
@@ -26,9 +26,9 @@ pub const KEY_METRICS: [Metric; 9] = [
 ];
 
 /// Every pair of subjects, on every key metric, in every measured phase that both went through.
-pub(super) fn of_all(run: &Run, table: &Table) -> Vec<Comparison> {
+pub(super) fn of_all(run: &Run, table: &VerdictTable) -> Vec<Comparison> {
     let mut comparisons = Vec::new();
-    let pairing = Pairing::InRounds(Rule::of(run));
+    let pairing = Pairing::InRounds(Rule::for_run(run));
     // After a capacity search each subject was measured at its own rate, so only throughput is comparable.
     let metrics = if run.capacity.is_some() {
         vec![Metric::Throughput]
@@ -46,7 +46,8 @@ pub(super) fn of_all(run: &Run, table: &Table) -> Vec<Comparison> {
                         continue;
                     };
                     let owes_lead = |better, worse| {
-                        let [better, worse] = [better, worse].map(|it| Stake::of(table, it, &phase, metric));
+                        let [better, worse] =
+                            [better, worse].map(|it| Stake::in_figure(table, it, &phase, metric));
                         better.zip(worse).is_some_and(|(better, worse)| better.owes_lead_to_us(&worse))
                     };
                     let verdict = match verdict {

@@ -8,7 +8,7 @@ use queuebench_model::{self as model, CapacitySearch, Metric, NOISE_THRESHOLD, P
 
 use super::{
     Conclusion, Curves, Finding, FindingKind, Group, PhaseMetric, Replay, RunComparison, SubjectConclusion,
-    Table,
+    VerdictTable,
     finding::Breach,
     gate::canonical_load,
     groups,
@@ -60,24 +60,24 @@ pub(crate) struct Concluded {
     /// `None` unless the load is open, and changes or meets a fault.
     pub(crate) replay: Option<Replay>,
     pub(super) run: Arc<Run>,
-    pub(super) table: Arc<Table>,
+    pub(super) table: Arc<VerdictTable>,
     conclusion: Conclusion,
 }
 
 impl Concluded {
     /// The run's statistics must be filled in.
-    pub(crate) fn of(run: Run) -> Self {
+    pub(crate) fn from_run(run: Run) -> Self {
         Self::with_points(run, Vec::new())
     }
 
     #[cfg(test)]
     pub(crate) fn of_record(record: &crate::record::Run) -> Self {
-        Self::of(Run::decode(record))
+        Self::from_run(Run::decode(record))
     }
 
     pub(super) fn with_points(run: Run, points: Vec<Conclusion>) -> Self {
         let run = Arc::new(run);
-        let table = Arc::new(Table::of(&run));
+        let table = Arc::new(VerdictTable::from_run(&run));
         Self {
             id: run.id.clone(),
             name: run.name.clone(),
@@ -96,12 +96,12 @@ impl Concluded {
             gates: run.gates.clone(),
             calibration: run.calibration,
             verdicts: run.verdicts.clone(),
-            subjects: (0..run.subjects.len()).map(|index| Subject::of(&run, &table, index)).collect(),
+            subjects: (0..run.subjects.len()).map(|index| Subject::in_run(&run, &table, index)).collect(),
             kind: run.kind(),
             counted: run.counted(),
             pacing: run.pacing(),
-            rule: Rule::of(&run),
-            replay: Replay::of(&run, &table),
+            rule: Rule::for_run(&run),
+            replay: Replay::from_run(&run, &table),
             conclusion: Conclusion::of_run(&run, &table, points),
             run,
             table,

@@ -3,7 +3,7 @@
 use queuebench_model::{ConsumerFigures, Phase, Subject, Verdict};
 
 use crate::{
-    conclusion::{Concluded, Objective, Table, statistics::median},
+    conclusion::{Concluded, Objective, VerdictTable, statistics::median},
     run::Run,
     text::{count, in_millis, rounded},
 };
@@ -24,11 +24,16 @@ const OFTEN_BUSY: f64 = 0.5;
 const ROUND_TRIPS_PER_JOB: std::ops::Range<f64> = 0.5..3.0;
 
 /// What held a subject's consumers back, like `4 of 8 consumers had no partition`.
-pub(super) fn consumer_limit(run: &Run, table: &Table, subject: &Subject) -> Option<String> {
+pub(super) fn consumer_limit(run: &Run, table: &VerdictTable, subject: &Subject) -> Option<String> {
     run.measured_phases().iter().find_map(|phase| consumer_limit_in(run, table, subject, phase))
 }
 
-pub(super) fn consumer_limit_in(run: &Run, table: &Table, subject: &Subject, phase: &str) -> Option<String> {
+pub(super) fn consumer_limit_in(
+    run: &Run,
+    table: &VerdictTable,
+    subject: &Subject,
+    phase: &str,
+) -> Option<String> {
     let trials = || subject.counted(phase).map(|(_, phase)| phase);
     // If nobody had a partition, the group had not formed. That is no lack of partitions.
     if let Some((idle @ 1.., all)) = trials().filter_map(|phase| phase.unassigned).min()
@@ -186,7 +191,8 @@ mod tests {
             run.subjects[2].trials[0].phases[1].edit(|phase| phase.unassigned = Some((idle, 2)));
             let run = Run::decode(&run);
             assert_eq!(
-                consumer_limit_in(&run, &Table::of(&run), &run.subjects[2], "steady-2k").as_deref(),
+                consumer_limit_in(&run, &VerdictTable::from_run(&run), &run.subjects[2], "steady-2k")
+                    .as_deref(),
                 wanted
             );
         }
@@ -203,7 +209,8 @@ mod tests {
             let figures = ConsumerFigures { busy: vec![Some(0.4)], ..ConsumerFigures::default() };
             trial.phases[1].edit(|phase| phase.consumers = Some(figures));
             let run = Run::decode(&run);
-            let limit = consumer_limit_in(&run, &Table::of(&run), &run.subjects[1], "steady-2k").unwrap();
+            let limit = consumer_limit_in(&run, &VerdictTable::from_run(&run), &run.subjects[1], "steady-2k")
+                .unwrap();
             assert_eq!(limit.contains("busy at its peak"), is_doubted, "{limit}");
         }
     }

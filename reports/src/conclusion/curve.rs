@@ -68,7 +68,7 @@ impl Curves {
     }
 
     /// `None` if the run measured no curve.
-    pub(super) fn of(run: &Run) -> Option<Self> {
+    pub(super) fn from_run(run: &Run) -> Option<Self> {
         let curve = |subject: &Subject| SubjectCurve {
             holds: subject.curve.holds.clone(),
             ended_early: subject.curve.ended_early.clone(),
@@ -176,7 +176,7 @@ fn groups(subjects: &[SubjectCurve]) -> Vec<Vec<&SubjectCurve>> {
 /// Our queue in the process runs in the threads that make and check its messages. Unless its consumers have jobs, nothing
 /// else uses the cores.
 fn runs_only_the_harness(subject: &Subject) -> bool {
-    SubjectKind::of(subject).is_yardstick && subject.phases().all(|phase| phase.consumers.is_none())
+    SubjectKind::from_subject(subject).is_yardstick && subject.phases().all(|phase| phase.consumers.is_none())
 }
 
 /// Each rate once, rising.
@@ -193,7 +193,7 @@ impl SubjectCurve {
             curve.charge_full_machine_to_harness();
         }
         // A curve has no faults, so no phase is named.
-        let conditions = Conditions::of(subject, "");
+        let conditions = Conditions::in_phase(subject, "");
         let holdings = subject.trials.iter().take(1).flat_map(|trial| &trial.holdings);
         let children = holdings.map(|holding| holding.child.clone()).collect();
         let clock_error_us = subject.phases().map(|phase| phase.clocks.error_us()).fold(0.0, f64::max);

@@ -11,7 +11,6 @@ use serde::Serialize;
 use crate::{
     conclusion::statistics::{Vote, drained_s, fault_cost::LASTING_S, median, p95s, recovered_s, windows},
     run::Run,
-    sort::sort_by,
 };
 
 mod slowdown;
@@ -106,7 +105,7 @@ fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
         median_of_most(&values, trials.len())
     };
     let in_half = |holds: fn(&Trial, &FaultCost) -> bool| {
-        Vote::of(trials, |(trial, cost)| holds(trial, cost)).is_half()
+        Vote::among(trials, |(trial, cost)| holds(trial, cost)).is_half()
     };
     #[expect(clippy::cast_possible_truncation, reason = "a median of counts")]
     let hit = |count: fn(MessagesHit) -> u64| {
@@ -115,7 +114,7 @@ fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
     // The part and its share belong to one length, so all three come from the median trial.
     let outage = |of_side: fn(&FaultCost) -> Option<Outage>| {
         let mut all: Vec<Outage> = trials.iter().filter_map(|(_, cost)| of_side(cost)).collect();
-        sort_by(&mut all, |a, b| a.length_s.total_cmp(&b.length_s));
+        all.sort_by(|a, b| a.length_s.total_cmp(&b.length_s));
         let length_s = median(&Vec::from_iter(all.iter().map(|outage| outage.length_s)))?;
         Some(Outage { length_s, ..all[all.len() / 2] })
     };
@@ -126,7 +125,7 @@ fn result(trials: &[(&Trial, &FaultCost)]) -> Option<FaultResult> {
     let faults: Vec<Fault> =
         cost.faults.iter().filter_map(|index| trial.faults.get(*index)).cloned().collect();
     let outage_s = in_most(&|_, cost| Some(cost.outage_s()))?;
-    let slowdown = faults.iter().all(Fault::only_slows).then(|| Slowdown::of(trials));
+    let slowdown = faults.iter().all(Fault::only_slows).then(|| Slowdown::across_trials(trials));
     let is_outage = if slowdown.is_some() {
         in_half(slowdown::stopped)
     } else {
@@ -355,7 +354,7 @@ impl super::Subject {
 
 /// Whether a condition holds for some fault in at least half of the trials.
 fn in_half(trials: &[Vec<FaultRecovery>], holds: fn(&FaultRecovery) -> bool) -> bool {
-    Vote::of(trials, |found| found.iter().any(holds)).is_half()
+    Vote::among(trials, |found| found.iter().any(holds)).is_half()
 }
 
 /// `None` unless most of the trials have a value.

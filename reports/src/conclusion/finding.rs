@@ -160,7 +160,7 @@ pub(crate) struct LogQuote {
 
 impl LogQuote {
     /// `None` for an empty log.
-    pub(crate) fn of(title: String, log: &[String]) -> Option<Self> {
+    pub(crate) fn from_lines(title: String, log: &[String]) -> Option<Self> {
         (!log.is_empty()).then(|| Self { title, lines: last_lines(log) })
     }
 }
@@ -233,7 +233,7 @@ impl Finding {
             upgrade: None,
             fault: None,
             counted: run.counted(),
-            subject_kind: subject.map(SubjectKind::of).unwrap_or_default(),
+            subject_kind: subject.map(SubjectKind::from_subject).unwrap_or_default(),
             by_stage: Vec::new(),
             detail: Detail::None,
             breach: None,

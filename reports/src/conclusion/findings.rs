@@ -11,7 +11,9 @@ use super::{
     upgrade::{self, UpgradeResult},
 };
 use crate::{
-    conclusion::{Counts, DeliveryState, StageCounts, SubjectConclusion, Table, ranking::leaders::leads},
+    conclusion::{
+        Counts, DeliveryState, StageCounts, SubjectConclusion, VerdictTable, ranking::leaders::leads,
+    },
     run::{Proof, Run, SubjectKind, WarningCode},
     text::distinct,
 };
@@ -19,7 +21,7 @@ use crate::{
 mod speed;
 
 /// In no order. `subjects` are the conclusions about the subjects of the run.
-pub(super) fn of_run(run: &Run, table: &Table, subjects: &[SubjectConclusion]) -> Vec<Finding> {
+pub(super) fn of_run(run: &Run, table: &VerdictTable, subjects: &[SubjectConclusion]) -> Vec<Finding> {
     let mut all = Vec::new();
     for (subject, concluded) in run.subjects.iter().zip(subjects) {
         let finder = Finder { run, subject, concluded };
@@ -134,7 +136,8 @@ impl Finder<'_> {
         let refusal = first.refusal.as_ref()?;
         let mut finding = self.counting_trials(FindingKind::UpgradeRefused, first.failure()?, refused.len());
         finding.out_of = Some(self.subject.trials.len() as u64);
-        finding.log = LogQuote::of(format!("logs/{}.log then said", refusal.name), &refusal.last_lines);
+        finding.log =
+            LogQuote::from_lines(format!("logs/{}.log then said", refusal.name), &refusal.last_lines);
         Some(finding)
     }
 
@@ -184,7 +187,7 @@ impl Finder<'_> {
         let ended: Vec<_> = self.subject.trials.iter().flat_map(|trial| &trial.ended_servers).collect();
         let first = ended.first()?;
         let mut finding = self.counting_trials(FindingKind::ServerEnded, first.to_string(), ended.len());
-        finding.log = LogQuote::of(format!("logs/{}.log ends with", first.name), &first.last_lines);
+        finding.log = LogQuote::from_lines(format!("logs/{}.log ends with", first.name), &first.last_lines);
         Some(finding)
     }
 
@@ -280,7 +283,7 @@ impl Finder<'_> {
         let reached = self.subject.server_limits();
         let limits = reached.iter().map(|(stage, limit)| Finding {
             stage: Some(*stage),
-            log: LogQuote::of(format!("The server of {} said", self.subject.name), &limit.log_lines),
+            log: LogQuote::from_lines(format!("The server of {} said", self.subject.name), &limit.log_lines),
             ..self.finding(FindingKind::ServerLimit, Some(limit.to_string()))
         });
         limits.collect()
@@ -302,7 +305,7 @@ impl Finder<'_> {
         let rejected = |stage: &StageCounts| {
             if stage.overload { 0 } else { stage.counts.rejected }
         };
-        let mut finding = if SubjectKind::of(self.subject).proof == Proof::Calls {
+        let mut finding = if SubjectKind::from_subject(self.subject).proof == Proof::Calls {
             self.failed_calls()?
         } else {
             self.counting(FindingKind::Rejections, rejected, |counts| counts.attempted)?
@@ -359,7 +362,7 @@ fn no_fault_injected(run: &Run) -> Option<Finding> {
     measured.all(was_spared).then(|| Finding::new(FindingKind::NoFaultInjected, run, None))
 }
 
-fn gates(run: &Run, table: &Table) -> Vec<Finding> {
+fn gates(run: &Run, table: &VerdictTable) -> Vec<Finding> {
     let mut all = Vec::new();
     for line in
         Explained::with_table(run, table).into_iter().filter(|line| line.outcome != LimitOutcome::Passed)
@@ -383,7 +386,7 @@ fn gates(run: &Run, table: &Table) -> Vec<Finding> {
     all
 }
 
-fn leaders(run: &Run, table: &Table) -> Vec<Finding> {
+fn leaders(run: &Run, table: &VerdictTable) -> Vec<Finding> {
     // After a search each subject was measured at its own rate.
     if run.capacity.is_some() || run.subjects.len() < 2 {
         return Vec::new();

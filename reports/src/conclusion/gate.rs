@@ -25,7 +25,7 @@ use crate::{
     conclusion::{
         follow_gates,
         limit::{Judge, LimitOutcome, Measure},
-        table::Table,
+        table::VerdictTable,
     },
     record,
     run::Run,
@@ -39,22 +39,16 @@ mod growth;
 mod slo;
 mod trials;
 
-#[doc(hidden)]
 pub use crate::conclusion::limit::grants::judged;
 pub use crate::record::{AgainstBaseline, GateResult};
 pub use baseline::differences;
-#[doc(hidden)]
 pub use baseline::differences_between;
 pub(crate) use baseline::{canonical_load, counterpart};
-#[doc(hidden)]
 pub use explained::Explained;
 pub(crate) use explained::left_out;
-#[doc(hidden)]
 pub use growth::judge_growth;
-#[doc(inline)]
 pub use queuebench_model::condition::ParseGateError;
 pub use slo::Slo;
-#[doc(hidden)]
 pub use trials::{BrokenInTrials, broken_in_trials};
 
 /// A parsed gate.
@@ -163,7 +157,6 @@ impl Gate {
     }
 
     /// The metric that it limits; `None` for a count of the ledger, and for `kept_up`.
-    #[doc(hidden)]
     pub fn metric(&self) -> Option<Metric> {
         match self.target {
             Target::Phase(_, metric) => Some(metric),
@@ -172,7 +165,6 @@ impl Gate {
     }
 
     /// Whether it limits a percentile that rare stalls of the subject decide.
-    #[doc(hidden)]
     pub fn is_about_tail(&self) -> bool {
         matches!(
             self.target,
@@ -218,7 +210,6 @@ impl Gate {
     }
 
     /// Whether it may allow messages to fail.
-    #[doc(hidden)]
     pub fn is_allowance(&self) -> bool {
         let is_of_failures =
             |metric| matches!(metric, Metric::Errors | Metric::ErrorShare | Metric::MissingShare);
@@ -238,8 +229,8 @@ impl Gate {
         &self,
         all: &[Self],
         run: &Run,
-        table: &Table,
-        baseline: Option<&(&Run, Table)>,
+        table: &VerdictTable,
+        baseline: Option<&(&Run, VerdictTable)>,
     ) -> Result<Vec<GateResult>, GateError> {
         if self.needs_baseline() && baseline.is_none() {
             return Err(GateError::NoBaseline { gate: self.text.clone() });
@@ -342,10 +333,8 @@ impl fmt::Display for Gate {
 }
 
 /// Evaluates several gates; returns all results and whether all hold.
-///
-/// # Errors
-/// The error of the first gate that cannot be evaluated.
-pub fn evaluate_all(
+#[cfg(test)]
+pub(crate) fn evaluate_all(
     gates: &[Gate],
     run: &record::Run,
     baseline: Option<&record::Run>,
@@ -356,10 +345,9 @@ pub fn evaluate_all(
 }
 
 /// The results against a baseline that more trials of this run may decide. A gate that does not fit has none.
-#[doc(hidden)]
 pub fn open_results(gates: &[Gate], run: &Run, baseline: &Run) -> Vec<GateResult> {
-    let table = Table::of(run);
-    let baseline = (baseline, Table::of(baseline));
+    let table = VerdictTable::from_run(run);
+    let baseline = (baseline, VerdictTable::from_run(baseline));
     let results =
         gates.iter().flat_map(|gate| gate.results(gates, run, &table, Some(&baseline)).unwrap_or_default());
     // Without an interval it is the baseline that lacks trials.
@@ -370,8 +358,8 @@ pub fn open_results(gates: &[Gate], run: &Run, baseline: &Run) -> Vec<GateResult
 
 /// The stored gates of a run whose limits come from another baseline than this one. A record does not name its baseline.
 pub(crate) fn of_other_baseline<'r>(run: &'r Run, baseline: &Run) -> Vec<&'r str> {
-    let table = Table::of(run);
-    let baseline = (baseline, Table::of(baseline));
+    let table = VerdictTable::from_run(run);
+    let baseline = (baseline, VerdictTable::from_run(baseline));
     let has_other_limit = |stored: &&GateResult| {
         let Some(gate) = stored.gate.parse().ok().filter(Gate::needs_baseline) else { return false };
         let results = gate.results(&[], run, &table, Some(&baseline)).unwrap_or_default();
@@ -384,14 +372,13 @@ pub(crate) fn of_other_baseline<'r>(run: &'r Run, baseline: &Run) -> Vec<&'r str
     distinct(run.gates.iter().filter(has_other_limit).map(|stored| &stored.gate))
 }
 
-#[doc(hidden)]
 pub fn results_of_all(
     gates: &[Gate],
     run: &Run,
     baseline: Option<&Run>,
 ) -> Result<Vec<GateResult>, GateError> {
-    let table = Table::of(run);
-    let baseline = baseline.map(|baseline| (baseline, Table::of(baseline)));
+    let table = VerdictTable::from_run(run);
+    let baseline = baseline.map(|baseline| (baseline, VerdictTable::from_run(baseline)));
     let mut results = Vec::new();
     for gate in gates {
         results.extend(gate.results(gates, run, &table, baseline.as_ref())?);
@@ -401,7 +388,6 @@ pub fn results_of_all(
 
 /// Stores the results of some gates in place of their earlier ones, and gives the run the verdict of all its gates. A gate
 /// that does not fit the run fails it.
-#[doc(hidden)]
 pub fn store(run: &mut Run, judged: &Result<Vec<GateResult>, GateError>) {
     let Ok(results) = judged else {
         run.verdicts.gate = Some("failed".to_owned());
@@ -413,7 +399,6 @@ pub fn store(run: &mut Run, judged: &Result<Vec<GateResult>, GateError>) {
 }
 
 /// Takes out the results on what a run did not reach. Those gates have neither failed nor passed.
-#[doc(hidden)]
 pub fn leave_out_unreached(run: &mut Run, is_interrupted: bool, has_unfit_gate: bool) {
     let is_cut =
         |name: &str| is_interrupted || run.subject(name).is_some_and(|subject| subject.cut_short().is_some());

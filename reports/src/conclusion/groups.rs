@@ -12,7 +12,6 @@ use crate::{
     },
     record::{Comparison, ComparisonVerdict},
     run::AckPromise,
-    sort::sort_by,
 };
 
 /// What a subject promised and went through in a phase.
@@ -27,10 +26,10 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
-    pub(crate) fn of(subject: &model::Subject, phase: &str) -> Self {
+    pub(crate) fn in_phase(subject: &model::Subject, phase: &str) -> Self {
         Self {
             is_embedded: subject.is_embedded(),
-            promise: AckPromise::of(subject),
+            promise: AckPromise::from_subject(subject),
             faults: fault_set(subject, phase),
             is_excluded: subject.broke_promise() || subject.not_verified().is_some(),
         }
@@ -104,7 +103,7 @@ pub(super) fn groups(run: &Concluded) -> Vec<Group<'_>> {
         let sign = if metric.better() == Direction::Lower { 1.0 } else { -1.0 };
         let key =
             |subject: &Subject| subject.median(phase, *metric).map_or(f64::INFINITY, |median| sign * median);
-        sort_by(&mut subjects, |a, b| key(a).total_cmp(&key(b)));
+        subjects.sort_by(|a, b| key(a).total_cmp(&key(b)));
     }
     let mut groups = BTreeMap::new();
     for subject in subjects {

@@ -23,7 +23,7 @@ pub(crate) struct ProgramJobs {
 
 impl ProgramJobs {
     /// `None` unless the subject is a program.
-    pub(super) fn of(subject: &Subject) -> Option<Self> {
+    pub(super) fn from_subject(subject: &Subject) -> Option<Self> {
         let mut jobs = Self {
             kills: subject.faults().filter(|fault| fault.hit_client()).count() as u64,
             ..Self::default()
@@ -62,7 +62,7 @@ pub(crate) struct ConsumerJobs {
 
 impl ConsumerJobs {
     /// `None` unless consumers worked.
-    pub(super) fn of(subject: &Subject) -> Option<Self> {
+    pub(super) fn from_subject(subject: &Subject) -> Option<Self> {
         let all = subject.consumer_figures();
         let sum = |count: fn(&ConsumerFigures) -> u64| all.iter().copied().map(count).sum();
         (!all.is_empty()).then(|| Self {
@@ -91,7 +91,7 @@ pub(crate) struct LimitedJobs {
 
 impl LimitedJobs {
     /// `None` unless it did either.
-    pub(super) fn of(subject: &Subject) -> Option<Self> {
+    pub(super) fn from_subject(subject: &Subject) -> Option<Self> {
         let limits = subject
             .trials
             .iter()

@@ -16,7 +16,7 @@ use queuebench_model::{
 use crate::{
     conclusion::{
         statistics::{is_skipped, measured_as},
-        table::{Doubt, Table},
+        table::{Doubt, VerdictTable},
     },
     run::{Run, SubjectKind},
 };
@@ -66,7 +66,7 @@ pub(crate) struct Ruling {
 }
 
 impl Ruling {
-    fn of(reading: Reading, operator: Operator, limit: f64) -> Self {
+    fn from_reading(reading: Reading, operator: Operator, limit: f64) -> Self {
         let outcome = if reading.is_known() && operator.must_hold(reading.range, limit) {
             LimitOutcome::Passed
         } else if !reading.is_known() || operator.may_hold(reading.range, limit) {
@@ -107,7 +107,7 @@ impl Ruling {
 /// Judges the limits on one subject.
 pub(crate) struct Judge<'r> {
     run: &'r Run,
-    table: &'r Table,
+    table: &'r VerdictTable,
     subject: &'r Subject,
     grants: Grants,
     /// The trial of its hold.
@@ -120,13 +120,18 @@ pub(crate) struct Judge<'r> {
 
 impl<'r> Judge<'r> {
     /// `limits` are those of the user's that the run does not have yet.
-    pub(super) fn new(run: &'r Run, table: &'r Table, subject: &'r Subject, limits: &[String]) -> Self {
+    pub(super) fn new(
+        run: &'r Run,
+        table: &'r VerdictTable,
+        subject: &'r Subject,
+        limits: &[String],
+    ) -> Self {
         let of_objective = subject.objective.as_ref().and_then(|objective| objective.worker_limit_per_s);
         Self {
             run,
             table,
             subject,
-            grants: Grants::of(run, subject, limits),
+            grants: Grants::for_subject(run, subject, limits),
             held: subject.hold.as_ref().and_then(|hold| hold.trial.clone()).map(Trial::from),
             worker_limit_per_s: subject.worker_limit_per_s.or(of_objective),
             counts_hold: true,
@@ -135,7 +140,7 @@ impl<'r> Judge<'r> {
 
     /// What a metric means for this subject.
     pub(super) fn meaning(&self, metric: Metric) -> Metric {
-        let kind = SubjectKind::of(self.subject);
+        let kind = SubjectKind::from_subject(self.subject);
         match metric {
             _ if !kind.has_consumers || self.run.profile.only_publishes => metric.for_operations(),
             // Its broker acknowledges whatever the service does.
@@ -168,7 +173,7 @@ impl<'r> Judge<'r> {
 
     pub(super) fn rule(&self, phase: &str, measure: Measure, operator: Operator, limit: f64) -> Ruling {
         let evidence = self.evidence(phase, measure);
-        let of = |reading: Reading| Ruling::of(reading, operator, limit);
+        let of = |reading: Reading| Ruling::from_reading(reading, operator, limit);
         if !measure.is_limited_by(operator, limit) {
             return of(evidence.largest_or(&evidence.figure));
         }

@@ -104,7 +104,7 @@ impl Outcome {
         matches!(self, Self::FallsBehind | Self::StillBehind)
     }
 
-    fn of(verdict: ComparisonVerdict, ci95: Option<[f64; 2]>) -> Self {
+    fn from_verdict(verdict: ComparisonVerdict, ci95: Option<[f64; 2]>) -> Self {
         match (verdict, ci95) {
             (ComparisonVerdict::Worse, _) => Self::Worse,
             (ComparisonVerdict::Better, _) => Self::Better,
@@ -117,19 +117,19 @@ impl Outcome {
 }
 
 impl<'r> RunChanges<'r> {
-    pub(crate) fn of(baseline: &'r Concluded, run: &'r Concluded) -> Self {
+    pub(crate) fn between(baseline: &'r Concluded, run: &'r Concluded) -> Self {
         let runs = [baseline, run];
         let measures = measures(runs);
         let mut subjects = Vec::new();
         for after in &run.subjects {
             let sides = [run.counterpart(after, baseline), Some(after)];
-            subjects.push(SubjectChanges::of(&after.name, runs, sides, &measures));
+            subjects.push(SubjectChanges::between(&after.name, runs, sides, &measures));
         }
         for before in &baseline.subjects {
             let is_matched =
                 subjects.iter().any(|found| found.sides[0].is_some_and(|other| other.name == before.name));
             if !is_matched {
-                subjects.push(SubjectChanges::of(&before.name, runs, [Some(before), None], &measures));
+                subjects.push(SubjectChanges::between(&before.name, runs, [Some(before), None], &measures));
             }
         }
         subjects
@@ -188,7 +188,7 @@ fn in_either(metrics: [Metric; 2], preferred: Metric) -> Metric {
 }
 
 impl<'r> SubjectChanges<'r> {
-    fn of(
+    fn between(
         name: &'r str,
         runs: [&Concluded; 2],
         sides: [Option<&'r Subject>; 2],
@@ -268,7 +268,7 @@ impl MainChange {
         phase: &str,
         metric: Metric,
     ) -> Option<Self> {
-        let values = sides.map(|side| Value::of(side?, phase, metric));
+        let values = sides.map(|side| Value::in_phase(side?, phase, metric));
         let is_behind = sides.map(|side| side.is_some_and(|side| side.row(phase).grows_with_load(metric)));
         let is_limited = sides.iter().flatten().any(|side| side.row(phase).doubt.is_limited);
         let comparison = match sides {
@@ -285,7 +285,7 @@ impl MainChange {
                 Outcome::NoLongerBehind
             }
             (_, [true, false], _) => Outcome::OnlyABound,
-            (.., Some(found)) => match Outcome::of(found.verdict, found.ci95) {
+            (.., Some(found)) => match Outcome::from_verdict(found.verdict, found.ci95) {
                 Outcome::OnlyABound if seems_worse(sides, phase, metric) => Outcome::SeemsWorse,
                 Outcome::Alike | Outcome::NotDecided | Outcome::OnlyABound if is_limited => {
                     Outcome::HarnessLimited
@@ -353,7 +353,7 @@ fn load_in(run: &Concluded, phase: &str) -> String {
 }
 
 impl Value {
-    fn of(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
+    fn in_phase(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
         let interval = subject.figure(phase, metric)?;
         let row = subject.row(phase);
         // A figure that also leaves out a part of the load is a bound in neither direction.

@@ -3,7 +3,7 @@
 use queuebench_model::{Metric, Subject};
 
 use crate::{
-    conclusion::{Objective, Table},
+    conclusion::{Objective, VerdictTable},
     run::{Counted, Run},
 };
 
@@ -21,9 +21,9 @@ pub struct MainFigures {
 
 impl MainFigures {
     pub fn of(run: &Run, subject: &Subject) -> Self {
-        let table = Table::of(run);
+        let table = VerdictTable::from_run(run);
         let of_latency =
-            Objective::of(run).map(|objective| objective.phase).or(table.leading.latency_phase());
+            Objective::from_run(run).map(|objective| objective.phase).or(table.leading.latency_phase());
         let of_throughput = table.leading.throughput_phase.clone().or(of_latency.clone());
         Self::in_phases(
             run,
@@ -35,10 +35,16 @@ impl MainFigures {
     }
 
     pub fn of_phase(run: &Run, subject: &Subject, phase: &str) -> Self {
-        Self::in_phases(run, &Table::of(run), &subject.name, phase, phase)
+        Self::in_phases(run, &VerdictTable::from_run(run), &subject.name, phase, phase)
     }
 
-    fn in_phases(run: &Run, table: &Table, subject: &str, of_latency: &str, of_throughput: &str) -> Self {
+    fn in_phases(
+        run: &Run,
+        table: &VerdictTable,
+        subject: &str,
+        of_latency: &str,
+        of_throughput: &str,
+    ) -> Self {
         let figure = |phase, metric: Metric| {
             let metric = if run.counted() == Counted::Operations { metric.for_operations() } else { metric };
             run.subject(subject)?.figure(phase, metric)

@@ -8,7 +8,6 @@ use crate::{
     histograms::{Histograms, Key, Kind, RangeError},
     record,
     run::{Run, Warning, WarningCode},
-    sort::sort_by,
 };
 
 /// Code of the warning that window percentiles are upper bounds.
@@ -55,7 +54,6 @@ pub enum MergeError {
 }
 
 impl MergeError {
-    #[doc(hidden)]
     pub fn no_histogram(shard: usize, Key { subject, trial, phase, kind }: Key) -> Self {
         Self::NoHistogram { shard, subject, trial, phase, kind }
     }
@@ -151,7 +149,7 @@ fn merge_run(run: &mut Run, shard: Run) {
                 None => subject.trials.push(trial),
             }
         }
-        sort_by(&mut subject.trials, |a, b| a.index.cmp(&b.index));
+        subject.trials.sort_by(|a, b| a.index.cmp(&b.index));
     }
     add_new(&mut run.skipped, shard.skipped);
     add_new(&mut run.warnings, shard.warnings);

@@ -4,7 +4,7 @@ use queuebench_model::{Interval, Metric, StoredObjective, Subject, Verdict};
 
 use crate::{
     conclusion::{
-        Table,
+        VerdictTable,
         gate::{Slo, left_out},
         limit::{Judge, Reading},
         summarize,
@@ -80,7 +80,7 @@ pub(crate) struct Worst {
 }
 
 impl Worst {
-    fn of(subject: &Subject, rulings: &[Ruled<'_>], condition: &Slo) -> Option<Self> {
+    fn among_rulings(subject: &Subject, rulings: &[Ruled<'_>], condition: &Slo) -> Option<Self> {
         let own =
             rulings.iter().filter(|ruled| ruled.condition == condition && ruled.ruling.reading.is_known());
         let Ruled { phase, metric, ruling, .. } =
@@ -110,7 +110,7 @@ fn trials_held(judge: &Judge<'_>, rulings: &[Ruled<'_>], phase: &str) -> [usize;
 
 impl Objective {
     /// The objective of a run, if it has one and all its conditions parse.
-    pub(super) fn of(run: &Run) -> Option<Self> {
+    pub(super) fn from_run(run: &Run) -> Option<Self> {
         let StoredObjective { conditions, phase, rate_per_s, worker_limit_per_s } =
             run.subjects.first()?.objective.clone()?;
         let conditions = conditions.iter().map(|text| text.parse().ok()).collect::<Option<_>>()?;
@@ -125,7 +125,7 @@ impl Objective {
     }
 
     /// The run's statistics must be filled in.
-    pub(super) fn judge(&self, run: &Run, table: &Table, subject: &Subject) -> Judgement {
+    pub(super) fn judge(&self, run: &Run, table: &VerdictTable, subject: &Subject) -> Judgement {
         let phases = self.phases(run);
         let Assessment { verdict, reasons, miss } = self.verdict(run, table, subject, &phases);
         let highest_per_s = subject
@@ -144,19 +144,28 @@ impl Objective {
                 let note = left_out(run, Some(ruled.metric.unit()), ruled.ruling.reading.left_out)?;
                 Some(format!("`{}` judges {}, {note}", ruled.condition.words(), subject.name))
             }),
-            worst: self.conditions.iter().map(|condition| Worst::of(subject, &rulings, condition)).collect(),
+            worst: self
+                .conditions
+                .iter()
+                .map(|condition| Worst::among_rulings(subject, &rulings, condition))
+                .collect(),
         }
     }
 
     /// Judges a probe or a hold by the rules of any run. `alone` has one subject with that one trial.
     pub fn judge_trial(&self, mut alone: Run) -> Assessment {
         summarize(&mut alone);
-        self.verdict_of_trials(&alone, &Table::of(&alone), &alone.subjects[0], &self.phases(&alone))
+        self.verdict_of_trials(
+            &alone,
+            &VerdictTable::from_run(&alone),
+            &alone.subjects[0],
+            &self.phases(&alone),
+        )
     }
 
     /// The names of the subjects that meet it.
     pub fn met_by<'r>(&self, run: &'r Run) -> Vec<&'r str> {
-        let table = Table::of(run);
+        let table = VerdictTable::from_run(run);
         let met =
             run.subjects.iter().filter(|subject| self.judge(run, &table, subject).verdict == Verdict::Met);
         met.map(|subject| subject.name.as_str()).collect()

@@ -8,7 +8,7 @@
 
 use queuebench_model::{Direction, Metric, OwnWait, Subject};
 
-use super::{Concluded, Table, ranking};
+use super::{Concluded, VerdictTable, ranking};
 
 /// Three trials seldom prove a smaller factor than this. A lead that shrinks below it without our waits may be no lead.
 const CLEAR_FACTOR: f64 = 1.3;
@@ -25,7 +25,12 @@ pub(super) struct Stake<'r> {
 }
 
 impl<'r> Stake<'r> {
-    pub(super) fn of(table: &Table, subject: &'r Subject, phase: &str, metric: Metric) -> Option<Self> {
+    pub(super) fn in_figure(
+        table: &VerdictTable,
+        subject: &'r Subject,
+        phase: &str,
+        metric: Metric,
+    ) -> Option<Self> {
         Some(Self {
             backend: &subject.backend,
             figure: subject.median(phase, metric)?,
@@ -72,7 +77,8 @@ impl Concluded {
         let has_servers = self.subjects.iter().any(|subject| !subject.is_embedded());
         for subject in self.run.subjects.iter().filter(|subject| !(has_servers && subject.is_embedded())) {
             let mut add_if = |phase: &str, metric: Metric, decides: &dyn Fn(&Stake<'_>) -> bool| {
-                let Some(stake) = Stake::of(&self.table, subject, phase, metric).filter(decides) else {
+                let Some(stake) = Stake::in_figure(&self.table, subject, phase, metric).filter(decides)
+                else {
                     return;
                 };
                 all.extend(stake.wait.map(|wait| DecidingWait {

@@ -34,7 +34,7 @@ impl Outlier<'_> {
 /// The part with the highest figure, of those that stand out.
 pub(super) fn worst(phase: &Phase, metric: Metric) -> Option<(&Breakdown, &PartFigures)> {
     let figure = |part: &PartFigures| Until::percentile(metric, &part.latency_us);
-    phase.outliers(Until::of(metric)?).max_by(|a, b| figure(a.1).total_cmp(&figure(b.1)))
+    phase.outliers(Until::for_metric(metric)?).max_by(|a, b| figure(a.1).total_cmp(&figure(b.1)))
 }
 
 /// Like `group 1 of 32`, or `group 2 of topic 7`.
@@ -76,7 +76,7 @@ impl Concluded {
 
     /// Those of a subject's first trial with a part that stands out, or else of its first trial.
     pub(crate) fn breakdowns<'r>(&self, subject: &'r Subject, phase: &str) -> Vec<&'r Breakdown> {
-        let until = Until::of(self.latency_metric(phase));
+        let until = Until::for_metric(self.latency_metric(phase));
         let of_phase =
             |phase: &'r Phase| Vec::from_iter(phase.breakdowns.iter().filter(|it| Some(it.until) == until));
         let trials = measured_as(subject.measured(), phase).map(|(_, phase)| of_phase(phase));

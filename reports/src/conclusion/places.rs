@@ -44,7 +44,7 @@ pub(crate) fn places<'t>(fate: Fate, found: &[(&'t TrialSeries, &Evidence)]) -> 
     let mut by_fault = BTreeMap::new();
     for &(trial, evidence) in found {
         for (count, [from, to]) in
-            evidence.of(fate).filter_map(|stretch| Some((stretch.count, stretch.time_s?)))
+            evidence.stretches_with(fate).filter_map(|stretch| Some((stretch.count, stretch.time_s?)))
         {
             let distance = |fault: &Fault| (fault.start_s - to).max(from - fault.start_s);
             let nearest =

@@ -12,11 +12,10 @@ use crate::{
         Conditions,
         own_choice::Stake,
         statistics::is_decided,
-        table::{ClockDoubt, Omission, Proves, Table},
+        table::{ClockDoubt, Omission, Proves, VerdictTable},
     },
     record::{Comparison, ComparisonVerdict},
     run::Run,
-    sort::sort_by,
 };
 
 pub(crate) mod leaders;
@@ -66,7 +65,7 @@ impl<'r> Entry<'r> {
 /// Ranks a run's subjects by one metric in one phase.
 pub(super) struct Ranker<'r> {
     pub(super) run: &'r Run,
-    pub(super) table: &'r Table,
+    pub(super) table: &'r VerdictTable,
     pub(super) phase: &'r str,
     pub(super) metric: Metric,
 }
@@ -109,12 +108,12 @@ impl<'r> Ranker<'r> {
         let priority = |(conditions, group): &Group<'_>| {
             (Reverse(group.len()), conditions.is_embedded, Reverse(conditions.promise))
         };
-        sort_by(&mut groups, |a, b| priority(a).cmp(&priority(b)));
+        groups.sort_by_key(priority);
         groups
     }
 
     fn sort_best_first(&self, entries: &mut [Entry<'_>]) {
-        sort_by(entries, |a, b| match self.metric.better() {
+        entries.sort_by(|a, b| match self.metric.better() {
             Direction::Lower => a.interval.median.total_cmp(&b.interval.median),
             Direction::Higher => b.interval.median.total_cmp(&a.interval.median),
         });

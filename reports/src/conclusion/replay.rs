@@ -6,11 +6,11 @@
 use queuebench_model::{BacklogPeak, KeepingUp, KeptUp};
 
 use super::{
-    Concluded, FindingKind, Lapse, Subject, Table,
+    Concluded, FindingKind, Lapse, Subject, VerdictTable,
     consumers::{WorkersBacklog, workers_backlog},
     statistics::{open_load, peak_per_s, slowest_us},
 };
-use crate::{run::Run, sort::sort_by};
+use crate::run::Run;
 
 /// A table has a column for each phase, unless they are more than this.
 const COLUMNS_MAX: usize = 4;
@@ -29,12 +29,12 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    pub(super) fn of(run: &Run, table: &Table) -> Option<Self> {
+    pub(super) fn from_run(run: &Run, table: &VerdictTable) -> Option<Self> {
         let peak = table.leading.peak_phase.clone()?;
         let mut shown = run.measured_phases();
         if shown.len() > COLUMNS_MAX {
             let mut by_rate = shown.clone();
-            sort_by(&mut by_rate, |a, b| peak_per_s(run, a).total_cmp(&peak_per_s(run, b)));
+            by_rate.sort_by(|a, b| peak_per_s(run, a).total_cmp(&peak_per_s(run, b)));
             let usual = &by_rate[(by_rate.len() - 1) / 2];
             let worst = by_rate.iter().max_by(|a, b| slowest_us(run, a).total_cmp(&slowest_us(run, b)));
             shown.retain(|phase| phase == usual || *phase == peak || Some(phase) == worst);

@@ -3,7 +3,7 @@
 use queuebench_model::{Arrivals, GroupFigures, KeptUp, ResultFigures, ServiceFigures, Subject};
 use serde::Serialize;
 
-use super::{Table, statistics::median};
+use super::{VerdictTable, statistics::median};
 use crate::text::distinct;
 
 /// Times and lags are medians over the trials. Counts are sums, and trouble in any trial counts.
@@ -34,7 +34,7 @@ pub(crate) enum Movement {
 
 impl Service {
     /// `None` unless it is a service, and had a trial.
-    pub(super) fn of(table: &Table, subject: &Subject) -> Option<Self> {
+    pub(super) fn from_subject(table: &VerdictTable, subject: &Subject) -> Option<Self> {
         let all: Vec<&ServiceFigures> =
             subject.trials.iter().filter_map(|trial| trial.service.as_ref()).collect();
         all.first()?;
@@ -71,7 +71,7 @@ impl Service {
         });
         Some(Self {
             length_needed_s: too_short.map(|phase| with_room(phase.length_needed_s())).reduce(f64::max),
-            movement: figures.group.as_ref().map_or(Movement::Usual, Movement::of),
+            movement: figures.group.as_ref().map_or(Movement::Usual, Movement::from_group),
             figures,
             hides_work,
         })
@@ -79,7 +79,7 @@ impl Service {
 }
 
 impl Movement {
-    fn of(group: &GroupFigures) -> Self {
+    fn from_group(group: &GroupFigures) -> Self {
         let standstill_s = group.longest_standstill_s;
         match group.longest_step_s {
             _ if group.had_no_member => Self::NoMember,

@@ -15,7 +15,7 @@ use super::{
     upgrade::messages_carried_over,
 };
 use crate::{
-    conclusion::{Judgement, Objective, Table},
+    conclusion::{Judgement, Objective, VerdictTable},
     run::{Proof, Run, SubjectKind, WarningCode, is_unfinished},
     text::distinct,
 };
@@ -136,7 +136,7 @@ pub struct StageCounts {
 pub(crate) type ReadCount = fn(&Counts) -> u64;
 
 impl Counts {
-    fn of(ledgers: &[Delivery]) -> Self {
+    fn from_ledgers(ledgers: &[Delivery]) -> Self {
         let sum = |count: Count| ledgers.iter().map(count).sum();
         Self {
             attempted: sum(|ledger| ledger.attempted),
@@ -169,7 +169,7 @@ fn outrun_child(subject: &Subject) -> Option<Holding> {
 }
 
 impl DeliveryState {
-    fn of(run: &Run, subject: &Subject, outcome: Option<&Outcome>) -> Self {
+    fn from_subject(run: &Run, subject: &Subject, outcome: Option<&Outcome>) -> Self {
         match outcome {
             Some(Outcome::Broken) => Self::Broken,
             _ if subject.trials.is_empty() => Self::NotMeasured,
@@ -178,7 +178,7 @@ impl DeliveryState {
             _ if subject.total(|stage| stage.lost) + subject.in_witness(|witness| witness.lost) > 0 => {
                 Self::Missing
             }
-            _ if SubjectKind::of(subject).proof == Proof::GroupOnly => Self::Passed,
+            _ if SubjectKind::from_subject(subject).proof == Proof::GroupOnly => Self::Passed,
             _ => Self::NoneLost,
         }
     }
@@ -190,7 +190,12 @@ impl SubjectConclusion {
         self.phases.iter().filter(|(_, carried)| carried.fell_behind())
     }
 
-    pub(super) fn of(run: &Run, table: &Table, subject: &Subject, objective: Option<&Objective>) -> Self {
+    pub(super) fn from_subject(
+        run: &Run,
+        table: &VerdictTable,
+        subject: &Subject,
+        objective: Option<&Objective>,
+    ) -> Self {
         let stages = subject
             .ledgers()
             .iter()
@@ -198,13 +203,14 @@ impl SubjectConclusion {
                 stage: ledger.stage,
                 overload: ledger.overload,
                 trials: ledger.trials,
-                counts: Counts::of(std::slice::from_ref(&ledger.delivery)),
+                counts: Counts::from_ledgers(std::slice::from_ref(&ledger.delivery)),
                 not_received: ledger.not_received,
                 consumer_restarts: ledger.consumer_restarts,
                 may_be_late: ledger.delivery.drain_deadline_passed,
             })
             .collect();
-        let counts = Counts::of(&Vec::from_iter(subject.ledgers().iter().map(|stage| stage.counted())));
+        let counts =
+            Counts::from_ledgers(&Vec::from_iter(subject.ledgers().iter().map(|stage| stage.counted())));
         let mut outcome = subject.outcome().clone();
         if subject.objective.is_some() && objective.is_none() {
             outcome =
@@ -222,12 +228,12 @@ impl SubjectConclusion {
         let mut found = Self {
             errors,
             outages: subject.outages(),
-            service: Service::of(table, subject),
+            service: Service::from_subject(table, subject),
             phases: run.measured_phases().into_iter().filter_map(carried).collect(),
             name: subject.name.clone(),
             stages,
             counts,
-            state: DeliveryState::of(run, subject, outcome.as_ref()),
+            state: DeliveryState::from_subject(run, subject, outcome.as_ref()),
             outcome,
             verdict: None,
             reasons: Vec::new(),
@@ -235,19 +241,19 @@ impl SubjectConclusion {
             headroom: None,
             holds: subject.stages.holds.clone(),
             cut_short: subject.cut_short(),
-            in_trials: Counts::of(&in_trials),
+            in_trials: Counts::from_ledgers(&in_trials),
             promise: in_trials.first().map(|ledger| ledger.promise.clone()),
             violations: violations
                 .into_iter()
                 .chain(subject.broken_elsewhere.as_deref())
                 .map(str::to_owned)
                 .collect(),
-            program_jobs: ProgramJobs::of(subject),
-            consumer_jobs: ConsumerJobs::of(subject),
-            limited_jobs: LimitedJobs::of(subject),
+            program_jobs: ProgramJobs::from_subject(subject),
+            consumer_jobs: ConsumerJobs::from_subject(subject),
+            limited_jobs: LimitedJobs::from_subject(subject),
             outrun_child: outrun_child(subject),
             carried_over: messages_carried_over(subject),
-            is_yardstick: SubjectKind::of(subject).is_yardstick && !run.kind().is_yardstick,
+            is_yardstick: SubjectKind::from_subject(subject).is_yardstick && !run.kind().is_yardstick,
             judgement: None,
         };
         let mut searched = run.capacity.iter().flat_map(|search| &search.subjects);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::{Conclusion, Table, comparisons, limit::grants, statistics::fill_in_summaries, warnings};
+use super::{Conclusion, VerdictTable, comparisons, limit::grants, statistics::fill_in_summaries, warnings};
 use crate::{
     record::{
         self,
@@ -31,7 +31,6 @@ impl RunFolder {
     /// Writes `result.json` with the conclusion, for scripts that read the file. Our own readers conclude anew.
     ///
     /// The statistics must be filled in. A sweep's own record has no subjects, and gets no conclusion.
-    #[doc(hidden)]
     pub fn write_concluded_record(&self, run: &record::Run) -> Result<PathBuf, FolderError> {
         #[derive(Serialize)]
         struct Concluded<'r> {
@@ -61,7 +60,7 @@ impl RunFolder {
 pub fn summarize(run: &mut Run) {
     grants::judge_all(run);
     fill_in_summaries(run);
-    let table = Table::of(run);
+    let table = VerdictTable::from_run(run);
     run.comparisons = comparisons::of_all(run, &table);
     super::curve::decide_by_curve(run);
     let found = warnings::find(run, &table);

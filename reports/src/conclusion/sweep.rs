@@ -177,11 +177,15 @@ impl Sweep {
             };
             points.push((RunFolder::open(&folder.path().join(&name))?.record()?, name));
         }
-        Ok(Some(Self::of(folder.record()?, axes, points)))
+        Ok(Some(Self::from_records(folder.record()?, axes, points)))
     }
 
     /// `stored` has the record and the folder of each point.
-    pub(crate) fn of(whole: record::Run, axes: Vec<Axis>, stored: Vec<(record::Run, String)>) -> Self {
+    pub(crate) fn from_records(
+        whole: record::Run,
+        axes: Vec<Axis>,
+        stored: Vec<(record::Run, String)>,
+    ) -> Self {
         let mut records = vec![whole];
         let mut points = Vec::new();
         for (values, (record, folder)) in combinations(&axes).into_iter().zip(stored) {
@@ -189,7 +193,7 @@ impl Sweep {
                 values,
                 index: points.len(),
                 folder,
-                run: Concluded::of(Run::decode(&record)),
+                run: Concluded::from_run(Run::decode(&record)),
             });
             records.push(record);
         }

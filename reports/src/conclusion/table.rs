@@ -33,7 +33,7 @@ pub(super) use keeping_up::{held_consumers_back, keeping_up_in_trial};
 pub(crate) use leading::{Leading, PhaseMetric};
 
 #[derive(Debug)]
-pub(crate) struct Table {
+pub(crate) struct VerdictTable {
     /// By the subject's name.
     subjects: HashMap<String, Rows>,
     pub(crate) leading: Leading,
@@ -77,19 +77,20 @@ pub(crate) struct Row {
     own_waits: Vec<(Metric, OwnWait)>,
 }
 
-impl Table {
+impl VerdictTable {
     /// The summaries of the run's subjects must be filled in.
-    pub(crate) fn of(run: &Run) -> Self {
+    pub(crate) fn from_run(run: &Run) -> Self {
         let phases = distinct(run.phases().map(|phase| &phase.name));
         let mut table = Self { subjects: HashMap::new(), leading: Leading::default() };
         for subject in &run.subjects {
             let by_phase =
-                phases.iter().map(|&phase| (phase.to_owned(), Row::of(run, subject, phase))).collect();
-            table
-                .subjects
-                .insert(subject.name.clone(), Rows { by_phase, unmeasured: Row::of(run, subject, "") });
+                phases.iter().map(|&phase| (phase.to_owned(), Row::for_phase(run, subject, phase))).collect();
+            table.subjects.insert(
+                subject.name.clone(),
+                Rows { by_phase, unmeasured: Row::for_phase(run, subject, "") },
+            );
         }
-        table.leading = Leading::of(run, &table);
+        table.leading = Leading::from_run(run, &table);
         table
     }
 
@@ -101,8 +102,8 @@ impl Table {
 }
 
 impl Row {
-    fn of(run: &Run, subject: &Subject, phase: &str) -> Self {
-        let trials = keeping_up::Trials::of(run, subject, phase);
+    fn for_phase(run: &Run, subject: &Subject, phase: &str) -> Self {
+        let trials = keeping_up::Trials::with_phase(run, subject, phase);
         let keeping_up = trials.verdict();
         let unsent_shares = subject
             .counted(phase)
@@ -112,9 +113,9 @@ impl Row {
         };
         let lapse_in_hold = match keeping_up {
             Some(KeepingUp { kept_up: KeptUp::No, .. }) => None,
-            _ => Lapse::of(run, subject, phase),
+            _ => Lapse::in_hold(run, subject, phase),
         };
-        let mut conditions = Conditions::of(subject, phase);
+        let mut conditions = Conditions::in_phase(subject, phase);
         // The figures of its short trials do not last, so they beat nobody.
         conditions.is_excluded |= lapse_in_hold.is_some();
         Self {
@@ -125,8 +126,8 @@ impl Row {
                 || keeping_up::consumers_fell_behind_closed_loop(run, subject, phase),
             lasting_backlog: trials.lasting_backlog(),
             conditions,
-            doubt: Doubt::of(subject, phase, &trials),
-            failed: FailedShares::of(subject, phase),
+            doubt: Doubt::in_trials(subject, phase, &trials),
+            failed: FailedShares::in_phase(subject, phase),
             unsent_share: median(&Vec::from_iter(unsent_shares)).filter(|share| *share > 0.0),
             is_cut_short: Vote::in_phase(subject, phase, |trial, _| trial.cut_short.is_some()).is_half(),
             lacks_messages: Vote::in_phase(subject, phase, |trial, _| trial.lacks_messages()).is_half(),
@@ -135,10 +136,10 @@ impl Row {
                 .filter_map(|metric| Some((metric, range(subject, phase, metric)?)))
                 .collect(),
             own_waits: Metric::all()
-                .filter_map(|metric| Some((metric, own_wait::of(run, subject, phase, metric)?)))
+                .filter_map(|metric| Some((metric, own_wait::in_median_trial(run, subject, phase, metric)?)))
                 .collect(),
             clock_doubts: Metric::all()
-                .filter_map(|metric| Some((metric, ClockDoubt::of(subject, phase, metric)?)))
+                .filter_map(|metric| Some((metric, ClockDoubt::for_figure(subject, phase, metric)?)))
                 .collect(),
         }
     }

@@ -1,6 +1,6 @@
 //! Finds the comparisons that need more trials.
 
-use super::{PhaseMetric, Table, ranking::Ranker};
+use super::{PhaseMetric, VerdictTable, ranking::Ranker};
 use crate::{
     conclusion::statistics::{is_decided, load_of},
     run::Run,
@@ -63,7 +63,7 @@ pub fn far_apart(run: &Run) -> Vec<Undecided> {
 }
 
 fn pairs(run: &Run, find: fn(&Ranker<'_>) -> Vec<[usize; 2]>) -> Vec<Undecided> {
-    let table = &Table::of(run);
+    let table = &VerdictTable::from_run(run);
     let open = |(metric, phase): &PhaseMetric| -> Vec<Undecided> {
         let named = |[a, b]: [usize; 2]| {
             let (a_name, b_name) = (&run.subjects[a].name, &run.subjects[b].name);

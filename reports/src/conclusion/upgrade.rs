@@ -49,7 +49,7 @@ fn result(subject: &Subject, trials: &[(&Trial, &Upgrade)]) -> Option<UpgradeRes
         |step: usize| median(&Vec::from_iter(outages.iter().filter_map(|steps| steps.get(step).copied())));
     let upgrades = || trials.iter().map(|(_, upgrade)| upgrade);
     Some(UpgradeResult {
-        child: SubjectKind::of(subject).has_children.then(|| first.server.clone()),
+        child: SubjectKind::from_subject(subject).has_children.then(|| first.server.clone()),
         from: first.from.clone(),
         to: first.to.clone(),
         is_rollback: first.is_rollback,

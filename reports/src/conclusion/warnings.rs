@@ -6,11 +6,10 @@ use queuebench_model::{Doubt, LoadVerdict, Metric, Model, Phase, Provisioner, Su
 
 use crate::{
     conclusion::{
-        Table,
+        VerdictTable,
         statistics::{by_round, describe_disturbance, is_busy, skips_limited_trials},
     },
     run::{AckPromise, Counted, Proof, Run, SubjectKind, Warning, WarningCode},
-    sort::sort_by,
     text::{and, capitalized, count, distinct, plural},
 };
 
@@ -28,7 +27,7 @@ const STOLEN_SHARE: f64 = 0.05;
 const CORES_TO_SHARE: u32 = 4;
 
 /// All warnings of a run, the most serious first.
-pub(super) fn find(run: &Run, table: &Table) -> Vec<Warning> {
+pub(super) fn find(run: &Run, table: &VerdictTable) -> Vec<Warning> {
     let mut found = Warnings::default();
     found.about_run(run);
     for subject in &run.subjects {
@@ -41,7 +40,7 @@ pub(super) fn find(run: &Run, table: &Table) -> Vec<Warning> {
         }
     }
     found.about_spread(run);
-    sort_by(&mut found.warnings, |a, b| a.0.cmp(&b.0));
+    found.warnings.sort_by_key(|(code, _)| *code);
     found.warnings.into_iter().map(|(_, warning)| warning).collect()
 }
 
@@ -155,9 +154,9 @@ impl Warnings {
         let mut by_durability: BTreeMap<AckPromise, Vec<&str>> = BTreeMap::new();
         let mut by_provisioner: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for subject in run.subjects.iter().filter(|subject| !subject.trials.is_empty()) {
-            by_durability.entry(AckPromise::of(subject)).or_default().push(&subject.name);
+            by_durability.entry(AckPromise::from_subject(subject)).or_default().push(&subject.name);
             // An embedded queue is a different system, not another way to start the same one. A test starts its store itself.
-            if !subject.is_embedded() && !SubjectKind::of(subject).is_test_code {
+            if !subject.is_embedded() && !SubjectKind::from_subject(subject).is_test_code {
                 by_provisioner.entry(provisioner_word(subject.provisioner)).or_default().push(&subject.name);
             }
         }
@@ -201,7 +200,7 @@ impl Warnings {
         let readable =
             subject.trials.iter().filter(|trial| !matches!(trial.doubt, Some(Doubt::Unreadable(_))));
         let late = readable.filter(|trial| trial.delivery.drain_deadline_passed).count();
-        let proof = SubjectKind::of(subject).proof;
+        let proof = SubjectKind::from_subject(subject).proof;
         if late > 0 && proof == Proof::Ledger {
             let text = format!(
                 "{} still had messages to deliver when the drain deadline passed in {late} of {}: what is \
@@ -224,7 +223,7 @@ impl Warnings {
         }
     }
 
-    fn about_load(&mut self, run: &Run, table: &Table, subject: &Subject) {
+    fn about_load(&mut self, run: &Run, table: &VerdictTable, subject: &Subject) {
         for phase in phases_of(subject, LoadVerdict::GeneratorLimited) {
             let trials: Vec<&Phase> = measured_of(subject).filter(|other| other.name == phase).collect();
             let limited =
@@ -265,7 +264,7 @@ impl Warnings {
         }
     }
 
-    fn about_consumers(&mut self, run: &Run, table: &Table, subject: &Subject) {
+    fn about_consumers(&mut self, run: &Run, table: &VerdictTable, subject: &Subject) {
         for phase in subject.summary.keys().filter(|phase| table.row(subject, phase).consumers_fell_behind) {
             let rates =
                 subject.median(phase, Metric::Received).zip(subject.median(phase, Metric::Throughput));
@@ -278,7 +277,7 @@ impl Warnings {
                     None => "its backlog kept growing".to_owned(),
                 },
             };
-            let text = if SubjectKind::of(subject).is_behind_broker {
+            let text = if SubjectKind::from_subject(subject).is_behind_broker {
                 format!(
                     "{} fell behind in {phase}, so its latencies grow with the length of the load.",
                     subject.name
@@ -294,7 +293,7 @@ impl Warnings {
 
     fn about_cost(&mut self, subject: &Subject) {
         let is_observed = subject.trials.iter().any(|trial| trial.resources.is_subject_observed());
-        if subject.trials.is_empty() || is_observed || !SubjectKind::of(subject).sees_its_work {
+        if subject.trials.is_empty() || is_observed || !SubjectKind::from_subject(subject).sees_its_work {
             return;
         }
         let (code, text) = if subject.is_embedded() {

@@ -27,7 +27,7 @@ pub fn terminal(runs: &[&record::Run], width: usize) -> String {
 
 /// The same for a pull request.
 pub fn markdown(runs: &[&record::Run]) -> String {
-    export::markdown::of(&of_runs(runs).summary)
+    export::markdown::document(&of_runs(runs).summary)
 }
 
 /// The summary of a run, in which its comparison with the baseline leads. Includes the `report` path, if given.
@@ -44,5 +44,5 @@ pub fn terminal_with_baseline(
 
 /// The same for a pull request.
 pub fn markdown_with_baseline(run: &record::Run, baseline: &record::Run) -> String {
-    export::markdown::of(&Comparison::with_baseline(&concluded(run), &concluded(baseline)).summary)
+    export::markdown::document(&Comparison::with_baseline(&concluded(run), &concluded(baseline)).summary)
 }

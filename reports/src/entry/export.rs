@@ -2,7 +2,6 @@
 //!
 //! Each exporter is a pure function of the record and the histograms.
 
-use hdrhistogram::Histogram;
 use queuebench_outputs::export::{bencher, csv, dashboard, hgrm, junit, markdown, omb, openmetrics};
 use serde_json::{Map, Value};
 
@@ -30,7 +29,7 @@ pub fn to_string(run: &record::Run, histograms: &Histograms, format: Format) -> 
         Format::Html => {
             super::render::html(run, histograms).map_err(|error| ExportError::Render(error.to_string()))?
         }
-        Format::Markdown => markdown::of(&summary::of_run(&concluded())),
+        Format::Markdown => markdown::document(&summary::of_run(&concluded())),
         Format::Csv => csv::table(&[], csv_rows(&concluded(), &[]))?,
         Format::Json => format!("{:#}\n", json(run, &concluded())?),
         Format::Hgrm => hgrm::joined(&hgrm_files(histograms)),
@@ -46,15 +45,6 @@ pub fn to_string(run: &record::Run, histograms: &Histograms, format: Format) -> 
 /// One distribution per subject, phase and kind, all trials merged: `kafka/steady/response` and its text.
 pub fn hgrm_files(histograms: &Histograms) -> Vec<(String, String)> {
     distributions(histograms).map(|(name, merged)| (name, hgrm::in_milliseconds(&merged))).collect()
-}
-
-/// Formats the percentile table of one histogram, with values divided by `scaling`.
-pub fn percentile_distribution(
-    histogram: &Histogram<u64>,
-    ticks_per_half_distance: u32,
-    scaling: f64,
-) -> String {
-    hgrm::percentile_distribution(histogram, ticks_per_half_distance, scaling)
 }
 
 /// The summary that `--json` prints.

@@ -62,27 +62,14 @@ impl<E: std::error::Error + Send + Sync> From<plotters::drawing::DrawingAreaErro
 /// # Errors
 /// When the page fails to render, which does not happen for a record that was read successfully.
 pub fn html(run: &record::Run, histograms: &Histograms) -> Result<String, RenderError> {
-    Ok(html_page("page.html", &Page::of(&concluded(run), histograms, embedded(run)?, &[], None))?)
+    Ok(html_page("page.html", &Page::from_run(&concluded(run), histograms, embedded(run)?, &[], None))?)
 }
 
-/// The same with the search for headroom and the hold, which have their own records in the run's `folder`.
+/// The same with the search for headroom and the soak test, which have their own records in the run's `folder`. If
+/// there is a baseline, the comparison with it leads the page.
 ///
 /// # Errors
 /// As [`html`], and when one of those records cannot be read.
-#[doc(hidden)]
-pub fn html_with_stages(
-    folder: &RunFolder,
-    run: &record::Run,
-    histograms: &Histograms,
-) -> Result<String, RenderError> {
-    html_with_baseline(folder, run, histograms, None)
-}
-
-/// The same, led by the comparison with a baseline if there is one.
-///
-/// # Errors
-/// As [`html_with_stages`].
-#[doc(hidden)]
 pub fn html_with_baseline(
     folder: &RunFolder,
     run: &record::Run,
@@ -90,7 +77,8 @@ pub fn html_with_baseline(
     baseline: Option<&record::Run>,
 ) -> Result<String, RenderError> {
     let baseline = baseline.map(concluded);
-    let page = Page::of(&concluded(run), histograms, embedded(run)?, &stages(folder)?, baseline.as_ref());
+    let page =
+        Page::from_run(&concluded(run), histograms, embedded(run)?, &stages(folder)?, baseline.as_ref());
     Ok(html_page("page.html", &page)?)
 }
 
@@ -121,7 +109,7 @@ pub fn html_runs(runs: &[(&record::Run, &Histograms)]) -> Result<String, RenderE
     let shown = || runs.iter().take(RUNS_MAX);
     let records = shown().map(|(run, _)| embedded(run)).collect::<Result<_, _>>()?;
     let concluded: Vec<_> = shown().map(|(run, histograms)| (concluded(run), *histograms)).collect();
-    Ok(html_page("runs.html", &views::runs::Page::of(&concluded, records))?)
+    Ok(html_page("runs.html", &views::runs::Page::from_runs(&concluded, records))?)
 }
 
 /// Renders the index page of a folder of runs, with links to their reports.
@@ -129,7 +117,7 @@ pub fn html_runs(runs: &[(&record::Run, &Histograms)]) -> Result<String, RenderE
 /// # Errors
 /// As [`html`].
 pub fn html_index(runs: &[StoredRun]) -> Result<String, RenderError> {
-    Ok(html_page("index.html", &Index::of(runs))?)
+    Ok(html_page("index.html", &Index::from_runs(runs))?)
 }
 
 /// Renders a metric over all runs, one chart per row.
@@ -137,15 +125,13 @@ pub fn html_index(runs: &[StoredRun]) -> Result<String, RenderError> {
 /// # Errors
 /// As [`html`].
 pub fn html_history(rows: &[Row]) -> Result<String, RenderError> {
-    Ok(html_page("history.html", &History::of(rows))?)
+    Ok(html_page("history.html", &History::from_rows(rows))?)
 }
 
-/// Renders the charts of a run as standalone SVG files: name and content.
-///
-/// # Errors
-/// As [`html`].
-pub fn charts(run: &record::Run, histograms: &Histograms) -> Result<Vec<(String, String)>, RenderError> {
-    Ok(Page::of(&concluded(run), histograms, String::new(), &[], None).chart_files())
+/// The SVG files that `write_all` writes: name and content.
+#[cfg(test)]
+pub(crate) fn charts(run: &record::Run, histograms: &Histograms) -> Vec<(String, String)> {
+    Page::from_run(&concluded(run), histograms, String::new(), &[], None).chart_files()
 }
 
 pub(super) fn html_sweep(sweep: &Sweep) -> Result<String, RenderError> {
@@ -166,7 +152,6 @@ pub fn write_all(folder: &RunFolder) -> Result<PathBuf, RenderError> {
 ///
 /// # Errors
 /// As [`write_all`].
-#[doc(hidden)]
 pub fn write_all_with_baseline(
     folder: &RunFolder,
     baseline: Option<&record::Run>,
@@ -185,7 +170,7 @@ pub fn write_all_with_baseline(
     record.judge_with(summarize);
     let run = concluded(&record);
     let baseline = baseline.map(concluded);
-    let page = Page::of(&run, &histograms, embedded(&record)?, &stages(folder)?, baseline.as_ref());
+    let page = Page::from_run(&run, &histograms, embedded(&record)?, &stages(folder)?, baseline.as_ref());
     let summary = match &baseline {
         Some(baseline) => Comparison::with_baseline(&run, baseline).summary,
         None => summary::of_run(&run),
@@ -194,7 +179,7 @@ pub fn write_all_with_baseline(
     write_summaries(
         folder,
         page.chart_files(),
-        &markdown::of(&summary),
+        &markdown::document(&summary),
         &csv::table(&[], csv_rows(&run, &[])).map_err(ExportError::from)?,
     )?;
     Ok(folder.write(REPORT_FILE, html_page("page.html", &page)?.as_bytes())?)

@@ -22,7 +22,6 @@ use super::concluded;
 use crate::{
     conclusion::sweep::Sweep,
     record::folder::{FolderError, RECORD_FILE, REPORT_FILE, RunFolder},
-    sort::sort_by,
     views::listings::listed_run,
 };
 
@@ -116,7 +115,7 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
         }
     });
     let (runs, mut unreadable) = read.into_inner().unwrap_or_else(PoisonError::into_inner);
-    sort_by(&mut unreadable, Ord::cmp);
+    unreadable.sort();
     let cache = Cache { version: CACHE_VERSION, runs };
     let same = known.runs.len() == cache.runs.len()
         && cache.runs.iter().all(|(name, entry)| is_known(name, entry.bytes, entry.changed_ns).is_some());
@@ -125,13 +124,13 @@ pub fn stored(root: &Path) -> Result<Stored, FolderError> {
         let _ = crate::record::folder::write_whole(&root.join(CACHE_FILE), &json);
     }
     let mut runs: Vec<StoredRun> = cache.runs.into_values().map(|entry| entry.run).collect();
-    sort_by(&mut runs, |a, b| b.started_at.cmp(&a.started_at).then_with(|| b.id.cmp(&a.id)));
+    runs.sort_by(|a, b| b.started_at.cmp(&a.started_at).then_with(|| b.id.cmp(&a.id)));
     Ok(Stored { runs, unreadable })
 }
 
 fn read_digest(folder: &Path, name: &str) -> Result<StoredRun, FolderError> {
     let opened = RunFolder::open(folder)?;
-    let mut run = StoredRun::of(&concluded(&opened.record()?), Sweep::open(&opened)?.as_ref());
+    let mut run = StoredRun::from_run(&concluded(&opened.record()?), Sweep::open(&opened)?.as_ref());
     name.clone_into(&mut run.id);
     run.has_report = folder.join(REPORT_FILE).is_file();
     Ok(run)

@@ -63,7 +63,7 @@ impl Sweep {
     }
 
     pub(crate) fn markdown(&self) -> String {
-        markdown::of(&self.summary())
+        markdown::document(&self.summary())
     }
 
     /// The summary for a terminal of `width` columns.

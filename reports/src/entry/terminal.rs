@@ -10,15 +10,7 @@ use crate::{
     words::summary::{self, narrowing_tables},
 };
 
-/// Width at which sentences are wrapped, unless a terminal is narrower.
-const WIDTH: usize = 100;
-
-/// The summary as plain text that ends in a line break. Includes the `report` path, if given.
-pub fn summary(run: &record::Run, report: Option<&Path>) -> String {
-    summary_within(run, report, WIDTH)
-}
-
-/// The summary for a terminal of `width` columns.
+/// The summary for a terminal of `width` columns. It ends in a line break, and includes the `report` path, if given.
 pub fn summary_within(run: &record::Run, report: Option<&Path>, width: usize) -> String {
     let run = concluded(run);
     of_run(&summary::of_run(&run), &narrowing_tables(&run), report, width)

@@ -5,8 +5,9 @@
 //! killed run opens and renders like any other, marked partial.
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, Permissions},
     io::{self, Write as _},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -257,17 +258,6 @@ impl RunFolder {
         File::options().create(true).append(true).open(&path).map_err(io_error("cannot open", &path))
     }
 
-    /// The log folder for a server of this run, `logs/<subject>/trial-<n>`; created if missing.
-    ///
-    /// # Errors
-    /// When the folder cannot be made.
-    pub fn server_logs(&self, subject: &str, trial: u32) -> Result<PathBuf, FolderError> {
-        check_name(subject)?;
-        let path = self.path.join("logs").join(subject).join(format!("trial-{trial}"));
-        fs::create_dir_all(&path).map_err(io_error("cannot make", &path))?;
-        Ok(path)
-    }
-
     /// Gives the folder its final name and points `latest` at it.
     ///
     /// # Errors
@@ -353,16 +343,17 @@ fn check_name(name: &str) -> Result<(), FolderError> {
 }
 
 pub(crate) fn write_whole(target: &Path, content: &[u8]) -> Result<(), FolderError> {
-    let mut name = target.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}.tmp", std::process::id()));
-    let temporary = target.with_file_name(name);
-    let written = File::create(&temporary)
-        .and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()))
-        .and_then(|()| fs::rename(&temporary, target));
-    if written.is_err() {
-        let _ = fs::remove_file(&temporary);
-    }
-    written.map_err(io_error("cannot write", target))
+    replace_file(target, content).map_err(io_error("cannot write", target))
+}
+
+fn replace_file(target: &Path, content: &[u8]) -> io::Result<()> {
+    let folder = target.parent().unwrap_or(Path::new("."));
+    // The umask decides who may read it, as for any new file. A temporary file would be for its owner alone.
+    let mut file = tempfile::Builder::new().permissions(Permissions::from_mode(0o666)).tempfile_in(folder)?;
+    file.write_all(content)?;
+    file.as_file().sync_all()?;
+    file.persist(target)?;
+    Ok(())
 }
 
 /// Replaces `latest` with one rename, so it always points at a complete folder.

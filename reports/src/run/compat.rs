@@ -94,7 +94,6 @@ impl Run {
 impl record::Run {
     /// Judges it as a typed run, and stores the statistics, warnings, gates and verdicts. What was measured stays as its
     /// release wrote it.
-    #[doc(hidden)]
     pub fn judge_with<T>(&mut self, judge: impl FnOnce(&mut Run) -> T) -> T {
         let mut run = Run::decode(self);
         let result = judge(&mut run);

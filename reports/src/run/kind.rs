@@ -89,7 +89,7 @@ fn has_lost_only_dead_letters(subject: &Subject) -> bool {
 }
 
 impl Family {
-    fn of(subject: &Subject) -> Self {
+    fn from_subject(subject: &Subject) -> Self {
         match subject.backend.as_str() {
             "memory" | "null" => Self::InProcessQueue,
             "composite" => Self::Composite,
@@ -183,8 +183,8 @@ const TEST_STORE: SubjectKind =
     SubjectKind { knows_promise: false, knows_cost: false, is_test_code: true, ..STORE };
 
 impl SubjectKind {
-    pub(crate) fn of(subject: &Subject) -> Self {
-        Family::of(subject).kind()
+    pub(crate) fn from_subject(subject: &Subject) -> Self {
+        Family::from_subject(subject).kind()
     }
 
     /// What one table or sentence may say of two subjects. It has the weaker proof with its terms, knows what is known
@@ -227,7 +227,11 @@ impl Run {
             "cluster" => Family::Cluster.kind(),
             _ => Family::Queue.kind(),
         };
-        self.subjects.iter().map(SubjectKind::of).reduce(SubjectKind::with).unwrap_or_else(of_command)
+        self.subjects
+            .iter()
+            .map(SubjectKind::from_subject)
+            .reduce(SubjectKind::with)
+            .unwrap_or_else(of_command)
     }
 }
 

@@ -4,7 +4,6 @@ use queuebench_model::{Model, PacingFacts, Phase};
 
 use super::{Run, Warning, WarningCode};
 
-#[doc(hidden)]
 impl Run {
     fn first_open_phase(&self) -> Option<&Phase> {
         self.phases().find(|phase| phase.model == Model::Open)

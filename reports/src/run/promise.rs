@@ -16,7 +16,7 @@ pub(crate) struct AckPromise {
 }
 
 impl AckPromise {
-    pub(crate) fn of(subject: &Subject) -> Self {
+    pub(crate) fn from_subject(subject: &Subject) -> Self {
         let class = subject.durability;
         let flush = subject.flushing.and_then(When::is_before_ack);
         let replica = subject.replication.and_then(When::is_before_ack);
@@ -32,7 +32,7 @@ impl AckPromise {
             class,
             is_flushed: flush.or(of_class),
             is_replicated: replica.unwrap_or(class == Durability::NodeLoss),
-            is_unknown: !SubjectKind::of(subject).knows_promise,
+            is_unknown: !SubjectKind::from_subject(subject).knows_promise,
         }
     }
 

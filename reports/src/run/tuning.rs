@@ -44,7 +44,7 @@ impl Tuning {
         self.client.as_deref() == Some("stock")
     }
 
-    pub(crate) fn of(subject: &Subject) -> Self {
+    pub(crate) fn from_subject(subject: &Subject) -> Self {
         let Subject { settings, setup, replicas, .. } = subject;
         let word = |key: &str| setting(settings, key).map(unquoted);
         let number = |key| setting(settings, key).and_then(Value::as_u64);

@@ -33,7 +33,6 @@ macro_rules! warning_codes {
             }
 
             /// Its sentence in the manual.
-            #[doc(hidden)]
             pub fn meaning(self) -> &'static str {
                 match self {
                     $(Self::$variant => $meaning.trim(),)*
@@ -43,7 +42,7 @@ macro_rules! warning_codes {
     };
 }
 
-// The first sixteen have the most serious first. A new code goes last, so that the released ones keep their numbers.
+// The first sixteen have the most serious first.
 warning_codes! {
     /// The run ended early, or a part of it failed.
     Partial: "partial", "Incomplete";
@@ -189,11 +188,6 @@ impl WarningCode {
         Self::EmbeddedResources,
         Self::MachineBusy,
     ];
-
-    /// Whether the warning can limit the comparison itself.
-    pub fn limits_comparison(self) -> bool {
-        self <= Self::DrainDeadlinePassed || self == Self::MachineBusy
-    }
 
     /// Whether the warning follows from the trials alone. Only the runner can know the others.
     pub(crate) fn is_derived(self) -> bool {

@@ -15,7 +15,7 @@ pub(crate) struct Scale {
 
 impl Scale {
     /// The unit that suits all values of a column.
-    pub(crate) fn of(unit: Unit, values: impl IntoIterator<Item = f64>) -> Self {
+    pub(crate) fn for_values(unit: Unit, values: impl IntoIterator<Item = f64>) -> Self {
         let (low, high) = bounds(values);
         let pick = |factor: f64, word: &'static str| Self { factor, word };
         match unit {
@@ -34,7 +34,7 @@ impl Scale {
 
     /// A single value with its own best unit, `1.2 ms`.
     pub(crate) fn alone(unit: Unit, value: f64) -> String {
-        let scale = Self::of(unit, [value]);
+        let scale = Self::for_values(unit, [value]);
         with_unit(&significant(value / scale.factor, 3), scale.word)
     }
 
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn large_figures_are_rounded_and_grouped() {
-        let scale = Scale::of(Unit::PerSecond, [1.0]);
+        let scale = Scale::for_values(Unit::PerSecond, [1.0]);
         let figure =
             scale.figure(&Interval { median: 118_234.0, ci95: Some([112_290.0, 124_110.0]), trials: 3 });
         assert_eq!(figure.value, "118,000");
@@ -120,9 +120,9 @@ mod tests {
 
     #[test]
     fn one_unit_serves_a_whole_column() {
-        assert_eq!(Scale::of(Unit::Microseconds, [21.0, 4_100.0]).word, "ms");
-        assert_eq!(Scale::of(Unit::Microseconds, [21.0, 410.0]).word, "µs");
-        assert_eq!(Scale::of(Unit::Microseconds, [2e6, 3e6]).word, "s");
+        assert_eq!(Scale::for_values(Unit::Microseconds, [21.0, 4_100.0]).word, "ms");
+        assert_eq!(Scale::for_values(Unit::Microseconds, [21.0, 410.0]).word, "µs");
+        assert_eq!(Scale::for_values(Unit::Microseconds, [2e6, 3e6]).word, "s");
         assert_eq!(Scale::alone(Unit::Microseconds, 41.0), "41.0 µs");
         assert_eq!(Scale::alone(Unit::Bytes, 66_060_288.0), "63.0 MiB");
         assert_eq!(significant(0.0, 3), "0");

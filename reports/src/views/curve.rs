@@ -62,7 +62,7 @@ pub(super) fn chart(id: &str, title: &str, curves: &Curves, palette: &Palette) -
 fn mark(name: &str, point: &CurvePoint) -> Option<LoadPoint> {
     // A ring would blame the subject.
     let p95 = point.p95_us().filter(|_| !point.is_beyond_harness())?;
-    let scale = Scale::of(Unit::Microseconds, [p95.median]);
+    let scale = Scale::for_values(Unit::Microseconds, [p95.median]);
     let range = scale.figure(&p95).interval.map(|range| format!(" ({range})")).unwrap_or_default();
     let mut hint = vec![
         format!("{name} at {}/s", rate(point.offered_per_s)),

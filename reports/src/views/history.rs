@@ -9,7 +9,6 @@ use serde::Serialize;
 use crate::{
     conclusion::{Change, changes},
     run::durability,
-    sort::sort_by,
     text::Scale,
     views::stored::{StoredPoint, StoredRun},
 };
@@ -78,7 +77,7 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
     let unknown = [StoredPoint::default()];
     let mut rows = IndexMap::new();
     let mut runs: Vec<&StoredRun> = runs.iter().collect();
-    sort_by(&mut runs, |a, b| a.started_at.cmp(&b.started_at));
+    runs.sort_by(|a, b| a.started_at.cmp(&b.started_at));
     let points = runs.into_iter().flat_map(|run| {
         // A caller may have deserialized the run from a record.
         let points = if run.points.is_empty() { &unknown[..] } else { &run.points };
@@ -129,7 +128,7 @@ pub fn history(runs: &[StoredRun], wanted: &HistoryQuery) -> Vec<Row> {
     }
     let mut rows: Vec<Row> = rows.into_values().collect();
     rows.iter_mut().for_each(Row::find_changes);
-    sort_by(&mut rows, |a, b| b.points.len().cmp(&a.points.len()));
+    rows.sort_by_key(|row| std::cmp::Reverse(row.points.len()));
     rows
 }
 
@@ -148,7 +147,7 @@ impl Row {
     }
 
     pub(crate) fn scale(&self) -> Scale {
-        Scale::of(self.metric.unit(), self.medians())
+        Scale::for_values(self.metric.unit(), self.medians())
     }
 }
 
@@ -177,7 +176,8 @@ mod tests {
         let mut runs = vec![sample::run().0; 4];
         runs[2].profile["fault"] = serde_json::json!([{ "kind": "kill" }]);
         runs[3].subjects[1].durability = crate::record::Durability::PowerLoss;
-        let runs: Vec<_> = runs.iter().map(|run| StoredRun::of(&Concluded::of_record(run), None)).collect();
+        let runs: Vec<_> =
+            runs.iter().map(|run| StoredRun::from_run(&Concluded::of_record(run), None)).collect();
         let mut wanted = HistoryQuery::of(Metric::ResponseP95);
         (wanted.subject, wanted.phase) = (Some("nats".into()), Some("steady-2k".into()));
         let rows = history(&runs, &wanted);
@@ -195,7 +195,7 @@ mod tests {
         wanted.subject = Some("nats".into());
         wanted.phase = Some("steady-2k".into());
         for (run, metric) in [(queues, Metric::EndToEndP95), (without_consumers, Metric::ResponseP95)] {
-            let rows = history(&[StoredRun::of(&Concluded::of_record(&run), None)], &wanted);
+            let rows = history(&[StoredRun::from_run(&Concluded::of_record(&run), None)], &wanted);
             assert_eq!(rows[0].metric, metric);
             assert_eq!(rows[0].points[0].interval, run.subjects[1].summary["steady-2k"][metric.key()]);
         }

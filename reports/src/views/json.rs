@@ -7,7 +7,7 @@ use crate::{conclusion::Concluded, words::answer::Answer};
 
 /// Adds what the run shows to `summary`, which has the keys of its record.
 pub(crate) fn summary(mut summary: Map<String, Value>, run: &Concluded) -> Map<String, Value> {
-    let answer = Answer::of(run);
+    let answer = Answer::from_run(run);
     let conclusion = run.conclusion();
     if let Some(Value::Array(subjects)) = summary.get_mut("subjects") {
         for ((value, subject), found) in subjects.iter_mut().zip(&run.subjects).zip(&conclusion.subjects) {

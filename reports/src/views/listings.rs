@@ -38,7 +38,7 @@ struct Listed {
 }
 
 impl Index {
-    pub(crate) fn of(runs: &[StoredRun]) -> Self {
+    pub(crate) fn from_runs(runs: &[StoredRun]) -> Self {
         let listed = |run: &StoredRun| Listed {
             when: when(&run.started_at),
             name: run.name.clone(),
@@ -84,7 +84,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(crate) fn of(rows: &[Row]) -> Self {
+    pub(crate) fn from_rows(rows: &[Row]) -> Self {
         let titles = distinct(rows.iter().map(|row| row.metric.title()));
         let metric = if titles.is_empty() { "Nothing".to_owned() } else { and(&titles) };
         let changed: Vec<String> = rows

@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 use queuebench_outputs::{
-    chart::{Chart, Table, Width},
+    chart::CaptionedTable,
     render::standalone,
     summary::{Note, Summary},
 };
@@ -49,8 +49,6 @@ pub(crate) struct Page {
     interval_note: String,
     notes: Vec<Notes>,
     sections: Vec<Section>,
-    #[serde(skip)]
-    files_only: Vec<Chart>,
     gates: Vec<tables::GateRow>,
     pairs: tables::Pairs,
     ledger: tables::Ledger,
@@ -60,10 +58,10 @@ pub(crate) struct Page {
     has_costs: bool,
     /// What the ledger's table shows.
     counts: &'static str,
-    backlog: Option<Table>,
-    consumers: Vec<Table>,
-    parts: Option<Table>,
-    faults: Option<Table>,
+    backlog: Option<CaptionedTable>,
+    consumers: Vec<CaptionedTable>,
+    parts: Option<CaptionedTable>,
+    faults: Option<CaptionedTable>,
     settings: Vec<tables::Settings>,
     environment: Vec<(String, String)>,
     harness_overhead: Vec<(String, String)>,
@@ -85,19 +83,19 @@ pub(super) struct Notes {
 impl Page {
     /// `record` is the run's, ready for a script element. `stages` are the records of the stages after the rounds, each
     /// with the name of its folder.
-    pub(crate) fn of(
+    pub(crate) fn from_run(
         run: &Concluded,
         histograms: &Histograms,
         record: String,
         stages: &[(&str, Concluded)],
         baseline: Option<&Concluded>,
     ) -> Self {
-        let palette = Palette::of([run]);
+        let palette = Palette::for_runs([run]);
         let Comparison { mut summary, tables: change_tables } = match baseline {
             Some(baseline) => Comparison::with_baseline(run, baseline),
             None => Comparison { summary: summary::of_run(run), tables: Vec::new() },
         };
-        let sections::Charts { first, sections, files_only } = sections::all(run, histograms, &palette);
+        let sections::Charts { first, sections } = sections::all(run, histograms, &palette);
         // The page has these sentences beside their tables and charts.
         let mut placed: Vec<String> = summary.changes.iter().map(ToString::to_string).collect();
         placed.extend(run.objective().into_iter().flat_map(|objective| objective.explanations(run)));
@@ -121,7 +119,6 @@ impl Page {
             notes: notes(&summary.notes),
             summary,
             sections,
-            files_only,
             gates: tables::gates(run),
             pairs: tables::pairs(run, &palette),
             ledger: tables::ledger(run, &palette),
@@ -144,14 +141,8 @@ impl Page {
 
     /// The charts of the run itself as SVG files: name and content.
     pub(crate) fn chart_files(&self) -> Vec<(String, String)> {
-        let charts = || self.first.iter().chain(&self.sections).flat_map(|section| &section.charts);
-        let mut files: Vec<_> = charts().chain(&self.files_only).flat_map(standalone).collect();
-        // Scripts find the leading chart under one name, whatever the run was asked.
-        if let Some(lead) = charts().find(|chart| chart.widths == Width::BOTH) {
-            let renamed = |(name, svg): (String, _)| (name.replacen(&lead.id, "chart-overview", 1), svg);
-            files.extend(standalone(lead).into_iter().map(renamed));
-        }
-        files
+        let sections = self.first.iter().chain(&self.sections);
+        sections.flat_map(|section| &section.charts).flat_map(standalone).collect()
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct Palette {
 
 impl Palette {
     /// One palette for all subjects of the given runs.
-    pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a Concluded>) -> Self {
+    pub(crate) fn for_runs<'a>(runs: impl IntoIterator<Item = &'a Concluded>) -> Self {
         let subjects = runs.into_iter().flat_map(|run| &run.subjects);
         Self::of_backends(
             &subjects.map(|subject| (subject.name.as_str(), subject.backend.as_str())).collect(),

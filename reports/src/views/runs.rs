@@ -86,11 +86,11 @@ type Compared = (&'static str, Vec<RunComparison>);
 
 impl Page {
     /// `records` are those of the runs, each ready for a script element.
-    pub(crate) fn of(runs: &[(Concluded, &Histograms)], records: Vec<String>) -> Self {
+    pub(crate) fn from_runs(runs: &[(Concluded, &Histograms)], records: Vec<String>) -> Self {
         let letters = LETTERS.into_iter().zip(runs);
         let runs: Vec<LabelledRun<'_>> =
             letters.map(|(letter, (run, histograms))| LabelledRun { letter, run, histograms }).collect();
-        let palette = Palette::of(runs.iter().map(|one| one.run));
+        let palette = Palette::for_runs(runs.iter().map(|one| one.run));
         let compared: Vec<Compared> =
             runs.iter().skip(1).map(|one| (one.letter, runs[0].run.compared_with(one.run))).collect();
         let phases = distinct(compared.iter().flat_map(|(_, found)| found).map(|c| &c.phase));
@@ -140,7 +140,7 @@ fn backlog(pair: [&Concluded; 2], comparison: &RunComparison) -> Option<&'static
 fn row(pair: [&Concluded; 2], comparison: &RunComparison, palette: &Palette) -> Row {
     let backlog = backlog(pair, comparison);
     let medians = [comparison.first.median, comparison.second.median];
-    let scale = Scale::of(comparison.metric.unit(), medians);
+    let scale = Scale::for_values(comparison.metric.unit(), medians);
     Row {
         subject: comparison.subject.clone(),
         place: palette.place(&comparison.subject),
@@ -223,7 +223,7 @@ fn sections(
 fn dots_of(id: &str, phase: &str, compared: &[(&str, &RunComparison)], palette: &Palette) -> Chart {
     let medians = compared.iter().flat_map(|(_, c)| [c.first.median, c.second.median]);
     let metric = compared[0].1.metric;
-    let scale = Scale::of(metric.unit(), medians);
+    let scale = Scale::for_values(metric.unit(), medians);
     let row = |letter: &str, interval: Interval, subject: &str| Dot {
         name: format!("{subject} {letter}"),
         ink: palette.ink(subject),

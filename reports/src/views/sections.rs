@@ -40,8 +40,6 @@ pub(super) struct Charts {
     /// Those of the first screen.
     pub(super) first: Option<Section>,
     pub(super) sections: Vec<Section>,
-    /// Those that the page does not show. A release wrote them as files, so a script may copy them.
-    pub(super) files_only: Vec<Chart>,
 }
 
 pub(super) fn all(run: &Concluded, histograms: &Histograms, palette: &Palette) -> Charts {
@@ -49,37 +47,20 @@ pub(super) fn all(run: &Concluded, histograms: &Histograms, palette: &Palette) -
     let mut drawn: Vec<Section> = Vec::new();
     drawn.extend(sections.violation());
     drawn.extend(sections.capacity());
-    let mut files_only = Vec::new();
-    match sections.replay() {
-        Some(timeline) => {
-            drawn.push(timeline);
-            files_only.extend(
-                sections
-                    .events()
-                    .or_else(|| sections.comparison())
-                    .into_iter()
-                    .flat_map(|section| section.charts),
-            );
-        }
-        None => drawn.extend(sections.events()),
-    }
+    drawn.extend(sections.replay().or_else(|| sections.events()));
     drawn.extend(sections.curve());
     drawn.extend(sections.drift());
     drawn.extend(sections.end_to_end());
     drawn.extend(sections.response());
-    drawn.extend(sections.throughput(&mut files_only));
+    drawn.extend(sections.throughput());
     drawn.extend(sections.failovers());
     drawn.extend(sections.scaling());
     drawn.extend(sections.over_time());
     drawn.extend(sections.by_percentile());
     drawn.extend(sections.parts());
-    if run.curves().is_some() {
-        let replaced = [sections.comparison(), sections.by_rate()];
-        files_only.extend(replaced.into_iter().flatten().flat_map(|section| section.charts));
-    } else if run.replay.is_some() {
-        // A phase's p95 depends on the backlog that it inherits, so it is no point of a curve.
-        files_only.extend(sections.by_rate().into_iter().flat_map(|section| section.charts));
-    } else if run.capacity.is_none() {
+    // A curve or a search has a better chart by rate. In a changing load, a phase's p95 depends on the backlog that it
+    // inherits, so it is no point of a curve.
+    if run.curves().is_none() && run.replay.is_none() && run.capacity.is_none() {
         drawn.extend(sections.by_rate());
     }
     drawn.extend(sections.cost());
@@ -94,16 +75,15 @@ pub(super) fn all(run: &Concluded, histograms: &Histograms, palette: &Palette) -
     let mut first = sections.first_screen(&mut drawn);
     if let Some(lag) = sections.lag() {
         // A curve answers another question, and follows below the table.
-        match first.replace(lag) {
-            Some(curve) if curve.id == "curve" => drawn.push(curve),
-            replaced => files_only.extend(replaced.into_iter().flat_map(|section| section.charts)),
+        if let Some(replaced) = first.replace(lag)
+            && replaced.id == "curve"
+        {
+            drawn.push(replaced);
         }
         // Beside an objective, the timeline of a changing load is still among the others.
-        files_only.extend(
-            drawn.extract_if(.., |section| section.id == "replay").flat_map(|section| section.charts),
-        );
+        drawn.retain(|section| section.id != "replay");
     }
-    Charts { first, sections: drawn, files_only }
+    Charts { first, sections: drawn }
 }
 
 /// The charts of a search or of events, for a run within a run. They need no histograms.
@@ -210,7 +190,7 @@ impl Sections<'_> {
             let summaries = phases.iter().filter_map(|phase| subject.summary.get(phase));
             summaries.flat_map(|summary| metrics.iter().filter_map(|metric| summary.get(metric.key())))
         });
-        Axis::of(intervals.flat_map(|interval| extent(*interval)))
+        Axis::for_values(intervals.flat_map(|interval| extent(*interval)))
     }
 
     /// One chart for each phase, all on one axis.
@@ -274,8 +254,8 @@ impl Sections<'_> {
         )
     }
 
-    /// Puts a chart that looks like the one beside it into `files_only`.
-    fn throughput(&self, files_only: &mut Vec<Chart>) -> Option<Section> {
+    /// Leaves out a chart that would look like the one beside it.
+    fn throughput(&self) -> Option<Section> {
         let measured = self.run.measured_phases();
         let saturated: Vec<String> = measured
             .iter()
@@ -312,13 +292,15 @@ impl Sections<'_> {
                 metric == self.run.rate_metric(phase) || self.run.acknowledged_rate_differs(phase)
             };
             for (metric, word) in metrics {
+                if !is_shown(metric) {
+                    continue;
+                }
                 let id = format!(
                     "chart-throughput-{index}-{}",
                     if metric == Metric::Received { metric.title() } else { word }
                 );
                 let caption = format!("{caption}, {word}");
-                let place = if is_shown(metric) { &mut charts } else { &mut *files_only };
-                place.extend(self.dots(&id, &caption, phase, metric, Some(axis.clone())));
+                charts.extend(self.dots(&id, &caption, phase, metric, Some(axis.clone())));
             }
         }
         // Put the acknowledged and received charts of a phase side by side.

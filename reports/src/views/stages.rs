@@ -34,7 +34,7 @@ pub(super) fn point(id: &str, title: &str, run: &Concluded, palette: &Palette) -
         lines => said.lines(),
         findings => said.findings,
         lead => lead(id, run, palette),
-        summary => summary_table::of(run),
+        summary => summary_table::for_run(run),
         ledger => tables::ledger(run, palette),
     }
 }

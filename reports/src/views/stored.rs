@@ -77,7 +77,7 @@ pub(crate) struct StoredPoint {
 }
 
 impl StoredPoint {
-    fn of(run: &Concluded, values: Option<String>) -> Self {
+    fn from_run(run: &Concluded, values: Option<String>) -> Self {
         let faults = distinct(run.trials().flat_map(|trial| &trial.faults).map(|fault| fault.name()));
         let faults = (!faults.is_empty()).then(|| format!("with {}", and(&faults)));
         let with_metric = |phase: String| {
@@ -131,22 +131,22 @@ pub struct StoredSubject {
 }
 
 impl StoredRun {
-    pub(crate) fn of(run: &Concluded, sweep: Option<&Sweep>) -> Self {
+    pub(crate) fn from_run(run: &Concluded, sweep: Option<&Sweep>) -> Self {
         let points = sweep.map(|sweep| {
             let stored = |point: &sweep::Point| StoredPoint {
                 own: Some((point.folder.clone(), subjects_of(&point.run))),
-                ..StoredPoint::of(&point.run, Some(sweep::label(&sweep.axes, &point.values)))
+                ..StoredPoint::from_run(&point.run, Some(sweep::label(&sweep.axes, &point.values)))
             };
             sweep.points.iter().map(stored).collect()
         });
         let (ending, answer) = match sweep {
             Some(sweep) => (sweep.conclusion().ending, sweep.answer()),
-            None => (run.conclusion().ending, Answer::of(run)),
+            None => (run.conclusion().ending, Answer::from_run(run)),
         };
         let skipped =
             |one: &Skipped| record::Skipped { subject: one.subject.clone(), reason: one.reason.clone() };
         Self {
-            points: points.unwrap_or_else(|| vec![StoredPoint::of(run, None)]),
+            points: points.unwrap_or_else(|| vec![StoredPoint::from_run(run, None)]),
             conclusion: Some(ending),
             headline: answer.headline,
             subjects: subjects_of(run),
@@ -166,7 +166,7 @@ impl StoredRun {
 
     /// How it ended, in a word or two.
     pub(crate) fn state(&self) -> &'static str {
-        self.conclusion.unwrap_or_else(|| Ending::of(&self.verdicts, self.partial, None)).label()
+        self.conclusion.unwrap_or_else(|| Ending::from_verdicts(&self.verdicts, self.partial, None)).label()
     }
 
     /// The names of its subjects, also those of a sweep's points.

@@ -5,7 +5,7 @@ use minijinja::{Value, context};
 use queuebench_model::{Metric, Unit};
 use queuebench_outputs::{
     axis::{Axis, count_tick},
-    chart::{Chart, Plot, SweepLine, SweepPlot, Table, Width},
+    chart::{CaptionedTable, Chart, Plot, SweepLine, SweepPlot, Width},
     summary::SummaryTable,
 };
 
@@ -30,7 +30,7 @@ const LOG_SPAN: f64 = 8.0;
 
 pub(crate) fn context(sweep: &Sweep) -> Value {
     let whole = &sweep.whole;
-    let palette = Palette::of(sweep.each());
+    let palette = Palette::for_runs(sweep.each());
     let trials = sweep.each().flat_map(|run| run.trials()).count();
     let meta = [
         plural(sweep.points.len(), "point"),
@@ -99,7 +99,7 @@ pub(crate) fn leading_charts(sweep: &Sweep) -> Vec<Chart> {
 
 /// A sweep over the rate gets the chart of a curve, once for each value of the second key.
 fn curve_charts(sweep: &Sweep) -> Vec<Chart> {
-    let palette = Palette::of(sweep.each());
+    let palette = Palette::for_runs(sweep.each());
     let mut charts = Vec::new();
     for slice in sweep.slices() {
         let Some(curves) = sweep.curves(&slice) else { continue };
@@ -139,16 +139,16 @@ fn charts(sweep: &Sweep, measures: &[Measure], prefix: &str) -> Vec<Chart> {
     charts
 }
 
-fn plain_table(caption: String, table: SummaryTable) -> Table {
+fn plain_table(caption: String, table: SummaryTable) -> CaptionedTable {
     let cell = |(value, interval): (String, String)| {
         if interval.is_empty() { value } else { format!("{value} ({interval})") }
     };
     let rows = table.rows.into_iter().map(|row| row.into_iter().map(cell).collect()).collect();
-    Table { caption, head: table.head, rows }
+    CaptionedTable { caption, head: table.head, rows }
 }
 
 fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
-    let palette = Palette::of(sweep.each());
+    let palette = Palette::for_runs(sweep.each());
     let line = |name: &str| {
         let figure = |point: &Point| {
             let is_doubted = point.run.subject(name)?.row(&measure.phase).doubt.is_limited
@@ -172,7 +172,7 @@ fn plot(sweep: &Sweep, measure: &Measure, slice: &Slice<'_>) -> SweepPlot {
         lines: sweep.subjects().into_iter().map(line).collect(),
         limit,
         // All charts of one measure share their scale.
-        axis: Axis::of(sweep.figures(measure).flat_map(extent).chain(limit)),
+        axis: Axis::for_values(sweep.figures(measure).flat_map(extent).chain(limit)),
         tick: match measure.metric.unit() {
             Unit::Bytes => |bytes| count_tick(bytes) + "B",
             unit => tick_of(unit),

@@ -88,7 +88,7 @@ struct Setup {
 }
 
 impl Setup {
-    fn of(run: &Concluded, subject: &Subject, palette: &Palette) -> Self {
+    fn from_subject(run: &Concluded, subject: &Subject, palette: &Palette) -> Self {
         Self {
             subject: name(subject, palette),
             decisive: decisive_settings(run, subject),
@@ -138,7 +138,7 @@ fn how(subject: &Subject) -> String {
 pub(super) fn answer(run: &Concluded, palette: &Palette) -> AnswerTable {
     let columns = Column::all(run, &|_| true);
     let row = |subject: &Subject| AnswerRow {
-        setup: Setup::of(run, subject, palette),
+        setup: Setup::from_subject(run, subject, palette),
         cells: columns.iter().map(|column| cell(run, subject, column)).collect(),
         verdict: delivery(run, subject),
     };
@@ -161,7 +161,7 @@ fn cell(run: &Concluded, subject: &Subject, column: &Column) -> Cell {
     match column {
         Column::Capacity => {
             let CapacityCell { value, interval, flag, .. } =
-                CapacityCell::of(run, subject).unwrap_or_default();
+                CapacityCell::for_subject(run, subject).unwrap_or_default();
             Cell {
                 figure: Some(Figure { value, interval }),
                 href: of_trial(),
@@ -273,7 +273,7 @@ fn heading(run: &Concluded, column: &Column) -> Heading {
 /// The table of an objective, with what the page adds to each row.
 pub(super) fn objective(run: &Concluded, objective: &Objective, palette: &Palette) -> minijinja::Value {
     let row = |(subject, judgement): (&Subject, &Judgement)| {
-        minijinja::context! { setup => Setup::of(run, subject, palette), verdict => judgement.verdict }
+        minijinja::context! { setup => Setup::from_subject(run, subject, palette), verdict => judgement.verdict }
     };
     minijinja::context! {
         table => objective.table(run),

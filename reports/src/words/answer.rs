@@ -85,7 +85,7 @@ impl Sentences {
 }
 
 impl Answer {
-    pub(crate) fn of(run: &Concluded) -> Self {
+    pub(crate) fn from_run(run: &Concluded) -> Self {
         let all = sentences(run);
         let headline = joined(&all.lines());
         let mut details = all.details(run);
@@ -140,7 +140,8 @@ pub(crate) fn mark_first_look(run: &Concluded, reply: &mut [Line]) {
 }
 
 pub(crate) fn sentences(run: &Concluded) -> Sentences {
-    let worded = Worded::of(&run.conclusion().findings, &|_| String::new(), faults::spared(run).as_deref());
+    let worded =
+        Worded::from_findings(&run.conclusion().findings, &|_| String::new(), faults::spared(run).as_deref());
     let power_cut = faults::nothing_lost_in_power_cut(run);
     let mut all = Sentences {
         first: worded.first,

@@ -124,7 +124,7 @@ impl Pair<'_> {
             }
             Shown::Open(ci95) => ("not clearly changed".to_owned(), format!(" ({})", between(ci95))),
         };
-        let scale = Scale::of(metric.unit(), figures.map(|it| it.median));
+        let scale = Scale::for_values(metric.unit(), figures.map(|it| it.median));
         let bound = if metric.better() == Direction::Lower { "at most " } else { "at least " };
         let [from, to] = [0, 1]
             .map(|at| format!("{}{}", if are_bounds[at] { bound } else { "" }, scale.labelled(&figures[at])));

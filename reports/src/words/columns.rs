@@ -80,7 +80,7 @@ impl Column {
     pub(crate) fn all(run: &Concluded, is_shown: &dyn Fn(Metric) -> bool) -> Vec<Self> {
         // The held figures, or those of a program or a service, take the place of the acknowledgements'.
         let is_crowded = hold::held(run).is_some()
-            || !ProgramColumn::of(run).is_empty()
+            || !ProgramColumn::all_for_run(run).is_empty()
             || !LagColumn::all(run).is_empty();
         let mut columns = Vec::from_iter(run.capacity.as_ref().map(|_| Self::Capacity));
         columns.extend(run.own_rate().map(|(phase, _)| Self::Figure(run.latency_metric(&phase), phase)));
@@ -114,7 +114,7 @@ impl Column {
         columns
             .splice(before_costs..before_costs, BacklogColumn::all(run).iter().copied().map(Self::Backlog));
         columns.extend(LagColumn::all(run).iter().copied().map(Self::Lag));
-        columns.extend(ProgramColumn::of(run).iter().map(Self::Program));
+        columns.extend(ProgramColumn::all_for_run(run).iter().map(Self::Program));
         columns
     }
 }

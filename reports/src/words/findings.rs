@@ -87,7 +87,7 @@ struct Located<'f> {
 impl Worded {
     /// `name_points` words a list of points. `spared` says who or what lost nothing where others did, like
     /// `nats lost none`.
-    pub(crate) fn of(
+    pub(crate) fn from_findings(
         findings: &[Finding],
         name_points: &dyn Fn(&[usize]) -> String,
         spared: Option<&str>,

@@ -52,7 +52,7 @@ fn suite(run: &Concluded, is_whole: bool) -> TestSuite {
     if is_whole {
         cases.extend(unexplained_failure(run, &cases));
     }
-    TestSuite { name: run.profile.name.clone(), cases, output: Answer::of(run).headline }
+    TestSuite { name: run.profile.name.clone(), cases, output: Answer::from_run(run).headline }
 }
 
 /// A suite for the sweep's own end, and one for each point.
@@ -84,7 +84,7 @@ fn unexplained_failure<'c>(
     if run.conclusion().passed() || cases.into_iter().any(is_red) {
         return None;
     }
-    let message = format!("{}. {}", run.conclusion().ending.label(), Answer::of(run).headline);
+    let message = format!("{}. {}", run.conclusion().ending.label(), Answer::from_run(run).headline);
     Some(TestCase { class: RUN, name: "the run passes".to_owned(), status: Status::Error, message })
 }
 

@@ -6,7 +6,7 @@ use crate::{
 };
 
 /// Like `composite writes each message to nats and kafka.` `None` if every name speaks for itself.
-pub(super) fn of(run: &Concluded) -> Option<String> {
+pub(super) fn for_run(run: &Concluded) -> Option<String> {
     let composites = run.subjects.iter().filter_map(|subject| composite(run, subject));
     let sentences: Vec<String> = composites.chain(unranked(run)).collect();
     (!sentences.is_empty()).then(|| sentences.join(" "))

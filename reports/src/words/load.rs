@@ -24,7 +24,7 @@ pub(crate) fn column_scale(run: &Concluded, phase: &str, metric: Metric) -> Scal
             medians.extend(metrics.iter().filter_map(|metric| subject.median(phase, *metric)));
         }
     }
-    Scale::of(metric.unit(), medians)
+    Scale::for_values(metric.unit(), medians)
 }
 
 /// A latency that is known only as a range, in the unit of its column: `12.0–5,020`, or `≥12.0`.

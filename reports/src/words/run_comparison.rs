@@ -40,12 +40,12 @@ pub(crate) struct Comparison {
 impl Comparison {
     /// Of one to four runs. The first is the baseline.
     pub(crate) fn of_runs(runs: &[&Concluded]) -> Self {
-        Self::of(&named(runs, "the new run"))
+        Self::from_named_runs(&named(runs, "the new run"))
     }
 
     /// The run's own summary, in which the comparison leads. The run's own answer moves below its table.
     pub(crate) fn with_baseline(run: &Concluded, baseline: &Concluded) -> Self {
-        let Self { summary: compared, tables } = Self::of(&named(&[baseline, run], "this run"));
+        let Self { summary: compared, tables } = Self::from_named_runs(&named(&[baseline, run], "this run"));
         let own = of_run(run);
         let is_said = |line: &&Line| compared.lines.iter().any(|other| other.result == line.result);
         let own_answer = own.lines.iter().filter(|line| !is_said(line)).map(Line::to_string);
@@ -64,13 +64,16 @@ impl Comparison {
         Self { summary, tables }
     }
 
-    fn of(runs: &[Named<'_>]) -> Self {
+    fn from_named_runs(runs: &[Named<'_>]) -> Self {
         let Some((baseline, later)) = runs.split_first() else {
             return Self { summary: Summary::default(), tables: Vec::new() };
         };
-        let changes: Vec<_> = later.iter().map(|one| (one, RunChanges::of(baseline.run, one.run))).collect();
-        let mut tables: Vec<_> =
-            changes.iter().map(|(one, changes)| ChangeTable::of([baseline, one], changes)).collect();
+        let changes: Vec<_> =
+            later.iter().map(|one| (one, RunChanges::between(baseline.run, one.run))).collect();
+        let mut tables: Vec<_> = changes
+            .iter()
+            .map(|(one, changes)| ChangeTable::from_changes([baseline, one], changes))
+            .collect();
         tables.retain(|table| !table.rows.is_empty());
         let (lines, findings) = lines::all(baseline, &changes);
         let (of_runs, notes) = caveats_and_notes(runs);

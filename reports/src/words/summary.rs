@@ -30,7 +30,7 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
     Summary {
         title: title(run),
         lines,
-        legend: super::legend::of(run),
+        legend: super::legend::for_run(run),
         caveats,
         logs: logs([run]),
         runs: Vec::new(),
@@ -39,7 +39,7 @@ pub(crate) fn of_run(run: &Concluded) -> Summary {
             "{} · {} cores · seed {} · {}",
             run.profile.name, run.environment.cores, run.seed, run.started_at
         )),
-        tables: super::fault_cost::lead(run, summary_table::of(run)),
+        tables: super::fault_cost::lead(run, summary_table::for_run(run)),
         burst_note: hold::burst_note(run),
         subjects: run
             .groups()
@@ -123,10 +123,13 @@ pub(super) fn logs<'r>(runs: impl IntoIterator<Item = &'r Concluded>) -> Vec<Log
     for run in runs {
         all.extend(run.conclusion().findings.iter().filter_map(|finding| finding.log.clone()));
         for warning in run.warnings.iter().filter(|warning| !warning.is(WarningCode::Skipped)) {
-            all.extend(LogQuote::of(format!("{}, and its log ends with", warning.title()), &warning.log()));
+            all.extend(LogQuote::from_lines(
+                format!("{}, and its log ends with", warning.title()),
+                &warning.log(),
+            ));
         }
         for skipped in &run.skipped {
-            all.extend(LogQuote::of(
+            all.extend(LogQuote::from_lines(
                 format!("The log of {} ends with", skipped.subject),
                 &without_log(&skipped.reason).1,
             ));

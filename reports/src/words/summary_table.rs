@@ -21,7 +21,7 @@ use crate::{
 
 const IN_WITNESS: &str = "lost in the control queue, as allowed";
 
-pub(crate) fn of(run: &Concluded) -> SummaryTable {
+pub(crate) fn for_run(run: &Concluded) -> SummaryTable {
     with(run, &|_| true)
 }
 
@@ -103,7 +103,7 @@ fn heading(run: &Concluded, column: &Column) -> String {
 fn cell(run: &Concluded, subject: &Subject, column: &Column) -> (String, String) {
     let found = match column {
         // The column is too narrow for the flag. The page has it.
-        Column::Capacity => CapacityCell::of(run, subject).map(|cell| {
+        Column::Capacity => CapacityCell::for_subject(run, subject).map(|cell| {
             (cell.value, if cell.is_lower_bound { Some("at least".to_owned()) } else { cell.interval })
         }),
         Column::Figure(metric, phase) if let Some(range) = range_cell(run, subject, phase, *metric) => {

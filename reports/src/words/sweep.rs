@@ -43,7 +43,7 @@ impl Sweep {
 
     /// The lines at the top of every output, and the other sentences.
     pub(crate) fn sentences(&self) -> (Vec<Line>, Vec<String>) {
-        let mut worded = Worded::of(
+        let mut worded = Worded::from_findings(
             &self.conclusion().findings,
             &|points| self.name_points(points),
             self.spared().as_deref(),

@@ -15,7 +15,7 @@ fn base() -> Timestamp {
     "2023-11-14T22:13:20Z".parse().unwrap()
 }
 
-fn of(values: &[u64]) -> Histogram<u64> {
+fn histogram_with(values: &[u64]) -> Histogram<u64> {
     let mut histogram = new_histogram();
     for value in values {
         histogram.record(*value).unwrap();
@@ -25,7 +25,7 @@ fn of(values: &[u64]) -> Histogram<u64> {
 
 fn one(span: Span, values: &[u64]) -> Histograms {
     let mut histograms = Histograms::default();
-    histograms.add(Key::new("a b", 0, "p/1", Kind::Response), span, &of(values)).unwrap();
+    histograms.add(Key::new("a b", 0, "p/1", Kind::Response), span, &histogram_with(values)).unwrap();
     histograms
 }
 
@@ -46,7 +46,7 @@ fn a_log_states_version_base_and_start_and_its_payload_is_compressed_v2() {
 #[test]
 fn the_inner_header_is_that_of_version_2_with_the_range_of_all_histograms() {
     let mut bytes = Vec::new();
-    V2Serializer::new().serialize(&of(&[1_000]), &mut bytes).unwrap();
+    V2Serializer::new().serialize(&histogram_with(&[1_000]), &mut bytes).unwrap();
     let int = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().unwrap());
     let long = |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().unwrap());
     assert_eq!(int(0), 0x1c84_9313);
@@ -91,7 +91,7 @@ fn a_log_with_absolute_stamps_and_spaces_is_read_relative_to_its_start() {
     let read = hlog::read(&foreign).unwrap();
     let facts: Vec<_> = read.iter().map(|i| (i.line, i.tag.as_deref(), i.span.start_s)).collect();
     assert_eq!(facts, [(5, None, 2.5), (6, Some("b"), 3.0)]);
-    assert_eq!(read[0].histogram, of(&[5_000]));
+    assert_eq!(read[0].histogram, histogram_with(&[5_000]));
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn percentiles_of_merged_trials_come_from_all_their_values() {
     let mut histograms = Histograms::default();
     let mut add = |trial, values: &[u64]| {
         let key = Key::new("a", trial, "p", Kind::Response);
-        histograms.add(key, Span::default(), &of(values)).unwrap();
+        histograms.add(key, Span::default(), &histogram_with(values)).unwrap();
     };
     add(0, &[1_000; 99]);
     add(1, &[9_000; 1]);
@@ -151,7 +151,7 @@ proptest! {
     ) {
         let mut histograms = Histograms::default();
         let span = Span { start_s: f64::from(start) / 8.0, length_s: 0.5 };
-        histograms.add(Key::new(subject, trial, phase, Kind::EndToEnd), span, &of(&values)).unwrap();
+        histograms.add(Key::new(subject, trial, phase, Kind::EndToEnd), span, &histogram_with(&values)).unwrap();
         let read = Histograms::from_hlog(&histograms.to_hlog(base()).unwrap()).unwrap();
         prop_assert_eq!(read, histograms);
     }

@@ -1,4 +1,4 @@
-//! The crate as its users see it: histograms, records and their exports, and its shape.
+//! The crate from outside: histograms, records and their exports, and its shape.
 
 mod histograms;
 mod records;

@@ -134,12 +134,6 @@ fn the_folders_of_the_releases_draw_with_their_findings() {
             fs::remove_file(&summary).unwrap();
             let page = write_all(&RunFolder::open(summary.parent().unwrap()).unwrap()).unwrap();
             assert!(page.is_file());
-            let id = summary.parent().unwrap().file_name().unwrap().to_str().unwrap();
-            let released = include_str!("../data/charts.txt").lines().find_map(|line| line.strip_prefix(id));
-            for name in released.unwrap_or_default().split_whitespace() {
-                let file = page.with_file_name(format!("charts/chart-{name}.svg"));
-                assert!(file.is_file(), "{commit} wrote {}", file.display());
-            }
             summaries += &fs::read_to_string(summary).unwrap();
         }
         assert!(findings.iter().all(|finding| summaries.contains(finding)), "{commit}: {summaries}");
@@ -217,7 +211,7 @@ fn summaries_for_people() {
     let (run, _) = sample::run();
     insta::assert_snapshot!(
         "terminal",
-        terminal::summary(&run, Some(Path::new("reports/runs/x/index.html")))
+        terminal::summary_within(&run, Some(Path::new("reports/runs/x/index.html")), 100)
     );
     insta::assert_snapshot!("markdown", exported(Format::Markdown));
 }

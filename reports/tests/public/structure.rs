@@ -11,7 +11,7 @@ use queuebench_reports::statistics::WarningCode;
 /// Each may import only from those before it.
 const FOLDERS: [&str; 7] = ["text", "record", "run", "conclusion", "words", "views", "entry"];
 /// What `lib.rs` takes from the crate below this one.
-const NUMERICS: [&str; 2] = ["histograms", "sort"];
+const NUMERICS: [&str; 1] = ["histograms"];
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))

@@ -121,7 +121,7 @@ impl KeepingUp {
 /// `groups` counts the consumer groups, and is `None` if nothing consumes. Only a record before 0.1.6 needs to be told.
 #[expect(clippy::cast_possible_truncation, reason = "counts of messages")]
 pub fn keeping_up(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Option<KeepingUp> {
-    let evidence = Evidence::of(trial, phase, groups)?;
+    let evidence = Evidence::in_phase(trial, phase, groups)?;
     let responses = evidence.responses();
     let deliveries = evidence.until_taken(trial);
     let is_read = !evidence.timeline.is_unread;
@@ -230,7 +230,7 @@ pub fn consumers_fell_behind_closed_loop(trial: &Trial, phase: &Phase, groups: u
 
 /// An open phase over time. Empty for a closed one. `groups` is that of [`keeping_up`].
 pub fn moments(trial: &Trial, phase: &Phase, groups: Option<u64>) -> Vec<Moment> {
-    let Some(evidence) = Evidence::of(trial, phase, groups) else { return Vec::new() };
+    let Some(evidence) = Evidence::in_phase(trial, phase, groups) else { return Vec::new() };
     let until_taken = evidence.last_flow(trial).moments();
     let Some(deliveries) = &evidence.timeline.deliveries else { return until_taken };
     let until_done = Flow::new(&evidence, deliveries, None).moments();
@@ -267,7 +267,7 @@ impl<'p> Evidence<'p> {
     }
 
     /// `None` also for a phase that only consumes.
-    fn of(trial: &Trial, phase: &'p Phase, groups: Option<u64>) -> Option<Self> {
+    fn in_phase(trial: &Trial, phase: &'p Phase, groups: Option<u64>) -> Option<Self> {
         Self::recorded(phase).or_else(|| Self::estimated(phase, &trial.series, groups, trial.delivery.lost))
     }
 
@@ -373,7 +373,7 @@ impl Phase {
             // Messages that are in work at the end are not late, however long the work takes.
             let is_level = flow.has_calm_ends()
                 && !rule::growth(&flow).is_behind()
-                && cycle::Cycle::of(&flow) != cycle::Cycle::MayGrow;
+                && cycle::Cycle::in_flow(&flow) != cycle::Cycle::MayGrow;
             let own: u64 = track.slices.iter().map(|waits| waits.count).sum();
             if is_level {
                 return own as f64 / timeline.length_s();

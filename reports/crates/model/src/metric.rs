@@ -133,30 +133,7 @@ pub enum Unit {
 }
 
 impl Metric {
-    /// The first 18 metrics. [`all`](Self::all) lists every one.
-    pub const ALL: [Self; 18] = [
-        Self::Throughput,
-        Self::Received,
-        Self::ResponseP50,
-        Self::ResponseP95,
-        Self::ResponseP99,
-        Self::ResponseP999,
-        Self::ServiceP95,
-        Self::ScheduleLagP99,
-        Self::EndToEndP50,
-        Self::EndToEndP95,
-        Self::EndToEndP99,
-        Self::Errors,
-        Self::ErrorShare,
-        Self::CpuPerMessage,
-        Self::RssPeak,
-        Self::DrainTime,
-        Self::Unavailable,
-        Self::Recovery,
-    ];
-
     /// Whether it is a resource that the system uses.
-    #[doc(hidden)]
     pub fn is_cost(self) -> bool {
         matches!(self, Self::CpuPerMessage | Self::PhaseCpuPerMessage) || self.unit() == Unit::Bytes
     }
@@ -180,7 +157,6 @@ impl Metric {
         }
     }
 
-    #[doc(hidden)]
     pub fn read(self, provisioner: Provisioner, trial: &Trial, phase: &Phase) -> Option<f64> {
         let latency = |of: &Latency, pick: fn(&Latency) -> f64| (of.count > 0).then(|| pick(of));
         match self {
@@ -343,7 +319,6 @@ const PERCENTILES: [(Metric, Metric); 6] = [
 
 impl Metric {
     /// The lowest value that an end-to-end latency of a watched group may have. [`read`](Self::read) gives the highest.
-    #[doc(hidden)]
     pub fn earliest(self, phase: &Phase) -> Option<f64> {
         let earliest =
             phase.watched.map(|watched| watched.earliest_us).filter(|latency| latency.count > 0)?;
@@ -359,7 +334,6 @@ impl Metric {
     }
 
     /// Whether the true value may be any amount higher than what [`read`](Self::read) returns, because the load ended first.
-    #[doc(hidden)]
     pub fn outlasts_load(self, trial: &Trial, phase: &Phase) -> bool {
         match self {
             Self::Unavailable => {
@@ -376,7 +350,6 @@ impl Metric {
     }
 
     /// For a percentile of a phase's latencies, the share of the messages that are at most as slow.
-    #[doc(hidden)]
     pub fn quantile(self) -> Option<f64> {
         match self.for_operations() {
             Self::ResponseP50 | Self::WaitingP50 => Some(0.5),
@@ -390,7 +363,6 @@ impl Metric {
     }
 
     /// The latencies that it is a percentile of.
-    #[doc(hidden)]
     pub fn latencies(self, phase: &Phase) -> Option<Latencies<'_>> {
         let ranks = &phase.ranks;
         Some(match self {
@@ -405,33 +377,28 @@ impl Metric {
 
     /// Whether it needs a fault or paused consumers, which probes and holds do not have. Under a load that has faults, an
     /// outage means theirs.
-    #[doc(hidden)]
     pub fn needs_event(self, has_faults: bool) -> bool {
         matches!(self, Self::Recovery | Self::FaultP95 | Self::DrainTime)
             || self == Self::Unavailable && has_faults
     }
 
     /// Whether it is a latency that ends at the consumer.
-    #[doc(hidden)]
     pub fn is_end_to_end(self) -> bool {
         self.until_acknowledged().is_some()
     }
 
     /// Whether it is a latency from the due time to the acknowledgement.
-    #[doc(hidden)]
     pub fn is_response_time(self) -> bool {
         PERCENTILES.iter().any(|(_, response)| *response == self)
     }
 
     /// For an end-to-end latency, the response time of the same percentile.
-    #[doc(hidden)]
     pub fn until_acknowledged(self) -> Option<Self> {
         PERCENTILES.iter().find(|(end_to_end, _)| *end_to_end == self).map(|(_, response)| *response)
     }
 
     /// What the metric means for a store or a cluster. An operation ends with its answer, so its time from end to end is
     /// its response time.
-    #[doc(hidden)]
     pub fn for_operations(self) -> Self {
         match self {
             Self::Received => Self::Throughput,

@@ -15,8 +15,6 @@ use hdrhistogram::{
 };
 use jiff::Timestamp;
 
-use crate::sort::sort_by;
-
 pub mod hlog;
 
 pub use hlog::HlogError;
@@ -285,7 +283,7 @@ impl Histograms {
 
     fn write_to(&self, mut log: hlog::Writer) -> Result<String, HlogError> {
         let mut entries: Vec<_> = self.entries.iter().collect();
-        sort_by(&mut entries, |a, b| a.1.span.start_s.total_cmp(&b.1.span.start_s));
+        entries.sort_by(|a, b| a.1.span.start_s.total_cmp(&b.1.span.start_s));
         for (key, entry) in entries {
             log.interval(&key.to_tag(), entry.span, &entry.unpack())?;
         }

@@ -1,8 +1,8 @@
-//! Latency histograms, the bootstrap, ranks and sorting: the loops of `queuebench-reports`. Use that crate.
+//! Latency histograms, the bootstrap and ranks: the loops of `queuebench-reports`. This crate is internal, and any
+//! release may change it.
 //!
-//! This crate is optimised in every build. The rest of the reports is not, because it runs once and is slow to optimise.
+//! It is optimised in every build. The rest of the reports is not, because it runs once and is slow to optimise.
 
 pub mod bootstrap;
 pub mod histograms;
 pub mod ranks;
-pub mod sort;

@@ -26,7 +26,7 @@ pub struct Axis {
 
 impl Axis {
     /// Linear from zero if the values stay within a decade, otherwise logarithmic; with a little padding at the ends.
-    pub fn of(values: impl IntoIterator<Item = f64>) -> Self {
+    pub fn for_values(values: impl IntoIterator<Item = f64>) -> Self {
         let (low, high) = bounds(values);
         if high / low < DECADE {
             return Self::linear(0.0, high * 1.12);

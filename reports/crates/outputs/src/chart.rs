@@ -30,13 +30,13 @@ impl Estimate {
 
 /// A plain table: the first column names the row.
 #[derive(Debug, Default, Serialize)]
-pub struct Table {
+pub struct CaptionedTable {
     pub caption: String,
     pub head: Vec<String>,
     pub rows: Vec<Vec<String>>,
 }
 
-impl Table {
+impl CaptionedTable {
     pub fn new(caption: &str, head: &[impl AsRef<str>], rows: impl IntoIterator<Item = Vec<String>>) -> Self {
         let head = head.iter().map(|cell| cell.as_ref().to_owned()).collect();
         Self { caption: caption.to_owned(), head, rows: rows.into_iter().collect() }
@@ -56,7 +56,7 @@ pub struct Chart {
     pub widths: &'static [Width],
     pub plot: Plot,
     /// Its data.
-    pub table: Table,
+    pub table: CaptionedTable,
 }
 
 impl Chart {
@@ -69,7 +69,7 @@ impl Chart {
             caption: title.to_owned(),
             widths: &[],
             plot,
-            table: Table::default(),
+            table: CaptionedTable::default(),
         }
     }
 
@@ -82,7 +82,7 @@ impl Chart {
     }
 
     pub fn with_data(self, head: &[impl AsRef<str>], rows: impl IntoIterator<Item = Vec<String>>) -> Self {
-        Self { table: Table::new(&self.title, head, rows), ..self }
+        Self { table: CaptionedTable::new(&self.title, head, rows), ..self }
     }
 }
 
@@ -183,7 +183,7 @@ pub struct Dot {
 impl Dots {
     /// Three in a row, on an axis that holds all of `rows`.
     pub fn new(rows: Vec<Dot>, tick: Tick) -> Self {
-        let axis = Axis::of(rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values));
+        let axis = Axis::for_values(rows.iter().filter_map(|row| row.interval).flat_map(Estimate::values));
         Self { rows, headings: Vec::new(), limit: None, in_a_row: 3, axis, tick }
     }
 }
@@ -316,7 +316,7 @@ pub struct Marks {
 impl Timeline {
     /// Without bands and marks, on an axis that holds all of `lines`.
     pub fn new(lines: Vec<(String, Line)>, end_s: f64, tick: Tick) -> Self {
-        let axis = Axis::of(lines.iter().flat_map(|(_, line)| line.values()));
+        let axis = Axis::for_values(lines.iter().flat_map(|(_, line)| line.values()));
         Self { lines, bands: Vec::new(), marks: Vec::new(), end_s, axis, tick }
     }
 

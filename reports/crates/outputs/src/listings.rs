@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::terminal::wrap;
+use crate::terminal::{single_spaced, whole_words};
 
 /// Width of the longest bar, in characters.
 const BAR: usize = 32;
@@ -40,7 +40,8 @@ pub fn runs<'r>(runs: impl Iterator<Item = ListedRun<'r>>) -> String {
     for run in runs {
         let name = run.name.map(|name| format!("  {name}")).unwrap_or_default();
         let _ = writeln!(out, "{}  {}  {}{name}", minute(run.started_at), run.state, run.id);
-        for line in wrap(run.headline, 96, 0).iter().filter(|line| !line.is_empty()) {
+        let headline = single_spaced(run.headline);
+        for line in textwrap::wrap(&headline, whole_words(96)).iter().filter(|line| !line.is_empty()) {
             let _ = writeln!(out, "    {line}");
         }
     }

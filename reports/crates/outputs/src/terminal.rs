@@ -1,9 +1,11 @@
 //! Fits a summary to a terminal: it wraps the sentences, aligns the table, and leaves notes and settings to the
 //! report where the screen is full. It never leaves out a finding.
 
-use std::{fmt::Write as _, path::Path};
+use std::{borrow::Cow, fmt::Write as _, path::Path};
 
 use indexmap::IndexSet;
+use textwrap::{Options, WordSeparator, WordSplitter, core::Word};
+use unicode_width::UnicodeWidthStr as _;
 
 use crate::summary::{Summary, SummaryTable, Weight};
 
@@ -270,13 +272,13 @@ fn widths(table: &SummaryTable, width: usize) -> Vec<usize> {
 
 /// The least width at which a heading keeps to its lines.
 fn head_width(head: &str) -> usize {
-    let whole = head.chars().count();
+    let whole = head.width();
     let longest_word = longest(pieces(head).map(str::trim_end));
     (longest_word..whole).find(|width| wrap_cell(head, *width).len() <= HEAD_LINES).unwrap_or(whole)
 }
 
 fn longest<'t>(texts: impl Iterator<Item = &'t str>) -> usize {
-    texts.map(|text| text.chars().count()).max().unwrap_or(0)
+    texts.map(|text| text.width()).max().unwrap_or(0)
 }
 
 /// Splits text at possible line breaks: after a space, and after the dash of a range.
@@ -285,16 +287,9 @@ fn pieces(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn wrap_cell(text: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for piece in pieces(text) {
-        let line = lines.last_mut().expect("never empty");
-        if !line.is_empty() && line.chars().count() + piece.trim_end().chars().count() > width {
-            lines.push(piece.to_owned());
-        } else {
-            line.push_str(piece);
-        }
-    }
-    lines.iter().map(|line| line.trim_end().to_owned()).collect()
+    let separator = WordSeparator::Custom(|text| Box::new(pieces(text).map(Word::from)));
+    let lines = textwrap::wrap(text, whole_words(width).word_separator(separator));
+    lines.into_iter().map(Cow::into_owned).collect()
 }
 
 fn push_lines(out: &mut String, cells: &[Vec<String>], widths: &[usize], right_aligned: &[bool]) {
@@ -303,39 +298,28 @@ fn push_lines(out: &mut String, cells: &[Vec<String>], widths: &[usize], right_a
         let mut line = String::new();
         for ((lines, width), right) in cells.iter().zip(widths).zip(right_aligned) {
             let cell = lines.get(index).map_or("", String::as_str);
-            let pad = " ".repeat(width.saturating_sub(cell.chars().count()));
+            let pad = " ".repeat(width.saturating_sub(cell.width()));
             let _ = if *right { write!(line, "  {pad}{cell}") } else { write!(line, "  {cell}{pad}") };
         }
         let _ = writeln!(out, "{}", line.trim_end());
     }
 }
 
+/// Continuation lines are indented by two more columns.
 fn push_wrapped(out: &mut String, width: usize, indent: &str, text: &str) {
-    // Control characters from a record must not reach the terminal.
-    let clean: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
-    // Indent continuation lines by two more columns.
-    let hanging = "  ";
-    for (index, line) in wrap(&clean, width.saturating_sub(indent.len()), hanging.len()).iter().enumerate() {
-        let hanging = if index > 0 { hanging } else { "" };
-        let _ = writeln!(out, "{indent}{hanging}{line}");
-    }
+    let hanging = format!("{indent}  ");
+    let options = whole_words(width).initial_indent(indent).subsequent_indent(&hanging);
+    let _ = writeln!(out, "{}", textwrap::fill(&single_spaced(text), options));
 }
 
-pub(super) fn wrap(text: &str, width: usize, hanging: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split_whitespace() {
-        let width = if lines.len() > 1 { width.saturating_sub(hanging) } else { width };
-        let line = lines.last_mut().expect("never empty");
-        if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > width {
-            lines.push(word.to_owned());
-        } else {
-            if !line.is_empty() {
-                line.push(' ');
-            }
-            line.push_str(word);
-        }
-    }
-    lines
+/// A word is never split, so that a flag or a path can be copied.
+pub(super) fn whole_words<'i>(width: usize) -> Options<'i> {
+    Options::new(width).break_words(false).word_splitter(WordSplitter::NoHyphenation)
+}
+
+/// Control characters count as spaces, since those from a record must not reach the terminal.
+pub(super) fn single_spaced(text: &str) -> String {
+    text.replace(char::is_control, " ").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -362,15 +346,28 @@ mod tests {
         for (width, kept) in [(80, ["19.6", "crash"].as_slice()), (60, &["crash"]), (40, &[])] {
             let text = fitting_table(std::slice::from_ref(&table), width, LINES);
             assert_eq!(text.lines().position(|line| line.contains('─')), Some(2), "{text}");
-            assert!(
-                text.contains("0.93") && text.lines().all(|line| line.chars().count() <= width),
-                "{text}"
-            );
+            assert!(text.contains("0.93") && text.lines().all(|line| line.width() <= width), "{text}");
             assert_eq!(
                 Vec::from_iter(["19.6", "crash"].into_iter().filter(|cell| text.contains(cell))),
                 kept
             );
         }
+    }
+
+    #[test]
+    fn a_japanese_name_keeps_the_columns_aligned() {
+        let row = |name: &str| [name, "0.93"].map(|text| (text.to_owned(), String::new())).into();
+        let table = SummaryTable {
+            head: vec!["system".to_owned(), "p95".to_owned()],
+            right_aligned: vec![false, true],
+            secondary: Vec::new(),
+            rows: vec![row("注文キュー"), row("nats")],
+            intervals_from: 1,
+        };
+        let mut text = String::new();
+        push_table(&mut text, &table, 80);
+        let rows: Vec<&str> = text.lines().skip(2).collect();
+        assert_eq!(rows, ["  注文キュー  0.93", "  nats        0.93"]);
     }
 
     #[test]

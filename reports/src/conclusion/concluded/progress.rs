@@ -17,7 +17,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn of(trial: &Trial) -> Self {
+    pub(super) fn in_trial(trial: &Trial) -> Self {
         let window_s = trial.series.window_s;
         let load_end_s = trial.phases.iter().map(load_end_s).fold(0.0, f64::max);
         let mut windows = &trial.series.windows[..];

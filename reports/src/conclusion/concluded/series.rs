@@ -27,14 +27,14 @@ pub(crate) struct TrialSeries {
 }
 
 impl TrialSeries {
-    pub(crate) fn of(run: &Run, trial: &Trial) -> Self {
+    pub(crate) fn from_trial(run: &Run, trial: &Trial) -> Self {
         let of_phase = |phase: &Phase| moments(trial, phase, reading_groups(run, &phase.name));
         Self {
             index: trial.index,
             phases: trial.phases.clone(),
             series: trial.series.clone(),
             moments: trial.phases.iter().flat_map(of_phase).collect(),
-            progress: trial.service.is_some().then(|| Progress::of(trial)),
+            progress: trial.service.is_some().then(|| Progress::in_trial(trial)),
             faults: trial.faults.clone(),
             outages: trial.outages.clone(),
             evidence: trial.evidence.clone(),

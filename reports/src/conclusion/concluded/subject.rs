@@ -14,7 +14,7 @@ use crate::{
     conclusion::{
         consumers,
         statistics::{self, FailoverFigure, median},
-        table::{Figure, Lapse, Row, Table},
+        table::{Figure, Lapse, Row, VerdictTable},
     },
     histograms::{Histograms, Kind},
     run::{AckPromise, Run, SubjectKind, Tuning},
@@ -47,25 +47,25 @@ pub(crate) struct Subject {
     pub(crate) evidence_of_stages: Option<(Fate, String)>,
     pub(crate) trials: Vec<TrialSeries>,
     run: Arc<Run>,
-    table: Arc<Table>,
+    table: Arc<VerdictTable>,
     index: usize,
 }
 
 impl Subject {
-    pub(super) fn of(run: &Arc<Run>, table: &Arc<Table>, index: usize) -> Self {
+    pub(super) fn in_run(run: &Arc<Run>, table: &Arc<VerdictTable>, index: usize) -> Self {
         let subject = &run.subjects[index];
         Self {
             name: subject.name.clone(),
             backend: subject.backend.clone(),
-            kind: SubjectKind::of(subject),
+            kind: SubjectKind::from_subject(subject),
             version: subject.version.clone(),
             provisioner: subject.provisioner,
             durability: subject.durability,
             settings: subject.recorded.settings.clone(),
             setup: subject.setup.clone(),
             deployment: subject.deployment.clone(),
-            promise: AckPromise::of(subject),
-            tuning: Tuning::of(subject),
+            promise: AckPromise::from_subject(subject),
+            tuning: Tuning::from_subject(subject),
             is_durability_stated: subject.is_durability_stated,
             flush_time_us: subject.flush_time_us,
             ignored_keys: subject.ignored_keys.clone(),
@@ -75,7 +75,7 @@ impl Subject {
             holds: subject.stages.holds.clone(),
             open_search: subject.stages.open_search.clone(),
             evidence_of_stages: subject.stages.evidence.clone(),
-            trials: subject.trials.iter().map(|trial| TrialSeries::of(run, trial)).collect(),
+            trials: subject.trials.iter().map(|trial| TrialSeries::from_trial(run, trial)).collect(),
             run: Arc::clone(run),
             table: Arc::clone(table),
             index,

@@ -6,7 +6,7 @@ use crate::{conclusion::statistics::latency_metric, record::ComparisonVerdict, r
 /// Three rounds at one rate seldom prove a difference that the curve proves from all its neighbouring rates. The ratio and
 /// its interval stay those of the rounds.
 pub(in crate::conclusion) fn decide_by_curve(run: &mut Run) {
-    let Some(curves) = Curves::of(run) else { return };
+    let Some(curves) = Curves::from_run(run) else { return };
     let mut comparisons = std::mem::take(&mut run.comparisons);
     for comparison in
         comparisons.iter_mut().filter(|comparison| comparison.verdict == ComparisonVerdict::Same)

@@ -84,7 +84,7 @@ fn may_change_leads(group: &[&SubjectCurve], at: usize, ranges: &[Range]) -> boo
     let decided = |ranges: &[Range]| Vec::from_iter(ranges.iter().filter(|range| range.is_decided).cloned());
     // The few calm points that are left prove no lead, and that does not show that there is none.
     let kept = subject.curve.points.iter().filter(|point| point.kept_up());
-    Vote::of(kept, is_in_doubt).is_most() || decided(&leads::ranges(&rivals)) != decided(ranges)
+    Vote::among(kept, is_in_doubt).is_most() || decided(&leads::ranges(&rivals)) != decided(ranges)
 }
 
 /// The point as it would be if each disturbed trial had gone like the fastest calm one. `None` if none was calm.
@@ -185,7 +185,8 @@ mod tests {
         let axis = Axis { key: "rate".to_owned(), values, numbers: Some(rates.into()) };
         let mut whole = sample::raw(3).0;
         whole.subjects.clear();
-        let sweep = Sweep::of(whole, vec![axis], rates.into_iter().enumerate().map(point).collect());
+        let sweep =
+            Sweep::from_records(whole, vec![axis], rates.into_iter().enumerate().map(point).collect());
         assert!(sweep.is_told_by_curves());
         [sweep.caveats(&[]), sweep.notes()].map(|all| all.into_iter().map(|caveat| caveat.title).collect())
     }

@@ -78,7 +78,7 @@ pub(super) fn ranges(group: &[&SubjectCurve]) -> Vec<Range> {
 
 fn rungs(group: &[&SubjectCurve]) -> Vec<Rung> {
     let all_rates = rates(group.iter().flat_map(|subject| &subject.curve.points));
-    all_rates.into_iter().filter_map(|rate| Rung::of(group, rate)).collect()
+    all_rates.into_iter().filter_map(|rate| Rung::at_rate(group, rate)).collect()
 }
 
 /// By rising rate.
@@ -146,7 +146,7 @@ fn contenders(rungs: &[&Rung], subjects: usize) -> Vec<usize> {
 
 impl Rung {
     /// `None` if nobody kept up, if a long trial gives another order, or if a subject that may keep up with this rate lacks trials at it.
-    fn of(group: &[&SubjectCurve], rate_per_s: f64) -> Option<Self> {
+    fn at_rate(group: &[&SubjectCurve], rate_per_s: f64) -> Option<Self> {
         let mut points = Vec::new();
         for SubjectCurve { curve, .. } in group {
             let has_ended = curve.first_behind().is_some_and(|end| {
@@ -175,7 +175,7 @@ impl Rung {
             if group[best].stake(of_best).owes_lead_to_us(&other) {
                 return Duel::OwnChoice;
             }
-            Duel::of(of_best, points[at], group[best].clock_error_us + group[at].clock_error_us)
+            Duel::between(of_best, points[at], group[best].clock_error_us + group[at].clock_error_us)
         };
         let duels = (0..points.len()).map(|at| (at != best).then(|| duel(at)));
         Some(Self { rate_per_s, best, duels: duels.collect() })
@@ -200,7 +200,7 @@ fn range_us(point: &CurvePoint) -> (f64, f64) {
 
 impl Duel {
     /// The best must also lead by the error that the clocks may have given both.
-    fn of(best: &CurvePoint, other: Option<&CurvePoint>, clock_error_us: f64) -> Self {
+    fn between(best: &CurvePoint, other: Option<&CurvePoint>, clock_error_us: f64) -> Self {
         // Two trials of three against one of three is chance.
         let Some(other) = other.filter(|other| best.kept_share() - other.kept_share() <= 0.5) else {
             return Self::Outlasts;

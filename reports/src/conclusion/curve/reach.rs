@@ -1,7 +1,6 @@
 //! How much a subject carries, and the one rule for who carries more: of two subjects, or of one subject in two runs.
 
 use queuebench_model::TRIALS_MIN;
-use queuebench_numerics::sort::sort_by;
 
 use super::SubjectCurve;
 use crate::conclusion::is_mostly_our_delay;
@@ -22,7 +21,7 @@ pub(crate) struct Reach<'c> {
 }
 
 impl<'c> Reach<'c> {
-    pub(crate) fn of(subject: &'c SubjectCurve) -> Self {
+    pub(crate) fn on_curve(subject: &'c SubjectCurve) -> Self {
         let kept = subject.curve.last_kept();
         let end_per_s = subject.curve.own_end().map(|end| end.offered_per_s);
         let failed_hold = subject.holds.iter().rfind(|hold| !hold.kept_up && !hold.undecided);
@@ -48,8 +47,8 @@ impl<'c> Reach<'c> {
 
     /// The highest first.
     pub(crate) fn ranked(rivals: &[&'c SubjectCurve]) -> Vec<Self> {
-        let mut all: Vec<Self> = rivals.iter().map(|subject| Self::of(subject)).collect();
-        sort_by(&mut all, |a, b| b.per_s.unwrap_or(0.0).total_cmp(&a.per_s.unwrap_or(0.0)));
+        let mut all: Vec<Self> = rivals.iter().map(|subject| Self::on_curve(subject)).collect();
+        all.sort_by(|a, b| b.per_s.unwrap_or(0.0).total_cmp(&a.per_s.unwrap_or(0.0)));
         all
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct Slowdown {
 }
 
 impl Slowdown {
-    pub(super) fn of(trials: &[(&Trial, &FaultCost)]) -> Self {
+    pub(super) fn across_trials(trials: &[(&Trial, &FaultCost)]) -> Self {
         let in_most = |figure: &dyn Fn(&Trial, &FaultCost) -> Option<f64>| {
             let values = Vec::from_iter(trials.iter().filter_map(|(trial, cost)| figure(trial, cost)));
             median_of_most(&values, trials.len())
@@ -37,9 +37,9 @@ impl Slowdown {
         Self {
             p95_us: in_most(&|_, cost| Some(cost.latency?.p95_us)),
             usual_p95_us: in_most(&|_, cost| cost.latency?.usual_p95_us),
-            fell_behind: Vote::of(trials, |(_, cost)| fell_behind(cost)).is_half(),
+            fell_behind: Vote::among(trials, |(_, cost)| fell_behind(cost)).is_half(),
             lingered_s: lingered_s.filter(|seconds| *seconds >= LASTING_S),
-            is_event: Vote::of(trials, |(trial, cost)| is_event(trial, cost)).is_most(),
+            is_event: Vote::among(trials, |(trial, cost)| is_event(trial, cost)).is_most(),
         }
     }
 }

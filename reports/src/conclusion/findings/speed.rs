@@ -4,7 +4,7 @@ use queuebench_model::{Metric, Quantity, Shortfall, Stage};
 
 use crate::{
     conclusion::{
-        Lapse, Table,
+        Lapse, VerdictTable,
         finding::{Detail, Finding, FindingKind},
         statistics::{latency_metric, rate_metric, trends},
     },
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// One for each subject and phase.
-pub(super) fn fell_behind(run: &Run, table: &Table) -> Vec<Finding> {
+pub(super) fn fell_behind(run: &Run, table: &VerdictTable) -> Vec<Finding> {
     // A search offers too much on purpose.
     if run.capacity.is_some() {
         return Vec::new();
@@ -39,7 +39,7 @@ pub(super) fn fell_behind(run: &Run, table: &Table) -> Vec<Finding> {
 }
 
 /// One for each subject that fell behind or slowed down only in its hold. Failed requests have a finding of their own.
-pub(super) fn lapses_in_holds(run: &Run, table: &Table) -> Vec<Finding> {
+pub(super) fn lapses_in_holds(run: &Run, table: &VerdictTable) -> Vec<Finding> {
     let mut all = Vec::new();
     for subject in &run.subjects {
         let Some(hold) = &subject.hold else { continue };

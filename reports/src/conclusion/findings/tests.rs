@@ -245,7 +245,7 @@ fn a_log_is_quoted_in_whole_lines() {
                 vec![EndedServer { name: "nats".to_owned(), how: "status 1".to_owned(), last_lines }]
         });
     });
-    let summary = terminal::summary(&run, None);
+    let summary = terminal::summary_within(&run, None, 100);
     assert!(summary.contains(&format!("logs/nats.log ends with:\n  | starting\n  | {line}\n")), "{summary}");
 }
 
@@ -353,7 +353,7 @@ fn each_count_is_said_once() {
 fn the_log_of_a_failed_trial_is_quoted_in_a_few_whole_lines_too() {
     let log: String = (1..=20).map(|number| format!("\n  | line {number} {}", "of it ".repeat(20))).collect();
     let failure = sample::warning(WarningCode::TrialFailed, None, format!("nats trial 2: it ended{log}"));
-    let summary = terminal::summary(&nats(1, |run| run.warnings.push(failure)), None);
+    let summary = terminal::summary_within(&nats(1, |run| run.warnings.push(failure)), None, 100);
     assert!(summary.contains("it ended. Look for the cause"), "{summary}");
     assert!(
         summary.contains(&log[log.find("\n  | line 16").unwrap()..]) && !summary.contains("line 15"),

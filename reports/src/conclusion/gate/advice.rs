@@ -30,7 +30,6 @@ pub(super) fn wrong_way(text: &str, measure: Measure, operator: Operator, limit:
 
 impl Gate {
     /// A warning if it points the wrong way. A count of the ledger gets none, since a test may well expect dead letters.
-    #[doc(hidden)]
     pub fn wrong_way(&self) -> Option<String> {
         let measure = match self.target {
             Target::Phase(_, metric) => Measure::Metric(metric),
@@ -43,7 +42,6 @@ impl Gate {
 
     /// A warning if it cannot decide against this baseline. `trials` are those of the run, and `None` if it adds trials as
     /// needed.
-    #[doc(hidden)]
     pub fn cannot_decide(&self, baseline: &Run, trials: Option<usize>) -> Option<String> {
         let (Limit::Baseline(times), Some(metric)) = (self.limit, self.metric()) else { return None };
         let text = &self.text;

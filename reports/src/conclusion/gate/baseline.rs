@@ -250,7 +250,7 @@ pub(crate) fn counterpart<'b>(run: &Run, subject: &Subject, baseline: &'b Run) -
     let of_backend = || baseline.subjects.iter().filter(|other| other.backend == subject.backend);
     let of_name = of_backend().filter(|other| without_version(other) == without_version(subject));
     // Two programs have nothing in common but the way they are started.
-    let has_workers = SubjectKind::of(subject).has_workers;
+    let has_workers = SubjectKind::from_subject(subject).has_workers;
     only(of_name)
         .or_else(|| only(of_backend()).filter(|other| !has_workers && run.subject(&other.name).is_none()))
 }

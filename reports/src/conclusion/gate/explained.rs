@@ -8,7 +8,7 @@ use super::{Gate, GateResult, growth};
 use crate::{
     conclusion::{
         limit::{Judge, LimitOutcome, TOO_SHORT, number, out_of_sight, why_not_measured},
-        table::Table,
+        table::VerdictTable,
     },
     run::Run,
     text::{count, ratio},
@@ -30,11 +30,11 @@ pub struct Explained {
 impl Explained {
     /// One for each result that the run has stored.
     pub fn all(run: &Run) -> Vec<Self> {
-        if run.gates.is_empty() { Vec::new() } else { Self::with_table(run, &Table::of(run)) }
+        if run.gates.is_empty() { Vec::new() } else { Self::with_table(run, &VerdictTable::from_run(run)) }
     }
 
-    pub(crate) fn with_table(run: &Run, table: &Table) -> Vec<Self> {
-        run.gates.iter().map(|result| Self::of(run, table, result)).collect()
+    pub(crate) fn with_table(run: &Run, table: &VerdictTable) -> Vec<Self> {
+        run.gates.iter().map(|result| Self::from_result(run, table, result)).collect()
     }
 
     /// Whether it is the line of this result.
@@ -74,7 +74,7 @@ impl Explained {
         }
     }
 
-    fn of(run: &Run, table: &Table, result: &GateResult) -> Self {
+    fn from_result(run: &Run, table: &VerdictTable, result: &GateResult) -> Self {
         let mut line = Self::without_run(result);
         let Some(subject) = run.subject(&result.subject) else { return line };
         line.not_measured = result.value.map_or_else(|| why_no_figure(subject, result), |_| None);

@@ -94,7 +94,7 @@ fn growth(trial: &Trial, kind: &Kind) -> Option<(f64, f64)> {
     let values: Vec<f64> = windows.filter_map(kind.of).map(|value| value as f64).collect();
     let steps: Vec<f64> = step_ranges(values.len()).filter_map(|range| median(&values[range])).collect();
     let third = Some(steps.len() / 3).filter(|third| *third >= WINDOWS_MIN)?;
-    let smooth = Levels::of(&steps, third, (FACTOR, kind.floor))?;
+    let smooth = Levels::from_steps(&steps, third, (FACTOR, kind.floor))?;
     Some((smooth.levels.last()? - smooth.levels[0], smooth.tolerance(smooth.levels[0])))
 }
 

@@ -10,7 +10,7 @@ use queuebench_model::{
 use crate::{
     conclusion::{
         limit::{Judge, LimitOutcome, Measure, Ruling},
-        table::Table,
+        table::VerdictTable,
     },
     record,
     run::Run,
@@ -38,7 +38,6 @@ impl Slo {
     }
 
     /// The same condition for a store or a cluster, where `p99` means the response time.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_operations(&self) -> Self {
         Self::new(&self.text, self.metric.for_operations(), self.operator, self.limit)
@@ -78,7 +77,7 @@ impl Slo {
         let subject =
             Subject { trials: vec![trial], ..Subject::new("", "", provisioner, Durability::Volatile) };
         let run = Run { subjects: vec![subject], profile: serde_json::Value::Null.into(), ..Run::default() };
-        let table = Table::of(&run);
+        let table = VerdictTable::from_run(&run);
         let judge = Judge::new(&run, &table, &run.subjects[0], &[]);
         let Ruling { outcome, reading } =
             judge.rule(&name, Measure::Metric(self.metric), self.operator, self.limit);
@@ -90,7 +89,6 @@ impl Slo {
     }
 
     /// A warning if it points the wrong way.
-    #[doc(hidden)]
     pub fn wrong_way(&self) -> Option<String> {
         super::advice::wrong_way(&self.words(), Measure::Metric(self.metric), self.operator, self.limit)
     }

@@ -158,7 +158,7 @@ fn the_comparison_page_says_the_same_as_the_gate() {
     for times in [1.0, 1.1, 1.3, 1.6, 3.0] {
         let run = slower(times, 3);
         let gate = against(&baseline, &run, "nats.steady-2k.response_p95_us <= 1.1x baseline");
-        let compared = crate::statistics::compare_runs(&baseline, &run);
+        let compared = crate::entry::compare_runs(&baseline, &run);
         let is_worse = compared.iter().any(|c| {
             let is_meant = (c.subject.as_str(), c.phase.as_str()) == ("nats", "steady-2k");
             is_meant && c.metric == Metric::ResponseP95 && c.verdict == record::ComparisonVerdict::Worse

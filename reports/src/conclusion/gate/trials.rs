@@ -6,7 +6,7 @@ use queuebench_model::Metric;
 
 use super::{Gate, GateResult};
 use crate::{
-    conclusion::{limit::Judge, table::Table},
+    conclusion::{limit::Judge, table::VerdictTable},
     record,
     run::Run,
     text::Scale,
@@ -25,7 +25,7 @@ pub struct BrokenInTrials {
 /// One for each such gate, subject and phase of a run whose gates are evaluated.
 pub fn broken_in_trials(run: &record::Run) -> Vec<BrokenInTrials> {
     let run = Run::decode(run);
-    let table = Table::of(&run);
+    let table = VerdictTable::from_run(&run);
     let of_result = |result: &GateResult| {
         let gate: Gate = result.gate.parse().ok()?;
         let metric: Metric = gate.metric().and(result.metric.parse().ok())?;

@@ -35,7 +35,7 @@ impl Judge<'_> {
         let before = figure_of(&earlier);
         let Some(base) = before.value else { return unknown };
         let limit = times * base;
-        let mut ruling = Ruling::of(own.clone(), operator, limit);
+        let mut ruling = Ruling::from_reading(own.clone(), operator, limit);
         let mut against = None;
         // The interval of a ratio gives the subject the benefit of the doubt, which a mere bound does not deserve.
         let has_ratio =
@@ -67,7 +67,7 @@ impl Judge<'_> {
             Direction::Higher => times * base.min(worst) / room,
         };
         for sample in evidence.alone {
-            let alone = Ruling::of(sample.reading, operator, widest);
+            let alone = Ruling::from_reading(sample.reading, operator, widest);
             let is_grave =
                 alone.outcome == LimitOutcome::Failed || alone.reading.harm.is_some() || measure.is_count();
             if measure.is_limited_by(operator, limit) && is_grave && alone.outcome > ruling.outcome {

@@ -22,7 +22,7 @@ impl Judge<'_> {
             None
         } else if doubt.is_limited {
             Some("queuebench was the bottleneck; lower the load, or give it more cores or shards")
-        } else if doubt.is_disturbed && SubjectKind::of(self.subject).sees_its_work {
+        } else if doubt.is_disturbed && SubjectKind::from_subject(self.subject).sees_its_work {
             // Otherwise that work may be the subject's own.
             Some("the machine was busy with other work; run it again on a quiet one")
         } else {

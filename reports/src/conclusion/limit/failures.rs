@@ -52,7 +52,7 @@ impl Judge<'_> {
         {
             without_answer = 0;
         }
-        let is_busy = phase.is_disturbed() && SubjectKind::of(self.subject).sees_its_work;
+        let is_busy = phase.is_disturbed() && SubjectKind::from_subject(self.subject).sees_its_work;
         let may_be_ours = is_busy || phase.load_verdict == LoadVerdict::GeneratorLimited;
         Failures {
             refused,
@@ -69,7 +69,7 @@ impl Judge<'_> {
     /// Up to the consumers.
     pub(super) fn failed_deliveries(&self, trial: &Trial, phase: &Phase) -> Failures {
         let mut all = self.failed_requests(trial, phase);
-        if !SubjectKind::of(self.subject).has_consumers {
+        if !SubjectKind::from_subject(self.subject).has_consumers {
             return all;
         }
         all.copies = self.run.profile.consumer_groups.max(1);

@@ -19,7 +19,7 @@ pub(crate) struct Grants {
 
 impl Grants {
     /// `further` are limits that the run does not have yet.
-    pub(crate) fn of(run: &Run, subject: &Subject, further: &[String]) -> Self {
+    pub(crate) fn for_subject(run: &Run, subject: &Subject, further: &[String]) -> Self {
         let of_objective = subject.objective.iter().flat_map(|objective| &objective.conditions);
         let of_search = run.capacity.iter().flat_map(|search| &search.slo);
         let texts = of_objective.chain(of_search).chain(&subject.allowances).chain(further);
@@ -93,7 +93,7 @@ impl Grants {
 ///
 /// No gate can name a warm-up, so its calls count towards the limit of each measured phase.
 pub(crate) fn are_failed_calls_limited(run: &Run, subject: &Subject) -> bool {
-    let grants = Grants::of(run, subject, &[]);
+    let grants = Grants::for_subject(run, subject, &[]);
     let is_judged = run.gates.iter().filter(|gate| gate.subject == subject.name).any(|gate| {
         gate.metric == LedgerCount::Rejected.key() || !gate.holds && gate.metric.starts_with("error")
     });
@@ -114,14 +114,13 @@ pub(crate) fn are_failed_calls_limited(run: &Run, subject: &Subject) -> bool {
 }
 
 /// The trial with the verdict that the user's limits give it. `run` has its subject.
-#[doc(hidden)]
 pub fn judged<'t>(run: &Run, subject: &str, trial: &'t Trial) -> Cow<'t, Trial> {
     let Some(subject) = run.subject(subject).filter(|_| trial.sees_failures() && trial.delivery.lost > 0)
     else {
         return Cow::Borrowed(trial);
     };
     let mut judged = trial.clone();
-    judged.allow_missing_results(Grants::of(run, subject, &[]).allow_loss(run, trial));
+    judged.allow_missing_results(Grants::for_subject(run, subject, &[]).allow_loss(run, trial));
     // An earlier release keeps its own sentence.
     if judged.is_broken() == trial.is_broken() { Cow::Borrowed(trial) } else { Cow::Owned(judged) }
 }

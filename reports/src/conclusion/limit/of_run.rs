@@ -75,7 +75,7 @@ impl Judge<'_> {
                     "the run cannot rule out further ones; give --results, and limit missing_share",
                 );
             }
-            _ if SubjectKind::of(subject).proof == Proof::GroupOnly => {
+            _ if SubjectKind::from_subject(subject).proof == Proof::GroupOnly => {
                 reading.widen(f64::INFINITY, FROM_BROKER)
             }
             _ if is_unread => reading.widen(

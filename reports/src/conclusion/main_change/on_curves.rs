@@ -44,14 +44,14 @@ fn p95_at(sides: [&SubjectCurve; 2], rate_per_s: f64, metric: Metric, load: Stri
         values: points.map(|point| point.p95_us().map(Value::exact)),
         ratio: Some(ratio),
         ci95,
-        outcome: Outcome::of(verdict, ci95),
+        outcome: Outcome::from_verdict(verdict, ci95),
         is_ranked: false,
     })
 }
 
 fn throughput(before: &SubjectCurve, after: Option<&SubjectCurve>, metric: Metric) -> Option<MainChange> {
-    let first = Reach::of(before);
-    let second = after.map(Reach::of);
+    let first = Reach::on_curve(before);
+    let second = after.map(Reach::on_curve);
     let rates_per_s = [first.per_s, second.as_ref().and_then(|second| second.per_s)];
     let outcome = match (rates_per_s, &second) {
         ([None, None], _) => return None,

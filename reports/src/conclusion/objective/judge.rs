@@ -13,7 +13,7 @@ use crate::{
         how_cut,
         limit::{Judge, LimitOutcome, Measure, Ruling},
         statistics::Vote,
-        table::{Row, Table},
+        table::{Row, VerdictTable},
     },
     run::{Run, SubjectKind, WarningCode},
     text::{Scale, rate, span},
@@ -37,7 +37,7 @@ impl Ruled<'_> {
 }
 
 impl Assessment {
-    fn of(verdict: Verdict, reason: String) -> Self {
+    fn with_reason(verdict: Verdict, reason: String) -> Self {
         Self { verdict, reasons: vec![reason.clone()], miss: Miss { reason, ..Miss::default() } }
     }
 }
@@ -55,7 +55,7 @@ impl Objective {
     pub(super) fn verdict(
         &self,
         run: &Run,
-        table: &Table,
+        table: &VerdictTable,
         subject: &Subject,
         phases: &[String],
     ) -> Assessment {
@@ -72,14 +72,14 @@ impl Objective {
         let but = match verdict {
             Verdict::Met => return short,
             Verdict::CutShort => {
-                return Assessment::of(
+                return Assessment::with_reason(
                     verdict,
                     format!("it passed short trials, but its {}", how_cut(&last)),
                 );
             }
             // Only 0.1.2 ended on such a hold, when it was interrupted.
             _ if last.rate_per_s > Some(self.rate_per_s) && run.partial => {
-                return Assessment::of(
+                return Assessment::with_reason(
                     Verdict::CutShort,
                     "the run ended before its soak test at this rate".to_owned(),
                 );
@@ -95,7 +95,12 @@ impl Objective {
         }
     }
 
-    pub(super) fn judge_of<'r>(&self, run: &'r Run, table: &'r Table, subject: &'r Subject) -> Judge<'r> {
+    pub(super) fn judge_of<'r>(
+        &self,
+        run: &'r Run,
+        table: &'r VerdictTable,
+        subject: &'r Subject,
+    ) -> Judge<'r> {
         let mut judge =
             Judge::new(run, table, subject, &Vec::from_iter(self.conditions.iter().map(Slo::to_string)));
         judge.worker_limit_per_s = self.worker_limit_per_s;
@@ -121,12 +126,12 @@ impl Objective {
     pub(super) fn verdict_of_trials(
         &self,
         run: &Run,
-        table: &Table,
+        table: &VerdictTable,
         subject: &Subject,
         phases: &[String],
     ) -> Assessment {
         if let Some((verdict, reason)) = self.verdict_before_figures(run, subject) {
-            return Assessment::of(verdict, reason);
+            return Assessment::with_reason(verdict, reason);
         }
         let judge = self.judge_of(run, table, subject);
         let rulings = self.rulings(&judge, phases);
@@ -168,7 +173,7 @@ impl Objective {
         }
         if let Some(cause) = subject.cut_round() {
             // Whole trials show a miss, if they are enough to decide the median.
-            if miss.is_none() || !Vote::of(&subject.trials, |trial| trial.cut_short.is_none()).is_most() {
+            if miss.is_none() || !Vote::among(&subject.trials, |trial| trial.cut_short.is_none()).is_most() {
                 reasons.insert(0, cause);
                 return Assessment { verdict: Verdict::CutShort, reasons, miss: Miss::default() };
             }
@@ -188,7 +193,7 @@ impl Objective {
         let is_cut_short = run.partial && subject.trials.iter().all(|trial| trial.phases.len() < planned);
         // A trial that is cut short does not wait for the messages on their way.
         let has_lost = |trial: &Trial| trial.delivery.lost > 0 && trial.cut_short.is_none();
-        let kind = SubjectKind::of(subject);
+        let kind = SubjectKind::from_subject(subject);
         Some(
             if subject.broke_promise()
                 && subject.trials.iter().any(has_lost)
@@ -236,7 +241,7 @@ impl Objective {
             found.push(format!("it acknowledged only {}/s", rate(median(Metric::Throughput))));
         } else if !may_queue && row.lasting_backlog.is_some() {
             let each = median(Metric::Received) / run.profile.consumer_groups as f64;
-            let who = SubjectKind::of(subject).terms.finished;
+            let who = SubjectKind::from_subject(subject).terms.finished;
             found.push(format!("{who} only {}/s, so the backlog grew", rate(each)));
         }
         found
@@ -244,7 +249,7 @@ impl Objective {
 
     /// For a missed end-to-end latency, tells a slow publish from a slow delivery and from the wait for a worker.
     fn where_time_goes(&self, subject: &Subject, phase: &str) -> Option<String> {
-        if SubjectKind::of(subject).is_behind_broker {
+        if SubjectKind::from_subject(subject).is_behind_broker {
             return None;
         }
         self.conditions.iter().find_map(|condition| {

@@ -223,7 +223,7 @@ fn headroom_is_a_lower_bound_unless_the_objective_ended_the_search() {
             probes: Vec::new(),
         };
         run.subjects[0].edit(|subject| subject.headroom = Some((found.highest_per_s, found.limited_by)));
-        assert_eq!(crate::words::summary_table::of(&Concluded::of_record(&run)).rows[0][3].0, shown);
+        assert_eq!(crate::words::summary_table::for_run(&Concluded::of_record(&run)).rows[0][3].0, shown);
     }
 }
 
@@ -303,7 +303,10 @@ fn what_fails_its_hold_is_not_claimed() {
         assert_eq!(answer(&run).headline.contains("in its soak test (slow)"), last == Verdict::Missed);
         let details = answer(&run).details.join(" ");
         assert!(details.contains(wanted) && details.contains("nats met it for "), "{details}");
-        assert_eq!(crate::terminal::summary(&run, None).contains("soaked 90 s"), last == Verdict::Met);
+        assert_eq!(
+            crate::terminal::summary_within(&run, None, 100).contains("soaked 90 s"),
+            last == Verdict::Met
+        );
     }
 }
 

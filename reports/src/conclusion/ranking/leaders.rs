@@ -3,7 +3,7 @@
 use queuebench_model::Metric;
 
 use super::{Entry, Group, Ranker, standing::Standing};
-use crate::{conclusion::Table, run::Run};
+use crate::{conclusion::VerdictTable, run::Run};
 
 /// The result of one ranking.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(crate) enum Lead {
 /// beats a whole group leads that group.
 pub(in crate::conclusion) fn leads(
     run: &Run,
-    table: &Table,
+    table: &VerdictTable,
     phase: &str,
     metric: Metric,
 ) -> Vec<(&'static str, Lead)> {

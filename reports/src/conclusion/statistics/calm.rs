@@ -26,7 +26,7 @@ struct Tally {
 }
 
 impl Tally {
-    fn of(subject: &Subject, phase: &str) -> Self {
+    fn in_phase(subject: &Subject, phase: &str) -> Self {
         Self::by(Phase::is_disturbed, subject, phase)
     }
 
@@ -44,12 +44,12 @@ impl Tally {
 /// Whether the figures of a phase are those of calm trials. That holds for all subjects or for none: one subject's calm
 /// trials must not be ranked against another's disturbed ones.
 pub(crate) fn is_calm(run: &Run, phase: &str) -> bool {
-    run.subjects.iter().all(|subject| Tally::of(subject, phase).calm_suffice())
+    run.subjects.iter().all(|subject| Tally::in_phase(subject, phase).calm_suffice())
 }
 
 /// Whether disturbed trials decide a subject's median in this phase.
 pub(crate) fn is_busy(run: &Run, phase: &str) -> bool {
-    let mut tallies = run.subjects.iter().map(|subject| Tally::of(subject, phase));
+    let mut tallies = run.subjects.iter().map(|subject| Tally::in_phase(subject, phase));
     !is_calm(run, phase) && tallies.any(|tally| tally.disturbed >= tally.calm.max(1))
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn leave_out_disturbed(run: &mut Run) {
 pub fn short_of_calm_trials(run: &Run, wanted: usize) -> Vec<usize> {
     let phases = run.measured_phases();
     let is_short = |subject: &Subject| {
-        let mut tallies = phases.iter().map(|phase| Tally::of(subject, phase));
+        let mut tallies = phases.iter().map(|phase| Tally::in_phase(subject, phase));
         let least = if subject.is_embedded() { TRIALS_MIN } else { wanted };
         (1..wanted * ATTEMPTS).contains(&subject.trials.len())
             && tallies.any(|tally| tally.calm < least || !tally.calm_suffice())
@@ -88,7 +88,7 @@ pub fn short_of_calm_trials(run: &Run, wanted: usize) -> Vec<usize> {
 pub fn behind_in_calm_trials(run: &Run) -> Vec<usize> {
     let mut behind = BTreeSet::new();
     for phase in run.measured_phases() {
-        let lacks = |at: &usize| !Tally::of(&run.subjects[*at], &phase).calm_suffice();
+        let lacks = |at: &usize| !Tally::in_phase(&run.subjects[*at], &phase).calm_suffice();
         let (lacking, others): (Vec<_>, Vec<_>) = (0..run.subjects.len()).partition(lacks);
         if !others.is_empty() {
             behind.extend(lacking);

@@ -36,7 +36,7 @@ pub(crate) enum Rule {
 }
 
 impl Rule {
-    pub(crate) fn of(run: &Run) -> Self {
+    pub(crate) fn for_run(run: &Run) -> Self {
         if run.profile.is_sequential { Self::Sequential } else { Self::Fixed }
     }
 

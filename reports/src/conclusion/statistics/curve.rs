@@ -3,10 +3,9 @@
 use queuebench_model::{CurveRecord, Interval, RateStep, StepLimit, TRIALS_MIN};
 
 use super::{Vote, median};
-use crate::{sort::sort_by, text::bounds};
+use crate::text::bounds;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-#[doc(hidden)]
 pub struct Curve {
     /// By rising rate.
     pub points: Vec<CurvePoint>,
@@ -14,7 +13,6 @@ pub struct Curve {
 
 /// All trials of one rate.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 pub struct CurvePoint {
     pub offered_per_s: f64,
     pub trials: usize,
@@ -25,13 +23,12 @@ pub struct CurvePoint {
     pub check: Option<RateStep>,
 }
 
-#[doc(hidden)]
 impl Curve {
     pub fn of(steps: &[RateStep]) -> Self {
         let mut steps = steps.to_vec();
-        sort_by(&mut steps, |a, b| a.offered_per_s.total_cmp(&b.offered_per_s));
+        steps.sort_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s));
         let by_rate = steps.chunk_by(|a, b| a.offered_per_s == b.offered_per_s);
-        Self { points: by_rate.map(CurvePoint::of).collect() }
+        Self { points: by_rate.map(CurvePoint::from_steps).collect() }
     }
 
     /// The curve that a run reports.
@@ -47,7 +44,7 @@ impl Curve {
         for check in checks.iter().filter(|check| !check.undecided) {
             let index = self.points.partition_point(|point| point.offered_per_s < check.offered_per_s);
             if self.at(check.offered_per_s).is_none() {
-                self.points.insert(index, CurvePoint::of(&[*check]));
+                self.points.insert(index, CurvePoint::from_steps(&[*check]));
             }
             self.points[index].check = Some(*check);
         }
@@ -137,7 +134,7 @@ impl Curve {
 }
 
 impl CurvePoint {
-    fn of(all: &[RateStep]) -> Self {
+    fn from_steps(all: &[RateStep]) -> Self {
         let calm: Vec<RateStep> = all.iter().copied().filter(|step| !step.disturbed).collect();
         let calm_trials = calm.len();
         let steps = if calm_trials >= TRIALS_MIN { calm } else { all.to_vec() };
@@ -179,7 +176,7 @@ impl CurvePoint {
 
     /// Whether disturbed trials decide its medians.
     pub(crate) fn is_disturbed(&self) -> bool {
-        Vote::of(self.judged(), |step| step.disturbed).is_most()
+        Vote::among(self.judged(), |step| step.disturbed).is_most()
     }
 
     /// The limit of most trials.

@@ -173,7 +173,7 @@ fn steps(trial: &Trial, phase: &Phase, length_s: f64, end_to_end: bool) -> Vec<S
 /// The drift of one quantity. A change for the worse goes before one for the better.
 fn find(steps: &[Step], quantity: Quantity) -> Option<Drift> {
     let (steps, values): (Vec<&Step>, Vec<f64>) =
-        steps.iter().filter_map(|step| Some((step, quantity.of(step)?))).unzip();
+        steps.iter().filter_map(|step| Some((step, quantity.in_step(step)?))).unzip();
     if values.len() < STEPS / 2 {
         return None;
     }
@@ -181,7 +181,7 @@ fn find(steps: &[Step], quantity: Quantity) -> Option<Drift> {
     // Servers write in bursts, at each checkpoint. An odd number of steps has one of them as its median.
     let least = if quantity == Quantity::DiskWrites { values.len() / 3 } else { SMOOTHING.0 };
     let span = (least | 1..values.len()).step_by(2).find(|span| *span as f64 * step_s >= SMOOTHING.1)?;
-    let smooth = Levels::of(&values, span, least_change(quantity))?;
+    let smooth = Levels::from_steps(&values, span, least_change(quantity))?;
     let (levels, last) = (&smooth.levels, smooth.levels.len() - 1);
     // A change for the worse is positive.
     let sign = if quantity == Quantity::Rate { -1.0 } else { 1.0 };

@@ -33,7 +33,7 @@ impl FailoverFigure {
     }
 
     /// In seconds, or a count; `None` if the event did not happen.
-    pub(crate) fn of(self, failover: &Failover) -> Option<f64> {
+    pub(crate) fn in_failover(self, failover: &Failover) -> Option<f64> {
         match self {
             Self::Detected => failover.detected_s,
             Self::Agreed => failover.agreed_s,
@@ -50,6 +50,7 @@ pub(crate) fn failovers(subject: &Subject) -> impl Iterator<Item = (u32, &Failov
 
 /// A figure's median over all deaths of a subject, those of followers and of leaders alike.
 pub(crate) fn failover_median(run: &Run, subject: &Subject, figure: FailoverFigure) -> Option<Interval> {
-    let values: Vec<f64> = failovers(subject).filter_map(|(_, failover)| figure.of(failover)).collect();
+    let values: Vec<f64> =
+        failovers(subject).filter_map(|(_, failover)| figure.in_failover(failover)).collect();
     interval(&values, bootstrap::seed_of(run.seed, &[&subject.name, "deaths", figure.key()]))
 }

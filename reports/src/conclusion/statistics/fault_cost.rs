@@ -18,7 +18,6 @@ use queuebench_model::{
 };
 
 use super::bootstrap::median;
-use crate::sort::sort_by;
 use outage::{Away, Gaps};
 pub use unplanned::find_outages;
 use usual::Usual;
@@ -61,7 +60,7 @@ pub fn measure_faults(trial: &mut Trial) {
         before = Usual::before(episode.start_s, unclaimed, alike, load.groups).or(before);
         let usual = before.unwrap_or_else(|| Usual::at_best(alike, load.groups));
 
-        let effect = Effect::of(&load, episode, usual, unclaimed);
+        let effect = Effect::during_episode(&load, episode, usual, unclaimed);
         unclaimed = effect.later;
         let mut cost = effect.cost();
         if !cost.outlasts_load {
@@ -229,7 +228,12 @@ struct Effect<'l> {
 }
 
 impl<'l> Effect<'l> {
-    fn of(load: &'l Load<'l>, episode: &'l Episode, usual: Usual, unclaimed: &'l [Bin<'l>]) -> Self {
+    fn during_episode(
+        load: &'l Load<'l>,
+        episode: &'l Episode,
+        usual: Usual,
+        unclaimed: &'l [Bin<'l>],
+    ) -> Self {
         let first = unclaimed.iter().position(|bin| bin.reaches(episode.start_s)).unwrap_or(unclaimed.len());
         let bins = &unclaimed[first..];
         let mut troubles = badly_served(bins, usual);
@@ -346,7 +350,7 @@ fn badly_served(bins: &[Bin<'_>], usual: Usual) -> Vec<Period> {
 
 /// Joins the periods that are less than `gap_s` apart.
 fn joined(mut periods: Vec<Period>, gap_s: f64) -> Vec<Period> {
-    sort_by(&mut periods, |a, b| a[0].total_cmp(&b[0]));
+    periods.sort_by(|a, b| a[0].total_cmp(&b[0]));
     let mut all: Vec<Period> = Vec::new();
     for [start_s, end_s] in periods {
         match all.last_mut() {

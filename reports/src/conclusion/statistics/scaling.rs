@@ -15,7 +15,6 @@ use super::is_decided;
 use crate::{
     record::{Comparison, ComparisonVerdict},
     run::{Run, Tuning, WarningCode},
-    sort::sort_by,
     text::distinct,
 };
 
@@ -136,7 +135,7 @@ pub(crate) fn scalings(run: &Run, phase: &str) -> Vec<Scaling> {
         .filter_map(|backend| {
             let subjects = run.subjects.iter().filter(|subject| subject.backend == backend);
             let mut points: Vec<Point> = subjects.filter_map(|subject| point(subject, phase)).collect();
-            sort_by(&mut points, |a, b| a.processors.cmp(&b.processors));
+            points.sort_by_key(|point| point.processors);
             let counts_differ = points.is_sorted_by(|a, b| a.processors < b.processors);
             (counts_differ && points.len() >= 2).then(|| Scaling {
                 backend: backend.to_owned(),
@@ -152,11 +151,11 @@ pub(crate) fn scalings(run: &Run, phase: &str) -> Vec<Scaling> {
 }
 
 fn point(subject: &Subject, phase: &str) -> Option<Point> {
-    let processors = Tuning::of(subject).processors?;
+    let processors = Tuning::from_subject(subject).processors?;
 
     let mut used: Vec<f64> =
         subject.trials.iter().filter_map(|trial| cores_used(trial, phase)).filter(|u| *u > 0.0).collect();
-    sort_by(&mut used, f64::total_cmp);
+    used.sort_by(f64::total_cmp);
     Some(Point {
         subject: subject.name.clone(),
         processors,

@@ -4,10 +4,11 @@ use queuebench_model::{DeliveryVerdict, Durability, LoadVerdict, Provisioner};
 
 use super::*;
 use crate::{
+    conclusion::RunComparison,
     record::{self, Comparison, ComparisonVerdict, Run},
     run::WarningCode,
     sample,
-    statistics::{RunComparison, summarize},
+    statistics::summarize,
 };
 
 fn codes(run: &Run) -> Vec<&str> {
@@ -101,7 +102,7 @@ fn a_latency_that_leaves_out_rejected_messages_wins_in_no_comparison() {
         let run = rejecting(&[p95; 3]);
         let of_pair = p95_of_pair(&run);
         assert_eq!(of_pair.verdict, in_rounds, "nats against kafka");
-        let changes = crate::statistics::compare_runs(&sound, &run);
+        let changes = crate::entry::compare_runs(&sound, &run);
         let is_meant = |change: &&RunComparison| {
             change.subject == "kafka"
                 && change.phase == of_pair.phase

@@ -13,7 +13,7 @@ impl Vote {
         Self { yes, all }
     }
 
-    pub(crate) fn of<T>(voters: impl IntoIterator<Item = T>, says_yes: impl Fn(T) -> bool) -> Self {
+    pub(crate) fn among<T>(voters: impl IntoIterator<Item = T>, says_yes: impl Fn(T) -> bool) -> Self {
         let mut vote = Self::new(0, 0);
         for voter in voters {
             vote.all += 1;
@@ -28,7 +28,7 @@ impl Vote {
         phase: &str,
         says_yes: impl Fn(&Trial, &Phase) -> bool,
     ) -> Self {
-        Self::of(subject.counted(phase), |(trial, phase)| says_yes(trial, phase))
+        Self::among(subject.counted(phase), |(trial, phase)| says_yes(trial, phase))
     }
 
     /// More than half. A verdict needs that.

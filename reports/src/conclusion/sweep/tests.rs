@@ -32,14 +32,14 @@ fn sweep(axes: &[(&str, &str)], rates: &[[f64; 2]]) -> Sweep {
         (run, String::new())
     };
     let points = combinations(&axes).into_iter().zip(rates).map(point).collect();
-    Sweep::of(Run { subjects: Vec::new(), ..run([1.0; 2]) }, axes, points)
+    Sweep::from_records(Run { subjects: Vec::new(), ..run([1.0; 2]) }, axes, points)
 }
 
 /// The same sweep after a change to the record of each point, which gets its index.
 fn changed(sweep: &Sweep, change: impl Fn(usize, &mut Run)) -> Sweep {
     let mut points: Vec<_> = sweep.runs().map(|run| (run.clone(), String::new())).collect();
     points.iter_mut().enumerate().for_each(|(index, (run, _))| change(index, run));
-    Sweep::of(sweep.record().clone(), sweep.axes.clone(), points)
+    Sweep::from_records(sweep.record().clone(), sweep.axes.clone(), points)
 }
 
 fn crossing() -> Sweep {

@@ -14,7 +14,7 @@ pub(crate) struct ClockDoubt {
 
 impl ClockDoubt {
     /// `None` if one clock timed the figure.
-    pub(super) fn of(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
+    pub(super) fn for_figure(subject: &Subject, phase: &str, metric: Metric) -> Option<Self> {
         let crosses_shards =
             metric.is_end_to_end() || matches!(metric, Metric::WaitingP50 | Metric::WaitingP99);
         if !crosses_shards || subject.counted(phase).all(|(_, phase)| phase.clocks.error_us() == 0.0) {

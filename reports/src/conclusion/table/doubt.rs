@@ -33,10 +33,10 @@ impl Doubt {
         for phase in &mut alone.trials[0].phases {
             phase.is_left_out = false;
         }
-        Self::of(&alone, phase, &Trials::of(run, &alone, phase))
+        Self::in_trials(&alone, phase, &Trials::with_phase(run, &alone, phase))
     }
 
-    pub(super) fn of(subject: &Subject, phase: &str, trials: &Trials<'_>) -> Self {
+    pub(super) fn in_trials(subject: &Subject, phase: &str, trials: &Trials<'_>) -> Self {
         let in_most =
             |applies: fn(&Phase) -> bool| Vote::in_phase(subject, phase, |_, phase| applies(phase)).is_most();
         let is_behind = |found: Option<KeepingUp>| found.is_some_and(|found| found.fell_behind());

@@ -17,7 +17,7 @@ pub(crate) struct FailedShares {
 }
 
 impl FailedShares {
-    pub(super) fn of(subject: &Subject, phase: &str) -> Self {
+    pub(super) fn in_phase(subject: &Subject, phase: &str) -> Self {
         let median_of = |count: fn(&Trial, &Phase) -> u64| {
             let shares =
                 measured_as(subject, phase).filter_map(|(trial, phase)| share(count(trial, phase), phase));

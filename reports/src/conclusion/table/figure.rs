@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use queuebench_model::{Direction, Metric, Model, NOISE_THRESHOLD, Subject, TRIALS_MIN, Unit};
 
-use super::{ClockDoubt, Row, Table};
+use super::{ClockDoubt, Row, VerdictTable};
 use crate::{
     conclusion::statistics::{
         Costs, Rule, by_round, calm, cost, interval_of, left_out_by_round, measured_as, median, verdict,
@@ -152,7 +152,7 @@ impl Row {
     }
 }
 
-impl Table {
+impl VerdictTable {
     pub(crate) fn figure(&self, subject: &Subject, phase: &str, metric: Metric) -> Figure {
         let row = self.row(subject, phase);
         let mut unfinished = Vec::new();

@@ -20,7 +20,7 @@ pub(crate) enum Lapse {
 impl Lapse {
     /// `None` unless the hold prolonged `phase` under the same load. The hold of an objective, a search or a curve has
     /// a rate and a verdict of its own.
-    pub(super) fn of(run: &Run, subject: &Subject, phase: &str) -> Option<Self> {
+    pub(super) fn in_hold(run: &Run, subject: &Subject, phase: &str) -> Option<Self> {
         let hold = subject.hold.as_ref().filter(|hold| hold.trend.phase == phase)?;
         let has_own_verdict = subject.objective.is_some()
             || subject.stages.figures_from != Stage::Rounds

@@ -17,7 +17,7 @@ const CATCHING_UP_S: f64 = 1.0;
 pub(super) struct Trials<'r>(Vec<(&'r Phase, Option<KeepingUp>)>);
 
 impl<'r> Trials<'r> {
-    pub(super) fn of(run: &Run, subject: &'r Subject, phase: &str) -> Self {
+    pub(super) fn with_phase(run: &Run, subject: &'r Subject, phase: &str) -> Self {
         let groups = reading_groups(run, phase);
         Self(subject.counted(phase).map(|(trial, phase)| (phase, judge(trial, phase, groups))).collect())
     }
@@ -30,18 +30,18 @@ impl<'r> Trials<'r> {
         let lasting = || {
             self.each().map(|(_, found)| found.filter(|found| found.fell_behind() && !found.is_only_at_peak))
         };
-        let of_producers = Vote::of(lasting(), |found| {
+        let of_producers = Vote::among(lasting(), |found| {
             found.and_then(|found| found.shortfall) == Some(Shortfall::Producers)
         });
         let side = if of_producers.is_most() { Shortfall::Producers } else { Shortfall::Consumers };
-        Vote::of(lasting(), |found| found.is_some()).is_most().then_some(side)
+        Vote::among(lasting(), |found| found.is_some()).is_most().then_some(side)
     }
 
     /// The verdict of most trials, with the medians of their figures.
     pub(super) fn verdict(&self) -> Option<KeepingUp> {
         let trials =
             Vec::from_iter(self.each().filter_map(|(phase, found)| Some(without_our_share(found?, phase))));
-        let is_of_most = |kept_up: &KeptUp| Vote::of(&trials, |trial| trial.kept_up == *kept_up).is_most();
+        let is_of_most = |kept_up: &KeptUp| Vote::among(&trials, |trial| trial.kept_up == *kept_up).is_most();
         let kept_up = [KeptUp::Yes, KeptUp::No].into_iter().find(is_of_most).unwrap_or(KeptUp::NotDecided);
         let shortfalls =
             || trials.iter().filter_map(|trial| trial.shortfall).filter(|_| kept_up == KeptUp::No);
@@ -53,7 +53,7 @@ impl<'r> Trials<'r> {
         Some(KeepingUp {
             kept_up,
             shortfall,
-            is_only_at_peak: Vote::of(&trials, |trial| trial.is_only_at_peak).is_most(),
+            is_only_at_peak: Vote::among(&trials, |trial| trial.is_only_at_peak).is_most(),
             delivered_per_s: median(&Vec::from_iter(trials.iter().map(|trial| trial.delivered_per_s)))?,
             largest_backlog: largest.messages,
             catch_up_s: largest.catch_up_s,

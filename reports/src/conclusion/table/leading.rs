@@ -2,7 +2,7 @@
 
 use queuebench_model::{Metric, Model, recovery::phase_of};
 
-use super::{Row, Table};
+use super::{Row, VerdictTable};
 use crate::{
     conclusion::statistics::{is_measured, latency_metric, open_load, peak_per_s, rate_metric, slowest_us},
     run::{Counted, Run},
@@ -25,7 +25,7 @@ pub(crate) struct Leading {
 }
 
 impl Leading {
-    pub(super) fn of(run: &Run, table: &Table) -> Self {
+    pub(super) fn from_run(run: &Run, table: &VerdictTable) -> Self {
         let headline_phase = headline_phase(run, table);
         let throughput_phase = throughput_phase(run, table);
         let peak_phase = peak_phase(run, table, headline_phase.as_ref());
@@ -81,14 +81,14 @@ fn tells_event(run: &Run, phase: &str, metric: Metric) -> bool {
     }
 }
 
-fn rows<'t>(run: &Run, table: &'t Table, phase: &str) -> impl Iterator<Item = &'t Row> {
+fn rows<'t>(run: &Run, table: &'t VerdictTable, phase: &str) -> impl Iterator<Item = &'t Row> {
     run.subjects.iter().map(move |subject| table.row(subject, phase))
 }
 
 /// Selects the measured open phase for comparing latency: the one with the highest rate that all subjects sustained
 /// while the machine had room, or else the first. Phases without faults take precedence, and so does a longer phase with
 /// the same load.
-fn headline_phase(run: &Run, table: &Table) -> Option<String> {
+fn headline_phase(run: &Run, table: &VerdictTable) -> Option<String> {
     let open = |name: &String| {
         !run.only_consumes_in(name) && run.phases_named(name).all(|phase| phase.model == Model::Open)
     };
@@ -113,7 +113,7 @@ fn headline_phase(run: &Run, table: &Table) -> Option<String> {
 
 /// Selects the phase for comparing throughput: the longest closed one, or else the last one in which a subject fell
 /// behind. For a store or a cluster, it takes the closed phase with the most clients.
-fn throughput_phase(run: &Run, table: &Table) -> Option<String> {
+fn throughput_phase(run: &Run, table: &VerdictTable) -> Option<String> {
     let measured = run.measured_phases();
     let closed: Vec<_> = measured
         .iter()
@@ -129,7 +129,7 @@ fn throughput_phase(run: &Run, table: &Table) -> Option<String> {
     selected.copied().or_else(|| measured.iter().rfind(overloads)).cloned()
 }
 
-fn peak_phase(run: &Run, table: &Table, headline: Option<&String>) -> Option<String> {
+fn peak_phase(run: &Run, table: &VerdictTable, headline: Option<&String>) -> Option<String> {
     let phases = open_load(run)?;
     let highest = phases.iter().map(|phase| peak_per_s(run, phase)).fold(0.0, f64::max);
     let is_peak = |phase: &String| peak_per_s(run, phase) == highest;
@@ -166,7 +166,7 @@ mod tests {
             run.profile["phase"] = [plan("steady-2k", lengths[0]), plan("steady-10k", lengths[1])].into();
             let trials = run.subjects.iter_mut().flat_map(|subject| &mut subject.trials);
             trials.flat_map(|trial| &mut trial.phases).for_each(|phase| phase.model = model);
-            Table::of(&Run::decode(&run)).leading.latency_phase().unwrap()
+            VerdictTable::from_run(&Run::decode(&run)).leading.latency_phase().unwrap()
         };
         assert_eq!(shown(Model::Closed, ["1s", "1m 10s"]), "steady-10k");
         assert_eq!(shown(Model::Closed, ["1s", "1s"]), "steady-2k");
@@ -185,7 +185,7 @@ mod tests {
                     phase.core_use = Some(queuebench_model::CoreUse { busy_share, harness_share: 0.2 })
                 });
             }
-            Table::of(&Run::decode(&run)).leading.headline_phase.unwrap()
+            VerdictTable::from_run(&Run::decode(&run)).leading.headline_phase.unwrap()
         };
         assert_eq!([headline(0.7), headline(0.9)], ["steady-10k", "steady-2k"]);
     }

@@ -4,13 +4,13 @@ use queuebench_model::{
     Fault, FaultKind, Metric, OwnWait, Phase, Subject, Trial, Victim, WaitCause, recovery::phase_of,
 };
 
-use crate::{conclusion::statistics::median, run::Run, sort::sort_by};
+use crate::{conclusion::statistics::median, run::Run};
 
 /// An outage of at least this share of the time for which a server was down has waited for its restart.
 const AWAITED_SHARE: f64 = 0.8;
 
 /// That of the median trial.
-pub(super) fn of(run: &Run, subject: &Subject, phase: &str, metric: Metric) -> Option<OwnWait> {
+pub(super) fn in_median_trial(run: &Run, subject: &Subject, phase: &str, metric: Metric) -> Option<OwnWait> {
     let trials = subject.counted(phase);
     if !matches!(metric, Metric::Unavailable | Metric::Recovery) {
         return typical(trials.map(|(_, phase)| phase.own_waits.within(metric)));
@@ -30,7 +30,7 @@ pub(super) fn of(run: &Run, subject: &Subject, phase: &str, metric: Metric) -> O
 pub(in crate::conclusion) fn typical(waits: impl Iterator<Item = Option<OwnWait>>) -> Option<OwnWait> {
     let us = |wait: &Option<OwnWait>| wait.map_or(0.0, |wait| wait.us);
     let mut waits = Vec::from_iter(waits);
-    sort_by(&mut waits, |a, b| us(a).total_cmp(&us(b)));
+    waits.sort_by(|a, b| us(a).total_cmp(&us(b)));
     *waits.get(waits.len() / 2)?
 }
 

@@ -3,7 +3,7 @@
 use queuebench_model::{Bottleneck, Subject};
 
 use crate::{
-    conclusion::{Table, statistics::measured_as},
+    conclusion::{VerdictTable, statistics::measured_as},
     run::SubjectKind,
     text::capitalized,
 };
@@ -24,9 +24,13 @@ pub(super) fn is_presumed(subject: &Subject, phase: &str) -> bool {
 }
 
 /// What the user can do, if the harness was the limit.
-pub(in crate::conclusion) fn what_to_raise(subject: &Subject, table: &Table, phase: &str) -> Option<String> {
+pub(in crate::conclusion) fn what_to_raise(
+    subject: &Subject,
+    table: &VerdictTable,
+    phase: &str,
+) -> Option<String> {
     table.row(subject, phase).doubt.is_limited.then(|| match usual(subject, phase) {
-        None | Some(Bottleneck::Machine { .. }) if SubjectKind::of(subject).is_test_code => {
+        None | Some(Bottleneck::Machine { .. }) if SubjectKind::from_subject(subject).is_test_code => {
             "give the test more cores".to_owned()
         }
         bottleneck => bottleneck.map_or_else(|| MORE_CPU.to_owned(), Bottleneck::remedy),
@@ -34,7 +38,7 @@ pub(in crate::conclusion) fn what_to_raise(subject: &Subject, table: &Table, pha
 }
 
 /// Cause and remedy, as sentences to append to a warning.
-pub(super) fn explain(subject: &Subject, table: &Table, phase: &str) -> String {
+pub(super) fn explain(subject: &Subject, table: &VerdictTable, phase: &str) -> String {
     let cause = usual(subject, phase).map(Bottleneck::to_string);
     let sentences = cause.into_iter().chain(what_to_raise(subject, table, phase));
     sentences.map(|sentence| [" ", &capitalized(&sentence), "."].concat()).collect()

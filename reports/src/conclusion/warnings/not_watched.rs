@@ -64,7 +64,7 @@ fn gauges<'r>(trials: impl Iterator<Item = &'r Trial>, counts: fn(Obstacle) -> b
 /// Subjects that lack the same figures share a part. It also has those that the warning `subject-unobserved` names.
 fn of_subjects(run: &Run) -> Vec<String> {
     let mut alike = IndexMap::<String, Vec<&str>>::new();
-    for subject in run.subjects.iter().filter(|subject| SubjectKind::of(subject).sees_its_work) {
+    for subject in run.subjects.iter().filter(|subject| SubjectKind::from_subject(subject).sees_its_work) {
         if let Some(names) = of_subject(subject) {
             alike.entry(names).or_default().push(&subject.name);
         }

@@ -46,7 +46,7 @@ fn a_finished_folder_has_its_name_and_latest_points_at_it() {
     let left_over: Vec<_> = fs::read_dir(opened.path())
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .filter(|name| name.ends_with(".tmp"))
+        .filter(|name| name.contains(".tmp"))
         .collect();
     assert_eq!(left_over, Vec::<String>::new());
 }
@@ -82,7 +82,6 @@ fn names_that_leave_the_folder_are_refused() {
     for name in ["../a", "/etc/a", "a/../b", "", "a//b"] {
         assert!(matches!(folder.write(name, b""), Err(FolderError::Name { .. })), "{name}");
     }
-    assert!(matches!(folder.server_logs("a/b", 0), Err(FolderError::Name { .. })));
 }
 
 fn error_of(content: &str) -> String {

@@ -1,13 +1,14 @@
 //! Latency against rate, from the trials of a capacity search.
 
 use queuebench_model::{Capacity, CapacitySearch, LoadVerdict, Metric, Probe, ProbeKind, Unit};
-use queuebench_outputs::chart::{Chart, Estimate, LoadCurve, LoadLine, LoadPoint, Plot, Table, Width};
+use queuebench_outputs::chart::{
+    CaptionedTable, Chart, Estimate, LoadCurve, LoadLine, LoadPoint, Plot, Width,
+};
 
 use super::Sections;
 use crate::{
     conclusion::gate::Slo,
     run::Counted,
-    sort::sort_by,
     text::{Scale, capitalized, count, millis, or_dash, rate},
     views::chart::{Section, section},
     words::answer::slo_words,
@@ -89,9 +90,8 @@ fn latency(metric: Metric) -> Option<fn(&Probe) -> f64> {
 fn points(capacity: &Capacity, metric: Metric) -> Vec<LoadPoint> {
     let Some(latency) = latency(metric) else { return Vec::new() };
     let mut probes: Vec<&Probe> = capacity.probes.iter().filter(|probe| latency(probe) > 0.0).collect();
-    sort_by(&mut probes, |a, b| {
-        a.offered_per_s.total_cmp(&b.offered_per_s).then(latency(a).total_cmp(&latency(b)))
-    });
+    probes
+        .sort_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s).then(latency(a).total_cmp(&latency(b))));
     probes
         .chunk_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s).is_eq())
         .map(|same| {
@@ -115,7 +115,7 @@ fn points(capacity: &Capacity, metric: Metric) -> Vec<LoadPoint> {
         .collect()
 }
 
-fn table(search: &CapacitySearch, metric: Metric) -> Table {
+fn table(search: &CapacitySearch, metric: Metric) -> CaptionedTable {
     let rows = search.subjects.iter().flat_map(|capacity| {
         capacity.probes.iter().map(|probe| {
             vec![
@@ -131,7 +131,7 @@ fn table(search: &CapacitySearch, metric: Metric) -> Table {
     });
     let metric = format!("{} ms", metric.title());
     let head = ["System", "Step", "Offered/s", "Achieved/s", metric.as_str(), "Lost", "Objective"];
-    Table::new("Every trial of the search", &head, rows)
+    CaptionedTable::new("Every trial of the search", &head, rows)
 }
 
 fn kind(kind: ProbeKind) -> &'static str {

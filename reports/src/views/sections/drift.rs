@@ -35,7 +35,7 @@ impl Sections<'_> {
 
     fn trend(&self, index: usize, trends: &Trends<&Subject>, quantity: Quantity) -> Option<Chart> {
         let steps = trends.subjects.iter().flat_map(|(_, trend)| &trend.steps);
-        let scale = Scale::of(quantity.unit(), steps.filter_map(|step| quantity.of(step)));
+        let scale = Scale::for_values(quantity.unit(), steps.filter_map(|step| quantity.in_step(step)));
         // Plot bytes in the displayed unit, so that the ticks are round numbers.
         let (tick, factor, unit): (Tick, _, _) = match quantity {
             Quantity::Rate => (rate_tick, 1.0, String::new()),
@@ -44,7 +44,7 @@ impl Sections<'_> {
             Quantity::Memory | Quantity::Stored => (trimmed, scale.factor, format!(" ({})", scale.word)),
         };
         let lines = trends.subjects.iter().map(|(subject, trend)| {
-            let points = trend.steps.iter().map(|step| Some((step.at_s, quantity.of(step)? / factor)));
+            let points = trend.steps.iter().map(|step| Some((step.at_s, quantity.in_step(step)? / factor)));
             (subject.name.clone(), Line::through(points, self.ink(subject), 2.0, 1.0))
         });
         let end_s = bounds(trends.subjects.iter().map(|(_, trend)| trend.length_s)).1;

@@ -10,7 +10,6 @@ use super::{Sections, outages};
 use crate::{
     conclusion::{Subject, TrialSeries},
     run::Counted,
-    sort::sort_by,
     text::{Scale, and, bounds, capitalized, count, whole},
     views::{
         chart::{Section, section, window_line},
@@ -172,7 +171,7 @@ impl Sections<'_> {
         let load_s = bounds(shown.iter().filter_map(|(_, trial)| load_end_s(trial))).1;
         let end_s = bounds(shown.iter().map(|(_, trial)| end_of(trial))).1;
         all.extend((end_s > load_s + SAME_WITHIN_S).then(|| Band::new(load_s, end_s, "no load", Ink::Phase)));
-        sort_by(&mut all, |a, b| a.start_s.total_cmp(&b.start_s));
+        all.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
         all
     }
 }
@@ -224,7 +223,7 @@ fn marks_of(name: &str, trial: &TrialSeries, ink: Ink) -> Vec<Marks> {
     let Some(evidence) = &trial.evidence else { return Vec::new() };
     let row = |fate: Fate| Marks {
         label: format!("{name}: {} {}", count(evidence.count(fate)), fate.word()),
-        times_s: evidence.of(fate).filter_map(|stretch| stretch.time_s).collect(),
+        times_s: evidence.stretches_with(fate).filter_map(|stretch| stretch.time_s).collect(),
         ink,
     };
     Fate::ALL.into_iter().map(row).filter(|row| !row.times_s.is_empty()).collect()

@@ -3,7 +3,7 @@
 use queuebench_model::Failover;
 use queuebench_outputs::{
     axis::{Axis, Tick, count_tick, latency_tick},
-    chart::{Chart, Dots, Estimate, Plot, Table},
+    chart::{CaptionedTable, Chart, Dots, Estimate, Plot},
 };
 
 use super::Sections;
@@ -62,7 +62,7 @@ impl Sections<'_> {
     }
 
     /// One row per death with the chart's figure. The last chart's table also has the hook counts.
-    fn failover_table(&self, figure: FailoverFigure) -> Table {
+    fn failover_table(&self, figure: FailoverFigure) -> CaptionedTable {
         let moved = figure == FailoverFigure::Moved;
         let mut head = vec!["System", "Trial", "Node", "Part", "Killed at", caption(figure)];
         if moved {
@@ -75,7 +75,7 @@ impl Sections<'_> {
                 failover.node.clone(),
                 if failover.was_leader { "leader" } else { "follower" }.to_owned(),
                 format!("{} s", significant(failover.at_s, 3)),
-                or_dash(figure.of(failover).map(|value| words(figure, value))),
+                or_dash(figure.in_failover(failover).map(|value| words(figure, value))),
             ];
             if moved {
                 row[5].push_str(&format!(" of {}", count(u64::from(failover.partitions))));
@@ -87,7 +87,7 @@ impl Sections<'_> {
             let row = &row;
             subject.failovers().map(move |(trial, failover)| row(subject, trial, failover))
         });
-        Table::new(&format!("{}, death by death", caption(figure)), &head, rows)
+        CaptionedTable::new(&format!("{}, death by death", caption(figure)), &head, rows)
     }
 }
 

@@ -137,7 +137,7 @@ impl Sections<'_> {
                 headings: headings.to_vec(),
                 limit: limit.map(|limit| (limit / factor, format!("limit {}", written(limit)))),
                 in_a_row: all.len().min(2),
-                axis: Axis::of(values.chain(limit).map(|value| value / factor)),
+                axis: Axis::for_values(values.chain(limit).map(|value| value / factor)),
                 tick,
             };
             let noun = if metric == Metric::Received {

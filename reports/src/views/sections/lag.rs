@@ -151,7 +151,8 @@ impl Sections<'_> {
             });
         let lines: Vec<Line> =
             shown.iter().map(|one| one.line(one.progress.p95_us.iter().copied())).collect();
-        let axis = Axis::of(lines.iter().flat_map(Line::values).chain(limit.as_ref().map(|(us, _)| *us)));
+        let axis =
+            Axis::for_values(lines.iter().flat_map(Line::values).chain(limit.as_ref().map(|(us, _)| *us)));
         let mut panel = StackPanel { limit, ..StackPanel::new(title, axis, latency_tick) };
         for (one, line) in shown.iter().zip(lines) {
             if one.subject.kind.proof == Proof::GroupOnly {

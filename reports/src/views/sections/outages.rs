@@ -3,7 +3,7 @@
 use queuebench_model::UnplannedOutage;
 use queuebench_outputs::chart::{Band, Ink};
 
-use crate::{sort::sort_by, words::outages::label};
+use crate::words::outages::label;
 
 /// In order of time. `of_subjects` has the name of each subject that a chart shows, and its outages there.
 pub(super) fn bands<'a>(
@@ -17,6 +17,6 @@ pub(super) fn bands<'a>(
             bands.push(Band::new(outage.start_s, outage.end_s(), &words, Ink::Fault));
         }
     }
-    sort_by(&mut bands, |a, b| a.start_s.total_cmp(&b.start_s));
+    bands.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
     bands
 }

@@ -9,7 +9,6 @@ use queuebench_outputs::{
 use super::Sections;
 use crate::{
     conclusion::{Subject, TrialSeries},
-    sort::sort_by,
     text::{or_dash, plural, significant},
     views::chart::{Section, section, window_line},
 };
@@ -49,7 +48,7 @@ const CORES: [(&str, Figure); 2] = [
 const STORAGE: [(&str, &str, (&str, Figure), &str); 2] = [
     (
         "stored",
-        "Table size",
+        "CaptionedTable size",
         ("MB", |window| Some(window.stored_bytes? as f64 / 1e6)),
         "Megabytes of the queue's table with its indexes.",
     ),
@@ -198,7 +197,7 @@ impl Sections<'_> {
                 if trials.iter().any(is_calm) {
                     trials.retain(is_calm);
                 }
-                sort_by(&mut trials, |a, b| p95(a).total_cmp(&p95(b)));
+                trials.sort_by(|a, b| p95(a).total_cmp(&p95(b)));
                 let last = trials.len().checked_sub(1)?;
                 Some((subject, trials[last / 2]))
             })

@@ -6,7 +6,6 @@ use queuebench_outputs::chart::{Chart, Curve, Plot, Width};
 use super::Sections;
 use crate::{
     conclusion::Subject,
-    sort::sort_by,
     text::{millis, rate},
     views::{
         chart::{Section, section},
@@ -86,7 +85,7 @@ impl Sections<'_> {
                 })
                 .filter(|(per_s, us, _)| *per_s > 0.0 && *us > 0.0)
                 .collect();
-            sort_by(&mut points, |a, b| a.0.total_cmp(&b.0));
+            points.sort_by(|a, b| a.0.total_cmp(&b.0));
             Curve::with_hollow(subject.name.clone(), self.ink(subject), &points)
         };
         self.run.subjects.iter().map(curve).collect()

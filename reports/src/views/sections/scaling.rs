@@ -1,6 +1,6 @@
 //! Throughput by number of processors, with the fitted law and the p95 of each count.
 
-use queuebench_outputs::chart::{Chart, Plot, ScalingPlot, Table, Width};
+use queuebench_outputs::chart::{CaptionedTable, Chart, Plot, ScalingPlot, Width};
 
 use super::Sections;
 use crate::{
@@ -56,7 +56,7 @@ impl Sections<'_> {
     }
 }
 
-fn table(scaling: &Scaling, caption: &str) -> Table {
+fn table(scaling: &Scaling, caption: &str) -> CaptionedTable {
     let one = scaling.points.first().map(|point| (point.per_s, f64::from(point.processors)));
     let rows = scaling.points.iter().map(|point| {
         let n = f64::from(point.processors);
@@ -72,5 +72,5 @@ fn table(scaling: &Scaling, caption: &str) -> Table {
         ]
     });
     let head = ["Processors", "Messages/s", "By the law", "Efficiency", "p95", "Cores busy"];
-    Table::new(caption, &head, rows)
+    CaptionedTable::new(caption, &head, rows)
 }

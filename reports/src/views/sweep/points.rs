@@ -21,7 +21,7 @@ pub(super) fn table(sweep: &Sweep, palette: &Palette) -> Value {
         let is_latency = |it: &Measure| it.metric.is_end_to_end() || it.metric.is_response_time();
         let alike =
             measures.iter().filter(|other| *other == measure || is_latency(other) && is_latency(measure));
-        Scale::of(
+        Scale::for_values(
             measure.metric.unit(),
             alike.flat_map(|other| sweep.figures(other)).map(|figure| figure.median),
         )

@@ -1,7 +1,7 @@
 //! The tables of working consumers.
 
 use queuebench_model::Metric;
-use queuebench_outputs::chart::Table;
+use queuebench_outputs::chart::CaptionedTable;
 
 use crate::{
     conclusion::{Concluded, ConsumerJobs, Subject},
@@ -14,12 +14,12 @@ const SHARES_MAX: usize = 16;
 type Row = Vec<String>;
 
 /// Empty for a profile without `[consumer]`.
-pub(crate) fn consumers(run: &Concluded) -> Vec<Table> {
+pub(crate) fn consumers(run: &Concluded) -> Vec<CaptionedTable> {
     let table = |caption, head: &[&str], rows: &dyn Fn(&Subject) -> Vec<Row>| {
         let named = |subject: &Subject| -> Vec<Row> {
             rows(subject).into_iter().map(|row| [vec![subject.name.clone()], row].concat()).collect()
         };
-        Table::new(caption, &[&["System"], head].concat(), run.subjects.iter().flat_map(named))
+        CaptionedTable::new(caption, &[&["System"], head].concat(), run.subjects.iter().flat_map(named))
     };
     let mut tables = vec![
         table(

@@ -1,6 +1,6 @@
 //! The effect of each fault on each subject.
 
-use queuebench_outputs::chart::Table;
+use queuebench_outputs::chart::CaptionedTable;
 
 use crate::{
     conclusion::{Concluded, ReadCount, faults::FaultEstimate},
@@ -46,9 +46,9 @@ fn whole(value: f64) -> String {
 }
 
 /// A row for each subject and fault; `None` for a run without faults.
-pub(crate) fn faults(run: &Concluded) -> Option<Table> {
+pub(crate) fn faults(run: &Concluded) -> Option<CaptionedTable> {
     let Some(costs) = fault_cost::table(run) else { return estimates(run) };
-    Some(Table {
+    Some(CaptionedTable {
         caption: fault_cost::TITLE.to_owned(),
         head: costs.head.iter().map(|heading| capitalized(heading)).collect(),
         rows: costs.rows.into_iter().map(|row| row.into_iter().map(|(text, _)| text).collect()).collect(),
@@ -56,7 +56,7 @@ pub(crate) fn faults(run: &Concluded) -> Option<Table> {
 }
 
 /// The table of a record before 0.1.5.
-fn estimates(run: &Concluded) -> Option<Table> {
+fn estimates(run: &Concluded) -> Option<CaptionedTable> {
     let mut table = with_all_columns(run)?;
     if run.counted == Counted::Operations {
         while let Some(at) = table.head.iter().position(|heading| OF_QUEUES.contains(&heading.as_str())) {
@@ -68,7 +68,7 @@ fn estimates(run: &Concluded) -> Option<Table> {
     Some(table)
 }
 
-fn with_all_columns(run: &Concluded) -> Option<Table> {
+fn with_all_columns(run: &Concluded) -> Option<CaptionedTable> {
     let mut rows = Vec::new();
     for subject in &run.subjects {
         for (index, first) in subject.trials.iter().take(1).flat_map(|trial| &trial.faults).enumerate() {
@@ -96,7 +96,7 @@ fn with_all_columns(run: &Concluded) -> Option<Table> {
         .chain(COUNTS.map(|(heading, _)| heading))
         .chain(COLUMNS.map(|(heading, ..)| heading));
     let caption = "What each fault did, estimated from the record's windows".to_owned();
-    (!rows.is_empty()).then(|| Table { caption, head: head.map(str::to_owned).collect(), rows })
+    (!rows.is_empty()).then(|| CaptionedTable { caption, head: head.map(str::to_owned).collect(), rows })
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Tables of message or operation outcomes, and of backlogs.
 
 use queuebench_model::Outcome;
-use queuebench_outputs::chart::Table;
+use queuebench_outputs::chart::CaptionedTable;
 use serde::Serialize;
 
 use super::{Name, State, name, promise};
@@ -114,7 +114,7 @@ pub(crate) fn ledger(run: &Concluded, palette: &Palette) -> Ledger {
 }
 
 /// Build, drain and parity of backlog phases; `None` when the profile has none.
-pub(crate) fn backlog(run: &Concluded) -> Option<Table> {
+pub(crate) fn backlog(run: &Concluded) -> Option<CaptionedTable> {
     let rows: Vec<Vec<String>> = run
         .subjects
         .iter()
@@ -134,5 +134,5 @@ pub(crate) fn backlog(run: &Concluded) -> Option<Table> {
         })
         .collect();
     let head = ["System", "Trial", "Messages waiting", "Built in", "Drained at", "Drained after"];
-    (!rows.is_empty()).then(|| Table::new("Backlog by system and trial", &head, rows))
+    (!rows.is_empty()).then(|| CaptionedTable::new("Backlog by system and trial", &head, rows))
 }

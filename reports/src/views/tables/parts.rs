@@ -1,7 +1,7 @@
 //! The table of groups and topics.
 
 use queuebench_model::{Breakdown, Latency};
-use queuebench_outputs::chart::Table;
+use queuebench_outputs::chart::CaptionedTable;
 
 use crate::{
     conclusion::{Concluded, parts::name},
@@ -12,7 +12,7 @@ use crate::{
 const ROWS_MAX: usize = 5;
 
 /// `None` for a load with one topic and one group.
-pub(crate) fn parts(run: &Concluded) -> Option<Table> {
+pub(crate) fn parts(run: &Concluded) -> Option<CaptionedTable> {
     let mut rows = Vec::new();
     for subject in &run.subjects {
         for phase in run.measured_phases() {
@@ -21,7 +21,7 @@ pub(crate) fn parts(run: &Concluded) -> Option<Table> {
         }
     }
     let head = ["System", "Phase", "Part", "Messages", "p50", "p95", "p99", "Largest backlog"];
-    (!rows.is_empty()).then(|| Table::new("The slowest groups and topics of one trial", &head, rows))
+    (!rows.is_empty()).then(|| CaptionedTable::new("The slowest groups and topics of one trial", &head, rows))
 }
 
 fn rows_of(breakdown: &Breakdown) -> Vec<Vec<String>> {

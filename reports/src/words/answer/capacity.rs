@@ -6,7 +6,6 @@ use super::stages::open_capacity;
 use crate::{
     conclusion::{Concluded, Group, gate::Slo, held_far_above},
     run::{highest_held, is_unfinished},
-    sort::sort_by,
     text::{and, rate},
     words::{load::rate_unit, objective::hold},
 };
@@ -64,7 +63,7 @@ fn closed(run: &Concluded, search: &CapacitySearch) -> CapacitySearch {
 fn by_rate(search: &CapacitySearch) -> Vec<(&Capacity, f64)> {
     let mut found: Vec<(&Capacity, f64)> =
         search.subjects.iter().filter_map(|capacity| Some((capacity, capacity.highest_per_s?))).collect();
-    sort_by(&mut found, |a, b| b.1.total_cmp(&a.1));
+    found.sort_by(|a, b| b.1.total_cmp(&a.1));
     found
 }
 

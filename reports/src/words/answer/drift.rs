@@ -21,7 +21,7 @@ pub(crate) fn quantity_title(quantity: Quantity, end_to_end: bool) -> &'static s
 
 /// Like `memory rises from 99 to 990 MiB within a minute`. One trial supports no more than two digits.
 pub(crate) fn drift_words(drift: &Drift, end_to_end: bool) -> String {
-    let scale = Scale::of(drift.quantity.unit(), [drift.from, drift.to]);
+    let scale = Scale::for_values(drift.quantity.unit(), [drift.from, drift.to]);
     let number = |value: f64| significant(value / scale.factor, 2);
     let per_s = if drift.quantity == Quantity::DiskWrites { "/s" } else { "" };
     let figure = |value| with_unit(&number(value), scale.word) + per_s;

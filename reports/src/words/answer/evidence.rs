@@ -81,7 +81,7 @@ mod tests {
             assert!(!headline.contains("lost no"), "{headline}");
             assert_eq!(run.verdicts.delivery, None);
             assert_eq!(run.warnings.iter().filter(|warning| warning.code == "not-verified").count(), 1);
-            let summary = crate::terminal::summary(&run, None);
+            let summary = crate::terminal::summary_within(&run, None, 100);
             assert!(summary.contains("? not"), "{summary}");
         }
     }

@@ -9,7 +9,6 @@ use crate::{
         faults::{FaultResult, Unrecovered},
     },
     run::Counted,
-    sort::sort_by,
     text::{Clause, and, count, distinct, plural},
     words::fault_cost,
 };
@@ -49,7 +48,7 @@ fn outage(run: &Concluded) -> Option<String> {
     let mut outages: Vec<(&Subject, String)> =
         run.subjects.iter().filter_map(|subject| Some((subject, leading_outage(run, subject)?))).collect();
     let length_s = |subject: &Subject| subject.unavailable_s().unwrap_or(0.0);
-    sort_by(&mut outages, |a, b| length_s(a.0).total_cmp(&length_s(b.0)));
+    outages.sort_by(|a, b| length_s(a.0).total_cmp(&length_s(b.0)));
     let mut clauses: Vec<Clause> = outages
         .iter()
         .map(|(subject, outage)| Clause::new(&subject.name, "was unavailable", &format!(" for {outage}")))

@@ -4,7 +4,6 @@ use queuebench_model::{FaultKind, Metric, Unit, WaitCause};
 
 use crate::{
     conclusion::{Caveat, Concluded, DecidingWait, Subject},
-    sort::sort_by,
     text::{Scale, and, distinct, rate},
 };
 
@@ -14,7 +13,7 @@ pub(super) fn caveats(run: &Concluded) -> Vec<Caveat> {
     let waits = run.deciding_waits();
     let of_cause = |cause: WaitCause| {
         let mut alike = Vec::from_iter(waits.iter().filter(|found| found.wait.cause == cause));
-        sort_by(&mut alike, |a, b| b.wait.us.total_cmp(&a.wait.us));
+        alike.sort_by(|a, b| b.wait.us.total_cmp(&a.wait.us));
         let first = alike.first()?;
         let also = match &distinct(alike.iter().map(|found| &found.subject))[1..] {
             [] => String::new(),

@@ -7,7 +7,6 @@ use queuebench_model::{Direction, Metric};
 use super::{Line, faults, phrases};
 use crate::{
     conclusion::{Concluded, Conditions, Entry, Rivals, Standing, ranking},
-    sort::sort_by,
     text::{Clause, and, capitalized, range_of_times},
     words::{
         fault_cost,
@@ -84,7 +83,7 @@ fn main_groups<'r>(run: &'r Concluded, phase: &'r str, metric: Metric) -> Vec<Ri
     let has_servers = groups.iter().any(|rivals| !rivals.conditions.is_embedded);
     groups.retain(|rivals| rivals.conditions.is_ranked() && !(has_servers && rivals.conditions.is_embedded));
     groups.truncate(NAMED_MAX);
-    sort_by(&mut groups, |a, b| Reverse(a.conditions.promise).cmp(&Reverse(b.conditions.promise)));
+    groups.sort_by_key(|group| Reverse(group.conditions.promise));
     groups
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct CapacityCell {
 
 impl CapacityCell {
     /// `None` if the run is no search.
-    pub(crate) fn of(run: &Concluded, subject: &Subject) -> Option<Self> {
+    pub(crate) fn for_subject(run: &Concluded, subject: &Subject) -> Option<Self> {
         let found = run.capacity.as_ref()?.subjects.iter().find(|it| it.subject == subject.name);
         let conclusion = run.about(subject);
         if let Some((found, highest)) = found.zip(conclusion.highest_per_s) {

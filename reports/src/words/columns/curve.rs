@@ -88,7 +88,7 @@ impl CurveCell {
 /// One unit for all columns of latency.
 fn scale(run: &Concluded) -> Scale {
     let kept = run.curves().into_iter().flat_map(Curves::points).filter(|point| point.kept_up());
-    Scale::of(Unit::Microseconds, kept.map(|point| point.median(|step| step.p95_us)))
+    Scale::for_values(Unit::Microseconds, kept.map(|point| point.median(|step| step.p95_us)))
 }
 
 fn latency(subject: &SubjectCurve, rate_per_s: f64, scale: Scale) -> Option<CurveCell> {
@@ -127,7 +127,7 @@ fn kept_up(run: &Concluded, subject: &SubjectCurve) -> Option<CurveCell> {
     Some(CurveCell {
         value: format!("{bound}{}/s", rate(kept.offered_per_s)),
         // That some trials fell behind is worth the room. The column of a hold has the p95 of that.
-        brief: Reach::of(subject).p95().filter(|_| kept.check.is_some() && subject.holds.is_empty()),
+        brief: Reach::on_curve(subject).p95().filter(|_| kept.check.is_some() && subject.holds.is_empty()),
         interval: Some(below),
         aside: megabytes_per_s(run, None, kept.offered_per_s),
     })

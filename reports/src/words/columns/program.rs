@@ -32,7 +32,7 @@ const ALL: [ProgramColumn; 2] = [
 
 impl ProgramColumn {
     /// None, unless the run has a program.
-    pub(crate) fn of(run: &Concluded) -> &'static [Self] {
+    pub(crate) fn all_for_run(run: &Concluded) -> &'static [Self] {
         if run.kind.has_workers { &ALL } else { &[] }
     }
 

@@ -138,7 +138,7 @@ fn the_cases_of_a_sweep_name_their_point() {
     let point = |gate: &str| (with_gate(run(|_| {}), gate, None), String::new());
     let points = vec![point("nats.delivery.lost == 0"), point("nats.delivery.lost > 0")];
     let whole = Run { subjects: Vec::new(), partial: true, ..run(|_| {}) };
-    let suites = of_sweep(&Sweep::of(whole, vec![axis], points));
+    let suites = of_sweep(&Sweep::from_records(whole, vec![axis], points));
     let cases = || suites.iter().flat_map(|suite| &suite.cases);
     let others = cases().filter(|case| case.status != Status::Passed).map(|case| case.name.as_str());
     assert_eq!(

@@ -44,7 +44,7 @@ impl Objective {
         let secondary = (first_of_lag..head.len()).collect();
         if run.kind.sees_its_work {
             head.extend(["server cores", "client cores", "server memory", "disk writes"]);
-            head.extend(ProgramColumn::of(run).iter().map(|column| column.title));
+            head.extend(ProgramColumn::all_for_run(run).iter().map(|column| column.title));
         }
         head.push(if run.kind.has_promise { "ack survives" } else { run.kind.terms.verdict_heading });
         SummaryTable {
@@ -141,7 +141,7 @@ impl Objective {
             (or_dash(usage.rss_peak_bytes.map(bytes)), memory.unwrap_or_default()),
             plain(or_dash(usage.disk_bytes_per_s.map(|per_s| bytes(per_s) + "/s"))),
         ];
-        row.extend(ProgramColumn::of(run).iter().map(|column| match column.cell(subject) {
+        row.extend(ProgramColumn::all_for_run(run).iter().map(|column| match column.cell(subject) {
             Some(value) => (value, column.detail.to_owned()),
             None => plain(or_dash(None)),
         }));

@@ -41,7 +41,7 @@ pub(crate) struct ChangeRow {
 }
 
 impl ChangeTable {
-    pub(super) fn of(runs: [&Named<'_>; 2], changes: &RunChanges<'_>) -> Self {
+    pub(super) fn from_changes(runs: [&Named<'_>; 2], changes: &RunChanges<'_>) -> Self {
         let mut rows = Vec::new();
         for subject in &changes.subjects {
             let first = rows.len();
@@ -158,7 +158,7 @@ pub(super) fn brief(load: &str) -> String {
 }
 
 fn scale(figure: &MainChange) -> Scale {
-    Scale::of(figure.metric.unit(), figure.values.iter().flatten().map(|value| value.interval.median))
+    Scale::for_values(figure.metric.unit(), figure.values.iter().flatten().map(|value| value.interval.median))
 }
 
 /// A number in the unit of both runs. It has the three digits that a gate's result has too.

@@ -105,7 +105,8 @@ impl Sweep {
 
     /// A row for each of `points`, and a column for each subject.
     pub(crate) fn table(&self, measure: &Measure, points: &[Point]) -> SummaryTable {
-        let scale = Scale::of(measure.metric.unit(), self.figures(measure).map(|figure| figure.median));
+        let scale =
+            Scale::for_values(measure.metric.unit(), self.figures(measure).map(|figure| figure.median));
         self.by_point(points, &|point, name| {
             let figure = point.figure(name, measure);
             let interval = figure.and_then(|figure| scale.figure(&figure).interval);

@@ -148,13 +148,11 @@ impl Subject {
 }
 
 impl record::Subject {
-    #[doc(hidden)]
     pub fn decode(&self) -> Subject {
         self.clone().into()
     }
 
     /// Changes it as a typed subject.
-    #[doc(hidden)]
     pub fn edit(&mut self, change: impl FnOnce(&mut Subject)) {
         let mut subject = self.decode();
         change(&mut subject);
@@ -162,18 +160,16 @@ impl record::Subject {
     }
 
     /// Whether it has a hold of 0.1.2, which left the counts in the hold's own record.
-    #[doc(hidden)]
     pub fn has_uncounted_hold(&self) -> bool {
         !self.settings.contains_key(STAGES) && self.settings.contains_key(HOLD)
     }
 
     /// Takes over those counts, and changes no other key. Without `held`, the totals are only lower bounds.
-    #[doc(hidden)]
     pub fn count_released_hold(&mut self, held: Option<&Self>) {
         let mut stages = self.decode().stages;
         stages.failed_trials += usize::from(held.is_none());
         for trial in held.iter().flat_map(|held| &held.trials) {
-            stages.add(StageLedger::of(Stage::Holds, false, &trial.decode()));
+            stages.add(StageLedger::from_trial(Stage::Holds, false, &trial.decode()));
         }
         self.settings.insert(STAGES.to_owned(), serde_json::json!(stages));
     }

@@ -7,7 +7,7 @@ use super::{
     keys::{Keys, Unreadable},
     record, resources,
 };
-use crate::{Fault, FaultKind, Outcome, Phase, Trial, Victim, ViolationKind, Window};
+use crate::{Fault, FaultKind, Outcome, Phase, Trial, Victim, ViolationKind};
 
 /// The keys of a whole trial.
 fn trial_keys(trial: &mut Trial, keys: &mut Keys<'_>) {
@@ -224,13 +224,11 @@ impl From<Fault> for record::Fault {
 }
 
 impl record::Trial {
-    #[doc(hidden)]
     pub fn decode(&self) -> Trial {
         self.clone().into()
     }
 
     /// Decodes it with a phase that the caller has chosen, which need not be one of its own.
-    #[doc(hidden)]
     pub fn decode_with(&self, phase: &record::Phase) -> (Trial, Phase) {
         let trial = self.decode();
         let own = self.phases.iter().position(|known| known == phase);
@@ -239,16 +237,10 @@ impl record::Trial {
     }
 
     /// Changes it as a typed trial.
-    #[doc(hidden)]
     pub fn edit(&mut self, change: impl FnOnce(&mut Trial)) {
         let mut trial = self.decode();
         change(&mut trial);
         *self = trial.into();
-    }
-
-    /// The windows of the series that lie within a phase.
-    pub fn windows_within(&self, phase: &record::Phase) -> impl Iterator<Item = &Window> {
-        self.series.within(phase.start_s, phase.end_s)
     }
 
     /// What the trial proves.
@@ -265,36 +257,18 @@ impl record::Trial {
     pub fn not_received(&self) -> u64 {
         self.decode().not_received
     }
-
-    /// The number of errors that the client went on after, and the most frequent one.
-    pub fn client_errors(&self) -> Option<(u64, String)> {
-        self.decode().client_errors
-    }
 }
 
 impl record::Phase {
-    #[doc(hidden)]
     pub fn decode(&self) -> Phase {
         self.clone().into()
     }
 
     /// Changes it as a typed phase.
-    #[doc(hidden)]
     pub fn edit(&mut self, change: impl FnOnce(&mut Phase)) {
         let mut phase = self.decode();
         change(&mut phase);
         *self = phase.into();
-    }
-
-    /// Whether the acknowledged rate fell short of the offered rate, for any reason. False for a closed phase.
-    pub fn fell_short(&self) -> bool {
-        Self::falls_short(self.offered_per_s, self.achieved_per_s)
-    }
-
-    /// The same for a phase that is not recorded yet.
-    pub fn falls_short(offered_per_s: Option<f64>, achieved_per_s: f64) -> bool {
-        // Only users call this. Our verdicts come from `keeping_up`.
-        offered_per_s.is_some_and(|offered| achieved_per_s < 0.98 * offered)
     }
 
     /// Whether the machine was disturbed during the phase; false if that was not measured.
@@ -305,21 +279,5 @@ impl record::Phase {
     /// Whether the figures leave the phase out, because it was disturbed and enough others were calm.
     pub fn is_left_out(&self) -> bool {
         self.decode().is_left_out
-    }
-}
-
-impl crate::Metric {
-    /// The value in one phase of one trial; `None` when it was not measured.
-    ///
-    /// CPU and memory are the subject's where its processes could be watched, the trial process's when the subject
-    /// is embedded in it, and absent otherwise.
-    pub fn of(
-        self,
-        provisioner: crate::Provisioner,
-        trial: &record::Trial,
-        phase: &record::Phase,
-    ) -> Option<f64> {
-        let (trial, phase) = trial.decode_with(phase);
-        self.read(provisioner, &trial, &phase)
     }
 }

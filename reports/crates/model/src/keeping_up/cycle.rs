@@ -45,7 +45,7 @@ impl Turn {
 }
 
 impl Cycle {
-    pub(super) fn of(flow: &Flow) -> Self {
+    pub(super) fn in_flow(flow: &Flow) -> Self {
         if flow.is_estimate || flow.steps.iter().any(|step| step.left_over > 0.0) {
             return Self::None;
         }

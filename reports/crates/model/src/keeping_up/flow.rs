@@ -92,7 +92,7 @@ impl Flow {
     /// The usual wait of this phase, where work that nobody sees may have become slower than it was in the calmest stretch.
     /// `before_s` is that of the phase before. After a stall, a subject without room has the same waits as a slow one.
     pub(super) fn own_usual_wait_s(mut self, before_s: f64, may_stall: bool) -> f64 {
-        let lowest_s = Trend::of(&self.steps).map_or(0.0, |trend| trend.lowest_s);
+        let lowest_s = Trend::from_steps(&self.steps).map_or(0.0, |trend| trend.lowest_s);
         self.usual_wait_s = self.usual_wait_s.max(before_s.min(lowest_s));
         self.wait_after_jump_s().filter(|_| !may_stall).unwrap_or(self.usual_wait_s)
     }
@@ -102,7 +102,7 @@ impl Flow {
         let slow_s = IN_WORK_FACTOR * self.usual_wait_s + CALM_LOAD_S;
         let is_usual = |step: &Step| step.waits.count > 0 && step.waits.mean_us / 1e6 <= slow_s;
         let jump = self.steps.iter().rposition(is_usual).map_or(0, |index| index + 1);
-        let trend = Trend::of(self.steps.get(jump + 1..)?)?;
+        let trend = Trend::from_steps(self.steps.get(jump + 1..)?)?;
         let is_level = !trend.tends_to_rise
             && !trend.tends_to_fall
             && trend.highest_s <= IN_WORK_FACTOR * trend.lowest_s;
@@ -170,7 +170,7 @@ impl Flow {
     /// Whether the phase neither inherits nor leaves a backlog.
     pub(super) fn has_calm_ends(&self) -> bool {
         self.inherited <= self.calm_backlog(0) && self.is_calm(self.steps.len() - 1)
-            || Cycle::of(self) == Cycle::Level
+            || Cycle::in_flow(self) == Cycle::Level
     }
 
     pub(super) fn is_calm(&self, index: usize) -> bool {

@@ -48,8 +48,8 @@ impl Growth {
 
 pub(super) fn growth(flow: &Flow) -> Growth {
     let whole = flow.whole();
-    let trend = Trend::of(&flow.steps);
-    let cycle = Cycle::of(flow);
+    let trend = Trend::from_steps(&flow.steps);
+    let cycle = Cycle::in_flow(flow);
     // A ramp, or a subject that tires, falls behind only towards the end.
     let last_quarter = whole.end - whole.end.div_ceil(4)..whole.end;
     // A higher rate takes a little longer without any overload.
@@ -102,7 +102,7 @@ pub(super) fn keeps_rising(flow: &Flow) -> bool {
 
 fn rises_in(flow: &Flow, stretch: &Range<usize>) -> bool {
     let least_s = PARTIAL_RISE_S.max(FEW_MESSAGES / flow.offered_per_s(stretch));
-    Trend::of(&flow.steps[stretch.clone()]).is_some_and(|trend| trend.rise_s >= least_s)
+    Trend::from_steps(&flow.steps[stretch.clone()]).is_some_and(|trend| trend.rise_s >= least_s)
 }
 
 fn done(flow: &Flow) -> f64 {

@@ -26,7 +26,7 @@ pub(super) struct Trend {
 
 impl Trend {
     /// `None` if too few parts have messages.
-    pub(super) fn of(steps: &[Step]) -> Option<Self> {
+    pub(super) fn from_steps(steps: &[Step]) -> Option<Self> {
         let parts = parts(steps);
         if parts.len() < PARTS / 2 {
             return None;

@@ -61,7 +61,7 @@ impl Phase {
 
 impl Until {
     /// `None` unless the metric is a response time or an end-to-end latency.
-    pub fn of(metric: Metric) -> Option<Self> {
+    pub fn for_metric(metric: Metric) -> Option<Self> {
         if metric.is_end_to_end() {
             Some(Self::Consumed)
         } else {

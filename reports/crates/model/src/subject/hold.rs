@@ -112,7 +112,7 @@ impl Trend {
 impl Quantity {
     pub const ALL: [Self; 5] = [Self::Rate, Self::Latency, Self::Memory, Self::Stored, Self::DiskWrites];
 
-    pub fn of(self, step: &Step) -> Option<f64> {
+    pub fn in_step(self, step: &Step) -> Option<f64> {
         match self {
             Self::Rate => Some(step.rate_per_s),
             Self::Latency => step.p95_us,

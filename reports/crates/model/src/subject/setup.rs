@@ -45,7 +45,7 @@ pub enum When {
 }
 
 impl When {
-    fn of(ack_waits: bool) -> Self {
+    fn from_ack_waits(ack_waits: bool) -> Self {
         if ack_waits { Self::BeforeAck } else { Self::AfterAck }
     }
 
@@ -56,9 +56,12 @@ impl When {
 
 impl Subject {
     pub fn set_durability_facts(&mut self, facts: DurabilityFacts) {
-        self.flushing = Some(facts.waits_for_flush.map_or(When::Unknown, When::of));
-        self.replication =
-            Some(if facts.replicas > 1 { When::of(facts.waits_for_replica) } else { When::Never });
+        self.flushing = Some(facts.waits_for_flush.map_or(When::Unknown, When::from_ack_waits));
+        self.replication = Some(if facts.replicas > 1 {
+            When::from_ack_waits(facts.waits_for_replica)
+        } else {
+            When::Never
+        });
         self.replicas = Some(facts.replicas as u64);
         self.is_durability_stated |= facts.is_stated;
     }

@@ -135,7 +135,7 @@ impl Stages {
 }
 
 impl StageLedger {
-    pub(crate) fn of(stage: Stage, overload: bool, trial: &Trial) -> Self {
+    pub(crate) fn from_trial(stage: Stage, overload: bool, trial: &Trial) -> Self {
         let delivery = Delivery { violations: Vec::new(), ..trial.delivery.clone() };
         Self {
             stage,
@@ -175,7 +175,7 @@ impl Subject {
         if matches!(stage, Stage::Probes | Stage::Holds) {
             stages.figures_from = stage;
         }
-        stages.add(StageLedger::of(stage, is_overload, trial));
+        stages.add(StageLedger::from_trial(stage, is_overload, trial));
         stages.add_server_limits(stage, &trial.server_limits);
         stages.add_outages(stage, is_overload, &trial.outages);
         let found =
@@ -201,8 +201,10 @@ impl Subject {
 
         let delivery =
             Delivery { attempted: rejected + unknown, rejected, unknown, ..no_messages(&trial.delivery) };
-        self.stages
-            .add(StageLedger { trials: 0, ..StageLedger::of(Stage::Curve, false, &Trial::new(delivery)) });
+        self.stages.add(StageLedger {
+            trials: 0,
+            ..StageLedger::from_trial(Stage::Curve, false, &Trial::new(delivery))
+        });
     }
 
     /// Takes over the counts from the record of a later stage, which is in `folder`.
@@ -226,7 +228,7 @@ impl Subject {
         let mut all = Stages::default();
         if self.stages.figures_from == Stage::Rounds {
             for trial in &self.trials {
-                all.add(StageLedger::of(Stage::Rounds, false, trial));
+                all.add(StageLedger::from_trial(Stage::Rounds, false, trial));
             }
         }
         for ledger in &self.stages.ledgers {

@@ -70,7 +70,6 @@ pub enum DeliveryVerdict {
 
 impl Delivery {
     /// Adds the counts and violations of another shard or trial.
-    #[doc(hidden)]
     pub fn add(&mut self, more: &Self) {
         self.attempted += more.attempted;
         self.acknowledged += more.acknowledged;
@@ -96,7 +95,6 @@ impl Delivery {
 pub type Count = fn(&Delivery) -> u64;
 
 impl Promise {
-    #[doc(hidden)]
     pub fn is_at_most_once(&self) -> bool {
         self.delivery == "at-most-once"
     }

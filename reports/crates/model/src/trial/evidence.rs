@@ -103,10 +103,10 @@ impl Evidence {
     }
 
     pub fn count(&self, fate: Fate) -> u64 {
-        self.of(fate).map(|stretch| stretch.count).sum()
+        self.stretches_with(fate).map(|stretch| stretch.count).sum()
     }
 
-    pub fn of(&self, fate: Fate) -> impl Iterator<Item = &Stretch> {
+    pub fn stretches_with(&self, fate: Fate) -> impl Iterator<Item = &Stretch> {
         self.stretches.iter().filter(move |stretch| stretch.fate == fate)
     }
 }

@@ -6,8 +6,6 @@
 
 use std::ops::Add;
 
-use queuebench_numerics::sort::sort_by;
-
 use super::{Backlog, MessageTimes, Resources, Series, Trial, Usage, Window};
 use crate::{
     ConsumerFigures, Latency, LoadVerdict, Phase, Watched,
@@ -96,7 +94,7 @@ pub(super) fn phases(known: &mut Vec<Phase>, of_shard: Vec<Phase>) {
             None => known.push(phase),
         }
     }
-    sort_by(known, |a, b| a.start_s.total_cmp(&b.start_s));
+    known.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
 }
 
 /// Combines two values if both exist, and otherwise keeps the one that does.
@@ -197,7 +195,7 @@ pub(super) fn series(series: &mut Series, shard: Series) {
     let mut merged: Vec<Window> = Vec::with_capacity(series.windows.len().max(shard.windows.len()));
     let mut all = std::mem::take(&mut series.windows);
     all.extend(shard.windows);
-    sort_by(&mut all, |a, b| a.start_s.total_cmp(&b.start_s));
+    all.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
     for window in all {
         match merged.last_mut() {
             Some(last) if window.start_s - last.start_s < series.window_s / 2.0 => {

@@ -26,7 +26,6 @@ impl Outcome {
     }
 
     /// The verdict, if there is one.
-    #[doc(hidden)]
     pub fn verdict(&self) -> Option<DeliveryVerdict> {
         match self {
             Self::Kept => Some(DeliveryVerdict::Kept),

@@ -13,7 +13,6 @@ pub struct Series {
 
 impl Series {
     /// The windows that lie between two times.
-    #[doc(hidden)]
     pub fn within(&self, start_s: f64, end_s: f64) -> impl Iterator<Item = &Window> {
         self.windows
             .iter()

@@ -1,6 +1,5 @@
 //! The outages of a trial that has no fault of its own.
 
-use queuebench_numerics::sort::sort_by;
 use serde::{Deserialize, Serialize};
 
 use super::PartKind;
@@ -61,9 +60,9 @@ impl UnplannedOutage {
 
     /// Leaves the `count` longest, in order of time.
     pub fn keep_longest<T>(all: &mut Vec<T>, count: usize, outage: fn(&T) -> &Self) {
-        sort_by(all, |a, b| outage(b).length_s.total_cmp(&outage(a).length_s));
+        all.sort_by(|a, b| outage(b).length_s.total_cmp(&outage(a).length_s));
         all.truncate(count);
-        sort_by(all, |a, b| outage(a).started_at.cmp(&outage(b).started_at));
+        all.sort_by(|a, b| outage(a).started_at.cmp(&outage(b).started_at));
     }
 }
 

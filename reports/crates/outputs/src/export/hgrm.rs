@@ -24,11 +24,7 @@ pub fn in_milliseconds(histogram: &Histogram<u64>) -> String {
 }
 
 /// Formats the percentile table of one histogram, with values divided by `scaling`.
-pub fn percentile_distribution(
-    histogram: &Histogram<u64>,
-    ticks_per_half_distance: u32,
-    scaling: f64,
-) -> String {
+fn percentile_distribution(histogram: &Histogram<u64>, ticks_per_half_distance: u32, scaling: f64) -> String {
     let digits = usize::from(histogram.sigfig());
     let scaled = |value: u64| value as f64 / scaling;
     let mut out =

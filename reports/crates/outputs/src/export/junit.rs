@@ -67,26 +67,9 @@ fn push_case(out: &mut String, case: &TestCase) {
     let _ = writeln!(out, "      {result}\n    </testcase>");
 }
 
-/// For both an attribute and an element's text.
 fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
     // Jenkins and GitLab take `[[ATTACHMENT|path]]` as an order to publish that file.
-    for character in text.replace("[[ATTACHMENT|", "[[ATTACHMENT |").chars() {
-        match character {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            // A parser would turn these into spaces within an attribute.
-            '\t' => out.push_str("&#9;"),
-            '\n' => out.push_str("&#10;"),
-            // XML 1.0 forbids these two and most control characters, also as references.
-            '\u{fffe}' | '\u{ffff}' => out.push(char::REPLACEMENT_CHARACTER),
-            control if control.is_control() => out.push(char::REPLACEMENT_CHARACTER),
-            other => out.push(other),
-        }
-    }
-    out
+    crate::xml::escape(&text.replace("[[ATTACHMENT|", "[[ATTACHMENT |"))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use crate::summary::{Line, Note, Summary, SummaryTable};
 
-pub fn of(summary: &Summary) -> String {
+pub fn document(summary: &Summary) -> String {
     let mut out = format!("# {}\n\n", escape(&summary.title));
     for line in &summary.lines {
         let text = if summary.runs.is_empty() { escape(&line.to_string()) } else { with_bold_result(line) };

@@ -13,6 +13,7 @@ use plotters_backend::{
 };
 
 use crate::chart::Ink;
+use crate::xml::escape;
 
 /// Sub-pixels per pixel.
 pub(super) const FINE: i32 = 10;
@@ -48,23 +49,6 @@ fn class(color: BackendColor) -> String {
         (7, index, _) => format!("s{index} earlier"),
         _ => "fg".to_owned(),
     }
-}
-
-/// Escapes text for XML content and attributes.
-pub(super) fn escape(text: &str) -> String {
-    text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
-        match c {
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '&' => out.push_str("&amp;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&apos;"),
-            // XML cannot represent these characters.
-            c if c.is_control() && !matches!(c, '\n' | '\t') => out.push('\u{fffd}'),
-            c => out.push(c),
-        }
-        out
-    })
 }
 
 /// Writes the inside of an `svg` element.

@@ -57,7 +57,7 @@ pub(super) fn percentiles(caption: &Caption<'_>, curves: &[Curve], highest: f64,
 pub(super) fn rates(caption: &Caption<'_>, curves: &[Curve], width: Width) -> String {
     let all = || curves.iter().flat_map(|curve| &curve.points);
     let latencies = all().map(|(_, us)| *us);
-    let axes = (Axis::of(all().map(|(rate, _)| *rate)), Axis::decades(latencies));
+    let axes = (Axis::for_values(all().map(|(rate, _)| *rate)), Axis::decades(latencies));
     chart(caption, Size { height: 260, ..width.size() }, margin(curves, width), axes, |sheet| {
         let most = if width == Width::Wide { 8 } else { 4 };
         sheet.x_axis(&sheet.x.ticks(most), rate_tick);

@@ -2,10 +2,8 @@
 
 use std::fmt::Write as _;
 
-use super::{
-    canvas::escape,
-    sheet::{bold_width, text_width},
-};
+use super::sheet::{bold_width, text_width};
+use crate::xml::escape;
 
 /// Larger than the point, so that a finger finds it.
 const TARGET_RADIUS: f64 = 9.0;

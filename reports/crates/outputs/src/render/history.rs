@@ -23,7 +23,7 @@ pub(super) fn draw(caption: &Caption<'_>, plot: &HistoryPlot) -> String {
     // Padding before the first and after the last run keeps their dots inside the chart.
     let padding = ((last - first) * 0.03).max(0.02);
     let x = Axis::linear(first - padding, last + padding);
-    let y = Axis::of(points.iter().flat_map(|(_, interval)| interval.values()));
+    let y = Axis::for_values(points.iter().flat_map(|(_, interval)| interval.values()));
     chart(caption, SIZE, MARGIN, (x, y), |sheet| {
         sheet.y_axis(&sheet.y.ticks(5), *tick);
         sheet.x_axis(&sheet.x.ticks(5), day_tick);

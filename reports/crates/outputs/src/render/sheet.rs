@@ -17,9 +17,10 @@ use plotters::{
 };
 
 use super::{
-    canvas::{Canvas, FINE, escape},
+    canvas::{Canvas, FINE},
     hint,
 };
+use crate::xml::escape;
 use crate::{
     axis::{Axis, Tick},
     chart::{Ink, Line},
@@ -280,7 +281,7 @@ impl Sheet<'_> {
 /// Estimates the width of a text in pixels for the usual sans-serif fonts at 12 px. It errs on the wide side, because
 /// the reader's machine may have none of the narrow fonts.
 pub(super) fn text_width(text: &str) -> f64 {
-    text.chars().count() as f64 * 6.6
+    unicode_width::UnicodeWidthStr::width(text) as f64 * 6.6
 }
 
 /// The same estimate for bold text.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     conclusion::{
-        Conclusion, FindingKind, Objective, Table,
+        Conclusion, FindingKind, Objective, VerdictTable,
         limit::{Judge, LimitOutcome, Measure},
     },
     run::Run,
@@ -107,7 +107,7 @@ fn delayed_refused_or_dropped_messages_and_a_longer_outage_never_make_a_limit_pa
         let mut worse = case.clone();
         let is_delay = worse.harm(&mut dice);
         let runs = [case.run(), worse.run()];
-        let tables = [&runs[0], &runs[1]].map(Table::of);
+        let tables = [&runs[0], &runs[1]].map(VerdictTable::from_run);
         let judges = [0, 1].map(|at| Judge::new(&runs[at], &tables[at], &runs[at].subjects[0], &[]));
         let mut all = Vec::new();
         for metric in Metric::all().map(|metric| judges[0].meaning(metric)) {
@@ -141,7 +141,7 @@ fn a_gate_and_an_objective_give_a_condition_the_same_outcome() {
         // An objective judges its hold as a run of that one trial. The model of the engine compares those.
         let (case, mut dice) = Case::draw(seed);
         let run = Case { has_hold: false, ..case }.run();
-        let table = Table::of(&run);
+        let table = VerdictTable::from_run(&run);
         for metric in Metric::all() {
             let (operator, limit) = dice.pick(&Vec::from_iter(limits(metric)));
             let text = format!(
@@ -226,7 +226,7 @@ fn a_percentile_is_that_of_all_messages_that_were_due() {
         let (case, _) = Case::draw(seed);
         let story = &case.stories[0];
         let run = run(case.kind, std::slice::from_ref(story), None);
-        let table = Table::of(&run);
+        let table = VerdictTable::from_run(&run);
         let judge = Judge::new(&run, &table, &run.subjects[0], &[]);
         let took_us =
             |fate: &Fate| if let Fate::Served(took_s) = fate { took_s * 1e6 } else { f64::INFINITY };

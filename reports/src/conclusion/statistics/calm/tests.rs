@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     conclusion::{
         statistics::{Rule, add_stall_warnings, is_decided},
-        table::{Pairing, Table},
+        table::{Pairing, VerdictTable},
     },
     histograms::{Histograms, Key, Kind, Span, new_histogram},
     record::{ComparisonVerdict, Run, Subject, Trial},
@@ -201,7 +201,7 @@ fn differences(runs: u64, ratio: f64, busy: f64, seen: f64) -> u64 {
                 run.subjects[at].trials.push(trial);
             }
             leave_out_disturbed(&mut run);
-            let table = Table::of(&run);
+            let table = VerdictTable::from_run(&run);
             let [a, b] = [0, 1].map(|at| table.figure(&run.subjects[at], PHASE, Metric::EndToEndP95));
             let pair = a.compare(&b, Pairing::InRounds(Rule::Sequential)).unwrap();
             verdict = Some(pair.verdict);

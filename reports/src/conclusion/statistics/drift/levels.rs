@@ -27,7 +27,7 @@ pub(crate) struct Levels {
 
 impl Levels {
     /// Smooths the figure of each step over `span` steps; `None` if they are too few.
-    pub(crate) fn of(steps: &[f64], span: usize, (factor, difference): (f64, f64)) -> Option<Self> {
+    pub(crate) fn from_steps(steps: &[f64], span: usize, (factor, difference): (f64, f64)) -> Option<Self> {
         let mut all = Self { levels: steps.windows(span).filter_map(median).collect(), factor, difference };
         all.levels.first()?;
         // Neighbouring windows are not independent, so the noise is taken from the changes between steps.

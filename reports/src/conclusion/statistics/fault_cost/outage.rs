@@ -7,7 +7,6 @@
 use queuebench_model::{MessageTimes, Part, PartKind, PartTimes, Route, Side, Trial};
 
 use super::{BRIEF_S, CALM_S, LASTING_S, Period, Usual, joined, length, seconds};
-use crate::sort::sort_by;
 
 pub(super) fn side_of(part: Part) -> Side {
     if matches!(part.route, Route::Delivering { .. }) { Side::Delivering } else { Side::Publishing }
@@ -153,7 +152,7 @@ fn of_all_shards(gaps: impl Iterator<Item = Period>) -> Vec<Period> {
         all.get(next).is_none_or(|[from_s, _]| from_s >= end_s)
     });
     all.append(&mut brief);
-    sort_by(&mut all, |a, b| a[0].total_cmp(&b[0]));
+    all.sort_by(|a, b| a[0].total_cmp(&b[0]));
     all
 }
 

@@ -10,7 +10,6 @@ use super::{
     BRIEF_S, Bin, CALM_S, Effect, Episode, LASTING_S, Load, Period, Usual, bins, joined, length, load_around,
     seconds,
 };
-use crate::sort::sort_by;
 
 /// The subject must have served at so many different moments before a gap. A slow start is no outage, and neither is the
 /// wait for a second commit.
@@ -42,7 +41,7 @@ pub fn find_outages(trial: &mut Trial) {
     }
     let gaps = Gaps::new(&times, trial, last_phase.end_s);
     let mut load = Load { groups: times.groups, bins: bins(&times), gaps };
-    let own_pauses = OwnPauses::of(watch);
+    let own_pauses = OwnPauses::from_watch(watch);
     // A service reads on while we do not see it.
     let pauses_of_consumers = times.unread.iter().filter(|_| trial.service.is_none());
     let resumes_s = Vec::from_iter(pauses_of_consumers.map(|[_, to]| seconds(*to)));
@@ -52,7 +51,7 @@ pub fn find_outages(trial: &mut Trial) {
     let mut suspects = joined(lasting.copied().collect(), 0.0);
     let unexplained = joined([&suspects[..], &set_aside.doubtful].concat(), 0.0);
     let with_steps = joined([&unexplained[..], &set_aside.steps].concat(), 0.0);
-    sort_by(&mut suspects, |a, b| length(b).total_cmp(&length(a)));
+    suspects.sort_by(|a, b| length(b).total_cmp(&length(a)));
     suspects.truncate(2 * UnplannedOutage::KEPT_MAX);
     let search = Search { trial, watch, load: &load, own_pauses: &own_pauses };
     let mut outages: Vec<UnplannedOutage> =
@@ -74,7 +73,7 @@ pub fn find_outages(trial: &mut Trial) {
 
 /// Takes out the short outages of a service that follow another at once.
 fn leave_out_aftermath(outages: &mut Vec<UnplannedOutage>) {
-    sort_by(outages, |a, b| a.start_s.total_cmp(&b.start_s));
+    outages.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
     let mut calm_from_s = 0.0;
     outages.retain(|outage| {
         let is_short = outage.side == Side::Delivering && outage.length_s <= SERVICE_RESUMES_S;
@@ -88,7 +87,7 @@ fn leave_out_aftermath(outages: &mut Vec<UnplannedOutage>) {
 struct OwnPauses(Vec<Period>);
 
 impl OwnPauses {
-    fn of(watch: &OutageWatch) -> Self {
+    fn from_watch(watch: &OutageWatch) -> Self {
         Self(joined(watch.own_pauses.iter().map(|pause| pause.map(seconds)).collect(), 0.0))
     }
 
@@ -131,7 +130,7 @@ fn keep_unexplained_gaps(
     shards: usize,
 ) -> SetAside {
     for part in &mut load.gaps.parts {
-        sort_by(&mut part.gaps, |a, b| a[0].total_cmp(&b[0]));
+        part.gaps.sort_by(|a, b| a[0].total_cmp(&b[0]));
     }
     let served = |side: Side| -> u64 {
         let routes = load.gaps.parts.iter().filter(|part| part.part.partition.is_none());
@@ -327,7 +326,8 @@ impl Search<'_> {
         let alike = &alike[..alike.partition_point(|bin| bin.first_s < to_s)];
         let usual = Usual::before(time[0], around, alike, load.groups)
             .unwrap_or_else(|| Usual::at_best(alike, load.groups));
-        let [mut publishing, delivering] = Effect::of(load, &episode(time), usual, around).worst_parts(time);
+        let [mut publishing, delivering] =
+            Effect::during_episode(load, &episode(time), usual, around).worst_parts(time);
         publishing.periods.retain(|period| {
             let due: u64 = load.due_within(*period).iter().map(|bin| bin.counts.sent).sum();
             length(period) > usual.limit_s(Side::Publishing) || due >= SILENT_REQUESTS_MIN

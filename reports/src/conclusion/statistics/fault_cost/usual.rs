@@ -42,7 +42,7 @@ impl Usual {
         if calm.len() < CALM_BINS_MIN {
             return None;
         }
-        let usual = Self::of(&calm, groups);
+        let usual = Self::from_calm_bins(&calm, groups);
         let hit: u64 = calm.iter().map(|bin| usual.not_served(bin)).sum();
         let sent: u64 = calm.iter().map(|bin| bin.counts.sent).sum();
         let calm_dues = BTreeSet::from_iter(calm.iter().map(|bin| bin.counts.first_due));
@@ -57,11 +57,11 @@ impl Usual {
 
     /// From the calm time after a fault that had none before it. That shows an outage, but no return to an earlier state.
     pub(super) fn at_best(alike: &[Bin<'_>], groups: u16) -> Self {
-        Self::of(&calm_bins(&Vec::from_iter(alike), alike), groups)
+        Self::from_calm_bins(&calm_bins(&Vec::from_iter(alike), alike), groups)
     }
 
     /// The delay threshold is twice the p90 of the calm time, rounded up to 10, 20, 40 ms and so on.
-    fn of(bins: &[&Bin<'_>], groups: u16) -> Self {
+    fn from_calm_bins(bins: &[&Bin<'_>], groups: u16) -> Self {
         let [response_ns, delivery_ns] = tails_ns(bins).map(Option::unwrap_or_default);
         let (first_s, last_s) = bounds(bins.iter().map(|bin| bin.first_s));
         Self {

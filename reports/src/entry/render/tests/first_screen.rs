@@ -14,7 +14,7 @@ use crate::{
     export::{self, Format},
     histograms::Histograms,
     record::{Run, Subject, folder::RunFolder},
-    render::{html, html_with_stages},
+    render::{html, html_with_baseline},
     sample,
     statistics::summarize,
     terminal,
@@ -39,7 +39,7 @@ fn assert_in_order(text: &str, parts: &[&str]) {
 fn everywhere(run: &mut Run) -> [String; 3] {
     [
         top(run),
-        terminal::summary(run, None),
+        terminal::summary_within(run, None, 100),
         export::to_string(run, &Histograms::default(), Format::Markdown).unwrap(),
     ]
 }
@@ -102,7 +102,7 @@ fn an_objective_has_its_metric_its_limit_and_one_table() {
         &top,
         &["Response p99 at", ">limit 4 ms<", "server cores\">0.0", "client cores\">0.024<", "in steady-10k"],
     );
-    assert!(top.matches("<table class=").count() == 1 && !top.contains("chart-overview"));
+    assert!(top.matches("<table class=").count() == 1);
 }
 
 /// Kills one of three replicas from 14 to 16 s, in a phase that ends at 19 s.
@@ -210,7 +210,7 @@ fn a_page_includes_its_search_and_its_hold() {
     let folder = store(root.path(), "run", &run);
     store(folder.path(), "headroom", &run);
     store(folder.path(), "hold", &long_run(75, sawtooth));
-    let page = html_with_stages(&folder, &run, &histograms).unwrap();
+    let page = html_with_baseline(&folder, &run, &histograms, None).unwrap();
     assert_sound(&page);
     assert_in_order(&page, &["The search for headroom", "61,800", "The trials of the soak test", "29,160"]);
 }

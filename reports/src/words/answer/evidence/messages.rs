@@ -102,7 +102,7 @@ mod tests {
         });
         sentences(
             Owner { name: "nats", ..Owner::default() },
-            &[TrialSeries::of(&Default::default(), &trial.decode())],
+            &[TrialSeries::from_trial(&Default::default(), &trial.decode())],
         )
         .unwrap()
     }

@@ -7,7 +7,6 @@ use crate::{
         Concluded, Lead, Subject,
         faults::{FaultResult, Slowdown},
     },
-    sort::sort_by,
     text::{Clause, and, count, distinct},
     words::fault_cost::{self, time},
 };
@@ -26,7 +25,7 @@ pub(super) fn sentence(run: &Concluded) -> Option<String> {
         }
         slowest.extend(results.into_iter().max_by(|a, b| by_latency(a, b)).map(|result| (subject, result)));
     }
-    sort_by(&mut slowest, |a, b| by_latency(a.1, b.1));
+    slowest.sort_by(|a, b| by_latency(a.1, b.1));
 
     let winner = winner(run);
     let clause = |(subject, result): &(&Subject, &FaultResult)| {

@@ -282,7 +282,7 @@ fn the_first_screen_has_the_timeline_and_the_p95_of_each_phase() {
     ] {
         rest = rest.split_once(wanted).unwrap_or_else(|| panic!("no {wanted}")).1;
     }
-    let files = charts(&run, &none).unwrap();
+    let files = charts(&run, &none);
     assert!(
         !page.contains("chart-latency-0") && files.iter().any(|(name, _)| name == "chart-latency-0-wide.svg")
     );
@@ -311,19 +311,16 @@ fn of_many_phases_the_table_has_the_usual_one_the_peak_and_the_worst() {
 }
 
 #[test]
-fn a_fault_is_marked_on_the_timeline_and_its_released_charts_are_still_written() {
+fn a_fault_is_marked_on_the_timeline() {
     let mut run = replayed(&SHOP[..1], &[(1e4, 5.0)]);
     for trial in &mut run.subjects[0].trials {
         trial.faults.push(sample::fault("pause", "nats", 2.0, 3.0));
     }
     summarize(&mut run);
-    let files = charts(&run, &Histograms::default()).unwrap();
+    let files = charts(&run, &Histograms::default());
     let file = |name: &str| &files.iter().find(|(own, _)| own == name).unwrap().1;
-    assert!(file("chart-overview-wide.svg").contains(">offered</text>"));
-    assert!(
-        file("chart-replay-narrow.svg").contains(">paused</text>")
-            && file("chart-events-p95-wide.svg").contains("paused")
-    );
+    assert!(file("chart-replay-wide.svg").contains(">offered</text>"));
+    assert!(file("chart-replay-narrow.svg").contains(">paused</text>"));
 }
 
 #[test]
@@ -409,7 +406,7 @@ fn a_sweep_says_where_its_subjects_keep_up() {
     let values = ["1", "2", "4"].map(str::to_owned).into();
     let axis = Axis { key: "consumers".to_owned(), values, numbers: Some(vec![1.0, 2.0, 4.0]) };
     let whole = Run { subjects: Vec::new(), ..points[0].0.clone() };
-    let headline = Sweep::of(whole, vec![axis], points.into()).answer().headline;
+    let headline = Sweep::from_records(whole, vec![axis], points.into()).answer().headline;
     assert!(
         headline.starts_with("nats and kafka keep up at consumers = 2 and 4, and fall behind at 1."),
         "{headline}"
@@ -428,7 +425,7 @@ fn sweep_of_rates(queues: &[(f64, f64)], change: impl Fn(&mut Run, f64)) -> Stri
     let values = ["1k/s", "4k/s"].map(str::to_owned).into();
     let axis = Axis { key: "rate".to_owned(), values, numbers: Some(rates.into()) };
     let whole = Run { subjects: Vec::new(), ..points[0].0.clone() };
-    Sweep::of(whole, vec![axis], points.into()).answer().headline
+    Sweep::from_records(whole, vec![axis], points.into()).answer().headline
 }
 
 #[test]
