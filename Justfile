@@ -46,7 +46,7 @@ up SUBJECT *ARGS:
 test-all $FEATURES="queuebench/journeys,queuebench/kafka-tls":
     cargo test --workspace --features "$FEATURES"
     .ci/tests/servers
-    .ci/tests/servers --long
+    QUEUEBENCH_RELEASED_PROGRAM=$(.ci/support/released-program) .ci/tests/servers --long
     .ci/tests/servers --kafka
     .ci/tests/servers --timed
     .ci/tests/example
