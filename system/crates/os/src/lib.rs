@@ -1,7 +1,7 @@
 //! What queuebench needs from the operating system: clocks, processes, and figures about CPU, memory, disks and the
 //! network. This crate is internal, and any release may change it.
 //!
-//! Every item has two implementations. The one in `linux` reads `/proc`, and carries the documentation. The one in
+//! [`text`] is the same everywhere. Every other item has two implementations. The one in `linux` reads `/proc`, and carries the documentation. The one in
 //! `portable` is for macOS. It uses only calls that Linux has too, so you can test it on Linux: build with
 //! `QUEUEBENCH_PORTABLE=1`.
 //!
@@ -19,6 +19,7 @@ mod linux;
 mod portable;
 #[cfg(test)]
 mod tests;
+pub mod text;
 
 #[cfg(not(queuebench_portable))]
 use linux as side;

@@ -1,8 +1,11 @@
 //! Reads a team's configuration file and those that it includes. An error names a line and never quotes it, because
 //! the line may hold a password.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
+
+use queuebench_os::text;
 
 use super::dialect::{Dialect, Item, Setting};
 
@@ -23,13 +26,13 @@ pub(crate) struct Contents {
 
 impl Contents {
     pub(crate) fn read(dialect: &dyn Dialect, path: &Path) -> Result<Self, String> {
-        let text = text_of(path).map_err(|error| format!("{path:?} cannot be read: {error}"))?;
+        let text = read_text(path).map_err(|error| format!("{path:?} cannot be read: {error}"))?;
         let mut contents = Self::default();
         contents.add(dialect, path, &text, "")?;
         let companion = dialect.companion().map(|name| path.with_file_name(name));
         if let Some(companion) = companion.filter(|companion| companion != path && companion.exists()) {
             let text =
-                text_of(&companion).map_err(|error| format!("{companion:?} cannot be read: {error}"))?;
+                read_text(&companion).map_err(|error| format!("{companion:?} cannot be read: {error}"))?;
             contents.add(dialect, &companion, &text, "")?;
             contents.companion = Some(companion);
         }
@@ -42,13 +45,13 @@ impl Contents {
         if self.files > FILES_MAX {
             return Err(format!("more than {FILES_MAX} files are included; does {path:?} include itself?"));
         }
-        let items = dialect.parse(text.trim_start_matches('\u{feff}'));
+        let items = dialect.parse(text);
         for item in items.map_err(|line| format!("{path:?}, line {line}: want {}", dialect.syntax()))? {
             match item {
                 Item::Setting(it) => self.settings.push(Setting { key: format!("{block}{}", it.key), ..it }),
                 Item::Include { pattern, block: inner } => {
                     for included in matching(path.with_file_name("").join(&pattern)) {
-                        match text_of(&included) {
+                        match read_text(&included) {
                             Ok(text) => self.add(dialect, &included, &text, &format!("{block}{inner}"))?,
                             Err(_) => self.unreadable.push(included.display().to_string()),
                         }
@@ -60,15 +63,18 @@ impl Contents {
     }
 }
 
-fn text_of(path: &Path) -> std::io::Result<String> {
+fn read_text(path: &Path) -> std::io::Result<String> {
     // Opening a pipe would wait for ever.
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() || metadata.len() > BYTES_MAX {
         return Err(std::io::Error::other("want a regular file of at most 1 MiB"));
     }
-    let bytes = fs::read(path)?;
+    let mut bytes = Vec::new();
+    text::decoding(File::open(path)?, BYTES_MAX).read_to_end(&mut bytes)?;
     if bytes.contains(&0) {
-        return Err(std::io::Error::other("want text in UTF-8; this may be UTF-16"));
+        return Err(std::io::Error::other(
+            "want text in UTF-8; this may be UTF-16 without a byte order mark",
+        ));
     }
     // With carriage returns alone, the first comment would swallow the whole file.
     Ok(String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n"))

@@ -5,8 +5,11 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 use std::path::Path;
 
+use queuebench_os::text;
 use serde::{Deserialize, Serialize};
 
+/// The check holds a whole history in memory.
+const BYTES_MAX: u64 = 16 << 30;
 /// The longest line of a history. A file without line breaks would otherwise fill the memory.
 const LINE_BYTES_MAX: usize = 64 << 20;
 
@@ -115,7 +118,7 @@ pub enum HistoryError {
 /// Names the invalid line and field.
 pub fn read(path: &Path) -> Result<Vec<Entry>, HistoryError> {
     let mut entries = Vec::new();
-    let mut file = BufReader::new(File::open(path)?);
+    let mut file = BufReader::new(text::decoding(File::open(path)?, BYTES_MAX));
     let mut line = Vec::new();
     for index in 0.. {
         line.clear();
@@ -126,7 +129,8 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, HistoryError> {
             let reason = format!("it is longer than {} MiB; want one operation a line", LINE_BYTES_MAX >> 20);
             return Err(HistoryError::Line { line: index + 1, reason });
         }
-        let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line).trim_ascii_end();
+        // Where the files of several clients are joined, each one's byte order mark begins a line.
+        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line).trim_ascii_end();
         if line.is_empty() {
             continue;
         }

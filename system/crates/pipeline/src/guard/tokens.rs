@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 use queuebench_service::bearer::same;
 use queuebench_service::telemetry::redact;
 
+/// Room for a hundred thousand tokens, each with a comment.
+const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Shortest interval between two reads of the file.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// How long tokens outlast the last read that found them. A file is empty or missing for a moment while it is rewritten.
@@ -67,11 +69,9 @@ impl std::fmt::Debug for CachedTokens {
 /// # Errors
 /// When the file cannot be read or holds no token.
 pub(crate) fn read(path: &Path) -> std::io::Result<Vec<String>> {
-    let text = std::fs::read_to_string(path)?;
-    // Some editors begin a file with a byte order mark, which would hide the `#` of a first comment.
-    let lines = text.trim_start_matches('\u{feff}').lines();
+    let text = queuebench_os::text::read(std::fs::File::open(path)?, FILE_BYTES_MAX)?;
     let tokens: Vec<_> =
-        lines.map(without_comment).filter(|token| !token.is_empty()).map(str::to_owned).collect();
+        text.lines().map(without_comment).filter(|token| !token.is_empty()).map(str::to_owned).collect();
     if tokens.is_empty() { Err(std::io::Error::other("there is no token in it")) } else { Ok(tokens) }
 }
 

@@ -302,7 +302,7 @@ fn rows(
     if !fs::metadata(RunnerFiles::locate(&source.path)).map_err(|e| e.to_string())?.is_file() {
         return Err("it is not a regular file".to_owned());
     }
-    let file = text::open(&source.path).map_err(|e: io::Error| e.to_string())?;
+    let file = text::open(&source.path, MAX_BYTES).map_err(|e: io::Error| e.to_string())?;
     match source.format {
         TraceFormat::Jsonl | TraceFormat::Json => json_rows::read(file, &fields, each),
         TraceFormat::Csv => csv_rows::read(file, &fields, each),

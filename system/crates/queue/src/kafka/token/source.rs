@@ -60,7 +60,8 @@ impl Token {
 
     /// `expires_in` counts from `made`.
     fn read(bytes: &[u8], made: SystemTime) -> Result<Self, String> {
-        let text = str::from_utf8(bytes).unwrap_or_default().trim_start_matches('\u{feff}').trim();
+        let text = queuebench_os::text::read(bytes, BYTES_MAX).unwrap_or_default();
+        let text = text.trim();
         let Described { token, expires_in, extensions } = match text.starts_with('{') {
             true => serde_json::from_str(text).unwrap_or_default(),
             false => Described { token: text.to_owned(), ..Described::default() },
