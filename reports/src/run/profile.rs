@@ -1,7 +1,7 @@
 //! The profile of a run, as far as a report needs it: its phases, its workload and the table `[consumer]`.
 
 use queuebench_model::segments::{self, PhaseKind};
-use queuebench_model::{AUTO, Model, Phase, spelling};
+use queuebench_model::{AUTO, Model, Phase, duration, spelling};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -76,7 +76,6 @@ pub(crate) struct ConsumerEvent {
 impl ConsumerEvent {
     /// Its start and its end, in seconds of the trial.
     pub(crate) fn period_s(&self) -> Option<(f64, f64)> {
-        let seconds = |text: &str| Some(text.parse::<jiff::SignedDuration>().ok()?.as_secs_f64());
         let start_s = seconds(&self.at)?;
         Some((start_s, start_s + self.duration.as_deref().and_then(seconds).unwrap_or(0.0)))
     }
@@ -107,17 +106,20 @@ impl Work {
 impl Profile {
     /// The number of each planned fault of this kind, from 1, and how many seconds it lasts.
     pub(crate) fn faults_of_kind<'p>(&'p self, kind: &'p str) -> impl Iterator<Item = (usize, f64)> + 'p {
-        let length_s = |fault: &Value| {
-            let length =
-                fault["duration"].as_str().and_then(|text| text.parse::<jiff::SignedDuration>().ok());
-            length.map_or(0.0, |length| length.as_secs_f64())
-        };
         let all = self.as_written["fault"].as_array().into_iter().flatten();
         (1..)
             .zip(all)
             .filter(move |(_, fault)| fault["kind"] == kind)
-            .map(move |(number, fault)| (number, length_s(fault)))
+            .map(move |(number, fault)| (number, fault["duration"].as_str().and_then(seconds).unwrap_or(0.0)))
     }
+}
+
+fn length(text: &str) -> Option<jiff::SignedDuration> {
+    duration::parse(text).ok()?.try_into().ok()
+}
+
+fn seconds(text: &str) -> Option<f64> {
+    Some(duration::parse(text).ok()?.as_secs_f64())
 }
 
 /// `None` for a value that is left out, or cannot be read.
@@ -153,7 +155,7 @@ impl From<Value> for Profile {
             name: phase["name"].as_str().unwrap_or_default().to_owned(),
             is_measured: phase["measured"] != false,
             is_open: phase["model"] == "open",
-            length: phase["duration"].as_str().and_then(|text| text.parse().ok()),
+            length: phase["duration"].as_str().and_then(length),
             consumes: !only_publishes && phase["consumers"].as_str().is_none_or(|state| state == "running"),
             rate_varies: phase["rate"].is_object() || phase["rate"].is_array(),
             peak_per_s: peak_per_s(&phase["rate"]),

@@ -8,7 +8,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use queuebench_model::spelling;
+use queuebench_model::{duration, spelling};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -56,7 +56,7 @@ impl Rate {
     }
 }
 
-/// Splits `12.5ms` into its number and its unit.
+/// Splits `12.5kB` into its number and its unit.
 fn split(text: &str) -> Result<(f64, &str), &'static str> {
     if text.contains(',') {
         return Err("a comma may mean two things; write 1500 or 1.5");
@@ -71,43 +71,12 @@ impl FromStr for Span {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        let error = |reason| UnitError {
+        duration::parse(text).map(Self).map_err(|error| UnitError {
             text: text.to_owned(),
             what: "duration",
-            reason,
+            reason: error.reason(),
             example: "\"500ms\", \"5s\", \"1m30s\"",
-        };
-        let mut rest = text.trim();
-        if rest.is_empty() {
-            return Err(error("it is empty"));
-        }
-        if rest == "0" {
-            return Ok(Self(Duration::ZERO));
-        }
-        let mut nanoseconds = 0.0_f64;
-        while !rest.is_empty() {
-            let digits = rest
-                .find(|c: char| !(c.is_ascii_digit() || c == '.' || c == '_'))
-                .ok_or_else(|| error("its unit is missing (ns, us, ms, s, m, h, d)"))?;
-            let unit_end =
-                rest[digits..].find(|c: char| c.is_ascii_digit()).map_or(rest.len(), |i| digits + i);
-            let (number, unit) = split(&rest[..unit_end]).map_err(error)?;
-            let scale = spelling::nanoseconds(unit)
-                .ok_or_else(|| error("its unit is none of ns, us, ms, s, m, h, d"))?;
-            nanoseconds += number * scale;
-            rest = rest[unit_end..].trim_start();
-        }
-        // A century bounds every later sum in nanoseconds far below 2^63.
-        if nanoseconds > 3.2e18 {
-            return Err(error("it is longer than a century"));
-        }
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "bounded above, and digits carry no sign"
-        )]
-        let nanoseconds = nanoseconds.round() as u64;
-        Ok(Self(Duration::from_nanos(nanoseconds)))
+        })
     }
 }
 

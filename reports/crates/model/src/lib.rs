@@ -12,6 +12,7 @@
 
 pub mod compat;
 pub mod condition;
+pub mod duration;
 mod keeping_up;
 mod metric;
 mod phase;

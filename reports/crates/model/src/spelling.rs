@@ -3,22 +3,20 @@
 //! A spelling with two meanings is refused: `M` as minutes or months, `m` as milli or million, `k` as 1,000 or 1,024
 //! bytes.
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::friendly::SpanParser;
+
 use crate::Metric;
 
-/// The nanoseconds in a unit of time.
+/// The nanoseconds in a unit of time, in any case. A day has 24 hours, and months and years have no one length.
 pub fn nanoseconds(unit: &str) -> Option<f64> {
-    Some(match unit.to_lowercase().as_str() {
-        _ if unit == "M" => return None,
-        "ns" | "nsec" | "nanosecond" | "nanoseconds" => 1.0,
-        // The micro sign and the Greek letter.
-        "us" | "µs" | "μs" | "usec" | "microsecond" | "microseconds" => 1e3,
-        "ms" | "msec" | "msecs" | "millis" | "millisecond" | "milliseconds" => 1e6,
-        "s" | "sec" | "secs" | "second" | "seconds" => 1e9,
-        "m" | "min" | "mins" | "minute" | "minutes" => 60e9,
-        "h" | "hr" | "hrs" | "hour" | "hours" => 3_600e9,
-        "d" | "day" | "days" => 86_400e9,
-        _ => return None,
-    })
+    if unit == "M" || !unit.chars().all(char::is_alphabetic) {
+        return None;
+    }
+    // The Greek letter mu looks like the micro sign, and jiff knows only the sign.
+    let one = format!("1{}", unit.to_lowercase().replace('\u{3bc}', "\u{b5}"));
+    let span = SpanParser::new().parse_span(one).ok()?;
+    span.total((jiff::Unit::Nanosecond, SpanRelativeTo::days_are_24_hours())).ok()
 }
 
 /// The bytes in a unit of size, which may be left out.

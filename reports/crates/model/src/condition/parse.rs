@@ -1,8 +1,11 @@
 //! Parses conditions. Errors give the column and what was expected there.
 
+use std::time::Duration;
+
 use super::{Condition, KEPT_UP, LedgerCount, Limit, Operator, Target};
 use crate::{
     Metric, Unit,
+    duration::{self, DurationError},
     spelling::{self, metric},
 };
 
@@ -174,23 +177,26 @@ fn limit(text: &str, unit: Unit) -> Result<Limit, SyntaxError> {
     if word.ends_with("baseline") {
         return Err((word_at, "expected a factor with an x, like 1.1x baseline".to_owned()));
     }
-    let factor = unit_factor(unit, word).ok_or_else(|| {
-        (word_at, format!("\"{word}\" is no unit of this metric; expected {}", unit_words(unit)))
-    })?;
-    Ok(Limit::Value(number * factor))
-}
-
-/// The factor from the suffix `word` to the record's unit; `None` if the suffix does not fit this kind of value.
-fn unit_factor(unit: Unit, word: &str) -> Option<f64> {
-    match unit {
-        _ if word.is_empty() => Some(1.0),
+    let value = match unit {
+        _ if word.is_empty() => Some(number),
         // `100m` is more likely a slip for `100ms` than a limit of 100 minutes, and such a gate would always pass.
         Unit::Microseconds if word == "m" => None,
-        Unit::Microseconds => Some(spelling::nanoseconds(word)? / 1e3),
-        Unit::PerSecond => spelling::rate(word).map(|(messages, seconds)| messages / seconds),
-        Unit::Bytes => spelling::bytes(word),
-        Unit::Messages => spelling::messages(word),
-        Unit::Share => (word == "%").then_some(0.01),
+        Unit::Microseconds => match duration::parse(text) {
+            Ok(time) => Some(time.div_duration_f64(Duration::from_micros(1))),
+            Err(error @ DurationError::TooLong) => return Err((0, error.reason().to_owned())),
+            Err(_) => None,
+        },
+        Unit::PerSecond => spelling::rate(word).map(|(messages, seconds)| number * (messages / seconds)),
+        Unit::Bytes => spelling::bytes(word).map(|bytes| number * bytes),
+        Unit::Messages => spelling::messages(word).map(|messages| number * messages),
+        Unit::Share if word == "%" => Some(number * 0.01),
+        Unit::Share => None,
+    };
+    match value {
+        Some(value) => Ok(Limit::Value(value)),
+        None => {
+            Err((word_at, format!("\"{word}\" is no unit of this metric; expected {}", unit_words(unit))))
+        }
     }
 }
 
