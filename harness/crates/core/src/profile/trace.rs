@@ -4,8 +4,8 @@
 //! ambiguous value stops the run with an error that names the line, the value and the profile key that resolves it. The
 //! whole trace is read into a compact form before the load starts.
 //!
-//! Commas, semicolons, tabs or bars may separate the columns of a table. With `payload = { kind = "trace", … }` alone, the
-//! first record decides whether the trace has keys.
+//! Commas, semicolons, tabs or bars may separate the columns of a table, or the character that `separator` names. With
+//! `payload = { kind = "trace", … }` alone, the first record decides whether the trace has keys.
 
 use std::path::{Path, PathBuf};
 
@@ -18,6 +18,7 @@ mod csv_rows;
 mod json_rows;
 mod key_names;
 mod number;
+mod patterns;
 mod rates;
 mod recording;
 mod row;
@@ -33,6 +34,9 @@ pub struct TraceSource {
     pub path: PathBuf,
     /// How records are written.
     pub format: TraceFormat,
+    /// The ASCII character between the columns of a table. Without it, the header shows which.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub separator: Option<char>,
     /// Field with the time of the record. Records may lack it where no phase replays them at their own pace.
     pub timestamp: String,
     /// `unix-s`, `unix-ms`, `unix-us`, `unix-ns`, `spreadsheet-days`, `rfc3339`, or a pattern like `%Y/%m/%d %H:%M`,
@@ -55,6 +59,9 @@ struct Written {
     /// `jsonl`, `json` or `csv`. Default: by the file's extension.
     #[serde(default, deserialize_with = "any_case::given")]
     format: Option<TraceFormat>,
+    /// The character between the columns of a `csv`, like `";"` or `"\t"`. Default: the comma, semicolon, tab or bar that
+    /// the header has.
+    separator: Option<String>,
     /// The field with the time. Default `timestamp`. A time without an offset is UTC.
     #[serde(default = "timestamp")]
     timestamp: String,
@@ -72,14 +79,27 @@ impl TryFrom<Written> for TraceSource {
     type Error = String;
 
     fn try_from(written: Written) -> Result<Self, String> {
-        let Written { path, format, timestamp, time_format, key, payload } = written;
-        let format = format.or_else(|| TraceFormat::of_extension(&path)).ok_or_else(|| {
+        let Written { path, format, separator, timestamp, time_format, key, payload } = written;
+        let format = format.or_else(|| TraceFormat::from_extension(&path)).ok_or_else(|| {
             format!(
                 "the extension of {} does not identify the trace's `format`: jsonl, json or csv",
                 path.display()
             )
         })?;
-        Ok(Self { path, format, timestamp, time_format, key, payload })
+        let separator = separator.map(|text| parse_separator(&text, format)).transpose()?;
+        Ok(Self { path, format, separator, timestamp, time_format, key, payload })
+    }
+}
+
+fn parse_separator(text: &str, format: TraceFormat) -> Result<char, String> {
+    if format != TraceFormat::Csv {
+        return Err("only a trace of the `format` csv has a `separator`".to_owned());
+    }
+    match text.parse::<char>() {
+        Ok(separator) if separator.is_ascii() && !matches!(separator, '"' | '\n' | '\r') => Ok(separator),
+        _ => Err(format!(
+            "`separator` is {text:?}; want one ASCII character that is no quote or line break, like \";\" or \"\\t\""
+        )),
     }
 }
 
@@ -99,12 +119,12 @@ pub enum TraceFormat {
     Jsonl,
     /// A JSON array of objects.
     Json,
-    /// A table with a header line, separated by commas, semicolons, tabs or bars.
+    /// A table with a header line.
     Csv,
 }
 
 impl TraceFormat {
-    fn of_extension(path: &Path) -> Option<Self> {
+    fn from_extension(path: &Path) -> Option<Self> {
         match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
             "jsonl" | "ndjson" => Some(Self::Jsonl),
             "json" => Some(Self::Json),
@@ -140,10 +160,11 @@ impl TraceSource {
     pub(super) fn at(path: &Path, has_keys: bool) -> Option<Self> {
         Some(Self {
             path: path.to_owned(),
-            format: TraceFormat::of_extension(path)?,
+            format: TraceFormat::from_extension(path)?,
+            separator: None,
             timestamp: timestamp(),
             time_format: auto(),
-            key: has_keys.then(|| "key".to_owned()),
+            key: if has_keys { Some("key".to_owned()) } else { None },
             payload: Some("payload".to_owned()),
         })
     }

@@ -1,4 +1,5 @@
-//! Reads tables as programs and spreadsheets save them. Detects the separator and skips any title above the header.
+//! Reads tables as programs and spreadsheets save them. The header is the first line that has the wanted columns, so a
+//! title may stand above it.
 
 use std::io::{BufRead, Read};
 
@@ -9,8 +10,8 @@ use super::rates::Values;
 use super::row::{DetectedFormat, Fields, Row, bytes_of};
 use crate::profile::error::did_you_mean;
 
-/// The supported separators and their names.
-const SEPARATORS: [(u8, &str); 4] = [(b',', "commas"), (b';', "semicolons"), (b'\t', "tabs"), (b'|', "bars")];
+/// The separators that need no key `separator`.
+const USUAL_SEPARATORS: [u8; 4] = *b",;\t|";
 /// How many bytes and lines are searched for the header.
 const HEAD_BYTES: u64 = 64 << 10;
 const HEAD_LINES: usize = 50;
@@ -22,45 +23,57 @@ struct Layout {
     /// The header's byte offset.
     offset: usize,
     separator: u8,
-    separator_name: &'static str,
     names: Vec<String>,
     /// Whether a padding space follows each separator.
     has_spaces: bool,
 }
 
+/// The index of each column that the profile names.
+#[derive(Clone, Copy)]
+struct Columns {
+    time: Option<usize>,
+    key: Option<usize>,
+    payload: Option<usize>,
+}
+
 /// Gives every row of a table to `each`.
 pub(super) fn read(
     mut text: Box<dyn BufRead>,
+    separator: Option<char>,
     fields: &Fields<'_>,
     each: &mut dyn FnMut(Row<'_>) -> Result<(), String>,
 ) -> Result<DetectedFormat, String> {
+    let separators = match separator {
+        Some(given) => {
+            vec![u8::try_from(given).map_err(|_| format!("the `separator` {given:?} is not ASCII"))?]
+        }
+        None => USUAL_SEPARATORS.to_vec(),
+    };
     let mut head = Vec::new();
     text.by_ref().take(HEAD_BYTES).read_to_end(&mut head).map_err(|e| e.to_string())?;
-    let layout = Layout::find(&head, fields)?;
-    let place = |wanted: Option<&str>| wanted.and_then(|name| position(&layout.names, name));
-    let [time, key, payload] = [place(fields.time), place(fields.key), place(fields.payload)];
+    let layout = Layout::find(&head, &separators, fields)?;
+    let columns = Columns {
+        time: fields.time.and_then(|name| position(&layout.names, name)),
+        key: fields.key.and_then(|name| position(&layout.names, name)),
+        payload: fields.payload.and_then(|name| position(&layout.names, name)),
+    };
     let mut values = if fields.needs_time { Values::Unseen } else { Values::Other };
 
     let rest = head.split_off(layout.offset);
     let text =
         Unpadded { text: std::io::Cursor::new(rest).chain(text), layout: &layout, state: State::Start };
-    let mut reader = csv::ReaderBuilder::new()
-        .delimiter(layout.separator)
-        .has_headers(false)
-        .flexible(true)
-        .from_reader(text);
+    let mut reader = csv_reader(text, layout.separator);
     let mut record = ByteRecord::new();
-    let mut is_header = true;
+    // The header.
+    reader.read_byte_record(&mut record).map_err(|e| e.to_string())?;
     while reader.read_byte_record(&mut record).map_err(|e| e.to_string())? {
-        if std::mem::take(&mut is_header) || record.iter().all(|field| field.trim_ascii().is_empty()) {
+        if record.iter().all(|field| field.trim_ascii().is_empty()) {
             continue;
         }
         let line = record.position().map_or(0, csv::Position::line) + layout.line - 1;
-        values.note(
-            record.iter().enumerate().filter(|(place, _)| Some(*place) != time).map(|(_, field)| field),
-        );
-        let row = layout.row(&record, [time, key, payload]);
-        row.and_then(&mut *each).map_err(|e| format!("line {line}: {e}"))?;
+        let beside_time = record.iter().enumerate().filter(|(place, _)| Some(*place) != columns.time);
+        values.note(beside_time.map(|(_, field)| field));
+        layout.row(&record, columns).and_then(&mut *each).map_err(|e| format!("line {line}: {e}"))?;
     }
     if let Values::Rates { example } = values {
         return Err(format!(
@@ -71,61 +84,75 @@ pub(super) fn read(
     Ok(DetectedFormat {
         format: format!(
             "a table whose columns are separated by {}, with its header in line {}",
-            layout.separator_name, layout.line
+            layout.separator_name(),
+            layout.line
         ),
-        has_times: time.is_some(),
+        has_times: columns.time.is_some(),
         has_only_numbers: values == Values::Numbers,
     })
 }
 
+fn csv_reader<R: Read>(text: R, separator: u8) -> csv::Reader<R> {
+    csv::ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(text)
+}
+
+/// The first lines of `head`, each with its byte offset. A line ends with `\n`, `\r\n` or `\r`.
+fn first_lines(head: &[u8]) -> Vec<(usize, &[u8])> {
+    let mut lines = Vec::new();
+    let mut offset = 0;
+    for line in head.split_inclusive(|&byte| byte == b'\n' || byte == b'\r') {
+        let ends_the_last = line == b"\n" && head[..offset].ends_with(b"\r");
+        if !ends_the_last && lines.len() < HEAD_LINES {
+            lines.push((offset, line));
+        }
+        offset += line.len();
+    }
+    lines
+}
+
 impl Layout {
-    /// The first line that has all wanted columns under some separator.
-    fn find(head: &[u8], fields: &Fields<'_>) -> Result<Self, String> {
+    /// The first line that has all wanted columns under one of the separators. If no column is wanted, it is the first
+    /// line with any name, under the separator that gives it the most.
+    fn find(head: &[u8], separators: &[u8], fields: &Fields<'_>) -> Result<Self, String> {
         let wanted: Vec<(&str, &str)> = fields.wanted().collect();
-        let mut nearest: Option<(usize, Self)> = None;
-        let mut offset = 0;
-        let mut lines = 0;
-        for line in head.split_inclusive(|&byte| byte == b'\n' || byte == b'\r') {
-            let start = offset;
-            offset += line.len();
-            // The `\n` of a `\r\n` is not a separate line.
-            if line == b"\n" && start > 0 && head[start - 1] == b'\r' {
-                continue;
-            }
-            lines += 1;
-            if lines > HEAD_LINES {
-                break;
-            }
-            for (separator, separator_name) in SEPARATORS {
-                let names = names(line, separator);
-                let found = match wanted.len() {
-                    // If no column is required, the header is the first line with any name.
-                    0 => names.iter().filter(|name| !name.is_empty()).count(),
-                    _ => wanted.iter().filter(|(_, name)| position(&names, name).is_some()).count(),
-                };
-                if found > nearest.as_ref().map_or(0, |(most, _)| *most) {
-                    let after = line.windows(2).filter(|pair| pair[0] == separator);
-                    let has_spaces = names.len() > 1 && after.clone().all(|pair| pair[1] == b' ');
-                    let line = lines as u64;
-                    let layout = Self { line, offset: start, separator, separator_name, names, has_spaces };
-                    nearest = Some((found, layout));
+        let mut nearest: Option<Self> = None;
+        let mut most_found = 0;
+        // A second separator that splits the header into as many columns.
+        let mut rival = None;
+        for (line, (offset, text)) in (1..).zip(first_lines(head)) {
+            for &separator in separators {
+                let layout = Self::from_header(text, separator, line, offset);
+                let found = layout.count_columns(&wanted);
+                if found > most_found {
+                    nearest = Some(layout);
+                    most_found = found;
+                    rival = None;
+                } else if wanted.is_empty() && found == most_found && found > 1 {
+                    rival = Some(separator);
                 }
             }
-            match &nearest {
-                Some((found, _)) if wanted.is_empty() || *found == wanted.len() => break,
-                _ => {}
+            if most_found >= wanted.len().max(1) {
+                break;
             }
         }
-        let Some((_, layout)) = nearest else {
+        let Some(layout) = nearest else {
+            if head.trim_ascii().is_empty() {
+                return Err("it has no records".to_owned());
+            }
             let names: Vec<_> = wanted.iter().map(|(key, name)| format!("`{name}` (`{key}`)")).collect();
-            return Err(match head.trim_ascii() {
-                [] => "it has no records".to_owned(),
-                _ => format!(
-                    "no header has the columns {}; [workload.trace] sets the column names",
-                    names.join(", ")
-                ),
-            });
+            return Err(format!(
+                "no header has the columns {}; [workload.trace] sets the column names and their `separator`",
+                names.join(", ")
+            ));
         };
+        if let Some(rival) = rival {
+            return Err(format!(
+                "line {}: the header may be split in two ways; say `separator = \"{}\"` or \"{}\" in [workload.trace]",
+                layout.line,
+                layout.separator.escape_ascii(),
+                rival.escape_ascii()
+            ));
+        }
         let missing = wanted.iter().find(|(_, name)| position(&layout.names, name).is_none());
         if let Some((key, name)) = missing {
             return Err(format!(
@@ -137,20 +164,34 @@ impl Layout {
         Ok(layout)
     }
 
-    fn row<'r>(
-        &self,
-        record: &'r ByteRecord,
-        [time, key, payload]: [Option<usize>; 3],
-    ) -> Result<Row<'r>, String> {
-        let text = |place: usize| {
-            let field = record
-                .get(place)
-                .ok_or_else(|| format!("the field `{}` is missing", self.names[place].trim()))?;
-            std::str::from_utf8(field).map_err(|_| {
-                let shown = String::from_utf8_lossy(field);
-                format!("`{shown}` is not UTF-8; save the file in that encoding")
-            })
-        };
+    fn from_header(text: &[u8], separator: u8, line: u64, offset: usize) -> Self {
+        let record = csv_reader(text, separator).into_byte_records().flatten().next().unwrap_or_default();
+        let names: Vec<_> =
+            record.iter().map(|name| String::from_utf8_lossy(name).trim().to_owned()).collect();
+        let has_spaces = names.len() > 1
+            && text.windows(2).filter(|pair| pair[0] == separator).all(|pair| pair[1] == b' ');
+        Self { line, offset, separator, names, has_spaces }
+    }
+
+    /// How many of the wanted columns it has. If none is wanted, all with a name count.
+    fn count_columns(&self, wanted: &[(&str, &str)]) -> usize {
+        if wanted.is_empty() {
+            return self.names.iter().filter(|name| !name.is_empty()).count();
+        }
+        wanted.iter().filter(|(_, name)| position(&self.names, name).is_some()).count()
+    }
+
+    fn separator_name(&self) -> String {
+        match self.separator {
+            b',' => "commas".to_owned(),
+            b';' => "semicolons".to_owned(),
+            b'\t' => "tabs".to_owned(),
+            b'|' => "bars".to_owned(),
+            other => format!("`{}`", other.escape_ascii()),
+        }
+    }
+
+    fn row<'r>(&self, record: &'r ByteRecord, columns: Columns) -> Result<Row<'r>, String> {
         if record.iter().skip(self.names.len()).any(|field| !field.trim_ascii().is_empty()) {
             return Err(format!(
                 "it has {} fields, and the header {}; a value that contains a separator must stand in quotes",
@@ -158,34 +199,38 @@ impl Layout {
                 self.names.len()
             ));
         }
-        let body = match payload {
-            Some(place) => text(place)?.into(),
-            None => {
-                let named =
-                    (0..record.len().min(self.names.len())).filter(|&place| !self.names[place].is_empty());
-                let fields = named.map(|place| Ok((&self.names[place], text(place)?)));
-                // Unlike serde_json's own map, it keeps the order of the columns in every build.
-                let object = fields.collect::<Result<IndexMap<_, _>, String>>()?;
-                serde_json::to_string(&object).expect("all keys are strings").into()
-            }
+        let body = match columns.payload {
+            Some(place) => self.field(record, place)?.into(),
+            None => self.to_json(record)?.into(),
         };
+        let time = columns.time.map(|place| self.field(record, place)).transpose()?;
+        let key = columns.key.map(|place| self.field(record, place)).transpose()?;
         Ok(Row {
-            time: time.map(text).transpose()?.map(Into::into),
+            time: time.map(Into::into),
             has_decimal_commas: self.separator != b',',
-            key: key.map_or(Ok(""), text)?.trim().as_bytes().into(),
+            key: key.unwrap_or_default().trim().as_bytes().into(),
             body: bytes_of(body),
         })
     }
-}
 
-/// Splits a header line into column names.
-fn names(line: &[u8], separator: u8) -> Vec<String> {
-    let mut reader =
-        csv::ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(line);
-    let mut record = ByteRecord::new();
-    match reader.read_byte_record(&mut record) {
-        Ok(true) => record.iter().map(|name| String::from_utf8_lossy(name).trim().to_owned()).collect(),
-        _ => Vec::new(),
+    fn field<'r>(&self, record: &'r ByteRecord, place: usize) -> Result<&'r str, String> {
+        let field =
+            record.get(place).ok_or_else(|| format!("the field `{}` is missing", self.names[place]))?;
+        str::from_utf8(field).map_err(|_| {
+            format!("`{}` is not UTF-8; save the file in that encoding", String::from_utf8_lossy(field))
+        })
+    }
+
+    /// The columns that have a name, as an object.
+    fn to_json(&self, record: &ByteRecord) -> Result<String, String> {
+        // Unlike serde_json's own map, it keeps the order of the columns in every build.
+        let mut object = IndexMap::new();
+        for (place, name) in self.names.iter().enumerate().take(record.len()) {
+            if !name.is_empty() {
+                object.insert(name, self.field(record, place)?);
+            }
+        }
+        Ok(serde_json::to_string(&object).expect("all keys are strings"))
     }
 }
 
@@ -196,7 +241,8 @@ fn position(names: &[String], wanted: &str) -> Option<usize> {
     exact.or_else(|| names.iter().position(|name| name.to_lowercase() == wanted.to_lowercase()))
 }
 
-/// A reader that strips the spaces after separators, so that a following quote opens a quoted value.
+/// Strips the spaces after separators, so that a following quote opens a quoted value. `csv` trims a field only after it
+/// has split the row.
 struct Unpadded<'l, R> {
     text: R,
     layout: &'l Layout,

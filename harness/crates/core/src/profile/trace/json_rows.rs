@@ -78,49 +78,52 @@ struct Records<'a> {
 }
 
 impl Records<'_> {
-    fn take<'t>(&mut self, text: &'t str, format: &str) -> Result<(), String> {
+    fn take(&mut self, text: &str, format: &str) -> Result<(), String> {
         if !text.starts_with('{') {
             return Err("it is not an object with the fields of a record".to_owned());
         }
         let mut record = serde_json::Deserializer::from_str(text);
         let Found { time, key, payload } =
             record.deserialize_map(FieldExtractor(self.fields)).map_err(|e| e.to_string())?;
-        let missing = |name: &str| {
-            let names = serde_json::from_str::<serde_json::Map<String, Value>>(text).unwrap_or_default();
-            format!("the field `{name}` is missing{}", did_you_mean(name, names.keys().map(String::as_str)))
-        };
         let detected = self.detected.get_or_insert_with(|| DetectedFormat {
             format: format.to_owned(),
             has_times: time.is_some(),
             has_only_numbers: false,
         });
         let time = match (self.fields.time, time) {
-            (Some(name), None) if self.fields.needs_time || detected.has_times => return Err(missing(name)),
-            (_, time) => time.filter(|_| detected.has_times),
+            (Some(name), None) if self.fields.needs_time || detected.has_times => {
+                return Err(missing(name, text));
+            }
+            (_, time) if detected.has_times => time,
+            _ => None,
         };
         if let (Some(name), None) = (self.fields.key, key) {
-            return Err(format!("{}; for other keys or none, set `keys` in [workload]", missing(name)));
+            return Err(format!("{}; for other keys or none, set `keys` in [workload]", missing(name, text)));
         }
         if let (Some(name), None) = (self.fields.payload, payload) {
-            return Err(missing(name));
+            return Err(missing(name, text));
         }
         let body = match payload {
-            Some(payload) => text_of(payload).unwrap_or_default(),
+            Some(payload) => as_text(payload).unwrap_or_default(),
             None => serde_json::from_str::<InOrder>(text).map_err(|e| e.to_string())?.to_json().into(),
         };
-        // kcat escapes only control characters, so each one fits a byte.
-        let is_binary = self.is_binary;
-        let bytes = |text: Cow<'t, str>| match is_binary {
-            true => text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect(),
-            false => bytes_of(text),
-        };
         (self.each)(Row {
-            time: time.map(text_of).map(|text| text.unwrap_or_default()),
+            time: time.map(as_text).map(|text| text.unwrap_or_default()),
             has_decimal_commas: false,
-            key: bytes(key.and_then(text_of).unwrap_or_default()),
-            body: bytes(body),
+            key: to_bytes(key.and_then(as_text).unwrap_or_default(), self.is_binary),
+            body: to_bytes(body, self.is_binary),
         })
     }
+}
+
+fn missing(name: &str, record: &str) -> String {
+    let fields = serde_json::from_str::<serde_json::Map<String, Value>>(record).unwrap_or_default();
+    format!("the field `{name}` is missing{}", did_you_mean(name, fields.keys().map(String::as_str)))
+}
+
+/// With `is_binary`, each character stands for one byte. kcat escapes only control characters, so each one fits.
+fn to_bytes(text: Cow<'_, str>, is_binary: bool) -> Cow<'_, [u8]> {
+    if is_binary { text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect() } else { bytes_of(text) }
 }
 
 /// JSON whose keys keep their order. A `Value` sorts them in a build without serde_json's `preserve_order`.
@@ -139,7 +142,7 @@ impl InOrder {
 }
 
 /// A string's content, or any other value as compact JSON. `None` for `null`.
-fn text_of(value: &RawValue) -> Option<Cow<'_, str>> {
+fn as_text(value: &RawValue) -> Option<Cow<'_, str>> {
     let raw = value.get();
     match raw.as_bytes() {
         b"null" => None,

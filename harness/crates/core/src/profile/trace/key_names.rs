@@ -75,9 +75,10 @@ impl KeyIndex {
     /// The slot that has the key, or the free one where it belongs.
     fn slot_of(&self, key: &[u8]) -> usize {
         let home = (xxh3_64(key) >> 32) as usize % self.slots.len();
-        let fits =
-            |slot: &usize| self.slots[*slot] == FREE || self.names.get(self.slots[*slot] as usize) == key;
-        (home..self.slots.len()).chain(0..home).find(fits).expect("the table is never full")
+        (home..self.slots.len())
+            .chain(0..home)
+            .find(|&slot| self.slots[slot] == FREE || self.names.get(self.slots[slot] as usize) == key)
+            .expect("the table is never full")
     }
 
     pub(super) fn finish(self) -> KeyNames {

@@ -1,101 +1,132 @@
-//! Numbers as programs and spreadsheets write them: `1700000000.5`, `1.700.000.000,5`, `1'700`.
+//! Numbers as programs and spreadsheets write them: `1700000000.5`, `1.700.000.000,5`, `1'700`, `1.7e9`.
 
-/// An exact decimal number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Decimal {
-    digits: i128,
-    /// How many of the digits come after the point.
-    decimals: u32,
+/// The decimal marks, each with the mark that then separates thousands.
+const POINT: Style = Style { decimal: '.', thousands: ',' };
+const COMMA: Style = Style { decimal: ',', thousands: '.' };
+/// They separate thousands in either style.
+const OTHER_THOUSANDS: [char; 6] = ['\'', '\u{2019}', ' ', '\u{a0}', '\u{202f}', '_'];
+
+#[derive(Clone, Copy)]
+struct Style {
+    decimal: char,
+    thousands: char,
 }
 
-/// More digits than any timestamp has.
-const DIGITS_MAX: usize = 30;
+/// A number in two parts, since one `f64` is too coarse for the nanoseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Decimal {
+    pub(super) whole: i128,
+    /// Between -1 and 1, with the sign of the number.
+    fraction: f64,
+}
 
 impl Decimal {
-    /// The integer part.
-    pub(super) fn whole(self) -> i128 {
-        self.digits / 10_i128.pow(self.decimals)
-    }
-
-    /// The number multiplied by `unit` and rounded down. `None` on overflow.
+    /// The nearest whole number to its product with `unit`. `None` on overflow.
     pub(super) fn times(self, unit: i64) -> Option<i64> {
-        let scaled = self.digits.checked_mul(i128::from(unit))?;
-        i64::try_from(scaled.div_euclid(10_i128.pow(self.decimals))).ok()
+        #[expect(clippy::cast_possible_truncation, reason = "no larger than `unit`")]
+        let part = (self.fraction * unit as f64).round() as i128;
+        self.whole.checked_mul(unit.into())?.checked_add(part)?.try_into().ok()
     }
 }
 
-/// Parses a number. `None` if the text is not one. `unclear` lists the characters that could be either a thousands
-/// separator or a decimal mark.
+/// Parses a number. `None` if the text is not one.
+///
+/// The mark in `1.250` or `1,250` may have either meaning. That is an error if `unclear` has the mark. Otherwise it is the
+/// decimal mark.
 pub(super) fn decimal(text: &str, unclear: &str) -> Result<Option<Decimal>, String> {
-    let (sign, unsigned) = match text.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, text),
-    };
-    if !unsigned.starts_with(|c: char| c.is_ascii_digit()) {
-        return Ok(None);
+    if let Ok(whole) = text.parse() {
+        return Ok(Some(Decimal { whole, fraction: 0.0 }));
     }
-    if unsigned.len() <= 18 && unsigned.bytes().all(|byte| byte.is_ascii_digit()) {
-        let number = unsigned.parse::<i64>().ok();
-        return Ok(number.map(|digits| Decimal { digits: sign * i128::from(digits), decimals: 0 }));
+    if text.contains(['e', 'E']) {
+        return scientific(text);
     }
-    if let Some((mantissa, exponent)) = unsigned.split_once(['e', 'E']) {
-        return scientific(text, mantissa, exponent)
-            .map(|number| number.map(|(digits, decimals)| Decimal { digits: sign * digits, decimals }));
+    match (in_style(text, POINT), in_style(text, COMMA)) {
+        (Some(with_point), Some(with_comma)) if with_point != with_comma => {
+            if text.contains(|mark| unclear.contains(mark)) {
+                return Err(format!(
+                    "`{text}` may be {} or {}; with a unit as `time_format`, such as `unix-s`, it is the first",
+                    text.replace(',', "."),
+                    text.replace([',', '.'], "")
+                ));
+            }
+            Ok(Some(if text.contains(POINT.decimal) { with_point } else { with_comma }))
+        }
+        (with_point, with_comma) => Ok(with_point.or(with_comma)),
     }
-    let is_group = |c: char| matches!(c, '\'' | '\u{2019}' | ' ' | '\u{a0}' | '\u{202f}' | '_');
-    if !unsigned.chars().all(|c| c.is_ascii_digit() || c == ',' || c == '.' || is_group(c)) {
-        return Ok(None);
-    }
-    // The last comma or point is the decimal mark, unless that character occurs more than once.
-    let point = unsigned.rfind([',', '.']).filter(|&at| {
-        let kind = &unsigned[at..=at];
-        unsigned.matches(kind).count() == 1
-    });
-    let (whole, decimals) = point.map_or((unsigned, ""), |at| (&unsigned[..at], &unsigned[at + 1..]));
-    let groups: Vec<&str> = whole.split(|c| c == ',' || c == '.' || is_group(c)).collect();
-    let are_thousands = (1..=3).contains(&groups[0].len()) && groups[1..].iter().all(|part| part.len() == 3);
-    let is_plain = decimals.chars().all(|c| c.is_ascii_digit());
-    let length = whole.len() + decimals.len();
-    if groups.len() > 1 && !are_thousands || !is_plain || length > DIGITS_MAX {
-        return Ok(None);
-    }
-    let may_be_thousands = point.is_some_and(|at| unclear.contains(&unsigned[at..=at]))
-        && groups.len() == 1
-        && (1..=3).contains(&whole.len())
-        && !whole.starts_with('0')
-        && decimals.len() == 3;
-    if may_be_thousands {
-        return Err(format!(
-            "`{text}` may be {whole}.{decimals} or {whole}{decimals}; with a unit as `time_format`, such as \
-             `unix-s`, it is the first"
-        ));
-    }
-    let digits: String = groups.concat() + decimals;
-    let decimals = u32::try_from(decimals.len()).unwrap_or_default();
-    Ok(digits.parse::<i128>().ok().map(|digits| Decimal { digits: sign * digits, decimals }))
 }
 
-/// Parses scientific notation like `1.7e9` into its digits and the number of decimals.
-fn scientific(text: &str, mantissa: &str, exponent: &str) -> Result<Option<(i128, u32)>, String> {
-    let mantissa = mantissa.replace(',', ".");
-    let (whole, decimals) = mantissa.split_once('.').unwrap_or((&mantissa, ""));
-    let digits = format!("{whole}{decimals}");
-    let (Ok(mut number), Ok(exponent)) = (digits.parse::<i128>(), exponent.parse::<i16>().map(i32::from))
-    else {
+/// `None` unless the text is a number in this style. Thousands come in threes, so `01.05.2024` is none.
+fn in_style(text: &str, style: Style) -> Option<Decimal> {
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let (whole, decimals) = unsigned.split_once(style.decimal).unwrap_or((unsigned, ""));
+    let groups: Vec<&str> = whole.split(|c| c == style.thousands || OTHER_THOUSANDS.contains(&c)).collect();
+    if let [first, later @ ..] = &groups[..]
+        && !later.is_empty()
+    {
+        let begins_well = (1..=3).contains(&first.len()) && !first.starts_with('0');
+        if !begins_well || later.iter().any(|group| group.len() != 3) {
+            return None;
+        }
+    }
+    if !groups.iter().chain([&decimals]).all(|part| part.bytes().all(|byte| byte.is_ascii_digit())) {
+        return None;
+    }
+    let whole: i128 = groups.concat().parse().ok()?;
+    let fraction: f64 = format!("0.{decimals}").parse().ok()?;
+    if text.starts_with('-') {
+        Some(Decimal { whole: -whole, fraction: -fraction })
+    } else {
+        Some(Decimal { whole, fraction })
+    }
+}
+
+/// Parses `1.7e9` or `1,7E+09`.
+fn scientific(text: &str) -> Result<Option<Decimal>, String> {
+    let with_point = text.replace(',', ".");
+    let Some((mantissa, exponent)) = with_point.split_once(['e', 'E']) else { return Ok(None) };
+    let (Ok(number), Ok(exponent)) = (with_point.parse::<f64>(), exponent.parse::<i8>()) else {
         return Ok(None);
     };
-    let shift = exponent - i32::try_from(decimals.len()).unwrap_or(i32::MAX);
-    if digits.len() > DIGITS_MAX || shift.abs() > 20 {
-        return Ok(None);
-    }
-    if shift > 3 && exponent > 8 {
+    let decimals = mantissa.split_once('.').map_or(0, |(_, decimals)| decimals.len());
+    // A time since 1970 that ends in more than three zeros which are not written out.
+    if exponent > 8 && usize::from(exponent.unsigned_abs()) > decimals + 3 {
         return Err(format!(
             "`{text}` has lost digits, as spreadsheets shorten long numbers; show the column as a number without \
              decimals and save it again"
         ));
     }
-    if shift > 0 {
-        number *= 10_i128.pow(shift.unsigned_abs());
+    // A float prints as the shortest number that reads back as itself, and without an exponent.
+    Ok(in_style(&number.to_string(), POINT))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_exact_in_every_style() {
+        for (text, thousandths) in [
+            ("1714557600.123", 1_714_557_600_123),
+            ("1,714,557,600.123", 1_714_557_600_123),
+            ("1.714.557.600,123", 1_714_557_600_123),
+            ("1\u{202f}714\u{202f}557\u{202f}600,123", 1_714_557_600_123),
+            ("1.714557600123e9", 1_714_557_600_123),
+            ("1,714557600123E+09", 1_714_557_600_123),
+            ("0.250", 250),
+            ("-0,5", -500),
+            ("0.30000000000000004", 300),
+            ("5e-3", 5),
+        ] {
+            assert_eq!(decimal(text, ",.").unwrap().unwrap().times(1_000), Some(thousandths), "{text}");
+        }
+        let nanoseconds = decimal("1714557600.000000001", "").unwrap().unwrap().times(1_000_000_000);
+        assert_eq!(nanoseconds, Some(1_714_557_600_000_000_001));
     }
-    Ok(Some((number, if shift < 0 { shift.unsigned_abs() } else { 0 })))
+
+    #[test]
+    fn a_date_or_a_word_is_no_number() {
+        for text in ["01.05.2024", "2024.05.01", "1.5.24", "2024-05-01", "01/Feb/2024", "", "-", "NaN"] {
+            assert_eq!(decimal(text, ",."), Ok(None), "{text}");
+        }
+    }
 }

@@ -41,7 +41,7 @@ impl Values {
 mod tests {
     use super::*;
 
-    fn of(fields: &[&str]) -> Values {
+    fn noted(fields: &[&str]) -> Values {
         let mut values = Values::Unseen;
         values.note(fields.iter().map(|field| field.as_bytes()));
         values
@@ -50,12 +50,12 @@ mod tests {
     #[test]
     fn only_a_table_of_nothing_but_rates_is_one() {
         assert_eq!(
-            of(&["0", "", "3.00K req/s", "600 req/s"]),
+            noted(&["0", "", "3.00K req/s", "600 req/s"]),
             Values::Rates { example: "3.00K req/s".to_owned() }
         );
-        assert_eq!(of(&["600", "3000.5"]), Values::Numbers);
-        assert_eq!(of(&["600 req/s", "order 7"]), Values::Other);
-        assert_eq!(of(&["12 m/s"]), Values::Other);
-        assert_eq!(of(&["/docs/s"]), Values::Other);
+        assert_eq!(noted(&["600", "3000.5"]), Values::Numbers);
+        assert_eq!(noted(&["600 req/s", "order 7"]), Values::Other);
+        assert_eq!(noted(&["12 m/s"]), Values::Other);
+        assert_eq!(noted(&["/docs/s"]), Values::Other);
     }
 }

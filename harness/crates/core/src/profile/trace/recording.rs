@@ -10,12 +10,12 @@ use bytes::Bytes;
 use jiff::Timestamp;
 
 use super::key_names::{KeyIndex, KeyNames};
+use super::patterns::DateOrder;
 use super::row::{DetectedFormat, Fields, Row};
-use super::time::{DateOrder, TimeError, Times, order_of};
+use super::time::{TimeError, Times};
 use super::{Trace, TraceFormat, TraceRecord, TraceSource, csv_rows, json_rows};
 use crate::envelope;
-use crate::profile::RunnerFiles;
-use crate::profile::{ProfileError, text};
+use crate::profile::{ProfileError, RunnerFiles, text};
 use crate::units::Size;
 
 /// The size limit of a trace file, because every shard loads its own copy.
@@ -63,55 +63,40 @@ impl Recording {
         say: &mut dyn FnMut(&str),
     ) -> Result<Self, ProfileError> {
         let origin = source.path.display().to_string();
-        let unreadable = |message: String| ProfileError::unreadable(&origin, &message);
-        if let Some(recording) = Self::read_binary(&source.path).map_err(|e| unreadable(e.to_string()))? {
+        Self::read_any_form(source, needs_times, say)
+            .map_err(|reason| ProfileError::unreadable(&origin, &reason))
+    }
+
+    fn read_any_form(
+        source: &TraceSource,
+        needs_times: bool,
+        say: &mut dyn FnMut(&str),
+    ) -> Result<Self, String> {
+        if let Some(recording) = Self::read_binary(&source.path).map_err(|e| e.to_string())? {
             return Ok(recording);
         }
-        let size =
-            fs::metadata(RunnerFiles::locate(&source.path)).map_err(|e| unreadable(e.to_string()))?.len();
+        let size = fs::metadata(RunnerFiles::locate(&source.path)).map_err(|e| e.to_string())?.len();
         if size > MAX_BYTES {
-            let (size, most) = (size >> 20, MAX_BYTES >> 20);
-            return Err(unreadable(format!("it has {size} MiB, and a trace may have {most}")));
+            return Err(format!("it has {} MiB, and a trace may have {}", size >> 20, MAX_BYTES >> 20));
         }
-        let mut read = |order| {
-            let mut builder = RecordingBuilder {
-                // Pages that stay unused cost nothing, while each growth leaves its old block with the allocator.
-                recording: Self {
-                    content: Vec::with_capacity(usize::try_from(size).unwrap_or(0)),
-                    ..Self::default()
-                },
-                index: KeyIndex::default(),
-                times: Times::new(&source.time_format, order),
-                unclear: None,
-                size,
-                next_progress: Instant::now() + FIRST_PROGRESS,
-                say: &mut *say,
-                origin: &origin,
-            };
-            let detected = rows(source, needs_times, &mut |row| builder.take(&row));
-            let unclear = builder.unclear.take();
-            detected.and_then(|detected| builder.finish(&detected)).map_err(|reason| (reason, unclear))
-        };
-        match read(None) {
-            Ok(recording) => Ok(recording),
-            // Another record may show whether the day or the month comes first.
-            Err((reason, Some(date))) => match order(source, needs_times) {
-                Some(order) => read(Some(order)).map_err(|(reason, _)| unreadable(reason)),
-                None => Err(unreadable(format!(
-                    "{reason}`{date}` may have the day first or the month; say `time_format = \"%d/%m/%Y %H:%M\"` or \
-                     \"%m/%d/%Y %H:%M\" in [workload.trace]"
-                ))),
-            },
-            Err((reason, None)) => Err(unreadable(reason)),
+        let mut builder = RecordingBuilder::new(source, size, None, say);
+        let mut detected = rows(source, needs_times, &mut |row| builder.take(&row));
+        // A later record may show whether the day or the month comes first.
+        if builder.lacks_date_order
+            && let Some(order) = date_order(source, needs_times)
+        {
+            builder = RecordingBuilder::new(source, size, Some(order), builder.say);
+            detected = rows(source, needs_times, &mut |row| builder.take(&row));
         }
+        builder.finish(&detected?)
     }
 
     /// Writes the recording in binary form for other processes on this machine.
     pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
         let mut file = BufWriter::new(File::create(path)?);
         file.write_all(MAGIC)?;
-        let of_keys: usize = self.keys.iter().map(|key| key.len() + 4).sum();
-        for length in [of_keys, self.records.len(), self.content.len()] {
+        let key_bytes: usize = self.keys.iter().map(|key| key.len() + 4).sum();
+        for length in [key_bytes, self.records.len(), self.content.len()] {
             file.write_all(&(length as u64).to_le_bytes())?;
         }
         for key in self.keys.iter() {
@@ -139,10 +124,11 @@ impl Recording {
         }
         let lengths =
             [read_array(&mut file)?, read_array(&mut file)?, read_array(&mut file)?].map(u64::from_le_bytes);
-        let [of_keys, of_records, of_content] = lengths;
+        let [key_bytes, record_count, content_bytes] = lengths;
         // Do not preallocate from the header's lengths: the file may be truncated.
-        let (mut keys, mut key) = (KeyNames::<Vec<u8>>::default(), Vec::new());
-        let mut section = file.by_ref().take(of_keys.min(u32::MAX.into()));
+        let mut keys = KeyNames::<Vec<u8>>::default();
+        let mut key = Vec::new();
+        let mut section = file.by_ref().take(key_bytes.min(u32::MAX.into()));
         while section.limit() > 0 {
             let length = u32::from_le_bytes(read_array(&mut section)?);
             key.clear();
@@ -152,7 +138,7 @@ impl Recording {
             keys.push(&key);
         }
         let mut recording = Self { keys: keys.freeze(), ..Self::default() };
-        for _ in 0..of_records {
+        for _ in 0..record_count {
             recording.records.push(Record {
                 at_ns: i64::from_le_bytes(read_array(&mut file)?),
                 start: u64::from_le_bytes(read_array(&mut file)?).try_into().map_err(io::Error::other)?,
@@ -161,7 +147,7 @@ impl Recording {
             });
         }
         file.read_to_end(&mut recording.content)?;
-        if recording.content.len() as u64 != of_content {
+        if recording.content.len() as u64 != content_bytes {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         Ok(Some(recording))
@@ -197,7 +183,8 @@ impl Recording {
 
     /// How many records are due before `end_ns`, counted from the first.
     pub(crate) fn due_before(&self, end_ns: u64, speed: f64) -> usize {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low + (high - low) / 2;
             if self.due_ns(middle, speed) < end_ns { low = middle + 1 } else { high = middle }
@@ -223,13 +210,7 @@ impl Recording {
     /// Describes the detected format and the content in two sentences.
     pub(crate) fn summary(&self) -> String {
         let when = match self.span {
-            Some((first, last)) => {
-                let at = |ns| {
-                    Timestamp::from_nanosecond(i128::from(ns))
-                        .map_or_else(|e| e.to_string(), |t| t.to_string())
-                };
-                format!("from {} to {}", at(first), at(last))
-            }
+            Some((first, last)) => format!("from {} to {}", as_date(first), as_date(last)),
             None => "without a time, in the order of the file".to_owned(),
         };
         let longest = Size((self.longest() + envelope::LEN) as u64);
@@ -252,6 +233,10 @@ impl Recording {
     }
 }
 
+fn as_date(since_1970_ns: i64) -> String {
+    Timestamp::from_nanosecond(since_1970_ns.into()).map_or_else(|e| e.to_string(), |at| at.to_string())
+}
+
 /// Reads the next `N` bytes.
 fn read_array<const N: usize>(file: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
@@ -268,7 +253,9 @@ impl fmt::Debug for Recording {
 impl From<&Trace> for Recording {
     fn from(trace: &Trace) -> Self {
         let mut keys = KeyNames::<Vec<u8>>::default();
-        trace.keys.iter().for_each(|key| keys.push(key));
+        for key in &trace.keys {
+            keys.push(key);
+        }
         let mut recording = Self { keys: keys.freeze(), ..Self::default() };
         for TraceRecord { at_ns, key, body } in &trace.records {
             recording.push(i64::try_from(*at_ns).unwrap_or(i64::MAX), *key, body);
@@ -305,7 +292,7 @@ fn rows(
     let file = text::open(&source.path, MAX_BYTES).map_err(|e: io::Error| e.to_string())?;
     match source.format {
         TraceFormat::Jsonl | TraceFormat::Json => json_rows::read(file, &fields, each),
-        TraceFormat::Csv => csv_rows::read(file, &fields, each),
+        TraceFormat::Csv => csv_rows::read(file, source.separator, &fields, each),
     }
 }
 
@@ -320,14 +307,18 @@ pub(super) fn begins_well(source: &TraceSource) -> bool {
 }
 
 /// Whether the day or the month comes first, according to the first unambiguous date.
-fn order(source: &TraceSource, needs_times: bool) -> Option<DateOrder> {
-    let mut found = None;
+fn date_order(source: &TraceSource, needs_times: bool) -> Option<DateOrder> {
+    let mut times = Times::new(&source.time_format, None);
     // An error ends the search. The second read of the trace reports any real error.
     let _ = rows(source, needs_times, &mut |row| {
-        found = row.time.as_deref().and_then(order_of);
-        if found.is_some() { Err(String::new()) } else { Ok(()) }
+        let text = row.time.as_deref().unwrap_or_default();
+        match times.read(text, row.has_decimal_commas) {
+            Ok(_) if times.order().is_some() => Err(String::new()),
+            Ok(_) | Err(TimeError::DayOrMonth { .. }) => Ok(()),
+            Err(TimeError::Invalid(reason)) => Err(reason),
+        }
     });
-    found
+    times.order()
 }
 
 /// Builds a recording row by row.
@@ -335,25 +326,48 @@ struct RecordingBuilder<'a> {
     recording: Recording,
     index: KeyIndex,
     times: Times<'a>,
-    /// A date whose order of day and month is ambiguous.
-    unclear: Option<String>,
+    /// Whether it stopped at a date that may have the day first or the month.
+    lacks_date_order: bool,
     /// The file's size in bytes.
     size: u64,
     next_progress: Instant,
     say: &'a mut dyn FnMut(&str),
-    origin: &'a str,
+    origin: String,
 }
 
-impl RecordingBuilder<'_> {
+impl<'a> RecordingBuilder<'a> {
+    fn new(
+        source: &'a TraceSource,
+        size: u64,
+        order: Option<DateOrder>,
+        say: &'a mut dyn FnMut(&str),
+    ) -> Self {
+        // Pages that stay unused cost nothing, while each growth leaves its old block with the allocator.
+        let content = Vec::with_capacity(usize::try_from(size).unwrap_or(0));
+        Self {
+            recording: Recording { content, ..Recording::default() },
+            index: KeyIndex::default(),
+            times: Times::new(&source.time_format, order),
+            lacks_date_order: false,
+            size,
+            next_progress: Instant::now() + FIRST_PROGRESS,
+            say,
+            origin: source.path.display().to_string(),
+        }
+    }
+
     fn take(&mut self, row: &Row<'_>) -> Result<(), String> {
         let at_ns = match &row.time {
             None => 0,
             Some(text) => match self.times.read(text, row.has_decimal_commas) {
                 Ok(at_ns) => at_ns,
                 Err(TimeError::Invalid(reason)) => return Err(reason),
-                Err(TimeError::DayOrMonth) => {
-                    self.unclear = Some(text.to_string());
-                    return Err(String::new());
+                Err(TimeError::DayOrMonth { day_first, month_first }) => {
+                    self.lacks_date_order = true;
+                    return Err(format!(
+                        "`{text}` may have the day first or the month; say `time_format = \"{day_first}\"` or \
+                         \"{month_first}\" in [workload.trace]"
+                    ));
                 }
             },
         };
@@ -381,17 +395,15 @@ impl RecordingBuilder<'_> {
         let (Some(first), Some(last)) = (records.first(), records.last()) else {
             return Err("it has no records".to_owned());
         };
-        let (first, last) = (first.at_ns, last.at_ns);
+        let first = first.at_ns;
+        let last = last.at_ns;
         if times.may_be_days(first, last) {
             say(&format!(
                 "{origin}: the times are read as seconds, but may be dates that a spreadsheet saved as numbers; \
                  `time_format` decides: \"spreadsheet-days\" or \"unix-s\""
             ));
         }
-        let gap_ns = |pair: &[Record]| pair[1].at_ns.saturating_sub(pair[0].at_ns);
-        let is_regular =
-            records.len() > 2 && records.windows(2).all(|pair| gap_ns(pair) == gap_ns(&records[..2]));
-        if detected.has_only_numbers && is_regular {
+        if detected.has_only_numbers && is_regular(records) {
             say(&format!(
                 "{origin}: each row is replayed as one message. It has only numbers at regular times, so if those are \
                  rates, give them to a phase instead: `rate = {{ steps = [\"600/s\", \"3k/s\"] }}`"
@@ -400,11 +412,19 @@ impl RecordingBuilder<'_> {
         for record in records.iter_mut() {
             record.at_ns = record.at_ns.saturating_sub(first);
         }
-        recording.how = match detected.has_times {
-            true => format!("{}; its times are {}", detected.format, times.form()),
-            false => detected.format.clone(),
-        };
-        recording.span = detected.has_times.then_some((first, last));
+        if detected.has_times {
+            recording.how = format!("{}; its times are {}", detected.format, times.form());
+            recording.span = Some((first, last));
+        } else {
+            recording.how.clone_from(&detected.format);
+        }
         Ok(recording)
     }
+}
+
+/// Whether there are several gaps between the records, and all are the same.
+fn is_regular(records: &[Record]) -> bool {
+    let mut gaps_ns = records.windows(2).map(|pair| pair[1].at_ns.saturating_sub(pair[0].at_ns));
+    let first_ns = gaps_ns.next();
+    records.len() > 2 && gaps_ns.all(|gap_ns| Some(gap_ns) == first_ns)
 }

@@ -9,6 +9,7 @@ fn load(text: &str, format: TraceFormat, time_format: &str) -> Result<Trace, Pro
     TraceSource {
         path,
         format,
+        separator: None,
         timestamp: "at".to_owned(),
         time_format: time_format.to_owned(),
         key: Some("who".to_owned()),
@@ -136,7 +137,7 @@ fn ambiguous_input_is_refused_with_the_key_that_resolves_it() {
     for (content, wants) in [
         (
             table("05/01/2024 10:00", "06/01/2024 10:00"),
-            "line 2: `05/01/2024 10:00` may have the day first or the month; say `time_format",
+            "line 2: `05/01/2024 10:00` may have the day first or the month; say `time_format = \"%d/%m/%Y %H:%M\"` or \"%m/%d/%Y %H:%M\"",
         ),
         (table("1.250", "2.250"), "line 2: `1.250` may be 1.250 or 1250; with a unit as `time_format`"),
         (table("1.7E+12", "1.7E+12"), "line 2: `1.7E+12` has lost digits"),
@@ -270,6 +271,7 @@ fn a_kcat_dump_keeps_the_bytes_of_its_keys_and_bodies() {
     let source = TraceSource {
         path,
         format: TraceFormat::Json,
+        separator: None,
         timestamp: "ts".to_owned(),
         time_format: "auto".to_owned(),
         key: Some("key".to_owned()),
@@ -285,4 +287,34 @@ fn a_table_of_rates_is_no_trace() {
     let rates = "at,who\n2026-03-17 12:00:00,600 req/s\n2026-03-17 12:00:05,3.00K req/s\n";
     let error = load(rates, TraceFormat::Csv, "auto").unwrap_err().to_string();
     assert!(error.contains("its rows have rates like `600 req/s`"), "{error}");
+}
+
+#[test]
+fn the_key_separator_settles_what_a_header_leaves_open() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("t.csv");
+    for (table, separator, body) in [
+        ("item;price, net\ntea;1,5\n", "';'", r#"{"item":"tea","price, net":"1,5"}"#),
+        ("item:price\ntea:2\n", "':'", r#"{"item":"tea","price":"2"}"#),
+    ] {
+        std::fs::write(&path, table).unwrap();
+        let source: TraceSource =
+            toml::from_str(&format!("path = {path:?}\nseparator = {separator}")).unwrap();
+        assert_eq!(Recording::read(&source, false, &mut |_| ()).unwrap().body(0), body.as_bytes());
+        assert_eq!(toml::from_str::<TraceSource>(&toml::to_string(&source).unwrap()).unwrap(), source);
+    }
+    std::fs::write(&path, "item;price, net\ntea;1,5\n").unwrap();
+    let source: TraceSource = toml::from_str(&format!("path = {path:?}")).unwrap();
+    let error = Recording::read(&source, false, &mut |_| ()).unwrap_err().to_string();
+    assert!(
+        error.contains(r#"line 1: the header may be split in two ways; say `separator = ","` or ";""#),
+        "{error}"
+    );
+    for (keys, wants) in [
+        ("path = 't.csv'\nseparator = 'tab'", "want one ASCII character"),
+        ("path = 't.json'\nseparator = ';'", "only a trace of the `format` csv"),
+    ] {
+        let error = toml::from_str::<TraceSource>(keys).unwrap_err().to_string();
+        assert!(error.contains(wants), "{error}");
+    }
 }

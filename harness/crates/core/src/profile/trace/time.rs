@@ -1,32 +1,30 @@
-//! Parses timestamps: Unix times in four units, and dates in common machine and human formats.
+//! Parses timestamps: Unix times in four units, ISO 8601, and dates by a pattern.
 
 use jiff::Timestamp;
-use jiff::civil::{Date, DateTime, Time};
-use jiff::fmt::strtime;
+use jiff::civil::Time;
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::Offset;
 
 use super::number::{Decimal, decimal};
-
-/// Whether the fifth of January is written 5/1 or 1/5.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DateOrder {
-    DayFirst,
-    MonthFirst,
-}
+use super::patterns::{self, DateOrder, Patterns};
 
 /// Why a timestamp cannot be parsed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum TimeError {
     /// The text is invalid, for this reason.
     Invalid(String),
-    /// The order of day and month is ambiguous; another record may resolve it.
-    DayOrMonth,
+    /// The text fits both of these patterns, with different dates. Another record may show which is meant.
+    DayOrMonth { day_first: String, month_first: String },
 }
 
 /// Reads the times of one trace.
 pub(super) struct Times<'a> {
     format: &'a str,
+    /// Known from the first date that fits only one order.
     order: Option<DateOrder>,
-    /// The detected format of the first timestamp.
+    day_first: Patterns,
+    month_first: Patterns,
+    /// Describes the first timestamp, if the format is `auto`.
     form: Option<&'static str>,
 }
 
@@ -38,12 +36,18 @@ const LEAST_MS: i128 = 100_000_000_000;
 const SPREADSHEET_DAYS: std::ops::Range<i64> = 25_569..73_051;
 const SECONDS: &str = "numbers of seconds";
 
-/// The timestamp pattern of access logs.
-const ACCESS_LOG: &str = "%d/%b/%Y:%H:%M:%S %z";
+/// As milliseconds since 1970, fourteen digits would be out of range.
+const DIGITS_ALONE: &str = "%Y%m%d%H%M%S";
 
 impl<'a> Times<'a> {
     pub(super) fn new(format: &'a str, order: Option<DateOrder>) -> Self {
-        Self { format, order, form: None }
+        Self {
+            format,
+            order,
+            day_first: Patterns::in_order(DateOrder::DayFirst),
+            month_first: Patterns::in_order(DateOrder::MonthFirst),
+            form: None,
+        }
     }
 
     /// Describes the format of the first timestamp.
@@ -51,9 +55,14 @@ impl<'a> Times<'a> {
         self.form.unwrap_or(self.format)
     }
 
-    /// Whether the times from `first` to `last` were guessed to be seconds but could also be spreadsheet dates.
+    /// Whether the day or the month comes first, if a date so far has shown it.
+    pub(super) fn order(&self) -> Option<DateOrder> {
+        self.order
+    }
+
+    /// Whether the times from `first` to `last` were taken as seconds but could also be spreadsheet dates.
     pub(super) fn may_be_days(&self, first: i64, last: i64) -> bool {
-        self.form == Some(SECONDS)
+        self.form() == SECONDS
             && [first, last].iter().all(|ns| SPREADSHEET_DAYS.contains(&(ns / 1_000_000_000)))
     }
 
@@ -66,167 +75,113 @@ impl<'a> Times<'a> {
             "unix-ms" => 1_000_000,
             "unix-us" => 1_000,
             "unix-ns" => 1,
-            "spreadsheet-days" => return of_spreadsheet(text),
-            "auto" => return self.guess(text, if has_decimal_commas { ",." } else { "," }),
+            "spreadsheet-days" => return from_spreadsheet_days(text),
+            "auto" => return self.read_any_form(text, if has_decimal_commas { ",." } else { "," }),
             "rfc3339" => {
-                let at = text.parse::<Timestamp>();
-                return nanoseconds(
-                    at.map_err(|e| TimeError::Invalid(format!("`{text}` is not an RFC 3339 time: {e}")))?,
-                );
+                let at = text
+                    .parse()
+                    .map_err(|e| TimeError::Invalid(format!("`{text}` is not an RFC 3339 time: {e}")))?;
+                return nanoseconds(at);
             }
             pattern => {
-                return of_pattern(pattern, text)
-                    .map_err(|e| TimeError::Invalid(format!("`{text}` is not of the form `{pattern}`: {e}")))
-                    .and_then(nanoseconds);
+                let at = patterns::parse(pattern, text).map_err(|e| {
+                    TimeError::Invalid(format!("`{text}` is not of the form `{pattern}`: {e}"))
+                })?;
+                return nanoseconds(at);
             }
         };
         // With an explicit unit, the number is taken as written.
-        match decimal(text, "").ok().flatten() {
-            Some(number) => number.times(unit).ok_or_else(|| out_of_range(text)),
-            None => Err(TimeError::Invalid(format!("`{text}` is not a number of {}", self.format))),
+        match decimal(text, "") {
+            Ok(Some(number)) => number.times(unit).ok_or_else(|| out_of_range(text)),
+            Ok(None) => Err(TimeError::Invalid(format!("`{text}` is not a number of {}", self.format))),
+            Err(reason) => Err(TimeError::Invalid(reason)),
         }
     }
 
-    /// Detects the format. `unclear` lists the characters that could be either a thousands separator or a decimal mark.
-    fn guess(&mut self, text: &str, unclear: &str) -> Result<i64, TimeError> {
+    /// `unclear` lists the characters that could be either a thousands separator or a decimal mark.
+    fn read_any_form(&mut self, text: &str, unclear: &str) -> Result<i64, TimeError> {
         if text.len() == 14
-            && let Ok(at) = of_pattern("%Y%m%d%H%M%S", text)
+            && let Ok(at) = patterns::parse(DIGITS_ALONE, text)
         {
-            self.form.get_or_insert("dates in digits, taken as UTC");
+            self.note_form("dates in digits, taken as UTC");
             return nanoseconds(at);
         }
         if let Some(number) = decimal(text, unclear).map_err(TimeError::Invalid)? {
-            let (form, unit) = unit_of(number);
-            self.form.get_or_insert(form);
+            let (form, unit) = unit_by_size(number);
+            self.note_form(form);
             return number.times(unit).ok_or_else(|| out_of_range(text));
         }
-        let (form, at) = if let Ok(at) = text.parse::<Timestamp>() {
-            ("dates with their offset", at)
-        } else if let Ok(date) = text.parse::<DateTime>() {
-            ("dates without an offset, taken as UTC", of_utc(date)?)
-        } else if let Some(date) = self.typed(text)? {
-            ("dates as people type them, taken as UTC", of_utc(date)?)
-        } else if let Ok(at) = of_pattern(ACCESS_LOG, text) {
-            ("dates of an access log", at)
-        } else {
+        match Pieces::parse(text) {
+            Ok(pieces) => self.read_iso_8601(&pieces),
+            Err(_) => self.read_by_patterns(text),
+        }
+    }
+
+    fn read_iso_8601(&mut self, pieces: &Pieces<'_>) -> Result<i64, TimeError> {
+        let offset = pieces.to_numeric_offset();
+        self.note_form(match offset {
+            Some(_) => "dates with their offset",
+            None => "dates without an offset, taken as UTC",
+        });
+        let date = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
+        let at = offset.unwrap_or(Offset::UTC).to_timestamp(date);
+        nanoseconds(at.map_err(|_| out_of_range(&date.to_string()))?)
+    }
+
+    fn read_by_patterns(&mut self, text: &str) -> Result<i64, TimeError> {
+        let found = match self.order {
+            Some(DateOrder::DayFirst) => self.day_first.parse(text),
+            Some(DateOrder::MonthFirst) => self.month_first.parse(text),
+            None => match (self.day_first.parse(text), self.month_first.parse(text)) {
+                (Some((one, day_first)), Some((other, month_first))) if one != other => {
+                    return Err(TimeError::DayOrMonth {
+                        day_first: day_first.to_owned(),
+                        month_first: month_first.to_owned(),
+                    });
+                }
+                (Some(found), None) => {
+                    self.order = Some(DateOrder::DayFirst);
+                    Some(found)
+                }
+                (None, Some(found)) => {
+                    self.order = Some(DateOrder::MonthFirst);
+                    Some(found)
+                }
+                (same, _) => same,
+            },
+        };
+        let Some((at, _)) = found else {
             return Err(TimeError::Invalid(format!(
                 "`{text}` is neither a date nor a number since 1970; a pattern as `time_format` says how to read it"
             )));
         };
-        self.form.get_or_insert(form);
+        self.note_form("dates as people and logs write them, taken as UTC unless they have an offset");
         nanoseconds(at)
     }
 
-    /// `1.5.2024 10:00`, `5/1/2024 10:00:30 AM`, `2024/05/01`.
-    fn typed(&self, text: &str) -> Result<Option<DateTime>, TimeError> {
-        let Some(parts) = Parts::of(text) else { return Ok(None) };
-        let [a, b, c] = parts.date;
-        let (year, month, day) = match (parts.mark, self.order) {
-            _ if parts.has_year_first => (a, b, c),
-            ('.', _) | (_, Some(DateOrder::DayFirst)) => (c, b, a),
-            (_, Some(DateOrder::MonthFirst)) => (c, a, b),
-            _ if a == b => (c, a, b),
-            _ => return Err(TimeError::DayOrMonth),
-        };
-        let date = i16::try_from(year)
-            .ok()
-            .zip(i8::try_from(month).ok())
-            .zip(i8::try_from(day).ok())
-            .and_then(|((year, month), day)| Date::new(year, month, day).ok());
-        Ok(date.map(|date| date.to_datetime(parts.time)))
+    fn note_form(&mut self, form: &'static str) {
+        self.form.get_or_insert(form);
     }
-}
-
-/// Whether the day or the month comes first, if this date is unambiguous.
-pub(super) fn order_of(text: &str) -> Option<DateOrder> {
-    let parts = Parts::of(text.trim())?;
-    let [first, second, _] = parts.date;
-    if parts.has_year_first || parts.mark == '.' || (first > 12) == (second > 12) {
-        return None;
-    }
-    Some(if first > 12 { DateOrder::DayFirst } else { DateOrder::MonthFirst })
-}
-
-/// A date in numbers and its time of day.
-struct Parts {
-    mark: char,
-    has_year_first: bool,
-    date: [u32; 3],
-    time: Time,
-}
-
-impl Parts {
-    fn of(text: &str) -> Option<Self> {
-        let (date, time) = text.split_once([' ', 'T', ',']).unwrap_or((text, ""));
-        let mark = date.chars().find(|c| !c.is_ascii_digit()).filter(|c| ['.', '/', '-'].contains(c))?;
-        let parts: Vec<&str> = date.split(mark).collect();
-        let [a, b, c] = parts[..] else { return None };
-        let has_year_first = a.len() == 4;
-        let lengths_fit = [a, b, c].iter().all(|part| (1..=4).contains(&part.len()));
-        if !lengths_fit || !has_year_first && ![2, 4].contains(&c.len()) {
-            return None;
-        }
-        let number = |part: &str| part.parse::<u32>().ok();
-        let mut date = [number(a)?, number(b)?, number(c)?];
-        if !has_year_first && c.len() == 2 {
-            date[2] += 2_000;
-        }
-        Some(Self { mark, has_year_first, date, time: time_of_day(time.trim())? })
-    }
-}
-
-/// `10:00`, `10:00:30.5`, `10:00 PM`; midnight where there is none.
-fn time_of_day(text: &str) -> Option<Time> {
-    if text.is_empty() {
-        return Some(Time::midnight());
-    }
-    let lower = text.to_ascii_lowercase().replace(['.', ','], "");
-    if lower.ends_with("am") || lower.ends_with("pm") {
-        let (time, half) = text.split_at(text.find([' ', 'a', 'A', 'p', 'P'])?);
-        let is_afternoon = half.trim().starts_with(['p', 'P']);
-        let time = time_of_day(time)?;
-        let hour = match time.hour() {
-            12 => 0,
-            hour @ 1..12 => hour,
-            _ => return None,
-        };
-        return time.with().hour(hour + if is_afternoon { 12 } else { 0 }).build().ok();
-    }
-    let padded = if text.find(':')? == 1 { format!("0{text}") } else { text.to_owned() };
-    padded.parse().ok()
 }
 
 /// Spreadsheets count days since 1899-12-30 and keep times to the millisecond.
-fn of_spreadsheet(text: &str) -> Result<i64, TimeError> {
-    const US_PER_DAY: i64 = 86_400_000_000;
+fn from_spreadsheet_days(text: &str) -> Result<i64, TimeError> {
+    const MS_PER_DAY: i64 = 86_400_000;
     let days = decimal(text, "").ok().flatten();
     let days = days.ok_or_else(|| TimeError::Invalid(format!("`{text}` is not a number of days")))?;
-    let since_1970_us =
-        days.times(US_PER_DAY).and_then(|us| us.checked_sub(SPREADSHEET_DAYS.start * US_PER_DAY));
-    since_1970_us
-        .and_then(|us| (us + 500).div_euclid(1_000).checked_mul(1_000_000))
+    days.times(MS_PER_DAY)
+        .and_then(|ms| ms.checked_sub(SPREADSHEET_DAYS.start * MS_PER_DAY))
+        .and_then(|since_1970_ms| since_1970_ms.checked_mul(1_000_000))
         .ok_or_else(|| out_of_range(text))
 }
 
-fn unit_of(number: Decimal) -> (&'static str, i64) {
-    match number.whole().abs() {
+fn unit_by_size(number: Decimal) -> (&'static str, i64) {
+    match number.whole.saturating_abs() {
         ..LEAST_MS => (SECONDS, 1_000_000_000),
         size if size < LEAST_MS * 1_000 => ("numbers of milliseconds", 1_000_000),
         size if size < LEAST_MS * 1_000_000 => ("numbers of microseconds", 1_000),
         _ => ("numbers of nanoseconds", 1),
     }
-}
-
-fn of_pattern(pattern: &str, text: &str) -> Result<Timestamp, jiff::Error> {
-    let parsed = strtime::parse(pattern, text)?;
-    if parsed.offset().is_some() || parsed.timestamp().is_some() {
-        return parsed.to_timestamp();
-    }
-    jiff::tz::Offset::UTC.to_timestamp(parsed.to_datetime()?)
-}
-
-fn of_utc(date: DateTime) -> Result<Timestamp, TimeError> {
-    jiff::tz::Offset::UTC.to_timestamp(date).map_err(|_| out_of_range(&date.to_string()))
 }
 
 fn nanoseconds(at: Timestamp) -> Result<i64, TimeError> {
@@ -268,8 +223,19 @@ mod tests {
             "2024/05/01 10:00",
             "01/May/2024:11:00:00 +0100",
             "20240501100000",
+            "2024-5-1 10:00",
+            "2024.05.01T10:00:00",
+            "1.5.2024,10:00:00,0",
+            "1.5.2024 10:00AM",
+            "2024/5/1 10:00:00 a.m.",
+            "01.05.2024 12:00:00+02:00",
+            "2024/05/01 12:00:00 +0200",
+            "2024-05-01T12:00:00+02:00[Europe/Paris]",
         ] {
             assert_eq!(read("auto", text), Ok(START * 1_000_000_000), "{text}");
+        }
+        for midnight in ["2024-05-01", "1.5.2024", "1.5.24", "2024/05/01"] {
+            assert_eq!(read("auto", midnight), Ok((START - 36_000) * 1_000_000_000), "{midnight}");
         }
         let half_past = Ok((START + 1_800) * 1_000_000_000 + 500_000_000);
         assert_eq!(read("auto", "1714559400.5"), half_past);
@@ -296,10 +262,25 @@ mod tests {
 
     #[test]
     fn day_and_month_order_is_detected_or_must_be_given() {
-        assert_eq!(read("auto", "05/01/2024 10:00"), Err(TimeError::DayOrMonth));
-        assert_eq!(order_of("13/01/2024 10:00"), Some(DateOrder::DayFirst));
-        assert_eq!(order_of("1/13/2024 10:00 PM"), Some(DateOrder::MonthFirst));
-        assert_eq!(order_of("01.13.2024"), None);
+        let Err(TimeError::DayOrMonth { day_first, month_first }) = read("auto", "05/01/24 10:00:30 PM")
+        else {
+            panic!("it has two meanings")
+        };
+        assert_eq!([day_first, month_first], ["%d/%m/%y %I:%M:%S%.f %p", "%m/%d/%y %I:%M:%S%.f %p"]);
+        for (text, order) in [
+            ("13/01/2024 10:00", Some(DateOrder::DayFirst)),
+            ("13-01-24", Some(DateOrder::DayFirst)),
+            ("1/13/2024 10:00 PM", Some(DateOrder::MonthFirst)),
+            ("5/5/2024 10:00", None),
+            ("13.01.2024", None),
+        ] {
+            let mut times = Times::new("auto", None);
+            times.read(text, false).unwrap();
+            assert_eq!(times.order(), order, "{text}");
+        }
+        assert!(matches!(read("auto", "01.13.2024"), Err(TimeError::Invalid(_))));
+        let mixed = Times::new("auto", Some(DateOrder::DayFirst)).read("1/13/2024", false);
+        assert!(matches!(mixed, Err(TimeError::Invalid(_))), "one trace has one order");
         let american = Times::new("auto", Some(DateOrder::MonthFirst)).read("5/1/2024 10:00:00 AM", false);
         assert_eq!(american, Ok(START * 1_000_000_000));
         let night = Times::new("auto", Some(DateOrder::DayFirst)).read("1/5/2024 12:00 am", false);
