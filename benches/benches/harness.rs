@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use criterion::{Criterion, SamplingMode, Throughput, criterion_group, criterion_main};
-use queuebench::envelope::{Envelope, LEN};
-use queuebench::ledger::ConsumerLedger;
-use queuebench::plan::{KeyChoice, Plan, Schedule, Shard};
-use queuebench::profile::{Keys, MessageIds, Profile, RateShape};
-use queuebench::recorder::{ReceiveRecorder, WindowClock, Windows};
-use queuebench::subject::null::Null;
-use queuebench::trial::{self, TrialSpec};
-use queuebench::units::Rate;
 use queuebench_benches::RESAMPLES;
+use queuebench_harness::envelope::{Envelope, LEN};
+use queuebench_harness::ledger::ConsumerLedger;
+use queuebench_harness::plan::{KeyChoice, Plan, Schedule, Shard};
+use queuebench_harness::profile::{Keys, MessageIds, Profile, RateShape};
+use queuebench_harness::recorder::{ReceiveRecorder, WindowClock, Windows};
+use queuebench_harness::subject::null::Null;
+use queuebench_harness::trial::{self, TrialSpec};
+use queuebench_harness::units::Rate;
 
 const ENVELOPE: Envelope = Envelope { trial_id: 1, sequence: 2, due: 3, key: 4, producer: 0, phase: 0 };
 

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use queuebench::ledger::{ConsumerLedger, Ledger, ProducerLedger};
-use queuebench::plan::{Shard, mix};
-use queuebench::profile::Profile;
-use queuebench::shard::{self, ShardSpec};
-use queuebench::subject::SubjectRequest;
+use queuebench::internal::shard::{self, ShardSpec};
+use queuebench_harness::ledger::{ConsumerLedger, Ledger, ProducerLedger};
+use queuebench_harness::plan::{Shard, mix};
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::SubjectRequest;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -82,7 +82,7 @@ fn generate(sample: &Path, shard: Shard) -> Result<PathBuf> {
 
 fn measure(folders: &[PathBuf]) -> Result {
     let begun = Instant::now();
-    let delivery = queuebench::merge::merge(folders)?.0.record.trial.delivery;
+    let delivery = queuebench::internal::merge::merge(folders)?.0.record.trial.delivery;
     let (seconds, shards) = (begun.elapsed().as_secs_f64(), folders.len() as u64);
     let messages = shards * u64::from(CLIENTS) * MESSAGES_PER_PRODUCER;
     assert_eq!((delivery.received, delivery.lost, delivery.duplicated), (messages, 0, 0));

@@ -15,14 +15,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use criterion::{Criterion, SamplingMode, Throughput};
-use queuebench::queue::client::QueueSpec;
-use queuebench::queue::message::Message;
-use queuebench::queue::{
+use queuebench_benches::{Flags, RESAMPLES};
+use queuebench_harness::subject::Backend;
+use queuebench_queue::client::QueueSpec;
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     Acknowledge, AnyQueue, CompositeConfig, Delivery as _, Durability, Outcome, Producer, Queue, QueueConfig,
     SubscribeOptions, Subscriber as _,
 };
-use queuebench::subject::Backend;
-use queuebench_benches::{Flags, RESAMPLES};
 use queuebench_testcontainers::{Running, StartOptions, start};
 use tokio::time::timeout;
 

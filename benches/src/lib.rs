@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-pub use queuebench::cli::BenchFlags as Flags;
+pub use queuebench::internal::cli::BenchFlags as Flags;
 
 /// `Harness::bench` puts this before the name of each load test.
 pub const LOAD_PREFIX: &str = "bench-";

@@ -7,13 +7,13 @@ use crate::cli::{Cli, print};
 use crate::exit::Exit;
 use crate::load_test::{self, LoadTest};
 use crate::program::{self, prepare_process};
-use crate::queue::Client;
+use crate::queue::client::Client;
 use crate::subject::custom::CustomBackend;
 
 /// The command line of `queuebench`, with backends of your own beside the built-in ones.
 ///
 /// ```no_run
-/// # type Mine = queuebench::queue::Memory<queuebench::queue::message::Message>;
+/// # type Mine = queuebench_queue::Memory<queuebench_queue::message::Message>;
 /// fn main() -> std::process::ExitCode {
 ///     queuebench::Harness::new().with::<Mine>().main()
 /// }

@@ -14,7 +14,7 @@ use queuebench_harness::user_code::{self, AnyStore, FaultFunction, Store};
 
 use crate::cli::flags;
 use crate::envelope::Stamp;
-use crate::queue::Client;
+use crate::queue::client::Client;
 use crate::run::experiment::caller::Caller;
 use crate::run::experiment::options::parse_trials;
 use crate::run::experiment::servers::data_dir_of_environment;

@@ -7,7 +7,7 @@
 
 use std::time::Instant;
 
-use queuebench::queue::client::Client;
+use queuebench_queue::client::Client;
 
 use super::{Bench, BoxError, Row, children_cpu_s, library, output_of, own_cpu_s, profile, tool};
 

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use queuebench::queue::client::{Client, QueueSpec};
-use queuebench::queue::message::Message;
-use queuebench::queue::{
+use queuebench_queue::client::{Client, QueueSpec};
+use queuebench_queue::message::Message;
+use queuebench_queue::{
     Acknowledge, Delivery, Durability, Publisher as _, Queue, SubscribeOptions, Subscriber as _, Token,
 };
 use tokio::time::timeout;

@@ -17,9 +17,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use queuebench::queue::postgres::Postgres;
-use queuebench::queue::rabbitmq::Rabbitmq;
-use queuebench::queue::redis::Redis;
+use queuebench_queue::postgres::Postgres;
+use queuebench_queue::rabbitmq::Rabbitmq;
+use queuebench_queue::redis::Redis;
 use queuebench_reports::record::{Run, Trial};
 
 mod batches;

@@ -59,7 +59,7 @@ fn connect(server: SocketAddr, role: u8) -> io::Result<TcpStream> {
 
 fn send(mut producer: &TcpStream, schedule: Schedule) -> io::Result<()> {
     // Linux would let each sleep end up to 50 µs late.
-    queuebench::clock::minimize_timer_slack();
+    queuebench_harness::clock::minimize_timer_slack();
     let mut message = [0; MESSAGE_LEN];
     message[..4].copy_from_slice(&u32::from(PAYLOAD_LEN).to_be_bytes());
     let mut acknowledgements = [0; 2 * ACKNOWLEDGEMENTS as usize];

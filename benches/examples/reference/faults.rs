@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use queuebench::plan::{Plan, Shard};
-use queuebench::profile::{MessageIds, Profile};
 use queuebench::queue::client::Client as _;
 use queuebench::queue::driver::Driven;
-use queuebench::trial::{self, TrialSpec};
-use queuebench::units::Span;
+use queuebench_harness::plan::{Plan, Shard};
+use queuebench_harness::profile::{MessageIds, Profile};
+use queuebench_harness::trial::{self, TrialSpec};
+use queuebench_harness::units::Span;
 use queuebench_model::FaultCost;
 use queuebench_reports::conclusion::measure_faults;
 use queuebench_reports::record::Fault;

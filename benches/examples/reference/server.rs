@@ -56,7 +56,7 @@ pub(crate) fn serve(
     script: &'static [Step],
 ) -> io::Result<()> {
     queuebench_os::process::die_with_parent()?;
-    queuebench::clock::minimize_timer_slack();
+    queuebench_harness::clock::minimize_timer_slack();
     let mut server = Server {
         cost,
         delay,

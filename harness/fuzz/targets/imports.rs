@@ -1,8 +1,8 @@
 //! Profiles: ours, workloads of the OpenMessaging Benchmark, and options of k6.
 #![no_main]
 
-use queuebench::profile::Profile;
 use queuebench_fuzz::saved_as;
+use queuebench_harness::profile::Profile;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     for name in ["load.toml", "load.yaml", "load.json"] {

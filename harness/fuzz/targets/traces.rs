@@ -1,8 +1,8 @@
 //! Recorded traces in each format.
 #![no_main]
 
-use queuebench::profile::{TraceFormat, TraceSource};
 use queuebench_fuzz::saved_as;
+use queuebench_harness::profile::{TraceFormat, TraceSource};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let path = saved_as("trace", input);

@@ -1,7 +1,7 @@
 //! Durations, sizes and rates. A shard gets them as text, so what was read must be readable when written.
 #![no_main]
 
-use queuebench::units::{Rate, Size, Span};
+use queuebench_harness::units::{Rate, Size, Span};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     if let Ok(span) = text.parse::<Span>() {

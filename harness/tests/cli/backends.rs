@@ -1,7 +1,7 @@
 //! What backends state about themselves: their names, their abilities, and the manual's table of those.
 
-use queuebench::profile::Profile;
-use queuebench::subject::{BackendName, SubjectRequest};
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{BackendName, SubjectRequest};
 
 use super::{assert_exit, assert_fails, command, queuebench, record, text, with_profile, words};
 

@@ -276,7 +276,8 @@ fn an_openmessaging_workload_is_shown_as_the_profile_that_it_becomes() {
     let output = text(&run.stderr);
     assert_eq!(run.status.code(), Some(0), "{output}");
     assert_eq!(output, "", "all of it is kept");
-    let profile = queuebench::profile::Profile::parse(&text(&run.stdout), "shown").expect("it can be run");
+    let profile =
+        queuebench_harness::profile::Profile::parse(&text(&run.stdout), "shown").expect("it can be run");
     assert_eq!(profile.name, "Orders-2-topics-512b");
 }
 

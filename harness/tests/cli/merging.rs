@@ -106,7 +106,7 @@ fn a_shard_whose_orders_end_stops_its_load() {
         let mut shard =
             shard.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         if has_begun {
-            let order = json!({ "order": "begin", "phase": 0, "at_ns": queuebench::clock::now() });
+            let order = json!({ "order": "begin", "phase": 0, "at_ns": queuebench_harness::clock::now() });
             writeln!(shard.stdin.as_ref().unwrap(), "{order}").unwrap();
             BufReader::new(shard.stdout.as_mut().unwrap())
                 .lines()

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use queuebench::subject::Backend;
-use queuebench::subject::pipeline::PipelineConfig;
+use queuebench_harness::subject::Backend;
+use queuebench_harness::subject::pipeline::PipelineConfig;
 use queuebench_reports::histograms::Kind;
 
 use super::process::{finish, keep_pausing, shard_processes, start, wait_until};
@@ -29,7 +29,8 @@ fn shards_of_a_trial_merge_into_the_whole() {
     let alone = queuebench(dir.path(), &["merge", "shard-0", "--out", "whole"]);
     assert_eq!(alone.status.code(), Some(1), "a shard is missing");
     assert_exit(&queuebench(dir.path(), &["merge", "shard-1", "shard-0", "--out", "whole"]), 0);
-    let (whole, histograms) = queuebench::shard::read(&dir.path().join("whole")).expect("it was written");
+    let (whole, histograms) =
+        queuebench::internal::shard::read(&dir.path().join("whole")).expect("it was written");
     assert_eq!(whole.record.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
     assert_eq!(whole.record.trial.delivery.lost, 0);
     assert_exit(&queuebench(dir.path(), &["report", "whole"]), 0);

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use queuebench::clock;
-use queuebench::subject::null::{Null, NullPublisher, NullSubscriber};
+use queuebench_harness::clock;
+use queuebench_harness::subject::null::{Null, NullPublisher, NullSubscriber};
 use queuebench_queue::message::Message;
 use queuebench_queue::{
     AckError, Assignment, ClientErrors, Completions, Delivery, DeliveryPromise, Depth, Durability, Outcome,

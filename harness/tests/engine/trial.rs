@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use queuebench::event::Event;
-use queuebench::plan::{Plan, Shard};
-use queuebench::profile::{MessageIds, Profile};
-use queuebench::trial::{self, TrialOutcome, TrialSpec};
+use queuebench_harness::event::Event;
+use queuebench_harness::plan::{Plan, Shard};
+use queuebench_harness::profile::{MessageIds, Profile};
+use queuebench_harness::trial::{self, TrialOutcome, TrialSpec};
 use tokio_util::sync::CancellationToken;
 
 use crate::liar::{Liar, Lie};

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::process::Command as Process;
 
 use clap::{Arg, Command, CommandFactory as _, Parser as _};
-use queuebench::cli::Cli;
+use queuebench::internal::cli::Cli;
 
 const HEAD: &str = "# Flags and exit codes
 

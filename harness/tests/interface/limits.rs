@@ -1,6 +1,6 @@
 //! The harness knows the limits of our own servers without depending on their crates.
 
-use queuebench::subject::{Backend, longest_message};
+use queuebench_harness::subject::{Backend, longest_message};
 use queuebench_kv::service::REQUEST_BYTES_MAX;
 
 #[test]

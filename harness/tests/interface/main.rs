@@ -1,5 +1,6 @@
-//! What users rely on: the flags, the manual and the generated reference.
+//! What users rely on: the crate's items, the flags, the manual and the generated reference.
 
+mod exports;
 mod flags;
 mod generated;
 mod images;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser as _;
 use clap::error::ErrorKind;
-use queuebench::cli::Cli;
-use queuebench::profile::Profile;
+use queuebench::internal::cli::Cli;
+use queuebench_harness::profile::Profile;
 
 /// Folders that a build or a run fills.
 const GENERATED: [&str; 7] = ["target", "runs", "node_modules", "venv", "vendor", "corpus", "results"];

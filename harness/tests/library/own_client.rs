@@ -5,7 +5,7 @@ use queuebench::queue::client::QueueSpec;
 use queuebench::queue::driver::{Driven, Driver, DriverResult, Received};
 use queuebench::queue::message::Message;
 use queuebench::queue::{DeliveryPromise, Depth, Durability, Outcome, Promise, QueueError, SubscribeOptions};
-use queuebench::subject::Backend;
+use queuebench_harness::subject::Backend;
 use queuebench_reports::folder::RunFolder;
 use queuebench_reports::record::Provisioner;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use queuebench::consistency::{self, Verdict, history};
 use queuebench::{ErrorKind, LoadTest, Report, Store, StoreError};
+use queuebench_stores::consistency::{self, Verdict, history};
 
 use super::beside;
 

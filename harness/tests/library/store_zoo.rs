@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use queuebench::consistency::history;
 use queuebench::{LoadTest, Report, Store, StoreError};
+use queuebench_stores::consistency::history;
 use tokio::time::sleep;
 
 use super::{beside, words};

@@ -177,7 +177,7 @@ fn profiles_check_refuses_what_run_refuses() {
             assert_fails(&queuebench(dir.path(), &words(command)), 2, wanted);
         }
     }
-    for name in queuebench::profile::builtin::names() {
+    for name in queuebench_harness::profile::builtin::names() {
         assert_exit(&queuebench(&std::env::temp_dir(), &["profiles", "check", name]), 0);
     }
 }

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use queuebench::profile::{Profile, builtin};
-use queuebench::subject::Deployment;
+use queuebench_harness::profile::{Profile, builtin};
+use queuebench_harness::subject::Deployment;
 
 use super::comments::{Member, listed, members, spelt};
 use super::{MADE_BY, assert_current, row, source};

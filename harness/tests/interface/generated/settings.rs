@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use queuebench::profile::Profile;
-use queuebench::queue::QueueConfig;
-use queuebench::subject::{Addresses, SubjectRequest, configure};
+use queuebench_harness::profile::Profile;
+use queuebench_harness::subject::{Addresses, SubjectRequest, configure};
+use queuebench_queue::QueueConfig;
 
 use super::comments::{Member, listed, members, spelt};
 use super::{MADE_BY, assert_current, row, source};
