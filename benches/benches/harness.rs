@@ -13,10 +13,10 @@ use queuebench_benches::RESAMPLES;
 use queuebench_harness::envelope::{Envelope, LEN};
 use queuebench_harness::ledger::ConsumerLedger;
 use queuebench_harness::plan::{KeyChoice, Plan, Schedule, Shard};
-use queuebench_harness::profile::{Keys, MessageIds, Profile, RateShape};
+use queuebench_harness::profile::{Keys, Profile, RateShape};
 use queuebench_harness::recorder::{ReceiveRecorder, WindowClock, Windows};
 use queuebench_harness::subject::null::Null;
-use queuebench_harness::trial::{self, TrialSpec};
+use queuebench_harness::trial::{self, TrialConfig};
 use queuebench_harness::units::Rate;
 
 const ENVELOPE: Envelope = Envelope { trial_id: 1, sequence: 2, due: 3, key: 4, producer: 0, phase: 0 };
@@ -120,20 +120,10 @@ fn time_per_message(phase: &str) -> Duration {
         "name = 'ceiling'\nphase = [{{ name = 'load', {phase} }}]\n\
          workload = {{ payload = '256B', consumers = 2, keys = {{ kind = 'uniform', count = 1000 }} }}"
     );
-    let spec = TrialSpec {
-        subject: "null".to_owned(),
-        index: 0,
-        position: 0,
-        profile: Arc::new(Profile::parse(&text, "ceiling").expect("the profile is valid")),
-        seed: 1,
-        shard: Shard::WHOLE,
-        first_topic: 0,
-        trial_id: 1,
-        message_ids: MessageIds::None,
-        embedded: true,
-    };
+    let spec =
+        TrialConfig::standalone("null", Profile::parse(&text, "ceiling").expect("the profile is valid"));
     let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).expect("the profile has a plan"));
-    let outcome = trial::run(&Arc::new(Null::default()), &plan, &spec, &Default::default(), &mut |_| {});
+    let outcome = trial::run(&[Arc::new(Null::default())], &plan, &spec, &Default::default(), &mut |_| {});
     let trial = outcome.expect("null carries every load").trial;
     let load = &trial.phases[0];
     Duration::from_secs_f64((load.end_s - load.start_s) / trial.delivery.received as f64)

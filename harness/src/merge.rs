@@ -16,7 +16,7 @@ use crate::evidence;
 use crate::ledger::Ledger;
 use crate::plan::{Plan, Shard};
 use crate::profile::Profile;
-use crate::shard::{self, Origin, ShardOutput, ShardResult};
+use crate::shard::{self, Origin, ShardOutput};
 
 mod overlap;
 
@@ -24,24 +24,22 @@ use queuebench_reports::conclusion::merge::{MergeError, window_bound};
 
 use overlap::Overlap;
 
-/// Reads the folders of all shards of a trial and joins them.
-///
-/// # Errors
-/// Names the folder that cannot be read, the shard that is missing or duplicated, or what differs.
-pub fn merge(folders: &[PathBuf]) -> anyhow::Result<(ShardResult, Histograms)> {
-    Merged::of(folders).map(|merged| (merged.result.into(), merged.histograms))
-}
-
 /// The results of one or more shards.
-pub(crate) struct Merged {
-    pub(crate) result: ShardOutput,
+#[derive(Debug)]
+pub struct Merged {
+    /// The record and the ledger of all shards together.
+    pub result: ShardOutput,
     pub(crate) histograms: Histograms,
     origin: Option<Origin>,
     pub(crate) warnings: Vec<Warning>,
 }
 
 impl Merged {
-    pub(crate) fn of(folders: &[PathBuf]) -> anyhow::Result<Self> {
+    /// Reads the folders of all shards of a trial and joins them.
+    ///
+    /// # Errors
+    /// Names the folder that cannot be read, the shard that is missing or duplicated, or what differs.
+    pub fn from_folders(folders: &[PathBuf]) -> anyhow::Result<Self> {
         let (first, others) = folders.split_first().context("no shard was given")?;
         let mut whole = Self::read(first)?;
         let (mut ledger, mut overlap) = (Ledger::default(), Overlap::default());
@@ -107,7 +105,6 @@ impl Merged {
     fn read(folder: &Path) -> anyhow::Result<Self> {
         let read = || {
             let (result, origin, histograms) = shard::read_with_origin(folder)?;
-            let result = ShardOutput::from(result);
             let Shard { index, of } = result.shard;
             ensure!(index < of, "a trial of {of} shards has no shard {index}");
             shard::check_ran_once(&result)?;

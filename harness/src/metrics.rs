@@ -121,8 +121,8 @@ impl TrialMetrics {
         if let Event::Phase { .. } = update.event {
             *load.begun.entry(shard).or_default() += 1;
         }
-        if let Some(live) = update.live {
-            load.backlogs.insert(shard, live.backlog);
+        if let Event::Progress(totals) | Event::Waiting { totals, .. } = &update.event {
+            load.backlogs.insert(shard, totals.backlog);
         }
         let current = load.begun.values().max().and_then(|begun| self.labels.get(begun - 1));
         let backlog = load.backlogs.values().copied().reduce(i64::saturating_add);
@@ -160,12 +160,11 @@ impl Drop for TrialMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::{Live, Snapshot};
+    use crate::event::Snapshot;
 
     fn progress(rejected: u64, backlog: i64) -> Update {
         Update {
-            event: Event::Progress(Snapshot::default()),
-            live: Some(Live::new(None, backlog)),
+            event: Event::Progress(Snapshot { backlog, ..Snapshot::default() }),
             counts: vec![(0, Counts { rejected, ..Counts::default() })],
         }
     }
@@ -180,7 +179,7 @@ mod tests {
         for (of_record, total) in [(Some(10), 10), (None, 17), (Some(2), 24)] {
             let trial = metrics.begin("a \"b\" \\ c\n", false, vec!["steady".to_owned()]);
             let event = Event::Phase { name: "steady".to_owned(), measured: true };
-            trial.observe(0, &Update { event, live: None, counts: Vec::new() });
+            trial.observe(0, &Update { event, counts: Vec::new() });
             trial.observe(0, &progress(3, 9));
             trial.observe(1, &progress(4, -4));
             assert!(has(&format!("queuebench_backlog_messages{{{labels}}} 5")));

@@ -29,16 +29,12 @@ use crate::profile::{EndOrder, LoadEnd, MessageIds, Profile};
 use crate::subject::{ClientSettings, QueueTrial, SubjectRequest};
 use crate::trial::{ShardClocks, TrialConfig};
 
-mod compat;
 mod operated;
 mod origin;
 
-pub use compat::{read, write};
 pub(crate) use origin::{Origin, files_of};
 
-pub(crate) use queuebench_harness::shard_output::ShardOutput;
-#[doc(inline)]
-pub use queuebench_harness::shard_output::ShardResult;
+pub use queuebench_harness::shard_output::ShardOutput;
 
 /// All that a shard needs to know.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -119,22 +115,12 @@ pub(crate) struct Coordination {
     pub(crate) user_code: UserCode,
 }
 
-/// Runs a shard in this process: events go to standard output, results to `out`. With `orders`, a shard coordinator
+/// Runs a shard in this process: events go to `send`, results to `out`. With `orders`, a shard coordinator
 /// decides when phases begin and when the trial ends. Without, the shard decides by its own counts.
 ///
 /// # Errors
 /// When the subject cannot be used or the folder cannot be written.
-pub fn run(
-    spec: ShardSpec,
-    shard: Shard,
-    out: &Path,
-    orders: Option<mpsc::Receiver<Order>>,
-    stop: &CancellationToken,
-) -> anyhow::Result<()> {
-    run_with(spec, shard, out, Coordination { orders, ..Coordination::default() }, stop, &print_event)
-}
-
-pub(crate) fn run_with(
+pub(crate) fn run(
     spec: ShardSpec,
     shard: Shard,
     out: &Path,
@@ -169,12 +155,10 @@ pub(crate) fn run_with(
         embedded: spec.embedded,
         user_code,
         load_end,
-        live: Arc::default(),
         counters,
     };
     let emit: &dyn Fn(&Event) = &|event| {
-        let live = matches!(event, Event::Progress(_) | Event::Waiting { .. }).then(|| *trial.live.lock());
-        send(&Update { event: event.clone(), live, counts: trial.counters.take() });
+        send(&Update { event: event.clone(), counts: trial.counters.take() });
     };
     let client = ClientSettings::from_json(&spec.config).context("`config` does not describe a system")?;
     let operated = match &client {
@@ -190,7 +174,7 @@ pub(crate) fn run_with(
         _ => None,
     };
     if let Some((output, histograms)) = operated {
-        return write(out, &output.into(), &histograms);
+        return write(out, output, &histograms);
     }
 
     let runtime = QueueTrial::runtime()?;
@@ -209,7 +193,7 @@ pub(crate) fn run_with(
     let started_at =
         jiff::Timestamp::now() - Duration::from_nanos(clock::now().saturating_sub(result.started_ns));
     let origin = serde_json::to_value(origin.map(|origin| Origin { started_at, ..origin }))?;
-    write_files(out, &ShardResult::from(result).to_json_with_origin(&origin)?, &histograms)?;
+    write_files(out, &result.into_json(origin)?, &histograms)?;
     runtime.shutdown_timeout(Duration::from_secs(1));
     ran_once
 }
@@ -243,6 +227,14 @@ pub(crate) fn print_event(update: &Update) {
     }
 }
 
+/// Writes a shard's result files, without an origin.
+///
+/// # Errors
+/// Names the file that cannot be written.
+pub fn write(out: &Path, output: ShardOutput, histograms: &Histograms) -> anyhow::Result<()> {
+    write_files(out, &output.into_json(serde_json::Value::Null)?, histograms)
+}
+
 fn write_files(out: &Path, record: &[u8], histograms: &Histograms) -> anyhow::Result<()> {
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     replace(&out.join(HISTOGRAMS_FILE), histograms.to_hlog(jiff::Timestamp::now())?.as_bytes())?;
@@ -257,15 +249,20 @@ fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-pub(crate) fn read_output(folder: &Path) -> anyhow::Result<(ShardOutput, Histograms)> {
-    read(folder).map(|(result, histograms)| (result.into(), histograms))
+/// Reads a shard's result files.
+///
+/// # Errors
+/// Names the file that is missing or malformed.
+pub fn read(folder: &Path) -> anyhow::Result<(ShardOutput, Histograms)> {
+    let (output, _origin, histograms) = read_with_origin(folder)?;
+    Ok((output, histograms))
 }
 
-pub(crate) fn read_with_origin(folder: &Path) -> anyhow::Result<(ShardResult, Option<Origin>, Histograms)> {
+pub(crate) fn read_with_origin(folder: &Path) -> anyhow::Result<(ShardOutput, Option<Origin>, Histograms)> {
     let path = folder.join(RECORD_FILE);
     let text = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let malformed = || format!("{} is malformed", path.display());
-    let (result, origin) = ShardResult::from_json(&text).with_context(malformed)?;
+    let (result, origin) = ShardOutput::from_json(&text).with_context(malformed)?;
     let origin = serde_json::from_value(origin).with_context(malformed)?;
     Ok((result, origin, read_histograms(&folder.join(HISTOGRAMS_FILE))?))
 }

@@ -18,7 +18,7 @@ use crate::plan;
 use crate::profile::LoadEnd;
 use crate::program::runtime;
 use crate::run::experiment::{Usage, quoted};
-use crate::shard::{self, Coordination, Input, ShardResult, ShardSpec};
+use crate::shard::{self, Coordination, Input, ShardSpec};
 use crate::subject::ClientSettings;
 use crate::trial::ShardClocks;
 
@@ -97,12 +97,12 @@ impl Shard {
             metrics.iter().for_each(|metrics| metrics.observe(0, update));
             shard::print_event(update);
         };
-        shard::run_with(spec, shard, &self.out, coordination, &stop, &send)?;
+        shard::run(spec, shard, &self.out, coordination, &stop, &send)?;
         // A runner must learn of a signal, since it may not have sent it.
         let is_interrupted = if self.with_parent { &signalled } else { &stop }.is_cancelled();
         let exit = if is_interrupted { Exit::Interrupted } else { Exit::Done };
         if let (Some(endpoint), Some(metrics)) = (endpoint, metrics) {
-            let (output, histograms) = shard::read_output(&self.out)?;
+            let (output, histograms) = shard::read(&self.out)?;
             metrics.complete(output.trial.index, &output.trial.phases, &histograms);
             drop(metrics);
             endpoint.close(&stop);
@@ -172,23 +172,23 @@ pub(super) struct Merge {
 
 impl Merge {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let mut merged = Merged::of(&self.folders)?;
+        let mut merged = Merged::from_folders(&self.folders)?;
         merged.write_evidence(self.folders.len(), &self.out)?;
         let run = merged.to_run();
-        let result = &ShardResult::from(merged.result);
-        shard::write(&self.out, result, &merged.histograms)?;
+        let delivery = merged.result.trial.delivery.clone();
+        let outcome = merged.result.trial.outcome();
+        shard::write(&self.out, merged.result, &merged.histograms)?;
         self.write_run(run)?;
         for warning in
             merged.warnings.iter().filter(|warning| !warning.is(WarningCode::WindowPercentilesAreUpperBounds))
         {
             crate::ui::warn(&warning.text);
         }
-        let delivery = &result.record.trial.delivery;
         print(&format!(
             "{} acknowledged, {} received, {} lost, {} duplicated, {} unknown",
             delivery.acknowledged, delivery.received, delivery.lost, delivery.duplicated, delivery.unknown
         ));
-        if let Some(cause) = result.record.trial.outcome().cause() {
+        if let Some(cause) = outcome.cause() {
             print(&format!("not verified: {cause}"));
             return Ok(Exit::Failed);
         }

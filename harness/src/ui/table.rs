@@ -5,7 +5,7 @@ use std::time::Duration;
 use queuebench_reports::so_far::Column;
 
 use super::count;
-use crate::event::Live;
+use crate::event::Snapshot;
 use crate::run::experiment::preview::between;
 
 /// The table is never wider.
@@ -24,8 +24,8 @@ pub(super) struct Activity {
     pub(super) label: String,
     /// Like `steady`. Empty until the load begins.
     pub(super) phase: String,
-    pub(super) rate_per_s: f64,
-    pub(super) live: Live,
+    /// The latest report of progress.
+    pub(super) totals: Snapshot,
     pub(super) elapsed: Duration,
     pub(super) planned: Duration,
     pub(super) is_draining: bool,
@@ -84,13 +84,16 @@ impl Activity {
         if self.phase.is_empty() {
             return ["connects", "", ""].map(str::to_owned);
         }
-        let now =
-            if self.is_draining { "drains".to_owned() } else { format!("{}/s", count(self.rate_per_s)) };
-        [now, self.live.p95_us.map(latency).unwrap_or_default(), count(self.backlog())]
+        let now = if self.is_draining {
+            "drains".to_owned()
+        } else {
+            format!("{}/s", count(self.totals.rate_per_s))
+        };
+        [now, self.totals.p95_us.map(latency).unwrap_or_default(), count(self.backlog())]
     }
 
     fn backlog(&self) -> f64 {
-        self.live.backlog.max(0) as f64
+        self.totals.backlog.max(0) as f64
     }
 
     /// Like `━━━━╸─────── nats, trial 2: steady, 4 s left`. The label gives way to the rest.
@@ -99,10 +102,10 @@ impl Activity {
         let bar: String =
             (0..BAR_WIDTH as u128).map(|place| if place < filled { '━' } else { '─' }).collect();
         let left_s = self.planned.saturating_sub(self.elapsed).as_secs_f64();
-        let behind_s = self.backlog() / self.rate_per_s;
+        let behind_s = self.backlog() / self.totals.rate_per_s;
         let state = match &self.phase {
             _ if self.is_draining => ": draining".to_owned(),
-            _ if let Some(preparing) = self.live.preparing => format!(": {preparing}"),
+            _ if let Some(preparing) = self.totals.preparing => format!(": {preparing}"),
             phase if phase.is_empty() => String::new(),
             phase if behind_s.is_finite() && behind_s >= 1.0 => {
                 format!(": {phase}, {left_s:.0} s left, a backlog of {behind_s:.0} s")
@@ -161,8 +164,12 @@ mod tests {
                 subject: subjects[0].to_owned(),
                 label: format!("{}, ramp 2", subjects[0]),
                 phase: "at-30k".to_owned(),
-                rate_per_s: 30_000.0,
-                live: Live::new(Some(2_100_000.0), 64_000),
+                totals: Snapshot {
+                    rate_per_s: 30_000.0,
+                    p95_us: Some(2_100_000.0),
+                    backlog: 64_000,
+                    ..Snapshot::default()
+                },
                 elapsed: Duration::from_secs(4),
                 planned: Duration::from_secs(12),
                 is_draining: false,

@@ -10,7 +10,7 @@ use queuebench_model::{Outcome, Trial, compat};
 use super::heartbeat::Heartbeat;
 use super::table::Activity;
 use super::{Ui, count, latency, style};
-use crate::event::{Event, Live, Snapshot};
+use crate::event::{Event, Snapshot};
 use crate::operation::functions::NO_PROMISE;
 
 /// Without a terminal, a trial logs its progress this often.
@@ -46,7 +46,6 @@ struct TrialState {
     remarks: Vec<String>,
     /// When the first and the latest pass began; a warm-up has several.
     starts_ns: Option<[u64; 2]>,
-    live: Option<Live>,
     /// The latest rates of this phase, at most [`RECENT_RATES`].
     rates_per_s: VecDeque<f64>,
 }
@@ -100,7 +99,6 @@ impl Ui {
             last_logged: Instant::now(),
             remarks: Vec::new(),
             starts_ns: None,
-            live: None,
             rates_per_s: VecDeque::new(),
         };
         TrialBar {
@@ -135,11 +133,6 @@ impl TrialBar {
         Self { rest: left.saturating_sub(self.planned), is_budget: true, ..self }
     }
 
-    /// Takes the figures that go with the next report of progress.
-    pub(crate) fn set_live(&self, live: Live) {
-        self.state.lock().live = Some(live);
-    }
-
     fn change_row(&self, change: impl FnOnce(&mut Activity)) {
         if self.has_row {
             self.ui.change_table(|table| table.activity.as_mut().map_or((), change));
@@ -167,12 +160,11 @@ impl TrialBar {
                     .map_or(0.0, |[first, latest]| crate::clock::seconds(latest.saturating_sub(first)));
                 let snapshot = &Snapshot { elapsed_s: snapshot.elapsed_s + earlier_s, ..*snapshot };
                 let rate_per_s = state.mean_rate_with(snapshot.rate_per_s);
-                let text = self.text(&state, &Snapshot { rate_per_s, ..*snapshot });
+                let text = self.text(&state.phase, &Snapshot { rate_per_s, ..*snapshot });
                 self.set_heartbeat(&text);
                 self.change_row(|row| {
                     row.phase.clone_from(&state.phase);
-                    row.rate_per_s = snapshot.rate_per_s;
-                    row.live = state.live.unwrap_or(Live::new(snapshot.p95_us, 0));
+                    row.totals = *snapshot;
                     row.elapsed = Duration::try_from_secs_f64(snapshot.elapsed_s).unwrap_or_default();
                     row.is_draining = false;
                 });
@@ -194,7 +186,7 @@ impl TrialBar {
                 self.set_heartbeat(&text);
                 self.change_row(|row| {
                     row.is_draining = true;
-                    row.live.backlog = outstanding.cast_signed();
+                    row.totals.backlog = outstanding.cast_signed();
                 });
                 match &self.bar {
                     Some(bar) => bar.set_message(text),
@@ -207,21 +199,20 @@ impl TrialBar {
         }
     }
 
-    fn text(&self, TrialState { phase, live, .. }: &TrialState, snapshot: &Snapshot) -> String {
-        if let Some(preparing) = live.and_then(|live| live.preparing) {
+    fn text(&self, phase: &str, snapshot: &Snapshot) -> String {
+        if let Some(preparing) = snapshot.preparing {
             return preparing.to_string();
         }
         let left = (self.planned.as_secs_f64() - snapshot.elapsed_s).max(0.0);
-        let p95_us = live.map_or(snapshot.p95_us, |live| live.p95_us);
-        let p95 = p95_us.map_or_else(String::new, |us| format!(" p95 {}", latency(us)));
-        let backlog = live.map_or_else(String::new, |live| format!(", backlog {}", live.backlog.max(0)));
+        let p95 = snapshot.p95_us.map_or_else(String::new, |us| format!(" p95 {}", latency(us)));
+        let backlog = snapshot.backlog.max(0);
         let at_most = if self.is_budget { "at most " } else { "" };
         let in_all = match self.rest.as_secs_f64() {
             0.0 => String::new(),
             rest if rest + left < 100.0 => format!(", {at_most}{:.0} s in all", rest + left),
             rest => format!(", {at_most}{:.0} min in all", (rest + left) / 60.0),
         };
-        format!("{phase} {}/s{p95}{backlog}, {left:.0} s left{in_all}", count(snapshot.rate_per_s))
+        format!("{phase} {}/s{p95}, backlog {backlog}, {left:.0} s left{in_all}", count(snapshot.rate_per_s))
     }
 
     /// Shows the trial's result.
@@ -354,9 +345,9 @@ mod tests {
         let bar = Ui::plain().trial("nats", 1, 1, 1, Duration::from_secs(75));
         let line = || bar.heartbeat.as_ref().unwrap().line_after(Duration::ZERO);
         bar.event(&Event::Phase { name: "steady".to_owned(), measured: true });
-        bar.set_live(Live::new(Some(12_400.0), 3));
+        let totals = Snapshot { elapsed_s: 30.0, p95_us: Some(12_400.0), backlog: 3, ..Snapshot::default() };
         for rate_per_s in [0.0, 5.0, 0.0, 5.0, 0.0] {
-            bar.event(&Event::Progress(Snapshot { elapsed_s: 30.0, rate_per_s, ..Snapshot::default() }));
+            bar.event(&Event::Progress(Snapshot { rate_per_s, ..totals }));
         }
         assert_eq!(line().unwrap(), "[1/1] nats, trial 1: steady 2/s p95 12.40 ms, backlog 3, 45 s left");
         bar.event(&Event::Draining { outstanding: 7 });

@@ -308,8 +308,8 @@ fn uncoordinated_shards_load_one_server_side_by_side() {
     }
     assert_exit(&queuebench(dir.path(), &["merge", "shard-0", "shard-1", "--out", "whole"]), 0);
     let (whole, _) = queuebench::internal::shard::read(&dir.path().join("whole")).expect("it was written");
-    let delivery = &whole.record.trial.delivery;
-    assert_eq!(whole.record.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
+    let delivery = &whole.trial.delivery;
+    assert_eq!(whole.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
     assert_eq!((delivery.received, delivery.lost, delivery.stray), (delivery.acknowledged, 0, 0));
     signal(server.id(), rustix::process::Signal::INT);
     assert!(finish(server, Duration::from_secs(60)).status.success());

@@ -31,11 +31,11 @@ fn shards_of_a_trial_merge_into_the_whole() {
     assert_exit(&queuebench(dir.path(), &["merge", "shard-1", "shard-0", "--out", "whole"]), 0);
     let (whole, histograms) =
         queuebench::internal::shard::read(&dir.path().join("whole")).expect("it was written");
-    assert_eq!(whole.record.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
-    assert_eq!(whole.record.trial.delivery.lost, 0);
+    assert_eq!(whole.trial.phases[0].response_us.count, 300, "the plan was cut, not copied");
+    assert_eq!(whole.trial.delivery.lost, 0);
     assert_exit(&queuebench(dir.path(), &["report", "whole"]), 0);
     let responses = histograms.iter().filter(|(key, ..)| key.kind == Kind::Response);
-    assert_eq!(responses.map(|(_, _, h)| h.len()).sum::<u64>(), whole.record.trial.delivery.acknowledged);
+    assert_eq!(responses.map(|(_, _, h)| h.len()).sum::<u64>(), whole.trial.delivery.acknowledged);
 }
 
 #[test]

@@ -218,7 +218,7 @@ fn stalling(
             let now = clock::now();
             let within = (now - origin) % period;
             if within < length {
-                clock::sleep_until(now - within + length, clock::Pacing::Sleep, || false);
+                std::thread::sleep(Duration::from_nanos(length - within));
             }
             completions.complete(token, Outcome::Acknowledged);
             open.fetch_sub(1, Ordering::SeqCst);

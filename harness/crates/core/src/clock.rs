@@ -9,18 +9,11 @@ use queuebench_os::clock as os;
 
 mod hiccups;
 mod precise_timer;
-mod priority;
 mod wake_up;
 
-#[doc(hidden)]
 pub use hiccups::Hiccups;
 pub(crate) use precise_timer::PreciseTimer;
-pub use priority::RealtimePriority;
 pub(crate) use wake_up::wake_up_cost;
-
-/// The former name of [`RealtimePriority`].
-#[deprecated(note = "renamed to `RealtimePriority`")]
-pub type Precedence = RealtimePriority;
 
 /// A point on the system's monotonic clock, in nanoseconds.
 pub type Nanos = u64;
@@ -71,51 +64,5 @@ pub(crate) const SLICE_NS: u64 = 20_000_000;
 pub fn minimize_timer_slack() {
     if let Err(error) = os::minimize_timer_slack() {
         tracing::warn!(%error, "timer slack stays at the kernel's default");
-    }
-}
-
-/// Deprecated name of [`minimize_timer_slack`].
-#[deprecated(note = "renamed to `minimize_timer_slack`")]
-pub fn sharpen_this_thread() {
-    minimize_timer_slack();
-}
-
-/// Sleeps until `due`, unless `stopped` turns true first. Returns the time at which it ended.
-pub fn sleep_until(due: Nanos, pacing: Pacing, stopped: impl Fn() -> bool) -> Nanos {
-    let early = pacing.spin_ns();
-    loop {
-        let at = now();
-        if at + early >= due || stopped() {
-            break;
-        }
-        let wake = (due - early).min(at + SLICE_NS);
-        // The loop resumes an interrupted sleep.
-        os::sleep_until(wake);
-    }
-    if pacing == Pacing::Spin {
-        while now() < due && !stopped() {
-            std::hint::spin_loop();
-        }
-    }
-    now()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_sleep_ends_at_or_after_its_due_time() {
-        minimize_timer_slack();
-        for pacing in [Pacing::Sleep, Pacing::Spin] {
-            let due = now() + 3_000_000;
-            assert!(sleep_until(due, pacing, || false) >= due);
-        }
-    }
-
-    #[test]
-    fn a_stop_ends_a_long_sleep() {
-        let due = now() + 3_600_000_000_000;
-        assert!(sleep_until(due, Pacing::Sleep, || true) < due);
     }
 }

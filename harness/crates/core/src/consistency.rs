@@ -15,13 +15,6 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Parses the verdict's name in a record.
-    pub fn of_word(word: &str) -> Option<Self> {
-        [Self::Linearizable, Self::Undecided, Self::Violated]
-            .into_iter()
-            .find(|verdict| verdict.word() == word)
-    }
-
     /// The verdict's name in a record.
     pub fn word(self) -> &'static str {
         match self {

@@ -24,7 +24,6 @@ use crate::clock::Nanos;
 
 mod stamp;
 
-#[doc(hidden)]
 pub use stamp::is_of_a_run;
 pub use stamp::{HEADER_NAME, Stamp};
 
@@ -91,7 +90,6 @@ impl Envelope {
     }
 
     /// The trial id of one process among several that may follow the same plan. It keeps the upper half of the plan's.
-    #[doc(hidden)]
     pub fn id_of_process(of_plan: u64, random: u64) -> u64 {
         of_plan ^ random >> 32
     }

@@ -80,17 +80,10 @@ pub struct Snapshot {
     pub emptied: bool,
     /// Acknowledged per second since the last snapshot.
     pub rate_per_s: f64,
-    /// The recent 95th percentile of the response time.
-    pub p95_us: Option<f64>,
-}
-
-/// The figures of a trial that only its progress shows. A [`Snapshot`] is released, and can get no further field.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Live {
-    /// The recent p95 of the latency that is judged: end to end if there are consumers.
+    /// The recent p95 of the latency that is judged: end to end for a queue, and the response time for operations.
     pub p95_us: Option<f64>,
     /// What was sent and is not yet received, or answered. It is negative in a shard that receives more than it sends.
+    #[serde(default)]
     pub backlog: i64,
     /// Present before the load of a trial with many clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -98,7 +91,6 @@ pub struct Live {
 }
 
 /// How far a trial is with one step before its load.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preparing {
     pub step: Step,
@@ -106,7 +98,6 @@ pub struct Preparing {
     pub of: usize,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
@@ -124,33 +115,11 @@ impl std::fmt::Display for Preparing {
     }
 }
 
-impl Live {
-    pub fn new(p95_us: Option<f64>, backlog: i64) -> Self {
-        Self { p95_us, backlog, preparing: None }
-    }
-
-    /// Those of several shards.
-    #[must_use]
-    pub fn merged(self, other: Self) -> Self {
-        // Percentiles cannot be summed, so show the highest.
-        let p95_us = [self.p95_us, other.p95_us].into_iter().flatten().max_by(f64::total_cmp);
-        Self {
-            p95_us,
-            backlog: self.backlog.saturating_add(other.backlog),
-            preparing: self.preparing.or(other.preparing),
-        }
-    }
-}
-
 /// An event on its way to the runner. A reader of plain events skips the further keys.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Update {
     #[serde(flatten)]
     pub event: Event,
-    /// Present with [`Event::Progress`] and [`Event::Waiting`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub live: Option<Live>,
     /// What the phases have counted since the last update, each with its index.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub counts: Vec<(usize, Counts)>,
@@ -162,16 +131,13 @@ mod tests {
 
     #[test]
     fn an_update_and_a_plain_event_read_as_each_other() {
-        let event = Event::Progress(Snapshot { sent: u64::MAX, p95_us: Some(1.5), ..Snapshot::default() });
-        let live = Some(Live::new(Some(9.0), -3));
-        let update = Update { event: event.clone(), live, counts: vec![(1, Counts::default())] };
+        let snapshot = Snapshot { sent: u64::MAX, p95_us: Some(1.5), backlog: -3, ..Snapshot::default() };
+        let event = Event::Progress(snapshot);
+        let update = Update { event: event.clone(), counts: vec![(1, Counts::default())] };
         let line = serde_json::to_string(&update).unwrap();
         assert_eq!(serde_json::from_str::<Update>(&line).unwrap(), update);
         assert_eq!(serde_json::from_str::<Event>(&line).unwrap(), event);
         let plain = serde_json::to_string(&event).unwrap();
-        assert_eq!(
-            serde_json::from_str::<Update>(&plain).unwrap(),
-            Update { event, live: None, counts: Vec::new() }
-        );
+        assert_eq!(serde_json::from_str::<Update>(&plain).unwrap(), Update { event, counts: Vec::new() });
     }
 }

@@ -22,6 +22,7 @@ const IDS_SHOWN: usize = 5;
 
 /// One delivery of a message to your handler.
 #[derive(Clone, Debug)]
+#[warn(missing_docs)]
 pub struct Job {
     pub(crate) origin: Origin,
     pub(crate) body: Bytes,
@@ -29,6 +30,7 @@ pub struct Job {
     pub(crate) attempt: u32,
 }
 
+#[warn(missing_docs)]
 impl Job {
     /// The number of the message, which `LoadTest::messages` got too. Each delivery of a message has the same.
     ///

@@ -64,7 +64,6 @@ impl Ledger {
 
     /// Like [`merge`](Self::merge), but the first consumer of each topic and group gets the receipts of all. The verdict
     /// is the same, and memory does not grow with the number of consumers.
-    #[doc(hidden)]
     pub fn absorb(&mut self, mut other: Self) -> Result<(), String> {
         let place = |consumer: &ConsumerLedger| (consumer.topic(), consumer.group());
         let mut firsts: HashMap<_, _> =
@@ -80,7 +79,6 @@ impl Ledger {
     }
 
     /// Received messages that another process sent by the same plan.
-    #[doc(hidden)]
     pub fn strays_of_same_plan(&self) -> u64 {
         self.consumers.iter().map(|consumer| consumer.of_same_plan).sum()
     }

@@ -1,7 +1,7 @@
-//! Sends a load to one queue, and measures and checks what arrives. Users get these modules through the crate `queuebench`, which
-//! adds whole runs and the command line.
+//! Sends a load to one queue, and measures and checks what arrives.
 //!
-//! Items marked `#[doc(hidden)]` are public only for that crate and `queuebench-stores`, and may change.
+//! This crate is internal, and any release may change it. Use the crate `queuebench`, which adds whole runs and the command line, and
+//! exports [`Job`](handler::Job), [`Store`](user_code::Store) and [`StoreError`](user_code::StoreError) from here.
 //!
 //! The code says `subject` for a system under test. `description` turns a profile's table into its settings, `client` connects to it,
 //! and `queue_trial` opens those clients and hands them to `trial`. Imports go in that order, and `tests/structure.rs` checks it.
@@ -33,38 +33,32 @@
 //! | simulated users | goose replaces the pacer, in `trial::users` |
 //! | other machines | an agent on each starts the shards, and `trial::clocks` converts their times |
 
+#![allow(missing_docs, reason = "an internal crate; the types that users get turn the lint on again")]
+
 mod added_backends;
 mod client;
 pub mod clock;
 pub mod cluster;
 pub mod consistency;
-#[doc(hidden)]
 pub mod counts;
 mod description;
 pub mod envelope;
 pub mod event;
-#[doc(hidden)]
 pub mod handler;
 pub mod ledger;
-#[doc(hidden)]
 pub mod line;
-#[doc(hidden)]
 pub mod messages;
 pub mod operation;
 pub mod plan;
-#[doc(hidden)]
 pub mod plan_clock;
 pub mod profile;
 mod queue_trial;
 pub mod recorder;
-#[doc(hidden)]
 pub mod runtime;
-#[doc(hidden)]
 pub mod shard_output;
 pub mod store;
 pub mod subject;
 pub mod trial;
 mod trial_config;
 pub mod units;
-#[doc(hidden)]
 pub mod user_code;

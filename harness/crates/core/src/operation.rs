@@ -7,7 +7,7 @@
 //! latency includes a hop between threads. The phase's `in_flight` bounds the operations in flight. Each runs in a
 //! *lane*: a sequential client that does one operation at a time.
 //!
-//! A subject implements [`Operate`] and [`Worker`]; [`run`] does the rest. The subject must end each operation within
+//! A subject implements [`Operate`] and [`Worker`]; [`measure`] does the rest. The subject must end each operation within
 //! its own timeout. An operation that still runs [`SETTLE_DEADLINE`] after the load has paused or
 //! ended is dropped and counted as unknown.
 
@@ -24,14 +24,10 @@ use crate::plan::Plan;
 use crate::runtime::{block_on, on_this_thread};
 use crate::trial::{Measurement, TrialConfig, TrialError};
 
-mod compat;
 mod coordinator;
-#[doc(hidden)]
 pub mod functions;
 mod lanes;
 mod worker;
-
-pub use compat::{OperationOutcome, run};
 
 #[cfg(test)]
 mod tests;
@@ -49,11 +45,6 @@ pub enum OperationStatus {
     /// May or may not have been done.
     Unknown,
 }
-
-// A re-export, because `use Outcome::…` cannot import variants through a type alias.
-/// Deprecated name of [`OperationStatus`].
-#[deprecated(note = "renamed to `OperationStatus`")]
-pub use self::OperationStatus as Outcome;
 
 /// One operation of the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,14 +84,12 @@ pub trait Worker: 'static {
     }
 
     /// Whether the operation writes. Reads and writes each have their own outage.
-    #[doc(hidden)]
     fn is_write(&self, _operation: Operation) -> bool {
         false
     }
 
     /// Returns when the worker wants its next read to begin at once. The next slot of an open phase then goes out early,
     /// unless it is a write. So the load has the operations of its plan, and none of them waits for an answer.
-    #[doc(hidden)]
     fn until_probe(&self) -> impl Future<Output = ()> {
         std::future::pending()
     }
@@ -114,7 +103,6 @@ type Leaves<O> = <<O as Operate>::Worker as Worker>::Leaves;
 
 /// Runs a trial to its end, or until `stop`. Returns it with each worker's result, in the order of the workers. Its
 /// `delivery` has counts but no violations yet: the subject's own check adds those.
-#[doc(hidden)]
 pub fn measure<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,

@@ -75,7 +75,7 @@ impl Task for QueueTrial<'_> {
     }
 
     fn watch_opening(&self, topics: usize) -> Box<dyn FnMut() -> Result<(), queue::QueueError> + '_> {
-        let mut preparation = trial::Preparation::new(&self.spec, Step::Opening, topics);
+        let mut preparation = trial::Preparation::new(Step::Opening, topics);
         Box::new(move || {
             preparation.advance(&mut |event| (self.emit)(&event));
             // With few topics, a trial that is stopped at once still has its record.

@@ -11,24 +11,32 @@ use crate::plan::Shard;
 use crate::store::StoreResult;
 use crate::trial::{Measurement, TrialConfig};
 
-mod compat;
+mod format;
 
-pub use compat::ShardResult;
-
-/// [`ShardResult`] explains the fields.
+/// A shard's record and ledger, with what merging needs to know about them.
 #[derive(Debug)]
 pub struct ShardOutput {
+    /// Which part of the plan.
     pub shard: Shard,
+    /// The id that every message of the trial carries.
     pub trial_id: u64,
+    /// The subject's name.
     pub subject: String,
+    /// What the queue promises; `None` for a subject that is operated on.
     pub promise: Option<Promise>,
+    /// What the history of a store proves.
     pub store: Option<StoreResult>,
+    /// The number of consumer groups; each must receive every message.
     pub groups: u16,
+    /// What the queue says its acknowledgements survive.
     pub durability: Durability,
+    /// Settings quoted from the server.
     pub server_settings: BTreeMap<String, String>,
     pub trial: Trial,
     pub ledger: Ledger,
+    /// When the load began, on the machine's monotonic clock.
     pub started_ns: u64,
+    /// Ended by a stop signal.
     pub partial: bool,
 }
 

@@ -40,7 +40,6 @@ pub struct StoreConfig {
 }
 
 /// What the run adds to a store's settings. A profile cannot set it.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StoreAccess {
@@ -71,7 +70,6 @@ impl StoreAccess {
 
 impl StoreConfig {
     /// The default settings for the members at these addresses, which may have a scheme.
-    #[doc(hidden)]
     pub fn at<'a>(api: Api, addresses: impl Iterator<Item = &'a str>, prefix: &str) -> Self {
         Self {
             api,

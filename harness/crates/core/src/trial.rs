@@ -18,7 +18,6 @@ mod blocks;
 mod bottleneck;
 mod bounds;
 mod clocks;
-mod compat;
 mod consumer;
 mod consumer_threads;
 mod coordinator;
@@ -52,19 +51,13 @@ mod users;
 pub(crate) mod witness;
 mod workers;
 
-#[doc(hidden)]
 pub use crate::trial_config::TrialConfig;
-#[doc(hidden)]
 pub use arrival::Arrival;
-#[doc(hidden)]
 pub use clocks::ShardClocks;
-pub use compat::{ShardRecord, TrialOutcome, TrialSpec, run, run_topics};
-#[doc(hidden)]
 pub use consumer::subscription;
+pub use coordinator::run;
 pub(crate) use coordinator::run_erased;
-#[doc(hidden)]
 pub use driver::LEAD_NS;
-#[doc(hidden)]
 pub use measurement::Measurement;
 pub(crate) use preparation::Preparation;
 pub(crate) use threads::{TOPICS_AT_ONCE, for_each_topic, interrupted};

@@ -14,7 +14,4 @@ mod tests;
 
 #[doc(inline)]
 pub use queuebench_harness::cluster::*;
-#[doc(hidden)]
 pub use trial::measure;
-
-pub use crate::compat::run_cluster as run;

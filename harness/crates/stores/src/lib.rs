@@ -1,8 +1,10 @@
-//! Trials of key-value stores and coordination clusters, and the linearizability checker. Use the crate `queuebench`,
-//! which exports these modules.
+//! Trials of key-value stores and coordination clusters, and the linearizability checker.
+//!
+//! This crate is internal, and any release may change it. Use the crate `queuebench`.
+
+#![allow(missing_docs, reason = "an internal crate")]
 
 pub mod cluster;
-mod compat;
 pub mod consistency;
 mod rejections;
 pub mod store;

@@ -25,15 +25,9 @@ mod target;
 mod trial;
 mod values;
 
-#[doc(hidden)]
 pub use external::{examine, has_keys, remove_keys};
-#[doc(hidden)]
 pub use own::measure_own;
 #[doc(inline)]
 pub use queuebench_harness::store::*;
-#[doc(hidden)]
 pub use target::Target;
-#[doc(hidden)]
 pub use trial::measure;
-
-pub use crate::compat::run_store as run;

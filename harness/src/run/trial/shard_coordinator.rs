@@ -149,6 +149,8 @@ impl ShardCoordinator {
             rate_per_s: sum.rate_per_s + one.rate_per_s,
             // Percentiles cannot be summed, so show the highest.
             p95_us: [sum.p95_us, one.p95_us].into_iter().flatten().max_by(f64::total_cmp),
+            backlog: sum.backlog.saturating_add(one.backlog),
+            preparing: sum.preparing.or(one.preparing),
         })
     }
 }

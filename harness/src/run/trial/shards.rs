@@ -97,12 +97,12 @@ pub(crate) async fn run_shards(
     }
     let (mut result, histograms) = match &folders[..] {
         // Of several, only the first has started if the trial was interrupted before its load.
-        [folder] => shard::read_output(folder)?,
+        [folder] => shard::read(folder)?,
         folders => {
             warnings.push(
                 "latencies over time are the highest of its shards in each window, an upper bound".to_owned(),
             );
-            let merged = Merged::of(folders)?;
+            let merged = Merged::from_folders(folders)?;
             (merged.result, merged.histograms)
         }
     };

@@ -43,7 +43,7 @@ impl ShardThread {
             let coordination =
                 Coordination { has_runner: true, user_code, load_end, ..Coordination::default() };
             let emit = |update: &Update| drop(sender.send(update.clone()));
-            let run = || shard::run_with(spec, Shard::WHOLE, &out, coordination, &stop, &emit);
+            let run = || shard::run(spec, Shard::WHOLE, &out, coordination, &stop, &emit);
             let result = catch_panic(run);
             let handled = handler.map_or(Ok(()), |it| it.check().map_err(anyhow::Error::msg));
             let made = match messages.as_ref().and_then(|messages| messages.failure()) {

@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use queuebench_model::Fate;
-use queuebench_reports::record::{Outcome, Trial};
+use queuebench_model::{Fate, Outcome, Trial};
 
 use super::PROFILE;
 use crate::liar::Lie;
@@ -15,7 +14,7 @@ fn hundred_messages(lie: Lie, drain_deadline: &str) -> Trial {
 
 #[track_caller]
 fn assert_not_verified(trial: &Trial, not_received: u64, cause: &str) {
-    assert_eq!((trial.delivery.lost, trial.not_received()), (0, not_received));
+    assert_eq!((trial.delivery.lost, trial.not_received), (0, not_received));
     assert!(trial.outcome().cause().is_some_and(|found| found.contains(cause)), "{:?}", trial.outcome());
 }
 
@@ -112,7 +111,7 @@ fn a_message_with_an_unknown_outcome_does_not_end_the_wait_for_an_acknowledged_o
 
 #[test]
 fn a_sound_queue_leaves_no_evidence() {
-    assert_eq!(hundred_messages(Lie::Honest, "20s").decode().evidence, None);
+    assert_eq!(hundred_messages(Lie::Honest, "20s").evidence, None);
 }
 
 #[test]
@@ -124,7 +123,7 @@ fn the_evidence_names_a_repeated_message() {
 /// The evidence names every thirtieth message, and its times.
 #[track_caller]
 fn assert_evidence(trial: &Trial, fate: Fate, outcomes: &[&str]) {
-    let evidence = trial.decode().evidence.unwrap();
+    let evidence = trial.evidence.as_ref().unwrap();
     let found: Vec<_> = evidence.messages.iter().map(|it| (it.fate, it.sequence.unwrap())).collect();
     assert_eq!(found, [29, 59, 89].map(|sequence| (fate, sequence)));
     assert_eq!(evidence.stretches.iter().map(|it| it.count).sum::<u64>(), 3);
@@ -137,7 +136,7 @@ fn assert_evidence(trial: &Trial, fate: Fate, outcomes: &[&str]) {
 
 #[test]
 fn every_altered_message_is_listed() {
-    let evidence = hundred_messages(Lie::Corrupt { every: 30 }, "1s").decode().evidence.unwrap();
+    let evidence = hundred_messages(Lie::Corrupt { every: 30 }, "1s").evidence.unwrap();
     let altered = evidence.messages.iter().filter(|it| it.fate == Fate::Altered);
     let outcomes: Vec<_> = altered.map(|it| &it.deliveries.last().unwrap().outcome).collect();
     assert_eq!(outcomes, ["received with a wrong checksum"; 3]);
@@ -149,7 +148,7 @@ fn the_evidence_is_bounded_and_has_the_key_whichever_producer_sent_it() {
     let profile = PROFILE.replace("producers = 1", "producers = 3").replace("count = 1", "count = 4")
         + "[[phase]]\nname = 'rush'\nmodel = 'closed'\nin_flight = 3\nduration = '100ms'\n";
     let (outcome, told) = trial(Lie::LoseKey("key-000002"), &profile);
-    let evidence = outcome.trial.decode().evidence.unwrap();
+    let evidence = outcome.trial.evidence.unwrap();
     assert_eq!(evidence.stretches.iter().map(|it| it.count).sum::<u64>(), told);
     assert!(told > 2_000 && (500..=1_000).contains(&evidence.messages.len()));
     assert!(evidence.messages.iter().all(|it| it.key.as_deref() == Some("key-000002")));

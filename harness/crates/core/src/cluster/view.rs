@@ -90,16 +90,6 @@ pub fn agree(views: &[Option<View>], members: &BTreeSet<String>, replication_fac
     first.is_whole(members, replication_factor) && views.iter().all(|view| view.as_ref() == Some(first))
 }
 
-/// The id of the leader, as one node reports it.
-pub async fn leader(endpoint: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Leader {
-        leader_id: String,
-    }
-    let (status, body) = line::ask(endpoint, "/consensus/leader", REQUEST_TIMEOUT).await.ok()?;
-    (status == StatusCode::OK).then(|| serde_json::from_slice::<Leader>(&body).ok())?.map(|l| l.leader_id)
-}
-
 /// How many hooks a node has delivered since its start, and how many events its hooks were too slow for.
 pub async fn hooks(endpoint: &str) -> Option<(u64, u64)> {
     let (_, body) = line::ask(endpoint, "/metrics/prometheus", REQUEST_TIMEOUT).await.ok()?;

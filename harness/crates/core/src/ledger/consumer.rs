@@ -289,11 +289,6 @@ impl ConsumerLedger {
         self.producers.iter().map(|(producer, from)| (*producer, from))
     }
 
-    /// Repeated receipts from a producer.
-    pub fn duplicates_of(&self, producer: u16) -> u64 {
-        self.producers.get(&producer).map_or(0, |from| from.duplicates)
-    }
-
     /// Receipts below the highest sequence seen of their producer and key.
     pub fn reordered(&self) -> u64 {
         self.reordered

@@ -28,7 +28,6 @@ struct Found {
 
 impl Ledger {
     /// Makes the times of this ledger's messages later by `seconds`.
-    #[doc(hidden)]
     pub fn shift(&mut self, seconds: f64) {
         self.producers.values_mut().for_each(|producer| producer.trail.offset_s += seconds);
         self.consumers.iter_mut().for_each(|consumer| consumer.trail.offset_s += seconds);
@@ -36,7 +35,6 @@ impl Ledger {
 
     /// Takes the evidence of a judged trial, of all its shards together. `plan` gives the plan of the whole trial for the
     /// keys, and is called only if there is evidence.
-    #[doc(hidden)]
     pub fn take_evidence<P: std::borrow::Borrow<Plan>>(
         &mut self,
         trial: &Trial,

@@ -7,7 +7,6 @@ use super::{Ledger, Receipts};
 
 impl Ledger {
     /// Gives `trial` its counts, and the facts that decide whether the missing messages are lost.
-    #[doc(hidden)]
     pub fn add_to(&self, trial: &mut Trial, promise: Promise, groups: u16) {
         let counts = self.count(promise, groups);
         let anomalies = self.violations(&counts, promise, groups, true);

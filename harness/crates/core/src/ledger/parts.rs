@@ -37,7 +37,6 @@ type Place = (Option<u16>, Option<u16>);
 
 impl Ledger {
     /// Gives each measured phase the figures of its groups and topics.
-    #[doc(hidden)]
     pub fn add_parts(&self, trial: &mut Trial) {
         for (index, phase) in trial.phases.iter_mut().enumerate() {
             let delivered =

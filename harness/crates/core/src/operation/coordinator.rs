@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::worker::{self, LiveCounters, WorkerHandle, WorkerSpec, WorkerThread};
 use super::{Leaves, Operate};
 use crate::clock::{self, Nanos};
-use crate::event::{Event, Live, Snapshot};
+use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
 use crate::recorder::{Heartbeat, Progress, WindowClock};
 use crate::trial::parts::{self, Barrier, Collected, Driver, Halt, Orders, OwnUsage, Threads, all_answered};
@@ -39,20 +39,19 @@ impl Threads for WorkerPool {
             acknowledged: self.sum(|live| &live.settled.done),
             unknown: self.sum(|live| &live.settled.unknown),
             p95_us: self.p95_us(),
+            backlog: self.unanswered().cast_signed(),
             ..Snapshot::default()
         }
-    }
-
-    fn live(&self) -> Live {
-        let ended = self.sum(|live| &live.settled.done)
-            + self.sum(|live| &live.settled.failed)
-            + self.sum(|live| &live.settled.unknown);
-        let backlog = self.sum(|live| &live.sent.done).saturating_sub(ended);
-        Live::new(self.p95_us(), backlog.cast_signed())
     }
 }
 
 impl WorkerPool {
+    fn unanswered(&self) -> u64 {
+        let ended = self.sum(|live| &live.settled.done)
+            + self.sum(|live| &live.settled.failed)
+            + self.sum(|live| &live.settled.unknown);
+        self.sum(|live| &live.sent.done).saturating_sub(ended)
+    }
     fn sum(&self, of: impl Fn(&LiveCounters) -> &AtomicU64) -> u64 {
         self.workers.iter().map(|w| Progress::read(of(&w.live))).sum()
     }

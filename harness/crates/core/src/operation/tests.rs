@@ -54,12 +54,13 @@ impl Worker for SlowWorker {
 }
 
 /// `text` continues the profile's `[workload]` table.
-fn trial(text: &str, delay: Duration) -> (OperationOutcome<u32>, Arc<Slow>) {
+fn trial(text: &str, delay: Duration) -> (Measurement, Vec<u32>, Arc<Slow>) {
     let spec = spec(&format!("name = 'slow'\n[workload]\npayload = '64B'\n{text}"));
     let subject = Arc::new(Slow { delay, ..Slow::default() });
     let operated = Arc::new(Arc::clone(&subject));
-    let outcome = run(&operated, &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
-    (outcome, subject)
+    let (outcome, leaves) =
+        measure(&operated, &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
+    (outcome, leaves, subject)
 }
 
 #[test]
@@ -73,16 +74,16 @@ fn every_slot_of_an_open_phase_is_operated_once_and_counted_by_its_outcome() {
         in_flight = 64
         duration = "500ms"
     "#;
-    let (outcome, subject) = trial(text, Duration::from_millis(2));
-    let phase = &outcome.trial.trial.phases[0];
+    let (outcome, leaves, subject) = trial(text, Duration::from_millis(2));
+    let phase = &outcome.trial.phases[0];
     assert_eq!(subject.slots.lock().unwrap().len(), 500);
     assert_eq!((phase.response_us.count, phase.errors, phase.unknown), (450, 45, 5));
     assert_eq!(phase.schedule_lag_us.count, 500);
     assert!(phase.service_us.p50 >= 2_000.0, "{}", phase.service_us.p50);
     assert!(phase.response_us.p50 >= phase.service_us.p50);
-    let delivery = &outcome.trial.trial.delivery;
+    let delivery = &outcome.trial.delivery;
     assert_eq!((delivery.attempted, delivery.acknowledged, delivery.lost), (500, 450, 0));
-    assert_eq!(outcome.leaves, [7, 7]);
+    assert_eq!(leaves, [7, 7]);
 }
 
 #[test]
@@ -96,9 +97,10 @@ fn operations_go_out_in_groups_as_messages_do() {
     "#,
     );
     let subject = Arc::new(Arc::new(Slow::default()));
-    let outcome = run(&subject, &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
+    let (outcome, _) =
+        measure(&subject, &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
     assert_eq!(subject.slots.lock().unwrap().len(), 2_000);
-    let lag_us = outcome.trial.trial.phases[0].schedule_lag_us;
+    let lag_us = outcome.trial.phases[0].schedule_lag_us;
     assert!(lag_us.p95 > 4_500.0, "the first of 50 waits 4.9 ms for the last: {lag_us:?}");
 }
 
@@ -116,8 +118,8 @@ fn a_phase_lasts_its_full_duration_after_its_last_operation() {
         rate = "1k/s"
         duration = "50ms"
     "#;
-    let (outcome, _) = trial(text, Duration::from_millis(1));
-    let [quiet, after] = &outcome.trial.trial.phases[..] else { panic!("two phases") };
+    let (outcome, ..) = trial(text, Duration::from_millis(1));
+    let [quiet, after] = &outcome.trial.phases[..] else { panic!("two phases") };
     assert_eq!(quiet.response_us.count, 1);
     assert!(after.start_s >= 0.3, "{after:?}");
 }
@@ -132,13 +134,13 @@ fn the_in_flight_limit_holds_and_blocked_operations_are_late() {
         in_flight = 4
         duration = "200ms"
     "#;
-    let (outcome, subject) = trial(text, Duration::from_millis(10));
+    let (outcome, _, subject) = trial(text, Duration::from_millis(10));
     assert_eq!(subject.most_at_once.load(Ordering::Relaxed), 4);
-    let phase = &outcome.trial.trial.phases[0];
+    let phase = &outcome.trial.phases[0];
     // 200 slots at 4 per 10 ms take 500 ms: the last ones wait for 300.
     assert!(phase.schedule_lag_us.max > 200_000.0, "{}", phase.schedule_lag_us.max);
     assert!(phase.response_us.p99 > 5.0 * phase.service_us.p50);
-    assert!(phase.extra.contains_key("blocked"));
+    assert!(phase.blocked > 0);
 }
 
 #[test]
@@ -150,9 +152,9 @@ fn a_closed_phase_keeps_its_lanes_busy_until_its_end() {
         in_flight = 8
         duration = "300ms"
     "#;
-    let (outcome, subject) = trial(text, Duration::from_millis(5));
+    let (outcome, _, subject) = trial(text, Duration::from_millis(5));
     assert_eq!(subject.most_at_once.load(Ordering::Relaxed), 8);
-    let delivery = &outcome.trial.trial.delivery;
+    let delivery = &outcome.trial.delivery;
     assert!(delivery.attempted >= 8 * 20, "{}", delivery.attempted);
     assert_eq!(delivery.attempted, delivery.acknowledged + delivery.rejected + delivery.unknown);
 }

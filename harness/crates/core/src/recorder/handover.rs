@@ -67,7 +67,7 @@ mod tests {
     fn the_counters_have_every_message_in_its_phase_and_never_more_than_the_record() {
         let profile = Profile::load("smoke", |_| ()).unwrap();
         let counters = Arc::new(Counters::new(2));
-        let clock = WindowClock::of(&profile, 0);
+        let clock = WindowClock::for_profile(&profile, 0);
         let start = 1 << 40;
         clock.start(start);
         let windows = Windows::new(clock).with_handover(Handover::of_deliveries(&counters));

@@ -53,7 +53,7 @@ impl WindowClock {
     }
 
     /// The windows of a trial with this profile, in a shard whose topics begin at `first_topic`.
-    pub(crate) fn of(profile: &Profile, first_topic: u16) -> Self {
+    pub(crate) fn for_profile(profile: &Profile, first_topic: u16) -> Self {
         let detail = if profile.has_rolling_fault() { Detail::TimesAndLatencies } else { Detail::Times };
         Self {
             by_due_time: profile.has_faults().then_some(detail),
@@ -64,9 +64,9 @@ impl WindowClock {
         }
     }
 
-    /// As [`of`](Self::of), for a subject that can stop while we go on. Without faults, the trial looks for its outages.
-    pub(crate) fn of_server(profile: &Profile, first_topic: u16) -> Self {
-        let mut clock = Self::of(profile, first_topic);
+    /// As [`for_profile`](Self::for_profile), for a subject that can stop while we go on. Without faults, the trial looks for its outages.
+    pub(crate) fn for_server(profile: &Profile, first_topic: u16) -> Self {
+        let mut clock = Self::for_profile(profile, first_topic);
         if !profile.has_faults() {
             clock.outage_watch = Some(Arc::default());
             clock.parts = Some(Arc::new(routes::recorder(&profile.workload, first_topic).thinned()));
@@ -350,7 +350,7 @@ mod tests {
 
     #[test]
     fn a_message_from_before_the_start_is_not_put_far_ahead() {
-        let clock = WindowClock::of(&Profile::load("smoke", |_| ()).unwrap(), 0);
+        let clock = WindowClock::for_profile(&Profile::load("smoke", |_| ()).unwrap(), 0);
         let uptime = 3_600_000_000_000;
         assert_eq!((clock.since_origin(uptime), clock.at(uptime).0), (0, 0));
         clock.start(uptime);

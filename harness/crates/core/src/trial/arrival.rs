@@ -14,7 +14,6 @@ pub(super) const RECOVERY: Duration = Duration::from_secs(10);
 
 /// The state of delivery after the load.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Arrival {
     /// Acknowledged and not yet received.
     pub outstanding: u64,
@@ -27,14 +26,12 @@ pub struct Arrival {
 
 impl Arrival {
     /// Whether every message has certainly arrived, and no more duplicates are expected.
-    #[doc(hidden)]
     pub fn is_complete(&self) -> bool {
         self.outstanding == 0 && !self.counts_uncertain && self.quiet >= QUIET_COMPLETE
     }
 
     /// Whether consumers have been idle long enough to stop, provided that the queue also reports itself empty.
     /// Idleness alone proves nothing: a killed server may redeliver only after half a minute.
-    #[doc(hidden)]
     pub fn is_silent(&self) -> bool {
         self.quiet >= if self.outstanding == 0 { QUIET_UNCERTAIN } else { QUIET_MISSING }
     }

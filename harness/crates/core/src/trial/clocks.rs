@@ -12,7 +12,6 @@ use crate::plan::Shard;
 
 /// What one shard knows of the others' clocks.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct ShardClocks {
     index: usize,
     /// By shard: how far its clock is behind ours.

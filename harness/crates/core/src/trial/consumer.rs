@@ -112,7 +112,6 @@ impl ConsumerSpec {
 
 /// The subscription of a group, with a name unique to the trial and topic. Kafka identifies groups by name alone, so
 /// unrelated consumers in a group of the same name would wait for each other.
-#[doc(hidden)]
 pub fn subscription(trial_id: u64, topic: u16, group: u16) -> SubscribeOptions {
     let group = format!("qb-{trial_id:016x}-topic-{topic}-group-{group}");
     SubscribeOptions { group, prefetch: PREFETCH, acknowledge: Acknowledge::Explicit }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use queuebench_model::Doubt;
-use queuebench_queue::{ClientErrors, Storage};
+use queuebench_queue::{ClientErrors, Queue, Storage};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -49,7 +49,26 @@ struct Drained {
     gone: Option<String>,
 }
 
-/// As [`run_topics`](super::run_topics), over queues whose type is erased.
+/// Runs a trial of one shard to its end. After `stop`, it drains briefly and marks the trial partial.
+///
+/// `queues` has one queue for each topic, and then one for dead letters if the profile has those.
+///
+/// # Errors
+/// When a client fails permanently. Refused and lost messages are results, not errors.
+///
+/// # Panics
+/// When there are not as many queues as the profile needs.
+pub fn run<Q: Queue>(
+    queues: &[Arc<Q>],
+    plan: &Arc<Plan>,
+    spec: &TrialConfig,
+    stop: &CancellationToken,
+    events: &mut dyn FnMut(Event),
+) -> Result<Measurement, TrialError> {
+    run_erased(&super::erase(queues), plan, spec, stop, None, None, events)
+}
+
+/// As [`run`], over queues whose type is erased. With `orders`, it follows the coordinator of a trial with several shards.
 pub(crate) fn run_erased(
     topics: &[Arc<dyn Topic>],
     plan: &Arc<Plan>,
@@ -196,10 +215,8 @@ impl Coordinator<'_> {
         let mut passed_for_all = None;
         if !has_failed {
             let emptied = AtomicBool::new(false);
-            let totals = || {
-                *self.spec.live.lock() = pool.live();
-                Snapshot { emptied: emptied.load(Ordering::Relaxed), ..pool.totals(driven.origin) }
-            };
+            let totals =
+                || Snapshot { emptied: emptied.load(Ordering::Relaxed), ..pool.totals(driven.origin) };
             passed_for_all = tokio::select! {
                 passed = barrier.end(profile.phases.len(), totals, self.stop, events) => passed,
                 never = drain.watch(&emptied) => never,
@@ -247,7 +264,6 @@ impl Coordinator<'_> {
     async fn report_drain(&self, pool: &WorkerPool, origin: Nanos, events: &mut dyn FnMut(Event)) -> ! {
         loop {
             tokio::time::sleep(TICK).await;
-            *self.spec.live.lock() = pool.live();
             events(Event::Progress(pool.totals(origin)));
         }
     }

@@ -20,13 +20,12 @@ use super::phase::{Halt, Orders, PhaseOrder, ReplyReceiver, SegmentOrder, all_an
 use super::usage::OwnUsage;
 use super::{SETTLE_DEADLINE, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
-use crate::event::{Event, Live, Snapshot};
+use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
 use crate::profile::{BehindWatch, CATCH_UP_MAX, Consumers};
 use crate::recorder::WindowClock;
 
 /// How far ahead a segment's first slot is due, so that every thread gets the order in time.
-#[doc(hidden)]
 pub const LEAD_NS: u64 = 5_000_000;
 /// Thousands of senders need longer, so much for each.
 const LEAD_FOR_SENDER_NS: u64 = 20_000;
@@ -46,8 +45,6 @@ pub(crate) trait Threads {
 
     /// The trial's current totals; the driver adds the rate.
     fn totals(&self, origin: Nanos) -> Snapshot;
-
-    fn live(&self) -> Live;
 
     /// Awaits `load`, and does what else belongs to its phase. If the next phase follows at once, it must return as
     /// soon as `load` does.
@@ -279,7 +276,6 @@ impl<T: Threads> Driver<'_, T> {
                     let rate_per_s = if span_s > 0.05 { acknowledged / span_s } else { 0.0 };
                     last_at = now;
                     last_acknowledged = totals.acknowledged;
-                    *self.spec.live.lock() = self.threads.live();
                     count_offered();
                     emit(Event::Progress(Snapshot { rate_per_s, ..totals }));
                 }

@@ -7,7 +7,6 @@ use crate::ledger::Ledger;
 
 /// A trial with what is needed to merge shards: the ledger and the histograms.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Measurement {
     /// The runner fills in the subject's resources.
     pub trial: Trial,

@@ -44,8 +44,6 @@ pub(super) struct ProducerThread {
     pub(super) orders: Vec<Orders>,
     pub(super) sending: Arc<Sending>,
     pub(super) outcomes: Arc<Outcomes>,
-    /// Of the response time in the last finished window; 0 before there is one.
-    pub(super) recent_p95_ns: Arc<AtomicU64>,
     thread: ClientThread<Produced>,
 }
 
@@ -79,7 +77,6 @@ impl ProducerThread {
             indices.iter().map(|index| ProducerLedger::one_of(of, topic_of(*index), slicer.clone()));
         let own_windows =
             Windows::new(windows.clone()).with_handover(Handover::of_acknowledgements(&trial.counters));
-        let recent_p95_ns = own_windows.recent_p95_ns();
         let outcomes =
             Arc::new(Outcomes::new(plan, AckRecorder::new(phases, own_windows), ledgers.collect()));
         let recorder = Mutex::new(SendRecorder::new(phases, Windows::new(windows.clone())));
@@ -102,7 +99,7 @@ impl ProducerThread {
             turns.push(turn);
         }
         let thread = ClientThread::start(format!("producer-{}", members[0]), clients)?;
-        Ok((Self { members, orders, sending, outcomes, recent_p95_ns, thread }, turns))
+        Ok((Self { members, orders, sending, outcomes, thread }, turns))
     }
 
     /// Waits for its end, which comes once its `orders` are dropped.

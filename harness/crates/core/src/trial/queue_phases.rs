@@ -15,7 +15,7 @@ use super::phase::{Halt, Orders, PhaseOrder};
 use super::workers::WorkerPool;
 use super::{Topic, TrialConfig, assignment, drain};
 use crate::clock::{self, Nanos};
-use crate::event::{Event, Live, Snapshot};
+use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
 use crate::profile::Consumers;
 
@@ -85,10 +85,6 @@ impl Threads for QueuePhases<'_> {
 
     fn totals(&self, origin: Nanos) -> Snapshot {
         self.pool.totals(origin)
-    }
-
-    fn live(&self) -> Live {
-        self.pool.live()
     }
 
     async fn during(

@@ -349,7 +349,7 @@ mod tests {
         let publisher = queue.publisher(Arc::new(())).await.unwrap();
         let sending =
             Sending { recorder: Mutex::new(SendRecorder::new(1, windows())), progress: Progress::default() };
-        let mut sender = Sender::new(0, publisher, settlement, Arc::new(sending), plan, &spec.into());
+        let mut sender = Sender::new(0, publisher, settlement, Arc::new(sending), plan, &spec);
 
         let woken = Arc::new(Woken::default());
         let mut receiving = pin!(subscriber.recv());

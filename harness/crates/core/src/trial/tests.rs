@@ -13,40 +13,29 @@ use crate::client::null::Null;
 use crate::event::Event;
 use crate::ledger::{Ledger, ProducerLedger};
 use crate::plan::{Plan, Shard};
-use crate::profile::{MessageIds, Profile};
+use crate::profile::Profile;
 use crate::recorder::{AckRecorder, SendRecorder, WindowClock, Windows};
 
-pub(crate) fn spec(profile: &str) -> TrialSpec {
-    TrialSpec {
-        subject: "null".to_owned(),
-        index: 0,
-        position: 0,
-        profile: Arc::new(Profile::parse(profile, "test").unwrap()),
-        seed: 1,
-        shard: Shard::WHOLE,
-        first_topic: 0,
-        trial_id: 77,
-        message_ids: MessageIds::None,
-        embedded: true,
-    }
+pub(crate) fn spec(profile: &str) -> TrialConfig {
+    TrialConfig { trial_id: 77, ..TrialConfig::standalone("null", Profile::parse(profile, "test").unwrap()) }
 }
 
-pub(crate) fn plan(spec: &TrialSpec) -> Arc<Plan> {
+pub(crate) fn plan(spec: &TrialConfig) -> Arc<Plan> {
     Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).unwrap())
 }
 
-fn run_null(profile: &str) -> TrialOutcome {
+fn run_null(profile: &str) -> Measurement {
     let spec = spec(profile);
-    run(&Arc::new(Null::default()), &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap()
+    run(&[Arc::new(Null::default())], &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap()
 }
 
 /// Runs `phases` over a memory queue that blocks publishers at `capacity`; also returns the trial's warnings.
-fn run_bounded(capacity: usize, phases: &str) -> (TrialOutcome, Vec<String>) {
+fn run_bounded(capacity: usize, phases: &str) -> (Measurement, Vec<String>) {
     let spec = spec(&format!("name = 'bounded'\n[workload]\npayload = '128B'\n{phases}"));
     let config = MemoryConfig { capacity, full: FullPolicy::Wait, ..MemoryConfig::default() };
     let queue = Arc::new(Memory::<Message>::open(config).unwrap());
     let mut warnings = Vec::new();
-    let outcome = run(&queue, &plan(&spec), &spec, &CancellationToken::new(), &mut |event| {
+    let outcome = run(&[queue], &plan(&spec), &spec, &CancellationToken::new(), &mut |event| {
         if let Event::Warning { text } = event {
             warnings.push(text);
         }
@@ -193,7 +182,10 @@ phase = [{ name = "steady", model = "open", rate = "10k/s", duration = "200ms" }
     assert_eq!((phase.end_to_end_us.count, outcome.trial.delivery.duplicated), (2_000, 0));
     assert!(phase.schedule_lag_us.p95 > 4_500.0, "{:?}", phase.schedule_lag_us);
     assert!(phase.end_to_end_us.p95 > 4_500.0, "{:?}", phase.end_to_end_us);
-    assert_eq!(phase.extra["pacing"], serde_json::json!({ "spins": false, "slack_us": 5_000 }));
+    assert_eq!(
+        serde_json::to_value(phase.pacing).unwrap(),
+        serde_json::json!({ "spins": false, "slack_us": 5_000 })
+    );
 }
 
 #[test]
@@ -216,7 +208,7 @@ duration = "200ms"
 "#;
     let (outcome, _) = run_bounded(1, phases);
     let phase = &outcome.trial.phases[0];
-    assert!(phase.extra["blocked"].as_u64() > Some(0), "{phase:?}");
+    assert!(phase.blocked > 0, "{phase:?}");
     assert_eq!(phase.load_verdict, LoadVerdict::OfferedRateNotReached, "{phase:?}");
     assert!(phase.schedule_lag_us.p99 > phase.service_us.p99, "the wait is before the sending: {phase:?}");
 }
@@ -249,7 +241,7 @@ duration = "200ms"
 fn a_stop_ends_a_long_trial_early_with_what_was_measured() {
     let spec = spec(&OPEN.replace("500ms", "1h"));
     let stop = CancellationToken::new();
-    let outcome = run(&Arc::new(Null::default()), &plan(&spec), &spec, &stop, &mut |event| {
+    let outcome = run(&[Arc::new(Null::default())], &plan(&spec), &spec, &stop, &mut |event| {
         if let Event::Progress(snapshot) = event
             && snapshot.acknowledged > 100
         {
@@ -271,8 +263,7 @@ fn a_stop_ends_a_long_trial_early_with_what_was_measured() {
 fn every_topic_has_producers_groups_and_consumers_of_its_own() {
     let spec = spec(&OPEN.replace("producers = 2", "producers = 2\ntopics = 3"));
     let topics: Vec<_> = (0..3).map(|_| Arc::new(Null::default())).collect();
-    let outcome =
-        run_topics(&topics, &plan(&spec), &spec, &CancellationToken::new(), None, &mut |_| {}).unwrap();
+    let outcome = run(&topics, &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
     let delivery = &outcome.trial.delivery;
     assert_eq!(outcome.ledger.producers.len(), 6);
     assert_eq!(outcome.ledger.consumers.len(), 12, "three topics, two groups, two consumers");
@@ -287,19 +278,19 @@ fn every_topic_has_producers_groups_and_consumers_of_its_own() {
 #[test]
 fn a_consumer_group_belongs_to_one_topic_of_one_trial() {
     let ours = spec(OPEN);
-    let name = |spec: &TrialSpec, topic: u16, group| {
+    let name = |spec: &TrialConfig, topic: u16, group| {
         subscription(spec.trial_id, spec.first_topic + topic, group).group
     };
     assert_eq!(name(&ours, 0, 1), "qb-000000000000004d-topic-0-group-1");
-    let second = TrialSpec { shard: Shard { index: 1, of: 2 }, ..ours.clone() };
+    let second = TrialConfig { shard: Shard { index: 1, of: 2 }, ..ours.clone() };
     assert_eq!(
         name(&second, 0, 1),
         name(&ours, 0, 1),
         "shards share the groups of the topics that they share"
     );
-    let apart = TrialSpec { first_topic: 3, ..second };
+    let apart = TrialConfig { first_topic: 3, ..second };
     assert_eq!(name(&apart, 0, 1), name(&ours, 3, 1), "and no others");
-    let others = TrialSpec { trial_id: 78, ..ours.clone() };
+    let others = TrialConfig { trial_id: 78, ..ours.clone() };
     assert_ne!(name(&others, 0, 1), name(&ours, 0, 1), "another trial has groups of its own");
 }
 
@@ -348,7 +339,7 @@ fn a_generator_that_skips_is_caught_with_the_exact_count() {
             after: parts::OwnUsage::default(),
         };
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(Null::default().promise(), 0);
-        parts::assemble(collected, &plan, &spec.clone().into(), 0, &judge, &mut |_| {}).unwrap().trial
+        parts::assemble(collected, &plan, &spec, 0, &judge, &mut |_| {}).unwrap().trial
     };
     let honest = outcome_without(&[]);
     assert_eq!(honest.phases[0].unsent, 0);

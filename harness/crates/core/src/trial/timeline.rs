@@ -282,7 +282,7 @@ mod tests {
             "name = 't'\nworkload = { payload = '128B' }\n\
              phase = [{ name = 'load', model = 'open', rate = '100/s', duration = '4s' }]",
         );
-        let clock = WindowClock::of(&spec.profile, 0);
+        let clock = WindowClock::for_profile(&spec.profile, 0);
         clock.start(0);
         let mut recorder = AckRecorder::new(1, Windows::new(clock));
         // The server stops for good after 2 s.

@@ -69,7 +69,6 @@ pub(crate) fn run_beside(
         first_topic: spec.first_topic + spec.profile.queues(),
         user_code: UserCode::default(),
         load_end: LoadEnd::default(),
-        live: Arc::default(),
         counters: Arc::default(),
         ..spec.clone()
     };

@@ -18,7 +18,7 @@ use super::producer::{ProducerResult, ProducerThread};
 use super::threads::{self, Connecting};
 use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
-use crate::event::{Event, Live, Snapshot, Step};
+use crate::event::{Event, Snapshot, Step};
 use crate::ledger::SeqSet;
 use crate::plan::Plan;
 use crate::recorder::{Progress, WindowClock};
@@ -60,7 +60,7 @@ impl WorkerPool {
         let stop_on_error = signals.stop.clone().drop_guard();
         let (consumers, turns) = Setup { topics, plan, trial, windows, clocks, signals: &signals }.start()?;
         let clients = turns.len() + usize::from(workload.all_producers());
-        let mut preparation = Preparation::new(trial, Step::Connecting, clients);
+        let mut preparation = Preparation::new(Step::Connecting, clients);
         let patience = SETTLE_DEADLINE + topics[0].receivers().start_up();
         let subscribing = Connecting { turns, threads: consumers.len(), what: "subscribe", patience, stop };
         subscribing.run(|| preparation.advance(events)).await?;
@@ -103,15 +103,18 @@ impl WorkerPool {
             unknown: self.unknown(),
             emptied: false,
             rate_per_s: 0.0,
-            p95_us: self.recent_p95_us(),
+            p95_us: highest_us(self.consumers.iter().map(|consumer| &*consumer.recent_p95_ns)),
+            backlog: self.backlog(),
+            preparing: None,
         }
     }
 
-    pub(super) fn live(&self) -> Live {
+    /// What was sent, has not failed, and is not yet received, as a mean of the groups.
+    fn backlog(&self) -> i64 {
         let failed = self.sum(|p| &p.outcomes.progress.failed) + self.unknown();
-        let open = self.sent().saturating_sub(failed).cast_signed();
-        let p95_us = highest_us(self.consumers.iter().map(|consumer| &*consumer.recent_p95_ns));
-        Live::new(p95_us, open - (self.received() / u64::from(self.groups.max(1))).cast_signed())
+        let owed = self.sent().saturating_sub(failed);
+        let received_by_each_group = self.received() / u64::from(self.groups.max(1));
+        owed.cast_signed() - received_by_each_group.cast_signed()
     }
 
     pub(super) fn sent(&self) -> u64 {
@@ -171,10 +174,6 @@ impl WorkerPool {
                 (0..self.groups).all(|group| ledger.acknowledged().len_without(of_group(group)) == 0)
             })
         })
-    }
-
-    fn recent_p95_us(&self) -> Option<f64> {
-        highest_us(self.producers.iter().map(|thread| &*thread.recent_p95_ns))
     }
 
     pub(super) fn arrival(&self) -> Arrival {

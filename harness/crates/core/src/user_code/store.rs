@@ -16,6 +16,7 @@ use super::Supervisor;
 /// eight keys. `LoadTest::store` says which bugs it looks for.
 ///
 /// The futures need not be `Send`. They run within the runtime of your test.
+#[warn(missing_docs)]
 pub trait Store: Send + Sync + 'static {
     /// The value of `key`, or `None` if it has none.
     ///
@@ -74,6 +75,7 @@ impl<S: Store> Store for Arc<S> {
 /// Why a call of a [`Store`] failed. If you are not sure which it is, it is [`unknown`](Self::unknown).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(transparent)]
+#[warn(missing_docs)]
 pub struct StoreError(Failure);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -86,6 +88,7 @@ pub enum Failure {
     NoSwaps,
 }
 
+#[warn(missing_docs)]
 impl StoreError {
     /// The call had no effect, and never will. If a read returns the value of a refused write, the test fails.
     pub fn refused(text: impl Display) -> Self {

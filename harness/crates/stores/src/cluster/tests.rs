@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 
 use queuebench_cluster::placement::partition_of;
 use queuebench_harness::event::Event;
-use queuebench_harness::plan::{Plan, Shard};
-use queuebench_harness::profile::{MessageIds, Profile};
-use queuebench_harness::trial::TrialSpec;
+use queuebench_harness::plan::Plan;
+use queuebench_harness::profile::Profile;
+use queuebench_harness::trial::TrialConfig;
 use queuebench_model::{DeliveryVerdict, Trial};
 use tokio_util::sync::CancellationToken;
 
@@ -134,18 +134,7 @@ fn trial(lies: &[Lie]) -> (Trial, Vec<String>) {
         catch_up_ms: 300,
         ..ClusterConfig::default()
     };
-    let spec = TrialSpec {
-        subject: "liar".to_owned(),
-        index: 0,
-        position: 0,
-        profile: Arc::new(Profile::parse(PROFILE, "test").expect("a profile")),
-        seed: 1,
-        shard: Shard::WHOLE,
-        first_topic: 0,
-        trial_id: 1,
-        message_ids: MessageIds::None,
-        embedded: true,
-    };
+    let spec = TrialConfig::standalone("liar", Profile::parse(PROFILE, "test").expect("a profile"));
     let plan = Arc::new(Plan::new(&spec.profile, spec.seed, spec.shard).expect("a plan"));
     let mut warnings = Vec::new();
     let mut hear = |event| {
@@ -153,8 +142,8 @@ fn trial(lies: &[Lie]) -> (Trial, Vec<String>) {
             warnings.push(text);
         }
     };
-    let outcome = super::run(&config, &plan, &spec, &CancellationToken::new(), &mut hear);
-    (outcome.expect("a trial").trial.into(), warnings)
+    let outcome = super::measure(&config, &plan, &spec, &CancellationToken::new(), &mut hear);
+    (outcome.expect("a trial").trial, warnings)
 }
 
 #[test]

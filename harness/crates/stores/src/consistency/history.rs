@@ -43,11 +43,6 @@ pub enum Completion {
     Unknown,
 }
 
-// A re-export, because `use Outcome::…` cannot import variants through a type alias.
-/// Deprecated name of [`Completion`].
-#[deprecated(note = "renamed to `Completion`")]
-pub use self::Completion as Outcome;
-
 /// One operation of one sequential process. A key whose values are each written once is checked fastest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,6 +1,5 @@
 //! The shards of one trial while they work: starts them, passes on their events and orders, and ends them in time.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::{STOP_LIMIT, ShardFailure, TrialContext};
 use crate::clock::{self, Nanos};
-use crate::event::{Event, Live, Order, Update};
+use crate::event::{Event, Order, Update};
 use crate::plan::Shard;
 use crate::profile::EndOrder;
 use crate::run::experiment::{Isolation, time_limit};
@@ -48,7 +47,6 @@ pub(super) struct Crew<'a> {
     pub(super) sampler: Sampler,
     pub(super) warnings: Vec<String>,
     pub(super) started_ns: Nanos,
-    live_by_shard: BTreeMap<usize, Live>,
     is_draining: bool,
     is_stopping: bool,
     /// The first failure is the cause of all later ones.
@@ -82,7 +80,6 @@ impl<'a> Crew<'a> {
             sampler: Sampler::new((context.pids)(), context.tasks.clone()).on_device(context.device.clone()),
             warnings: Vec::new(),
             started_ns: 0,
-            live_by_shard: BTreeMap::new(),
             is_draining: false,
             is_stopping: false,
             failure: None,
@@ -228,12 +225,7 @@ impl<'a> Crew<'a> {
         if let Some(metrics) = self.context.metrics {
             metrics.observe(index, &update);
         }
-        if let Some(live) = update.live {
-            self.live_by_shard.insert(index, live);
-            self.context
-                .bar
-                .set_live(self.live_by_shard.values().copied().fold(Live::default(), Live::merged));
-        }
+
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.observe(index, &update.event, Instant::now());
             if self.shards.len() == 1 && !self.is_stopping && matches!(update.event, Event::Waiting { .. }) {

@@ -71,7 +71,6 @@ pub(crate) fn unread_stage(name: &str, error: &dyn std::fmt::Display) -> String 
 ///
 /// # Errors
 /// Says which name is wrong, or why the broker does not answer.
-#[doc(hidden)]
 pub async fn check_names(config: &ServiceConfig, broker: &QueueConfig) -> Result<(), QueueError> {
     Groups::find(config, broker, &config.destination(false)).await.map(drop)
 }

@@ -11,7 +11,6 @@ const CHARS_MAX: usize = 300;
 const FIELDS_MAX: usize = 20;
 
 /// One of our own messages, or a result for one. Bytes that are no printable text are escaped.
-#[doc(hidden)]
 pub fn show(message: &Message) -> Vec<String> {
     let mut lines = Vec::new();
     if !message.key.is_empty() {

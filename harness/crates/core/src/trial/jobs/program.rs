@@ -34,6 +34,7 @@ const EXIT_LIMIT: Duration = Duration::from_secs(1);
 /// The job's producer and sequence, and a number: a worker may have several attempts at one job.
 type WorkKey = (u16, u64, u64);
 
+/// An attempt that a worker has started, and not ended.
 struct InWork {
     connection: usize,
     attempt: Attempt,
@@ -49,6 +50,7 @@ enum State {
     Killed,
 }
 
+/// Runs one of the program's workers, and counts its jobs.
 struct Supervisor<'a> {
     program: &'a Program,
     jobs: &'a Jobs,
@@ -92,7 +94,9 @@ pub(in crate::trial) async fn run(program: &Program, jobs: &Jobs, task: Consumer
 impl Supervisor<'_> {
     /// Tells the trial not to wait for this consumer any longer.
     fn release_load(&mut self) {
-        let _ = self.ready.take().map(|ready| ready.send(Ok(())));
+        if let Some(ready) = self.ready.take() {
+            let _ = ready.send(Ok(()));
+        }
     }
 
     /// Starts the worker when it joins, and again after a kill or a fault of its server, as a process manager would.
@@ -112,16 +116,7 @@ impl Supervisor<'_> {
             self.state = State::Running;
             match stop.run_until_cancelled(self.follow(&mut process)).await {
                 Some(Ok(())) => {
-                    self.interrupt(|_| true);
-                    let at = self.jobs.plan_clock.planned_at(clock::now());
-                    if self.state == State::Running {
-                        match restarts.take(at) {
-                            Ok(rest) => rest_of_fault = Some(rest),
-                            Err(what) => return Err(process.blame(what).await),
-                        }
-                    }
-                    self.program.activity.lock().changed = clock::now();
-                    process.log_exit(at).await;
+                    rest_of_fault = self.after_exit(process, &mut restarts).await?;
                     if rest_of_fault.is_some() {
                         stop.run_until_cancelled(sleep(restarts::PAUSE)).await;
                     }
@@ -141,6 +136,27 @@ impl Supervisor<'_> {
         Ok(())
     }
 
+    /// Ends the attempts of a process that has exited. If it did so by itself, a fault must explain that: the result is then how much
+    /// longer that fault is to last.
+    async fn after_exit(
+        &mut self,
+        process: Process,
+        restarts: &mut Restarts,
+    ) -> Result<Option<Duration>, String> {
+        self.interrupt(|_| true);
+        let at = self.jobs.plan_clock.planned_at(clock::now());
+        let mut rest_of_fault = None;
+        if self.state == State::Running {
+            match restarts.take(at) {
+                Ok(rest) => rest_of_fault = Some(rest),
+                Err(what) => return Err(process.blame(what).await),
+            }
+        }
+        self.program.activity.lock().changed = clock::now();
+        process.log_exit(at).await;
+        Ok(rest_of_fault)
+    }
+
     /// Whether no worker has written `started`, although nothing else went wrong. That is a fault of the adapter.
     fn are_all_mute(&self) -> bool {
         self.program.activity.lock().changed == 0
@@ -149,6 +165,7 @@ impl Supervisor<'_> {
             && !self.program.failure.stop.is_cancelled()
     }
 
+    /// Waits until this consumer is to start. The load does not wait for one that comes later.
     async fn until_joined(&mut self) {
         if let Some(time) = self.jobs.members[usize::from(self.spec.index)].joins {
             self.release_load();
@@ -159,21 +176,21 @@ impl Supervisor<'_> {
         }
     }
 
+    /// When this consumer leaves; `None` if it stays, or while that time's segment has not begun.
     fn leaves(&self) -> Option<Nanos> {
         self.jobs.plan_clock.time_of(self.jobs.members[usize::from(self.spec.index)].leaves?)
     }
 
     /// Follows a process until it has ended.
     async fn follow(&mut self, process: &mut Process) -> Result<(), String> {
-        let (jobs, program) = (self.jobs, self.program);
+        let jobs = self.jobs;
+        let program = self.program;
         loop {
             // The time of a signal is known once its segment has begun.
             let next_segment = jobs.plan_clock.until_next_segment();
             let wake = self.signal_if_due(process);
-            let woken = async {
-                sleep(Duration::from_nanos(wake?.saturating_sub(clock::now()))).await;
-                Some(())
-            };
+            let until_wake =
+                async { sleep(Duration::from_nanos(wake.unwrap_or(0).saturating_sub(clock::now()))).await };
             tokio::select! {
                 biased;
                 () = next_segment => {}
@@ -182,7 +199,7 @@ impl Supervisor<'_> {
                     Heard::Exited if self.ready.is_none() => return Ok(()),
                     heard => self.hear(heard)?,
                 },
-                Some(()) = woken => {}
+                () = until_wake, if wake.is_some() => {}
             }
         }
     }
@@ -197,7 +214,10 @@ impl Supervisor<'_> {
                 self.state = State::Stopping(now + clock::nanos(self.program.launcher.config.stop_timeout.0));
                 Some(now)
             }
-            State::Running => self.kill_if_due(process, now).into_iter().chain(self.leaves()).min(),
+            State::Running => {
+                let next_kill = self.kill_if_due(process, now);
+                [next_kill, self.leaves()].into_iter().flatten().min()
+            }
             State::Stopping(end) if now < end => Some(end),
             State::Stopping(_) => {
                 process.kill();
@@ -209,6 +229,8 @@ impl Supervisor<'_> {
         }
     }
 
+    /// Carries out the next `kill-consumer` fault, if it is due and this worker is its victim. Otherwise returns when to look again.
+    ///
     /// A kill hits the first worker that is in the middle third of a job. Earlier, a framework that acknowledges at the
     /// start might not have done so. Later, the job might end first.
     fn kill_if_due(&mut self, process: &Process, now: Nanos) -> Option<Nanos> {
@@ -235,6 +257,7 @@ impl Supervisor<'_> {
         None
     }
 
+    /// Acts on one thing that the worker did. An error says what it did wrong.
     fn hear(&mut self, heard: Heard) -> Result<(), String> {
         match heard {
             Heard::Line(_, Line::Ready { .. }) => self.release_load(),
@@ -253,13 +276,15 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// The envelope and CRC of a job of this trial.
+    /// The envelope and CRC of a job; `None` unless it is one of this trial.
     fn open(&self, id: &JobId) -> Result<Option<(Envelope, u32)>, String> {
-        Ok(id.open(self.trial.trial_id)?.filter(|(job, _)| {
-            self.spec.ledger.lock().expects(job) && usize::from(job.phase) < self.trial.profile.phases.len()
-        }))
+        let Some((job, crc)) = id.open(self.trial.trial_id)? else { return Ok(None) };
+        let is_planned =
+            self.spec.ledger.lock().expects(&job) && usize::from(job.phase) < self.trial.profile.phases.len();
+        Ok(if is_planned { Some((job, crc)) } else { None })
     }
 
+    /// The worker wrote `started`, with the `crc` of the body that it got.
     fn start(&mut self, connection: usize, id: &JobId, crc: u32, at_us: Option<u64>) -> Result<(), String> {
         let Some((message, sent_crc)) = self.open(id)? else {
             self.spec.ledger.lock().stray_one();
@@ -286,7 +311,8 @@ impl Supervisor<'_> {
                 route.serve(None, message.due.max(self.busy_until).min(began), began);
             }
         }
-        let (work, is_altered) = (clock::nanos(work), crc != sent_crc);
+        let work = clock::nanos(work);
+        let is_altered = crc != sent_crc;
         if is_altered {
             self.spec.ledger.lock().corrupted_one();
             self.spec.ledger.lock().trail.note(&message, Unusual::Altered, began, None);
@@ -307,16 +333,25 @@ impl Supervisor<'_> {
     /// Takes the attempt at a job that most likely ended at `at`: the latest one that has had the time for its work. An
     /// earlier one may have raised without a word.
     fn take_attempt(&mut self, job: &Envelope, connection: Option<usize>, at: Nanos) -> Option<InWork> {
-        let all =
-            self.in_work.range((job.producer, job.sequence, 0)..=(job.producer, job.sequence, u64::MAX));
-        let mut own = all.filter(|(_, it)| connection.is_none_or(|connection| it.connection == connection));
-        let due = own
-            .clone()
-            .rfind(|(_, it)| it.attempt.began + it.work <= at + CLOCK_TOLERANCE && it.attempt.began <= at);
-        let key = *due.or_else(|| own.next())?.0;
+        let mut earliest = None;
+        let mut latest_with_time = None;
+        for (&key, in_work) in
+            self.in_work.range((job.producer, job.sequence, 0)..=(job.producer, job.sequence, u64::MAX))
+        {
+            if connection.is_some_and(|connection| connection != in_work.connection) {
+                continue;
+            }
+            earliest.get_or_insert(key);
+            let began = in_work.attempt.began;
+            if began <= at && began + in_work.work <= at + CLOCK_TOLERANCE {
+                latest_with_time = Some(key);
+            }
+        }
+        let key = latest_with_time.or(earliest)?;
         self.in_work.remove(&key)
     }
 
+    /// The worker wrote `done`.
     fn finish(&mut self, connection: usize, id: &JobId, at_us: Option<u64>) -> Result<(), String> {
         let Some((message, _)) = self.open(id)? else { return Ok(()) };
         let InWork { attempt, is_altered, .. } = self
@@ -338,10 +373,13 @@ impl Supervisor<'_> {
         Ok(())
     }
 
+    /// The worker wrote `failed`.
+    ///
     /// A framework may report a failure from another process than the job's, or before the job could write `started`.
     fn fail(&mut self, connection: usize, id: &JobId, why: &str, at_us: Option<u64>) -> Result<(), String> {
         let Some((message, _)) = self.open(id)? else { return Ok(()) };
-        let (at, end) = (checked_time(at_us, message.due)?, AttemptEnd::Failed(quoted(why).into()));
+        let at = checked_time(at_us, message.due)?;
+        let end = AttemptEnd::Failed(quoted(why).into());
         let job = self.take_attempt(&message, Some(connection), at);
         match job.or_else(|| self.take_attempt(&message, None, at)) {
             Some(InWork { attempt, .. }) => self.end(&attempt, at.max(attempt.began), end),
@@ -366,7 +404,9 @@ impl Supervisor<'_> {
             let mut activity = self.program.activity.lock();
             let end = match self.state {
                 // It raised long ago, and another attempt has done its job.
-                _ if attempt.began + work < now && activity.jobs.is_done(key.0, key.1) => {
+                _ if attempt.began + work < now
+                    && activity.jobs.is_done(attempt.message.producer, attempt.message.sequence) =>
+                {
                     AttemptEnd::Unreported
                 }
                 State::Running => AttemptEnd::HungUp,
@@ -381,7 +421,8 @@ impl Supervisor<'_> {
 
     /// Notes how an attempt ended.
     fn end(&self, attempt: &Attempt, at: Nanos, end: AttemptEnd) {
-        let (message, is_done) = (&attempt.message, end == AttemptEnd::Done);
+        let message = &attempt.message;
+        let is_done = end == AttemptEnd::Done;
         if !is_done {
             self.jobs.tally.lock().abandon();
         }
@@ -398,7 +439,8 @@ impl Supervisor<'_> {
     /// Enters an attempt that ended at `at`. Returns whether it was the first to finish its job.
     fn count(&mut self, attempt: &Attempt, at: Nanos) -> bool {
         self.busy_until = self.busy_until.max(at);
-        let (message, mut tally) = (&attempt.message, self.jobs.tally.lock());
+        let message = &attempt.message;
+        let mut tally = self.jobs.tally.lock();
         if let Some(phase) = self.jobs.current_phase() {
             tally.phases[phase].busy_s[attempt.consumer] += clock::seconds(at - attempt.began);
         }

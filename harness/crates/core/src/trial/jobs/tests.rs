@@ -9,22 +9,19 @@ use crate::client::null::Null;
 use crate::clock::Nanos;
 use crate::envelope::Envelope;
 use crate::trial::tests::{plan, spec};
-use crate::trial::{TrialSpec, run_topics};
+use crate::trial::{TrialConfig, run};
 
 const OPEN: &str = "model = 'open', rate = '2k/s', duration = '500ms'";
 
-fn spec_of(phase: &str, keys: &str) -> TrialSpec {
+fn spec_of(phase: &str, keys: &str) -> TrialConfig {
     spec(&format!(
         "name = 'a'\nworkload = {{ payload = '64B', consumers = 2 }}\nphase = [{{ name = 'a', {phase} }}]\nconsumer = {{ {keys} }}"
     ))
 }
 
-fn run_over<Q: Queue>(open: fn() -> Q, spec: &TrialSpec) -> (Trial, ConsumerFigures) {
+fn run_over<Q: Queue>(open: fn() -> Q, spec: &TrialConfig) -> (Trial, ConsumerFigures) {
     let queues: Vec<_> = (0..spec.profile.queues()).map(|_| Arc::new(open())).collect();
-    let trial = run_topics(&queues, &plan(spec), spec, &CancellationToken::new(), None, &mut |_| {})
-        .unwrap()
-        .trial
-        .decode();
+    let trial = run(&queues, &plan(spec), spec, &CancellationToken::new(), &mut |_| {}).unwrap().trial;
     let figures = trial.phases[0].consumers.clone().unwrap();
     (trial, figures)
 }
@@ -93,7 +90,7 @@ fn attempt(sequence: u64, deliveries: u32, began: Nanos) -> Attempt {
 
 fn tally(keys: &str, limit: Option<Limit>) -> Tally {
     let spec = spec_of(OPEN, keys);
-    Tally::new(spec.profile.consumer().unwrap(), 2, limit, &plan(&spec), &spec.clone().into())
+    Tally::new(spec.profile.consumer().unwrap(), 2, limit, &plan(&spec), &spec)
 }
 
 /// Delivers these sequences of one key to two consumers in turn.
@@ -162,16 +159,14 @@ fn a_delivery_limit_excuses_only_what_it_can_explain() {
     let spec = spec_of(OPEN, "");
     let queue = Arc::new(memory());
     let mut outcome =
-        crate::trial::run(&queue, &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
+        run(&[Arc::clone(&queue)], &plan(&spec), &spec, &CancellationToken::new(), &mut |_| {}).unwrap();
     outcome.ledger.consumers.clear();
     let all = outcome.trial.delivery.acknowledged;
     let mut judge = |used_up, may_be_used_up| {
         let setting = "most = 3".to_owned();
-        outcome.trial.edit(|trial| {
-            trial.delivery_limit =
-                Some(DeliveryLimit { setting, early_dead_letters: 0, used_up, may_be_used_up })
-        });
-        outcome.ledger.judge_trial(&mut outcome.trial, queue.promise(), 1);
+        outcome.trial.delivery_limit =
+            Some(DeliveryLimit { setting, early_dead_letters: 0, used_up, may_be_used_up });
+        outcome.ledger.add_to(&mut outcome.trial, queue.promise(), 1);
         outcome.trial.outcome()
     };
     assert_eq!(judge(all, Some(all)), Outcome::Kept);

@@ -32,7 +32,7 @@ impl Load {
         let folder = tempfile::tempdir().unwrap();
         let mut spec = crate::trial::tests::spec(&case.profile(folder.path()));
         spec.seed = case.seed;
-        Self { plan: crate::trial::tests::plan(&spec), config: spec.into() }
+        Self { plan: crate::trial::tests::plan(&spec), config: spec }
     }
 
     /// The phase and the due time of each message.

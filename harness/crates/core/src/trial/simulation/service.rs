@@ -72,7 +72,7 @@ fn run(case: &Case, messages: &[Message]) -> Run {
     let plan = crate::trial::tests::plan(&spec);
     let trial_config = TrialConfig::from(spec);
     let config = service_config(case);
-    let window_clock = WindowClock::of_server(&trial_config.profile, 0);
+    let window_clock = WindowClock::for_server(&trial_config.profile, 0);
     window_clock.start(0);
     let windows = || Windows::new(window_clock.clone());
 
