@@ -1,4 +1,4 @@
-//! Time: the system's monotonic clock in nanoseconds, and sleeps that end on time.
+//! Time: the system's monotonic clock in nanoseconds, and a timer that ends on time.
 //!
 //! All processes of one machine share this clock, so a due time written by one is comparable in another.
 //! No wall clock enters a result.

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 /// The upper bounds of the buckets, from 10 µs to 100 s. One more bucket takes all above.
 pub const BOUNDS_NS: [u64; 43] = {
     let steps = [10_000, 15_000, 20_000, 30_000, 50_000, 70_000];
-    let (mut bounds, mut index) = ([0; 43], 0);
+    let mut bounds = [0; 43];
+    let mut index = 0;
     while index < bounds.len() {
         bounds[index] = if index < steps.len() { steps[index] } else { 10 * bounds[index - steps.len()] };
         index += 1;
@@ -31,7 +32,7 @@ pub struct Buckets {
 
 impl Buckets {
     /// Takes ascending values in nanoseconds, each with its count.
-    fn of(values: impl IntoIterator<Item = (u64, u64)>) -> Self {
+    fn from_values(values: impl IntoIterator<Item = (u64, u64)>) -> Self {
         let mut up_to = Vec::new();
         let mut total = 0;
         let mut sum_ns = 0_u128;
@@ -43,6 +44,14 @@ impl Buckets {
             sum_ns += u128::from(value) * u128::from(count);
         }
         Self { up_to, sum_us: u64::try_from(sum_ns / 1_000).unwrap_or(u64::MAX) }
+    }
+
+    /// Those of the histogram with this `key`; empty if there is none.
+    fn from_record(histograms: &Histograms, key: &Key) -> Self {
+        let Some(histogram) = histograms.unpacked(key) else { return Self::default() };
+        Self::from_values(
+            histogram.iter_recorded().map(|step| (step.value_iterated_to(), step.count_at_value())),
+        )
     }
 
     /// How many are in this bucket or a lower one.
@@ -81,20 +90,20 @@ pub struct Counts {
 impl Counts {
     /// Those of a phase in the record of a subject's trial.
     pub fn of_record(subject: &str, trial: u32, phase: &Phase, histograms: &Histograms) -> Self {
-        let buckets = |kind| match histograms.unpacked(&Key::new(subject, trial, &phase.name, kind)) {
-            Some(histogram) => Buckets::of(
-                histogram.iter_recorded().map(|value| (value.value_iterated_to(), value.count_at_value())),
-            ),
-            None => Buckets::default(),
-        };
         Self {
             offered: phase.schedule_lag_us.count + phase.unsent,
             acknowledged: phase.response_us.count.saturating_sub(phase.timed_out),
             delivered: phase.end_to_end_us.count,
             rejected: phase.errors,
             unknown: phase.unknown,
-            response: buckets(Kind::Response),
-            end_to_end: buckets(Kind::EndToEnd),
+            response: Buckets::from_record(
+                histograms,
+                &Key::new(subject, trial, &phase.name, Kind::Response),
+            ),
+            end_to_end: Buckets::from_record(
+                histograms,
+                &Key::new(subject, trial, &phase.name, Kind::EndToEnd),
+            ),
         }
     }
 
@@ -170,7 +179,7 @@ impl Arrivals {
     fn take_latencies(&self) -> Buckets {
         let bounds = BOUNDS_NS.into_iter().chain([u64::MAX]);
         let counts = bounds.zip(self.buckets.iter().map(take)).filter(|(_, count)| *count > 0);
-        Buckets { sum_us: take(&self.sum_us), ..Buckets::of(counts) }
+        Buckets { sum_us: take(&self.sum_us), ..Buckets::from_values(counts) }
     }
 }
 
@@ -183,13 +192,13 @@ impl Counters {
         Self((0..phases).map(|_| PhaseCounters::default()).collect())
     }
 
-    pub(crate) fn of(&self, phase: usize) -> Option<&PhaseCounters> {
+    pub(crate) fn of_phase(&self, phase: usize) -> Option<&PhaseCounters> {
         self.0.get(phase)
     }
 
     /// Notes that a phase has offered `in_all` messages so far.
     pub(crate) fn offer(&self, phase: usize, in_all: u64) {
-        if let Some(counters) = self.of(phase) {
+        if let Some(counters) = self.of_phase(phase) {
             let before = counters.offered_in_all.fetch_max(in_all, Ordering::Relaxed);
             counters.offered.fetch_add(in_all.saturating_sub(before), Ordering::Relaxed);
         }

@@ -17,6 +17,8 @@
 //!
 //! It lies in front of the body, unless the profile has the [`Stamp`] in a header.
 
+use std::ops::Range;
+
 use bytes::BytesMut;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -24,13 +26,25 @@ use crate::clock::Nanos;
 
 mod stamp;
 
-pub use stamp::is_of_a_run;
-pub use stamp::{HEADER_NAME, Stamp};
+pub use stamp::{HEADER_NAME, Stamp, is_of_a_run};
 
 /// Bytes in front of every body; no payload can be smaller.
 pub const LEN: usize = 48;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"QBM1");
+
+/// Where each field begins. The checksum covers all from the trial id on.
+mod offset {
+    pub(super) const CHECKSUM: usize = 0;
+    pub(super) const TRIAL_ID: usize = 8;
+    pub(super) const SEQUENCE: usize = 16;
+    pub(super) const DUE: usize = 24;
+    pub(super) const LENGTH: usize = 32;
+    pub(super) const KEY: usize = 36;
+    pub(super) const PRODUCER: usize = 40;
+    pub(super) const PHASE: usize = 42;
+    pub(super) const MAGIC: usize = 44;
+}
 
 /// The header of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,43 +83,47 @@ impl Envelope {
         let start = buffer.len();
         buffer.extend_from_slice(&self.head(body));
         buffer.extend_from_slice(body);
-        let checksum = xxh3_64(&buffer[start + 8..]);
-        buffer[start..start + 8].copy_from_slice(&checksum.to_le_bytes());
+        let checksum = xxh3_64(&buffer[start + offset::TRIAL_ID..]);
+        put(buffer, start + offset::CHECKSUM, checksum.to_le_bytes());
     }
 
-    /// Its bytes, without the checksum.
+    /// Its bytes in front of `body`, with the checksum left at 0.
     #[inline]
     fn head(&self, body: &[u8]) -> [u8; LEN] {
         let total = u32::try_from(LEN + body.len()).expect("profiles bound a payload far below 4 GiB");
         let mut head = [0_u8; LEN];
-        head[8..16].copy_from_slice(&self.trial_id.to_le_bytes());
-        head[16..24].copy_from_slice(&self.sequence.to_le_bytes());
-        head[24..32].copy_from_slice(&self.due.to_le_bytes());
-        head[32..36].copy_from_slice(&total.to_le_bytes());
-        head[36..40].copy_from_slice(&self.key.to_le_bytes());
-        head[40..42].copy_from_slice(&self.producer.to_le_bytes());
-        head[42..44].copy_from_slice(&self.phase.to_le_bytes());
-        head[44..48].copy_from_slice(&MAGIC.to_le_bytes());
+        put(&mut head, offset::TRIAL_ID, self.trial_id.to_le_bytes());
+        put(&mut head, offset::SEQUENCE, self.sequence.to_le_bytes());
+        put(&mut head, offset::DUE, self.due.to_le_bytes());
+        put(&mut head, offset::LENGTH, total.to_le_bytes());
+        put(&mut head, offset::KEY, self.key.to_le_bytes());
+        put(&mut head, offset::PRODUCER, self.producer.to_le_bytes());
+        put(&mut head, offset::PHASE, self.phase.to_le_bytes());
+        put(&mut head, offset::MAGIC, MAGIC.to_le_bytes());
         head
     }
 
     /// The trial id of one process among several that may follow the same plan. It keeps the upper half of the plan's.
     pub fn id_of_process(of_plan: u64, random: u64) -> u64 {
-        of_plan ^ random >> 32
+        of_plan ^ (random >> 32)
     }
 
     /// Whether a stray message comes from another process with the same plan.
     #[cold]
     pub(crate) fn is_of_same_plan(payload: &[u8], trial_id: u64) -> bool {
-        payload.len() >= LEN
-            && u32::from_le_bytes(array(payload, 44)) == MAGIC
-            && u64::from_le_bytes(array(payload, 8)) >> 32 == trial_id >> 32
+        if payload.len() < LEN || u32_at(payload, offset::MAGIC) != MAGIC {
+            return false;
+        }
+        // See `id_of_process`: the processes of one plan share the upper half of their ids.
+        u64_at(payload, offset::TRIAL_ID) >> 32 == trial_id >> 32
     }
 
     /// The producer and sequence that a corrupted payload names, if it still has this trial's id.
     pub(crate) fn claimed_identity(payload: &[u8], trial_id: u64) -> Option<(u16, u64)> {
-        (payload.len() >= LEN && u64::from_le_bytes(array(payload, 8)) == trial_id)
-            .then(|| (u16::from_le_bytes(array(payload, 40)), u64::from_le_bytes(array(payload, 16))))
+        if payload.len() < LEN || u64_at(payload, offset::TRIAL_ID) != trial_id {
+            return None;
+        }
+        Some((u16_at(payload, offset::PRODUCER), u64_at(payload, offset::SEQUENCE)))
     }
 
     /// Opens a received payload. A payload that carries this trial's id or our magic but fails its checksum
@@ -113,68 +131,109 @@ impl Envelope {
     pub fn open(payload: &[u8], trial_id: u64) -> Received {
         let Some((head, _)) = payload.split_at_checked(LEN) else {
             // A truncated message of ours still shows the id.
-            let ours = payload.get(8..16).is_some_and(|id| id == trial_id.to_le_bytes());
-            return if ours { Received::Corrupted } else { Received::Stray };
+            let is_ours = payload
+                .get(offset::TRIAL_ID..offset::SEQUENCE)
+                .is_some_and(|id| id == trial_id.to_le_bytes());
+            return if is_ours { Received::Corrupted } else { Received::Stray };
         };
-        Self::check(head, xxh3_64(&payload[8..]), payload.len(), trial_id)
+        Self::check(head, xxh3_64(&payload[offset::TRIAL_ID..]), payload.len(), trial_id)
     }
 
     /// Reads the `head` of a message that has this `checksum`, and this `length` with its head.
     #[inline]
     fn check(head: &[u8], checksum: u64, length: usize, trial_id: u64) -> Received {
-        let u64_at = |at: usize| u64::from_le_bytes(array(head, at));
-        let u32_at = |at: usize| u32::from_le_bytes(array(head, at));
-        let sound = u64_at(0) == checksum && usize::try_from(u32_at(32)) == Ok(length) && u32_at(44) == MAGIC;
-        let id = u64_at(8);
-        match (sound, id == trial_id) {
-            (true, true) => Received::Whole(Self {
-                trial_id,
-                sequence: u64_at(16),
-                due: u64_at(24),
-                key: u32_at(36),
-                producer: u16::from_le_bytes(array(head, 40)),
-                phase: u16::from_le_bytes(array(head, 42)),
-            }),
-            (true, false) => Received::Stray,
-            (false, true) => Received::Corrupted,
-            (false, false) if u32_at(44) == MAGIC => Received::Corrupted,
-            (false, false) => Received::Stray,
+        let has_magic = u32_at(head, offset::MAGIC) == MAGIC;
+        let is_intact = u64_at(head, offset::CHECKSUM) == checksum
+            && usize::try_from(u32_at(head, offset::LENGTH)) == Ok(length)
+            && has_magic;
+        let is_of_this_trial = u64_at(head, offset::TRIAL_ID) == trial_id;
+        if !is_intact {
+            // The damage may have hit either of the two.
+            return if is_of_this_trial || has_magic { Received::Corrupted } else { Received::Stray };
         }
+        if !is_of_this_trial {
+            return Received::Stray;
+        }
+        Received::Whole(Self {
+            trial_id,
+            sequence: u64_at(head, offset::SEQUENCE),
+            due: u64_at(head, offset::DUE),
+            key: u32_at(head, offset::KEY),
+            producer: u16_at(head, offset::PRODUCER),
+            phase: u16_at(head, offset::PHASE),
+        })
     }
 }
 
 const ID_LEN: usize = 36;
+/// Where a message's id has the digits of its trial, its producer and its sequence.
+const TRIAL_DIGITS: Range<usize> = 0..16;
+const PRODUCER_DIGITS: Range<usize> = 17..21;
+const SEQUENCE_DIGITS: Range<usize> = 22..ID_LEN;
+
+const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// A message's id: sixteen digits of the trial, four of the producer, fourteen of the sequence, two dashes.
 #[inline]
 pub(crate) fn message_id(trial: u64, producer: u16, sequence: u64) -> [u8; ID_LEN] {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut text = [b'-'; ID_LEN];
-    let mut write = |range: std::ops::Range<usize>, mut value: u64| {
-        for at in range.rev() {
-            text[at] = DIGITS[usize::from(value.to_le_bytes()[0] & 15)];
-            value >>= 4;
-        }
-    };
-    write(0..16, trial);
-    write(17..21, u64::from(producer));
-    write(22..36, sequence);
+    write_hex(&mut text[TRIAL_DIGITS], trial);
+    write_hex(&mut text[PRODUCER_DIGITS], u64::from(producer));
+    write_hex(&mut text[SEQUENCE_DIGITS], sequence);
     text
+}
+
+/// Fills `digits` with the lowest hexadecimal digits of `value`. It runs for each message, for which `format!` is too slow.
+#[inline]
+fn write_hex(digits: &mut [u8], mut value: u64) {
+    for digit in digits.iter_mut().rev() {
+        *digit = HEX_DIGITS[usize::from(value.to_le_bytes()[0] & 15)];
+        value >>= 4;
+    }
 }
 
 /// The producer and the sequence in a [`message_id`] of this trial; `None` for any other id.
 pub(crate) fn read_message_id(id: &str, trial: u64) -> Option<(u16, u64)> {
-    let number = |range| u64::from_str_radix(id.get(range)?, 16).ok();
-    if id.len() != ID_LEN || number(0..16)? != trial {
+    if id.len() != ID_LEN || read_hex(id, TRIAL_DIGITS)? != trial {
         return None;
     }
-    Some((u16::try_from(number(17..21)?).ok()?, number(22..36)?))
+    let producer = u16::try_from(read_hex(id, PRODUCER_DIGITS)?).ok()?;
+    let sequence = read_hex(id, SEQUENCE_DIGITS)?;
+    Some((producer, sequence))
 }
 
-fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    let mut out = [0; N];
-    out.copy_from_slice(&bytes[at..at + N]);
-    out
+/// The hexadecimal number at these `digits` of `text`.
+fn read_hex(text: &str, digits: Range<usize>) -> Option<u64> {
+    u64::from_str_radix(text.get(digits)?, 16).ok()
+}
+
+/// Writes a field that begins at the offset `at`.
+#[inline]
+fn put<const N: usize>(bytes: &mut [u8], at: usize, field: [u8; N]) {
+    bytes[at..at + N].copy_from_slice(&field);
+}
+
+/// The bytes of the field that begins at the offset `at`.
+#[inline]
+fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
+    let mut field = [0; N];
+    field.copy_from_slice(&bytes[at..at + N]);
+    field
+}
+
+#[inline]
+fn u64_at(bytes: &[u8], at: usize) -> u64 {
+    u64::from_le_bytes(field(bytes, at))
+}
+
+#[inline]
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    u32::from_le_bytes(field(bytes, at))
+}
+
+#[inline]
+fn u16_at(bytes: &[u8], at: usize) -> u16 {
+    u16::from_le_bytes(field(bytes, at))
 }
 
 #[cfg(test)]

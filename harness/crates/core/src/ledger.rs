@@ -2,8 +2,9 @@
 //!
 //! Each producer records the outcome of its sequences ([`ProducerLedger`]), and each consumer what it received
 //! ([`ConsumerLedger`]). Nothing is shared while the load runs; [`Ledger::judge`] joins them afterwards. A sequence
-//! costs one bit per set ([`SeqSet`]), so 100 million messages stay below 40 MB.
+//! costs one bit per set (`SeqSet`), so 100 million messages stay below 40 MB.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use queuebench_model::{Delivery, DeliveryVerdict, NEVER_RECEIVED, Promise, Violation, ViolationKind};
@@ -28,7 +29,7 @@ pub(crate) use latencies::Slicer;
 use log_view::LogView;
 pub use producer::ProducerLedger;
 use receipts::Receipts;
-pub use seq_set::SeqSet;
+pub(crate) use seq_set::SeqSet;
 pub(crate) use trail::{Sends, Unusual};
 
 /// The producers' and consumers' ledgers of a trial, or of one shard of it.
@@ -46,11 +47,8 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Joins the ledger of another shard of the same trial.
-    ///
-    /// # Errors
-    /// Names the producer that both claim.
-    pub fn merge(&mut self, other: Self) -> Result<(), String> {
+    /// Adds the producers and consumers of `other` as they are. An error names the producer that both claim.
+    fn merge(&mut self, other: Self) -> Result<(), String> {
         for (id, producer) in other.producers {
             if self.producers.insert(id, producer).is_some() {
                 return Err(format!("producer {id} is in two shards"));
@@ -62,16 +60,23 @@ impl Ledger {
         Ok(())
     }
 
-    /// Like [`merge`](Self::merge), but the first consumer of each topic and group gets the receipts of all. The verdict
-    /// is the same, and memory does not grow with the number of consumers.
+    /// Joins the ledger of another shard of the same trial. The first consumer of each topic and group gets the receipts of all, so
+    /// memory does not grow with the number of consumers.
+    ///
+    /// # Errors
+    /// Names the producer that both claim.
     pub fn absorb(&mut self, mut other: Self) -> Result<(), String> {
-        let place = |consumer: &ConsumerLedger| (consumer.topic(), consumer.group());
-        let mut firsts: HashMap<_, _> =
-            self.consumers.iter().map(place).zip(0..self.consumers.len()).rev().collect();
+        // By topic and group: where its first consumer stands in `self.consumers`.
+        let mut firsts = HashMap::new();
+        for (index, consumer) in self.consumers.iter().enumerate() {
+            firsts.entry((consumer.topic(), consumer.group())).or_insert(index);
+        }
         for mut consumer in std::mem::take(&mut other.consumers) {
-            let first = *firsts.entry(place(&consumer)).or_insert(self.consumers.len());
-            if let Some(first) = self.consumers.get_mut(first) {
-                first.take_receipts(&mut consumer);
+            match firsts.entry((consumer.topic(), consumer.group())) {
+                Entry::Occupied(first) => self.consumers[*first.get()].take_receipts(&mut consumer),
+                Entry::Vacant(place) => {
+                    place.insert(self.consumers.len());
+                }
             }
             self.consumers.push(consumer);
         }
@@ -103,54 +108,51 @@ impl Ledger {
 
     /// The counts, without violations.
     fn count(&self, promise: queue::Promise, groups: u16) -> Delivery {
-        let mut places = HashSet::new();
-        let alone = self.consumers.iter().all(|consumer| places.insert((consumer.topic(), consumer.group())));
-        let promise = queue::Promise {
-            ordered_per_key: promise.ordered_per_key && (alone || promise.ordered_among_consumers),
-            ..promise
-        };
+        let ordered_per_key = promise.ordered_per_key
+            && (self.has_one_consumer_in_each_group() || promise.ordered_among_consumers);
         let mut lost = 0;
         let mut received = 0;
         let mut duplicated = 0;
         let mut resurrected = 0;
-        let receipts = Receipts::of(self);
+        let receipts = Receipts::in_ledger(self);
         for group in 0..groups {
             for (&id, producer) in &self.producers {
-                let (union, duplicates) = receipts.joined([group], id);
+                let (seen, duplicates) = receipts.joined([group], id);
                 duplicated += duplicates;
-                received += union.len();
-                lost += producer.acknowledged().len_without(&union);
-                resurrected += producer.rejected().len_in(&union);
+                received += seen.len();
+                lost += producer.acknowledged().len_without(&seen);
+                resurrected += producer.rejected().len_in(&seen);
             }
         }
-        let sum = |f: fn(&ConsumerLedger) -> u64| self.consumers.iter().map(f).sum::<u64>();
-        let of = |f: fn(&ProducerLedger) -> u64| self.producers.values().map(f).sum::<u64>();
         Delivery {
-            attempted: of(ProducerLedger::attempted),
-            acknowledged: of(|p| p.acknowledged().len()),
-            rejected: of(|p| p.rejected().len()),
-            unknown: of(ProducerLedger::unknown),
+            attempted: self.producers.values().map(ProducerLedger::attempted).sum(),
+            acknowledged: self.producers.values().map(|producer| producer.acknowledged().len()).sum(),
+            rejected: self.producers.values().map(|producer| producer.rejected().len()).sum(),
+            unknown: self.producers.values().map(ProducerLedger::unknown).sum(),
             received,
             lost,
             duplicated,
-            reordered: sum(ConsumerLedger::reordered),
-            reordered_redelivered: sum(ConsumerLedger::reordered_redelivered),
-            corrupted: sum(ConsumerLedger::corrupted),
-            stray: sum(ConsumerLedger::stray),
+            reordered: self.consumers.iter().map(ConsumerLedger::reordered).sum(),
+            reordered_redelivered: self.consumers.iter().map(ConsumerLedger::reordered_redelivered).sum(),
+            corrupted: self.consumers.iter().map(ConsumerLedger::corrupted).sum(),
+            stray: self.consumers.iter().map(ConsumerLedger::stray).sum(),
             resurrected,
             drain_deadline_passed: self.drain_deadline_passed,
-            promise: Promise {
-                delivery: match promise.delivery {
-                    queue::DeliveryPromise::AtMostOnce => "at-most-once",
-                    queue::DeliveryPromise::AtLeastOnce => "at-least-once",
-                    queue::DeliveryPromise::ExactlyOnce => "exactly-once",
-                }
-                .to_owned(),
-                ordered_per_key: promise.ordered_per_key,
-            },
+            promise: Promise { delivery: recorded_name(promise.delivery).to_owned(), ordered_per_key },
             verdict: DeliveryVerdict::Kept,
             violations: Vec::new(),
         }
+    }
+
+    /// Whether no two consumers share the messages of a topic.
+    fn has_one_consumer_in_each_group(&self) -> bool {
+        let mut groups = HashSet::new();
+        for consumer in &self.consumers {
+            if !groups.insert((consumer.topic(), consumer.group())) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Each broken promise. Missing messages are a violation only if consumers saw the end.
@@ -162,36 +164,44 @@ impl Ledger {
         saw_end: bool,
     ) -> Vec<Violation> {
         let mut broken = Vec::new();
-        let mut check = |kind, count: u64, applies: bool, what: &str| {
-            if applies && count > 0 {
-                broken.push(Violation { kind, sentence: format!("{count} {what}") });
-            }
-        };
-        let is_owed = saw_end && promise.delivery != queue::DeliveryPromise::AtMostOnce;
-        check(ViolationKind::Lost, delivery.lost, is_owed, NEVER_RECEIVED);
-        let is_once = promise.delivery != queue::DeliveryPromise::AtLeastOnce;
-        check(ViolationKind::Duplicated, delivery.duplicated, is_once, "messages arrived more than once");
-        // No queue promises order for redelivered messages.
-        let reordered =
-            delivery.reordered.saturating_sub(delivery.reordered_redelivered + self.overtaken_in_doubt());
-        check(ViolationKind::Reordered, reordered, delivery.promise.ordered_per_key, REORDERED);
-        check(ViolationKind::Altered, delivery.corrupted, true, "messages arrived altered");
-        check(ViolationKind::Resurrected, delivery.resurrected, true, RESURRECTED);
-        if is_owed && delivery.lost > 0 {
-            let skipped = delivery.lost - self.never_received(groups) * u64::from(groups);
-            check(ViolationKind::Lost, skipped, true, SKIPPED);
+        let owes_every_message = saw_end && promise.delivery != queue::DeliveryPromise::AtMostOnce;
+        if owes_every_message {
+            add_violation(&mut broken, ViolationKind::Lost, delivery.lost, NEVER_RECEIVED);
         }
-        check(ViolationKind::Diverged, self.diverged(), true, DIVERGED);
+        if promise.delivery != queue::DeliveryPromise::AtLeastOnce {
+            add_violation(&mut broken, ViolationKind::Duplicated, delivery.duplicated, DUPLICATED);
+        }
+        if delivery.promise.ordered_per_key {
+            // No queue promises order for redelivered messages.
+            let excused = delivery.reordered_redelivered + self.overtaken_in_doubt();
+            add_violation(
+                &mut broken,
+                ViolationKind::Reordered,
+                delivery.reordered.saturating_sub(excused),
+                REORDERED,
+            );
+        }
+        add_violation(&mut broken, ViolationKind::Altered, delivery.corrupted, ALTERED);
+        add_violation(&mut broken, ViolationKind::Resurrected, delivery.resurrected, RESURRECTED);
+        if owes_every_message && delivery.lost > 0 {
+            // `lost` has a message once for each group that misses it.
+            let skipped = delivery.lost - self.never_received(groups) * u64::from(groups);
+            add_violation(&mut broken, ViolationKind::Lost, skipped, SKIPPED);
+        }
+        add_violation(&mut broken, ViolationKind::Diverged, self.diverged(), DIVERGED);
         broken
     }
 
     /// The reordered messages that were never acknowledged. The client had given them up, for example with a connection
     /// that it replaced, and a server keeps order only within one connection.
     fn overtaken_in_doubt(&self) -> u64 {
-        let overtaken = self.consumers.iter().flat_map(|consumer| &consumer.overtaken);
-        let in_doubt =
-            |(id, late): (&u16, &SeqSet)| Some(late.len_without(self.producers.get(id)?.acknowledged()));
-        overtaken.filter_map(in_doubt).sum()
+        let mut in_doubt = 0;
+        for (id, overtaken) in self.consumers.iter().flat_map(|consumer| &consumer.overtaken) {
+            if let Some(producer) = self.producers.get(id) {
+                in_doubt += overtaken.len_without(producer.acknowledged());
+            }
+        }
+        in_doubt
     }
 
     /// The number of rejected messages by reason, in the server's words if the client has noted them.
@@ -211,11 +221,13 @@ impl Ledger {
 
     /// Acknowledged messages that no group received.
     fn never_received(&self, groups: u16) -> u64 {
-        let receipts = Receipts::of(self);
-        let of_producer = |(id, producer): (&u16, &ProducerLedger)| {
-            producer.acknowledged().len_without(&receipts.joined(0..groups, *id).0)
-        };
-        self.producers.iter().map(of_producer).sum()
+        let receipts = Receipts::in_ledger(self);
+        let mut missing = 0;
+        for (&id, producer) in &self.producers {
+            let (received, _duplicates) = receipts.joined(0..groups, id);
+            missing += producer.acknowledged().len_without(&received);
+        }
+        missing
     }
 
     /// Positions of a log at which readers found different messages.
@@ -232,6 +244,24 @@ impl Ledger {
     }
 }
 
+/// Adds a violation with a sentence like "3 messages arrived altered", unless `count` is 0.
+fn add_violation(violations: &mut Vec<Violation>, kind: ViolationKind, count: u64, what: &str) {
+    if count > 0 {
+        violations.push(Violation { kind, sentence: format!("{count} {what}") });
+    }
+}
+
+/// What the record calls a promise of delivery.
+fn recorded_name(promise: queue::DeliveryPromise) -> &'static str {
+    match promise {
+        queue::DeliveryPromise::AtMostOnce => "at-most-once",
+        queue::DeliveryPromise::AtLeastOnce => "at-least-once",
+        queue::DeliveryPromise::ExactlyOnce => "exactly-once",
+    }
+}
+
+const DUPLICATED: &str = "messages arrived more than once";
+const ALTERED: &str = "messages arrived altered";
 const SKIPPED: &str = "of them were skipped: another group received them";
 const REORDERED: &str = "messages arrived after a later one of their key";
 const RESURRECTED: &str = "messages arrived although they had been refused";

@@ -111,7 +111,10 @@ impl Messages {
             let mut ids = self.trial.ids.lock().unwrap_or_else(PoisonError::into_inner);
             ids.entry(producer).or_default().push(id);
         }
-        let make_body = self.run.make_body.as_ref().filter(|_| self.failure().is_none())?;
+        let make_body = self.run.make_body.as_ref()?;
+        if self.failure().is_some() {
+            return None;
+        }
         match catch_unwind(AssertUnwindSafe(|| make_body(id))) {
             Ok(body) => Some(body),
             Err(panic) => {

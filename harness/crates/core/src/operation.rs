@@ -8,7 +8,7 @@
 //! *lane*: a sequential client that does one operation at a time.
 //!
 //! A subject implements [`Operate`] and [`Worker`]; [`measure`] does the rest. The subject must end each operation within
-//! its own timeout. An operation that still runs [`SETTLE_DEADLINE`] after the load has paused or
+//! its own timeout. An operation that still runs 30 s after the load has paused or
 //! ended is dropped and counted as unknown.
 
 use std::future::Future;
@@ -33,7 +33,7 @@ mod worker;
 mod tests;
 
 /// How long a trial waits for operations in flight, where its load pauses or ends.
-pub const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
+const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

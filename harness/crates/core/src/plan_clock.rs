@@ -45,13 +45,13 @@ impl PlanClock {
     }
 
     /// When the plan reaches `planned`; `None` until its segment has begun.
-    pub fn time_of(&self, planned: Duration) -> Option<Nanos> {
+    pub(crate) fn time_of(&self, planned: Duration) -> Option<Nanos> {
         let segment = self.segment_of(planned);
         Some(segment.start.get()? + clock::nanos(planned - segment.planned))
     }
 
     /// How far the plan had got at `time`.
-    pub fn planned_at(&self, time: Nanos) -> Duration {
+    pub(crate) fn planned_at(&self, time: Nanos) -> Duration {
         let mut reached = Duration::ZERO;
         for segment in self.0.iter() {
             match segment.start.get().and_then(|start| time.checked_sub(*start)) {

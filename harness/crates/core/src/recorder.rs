@@ -1,7 +1,7 @@
 //! Records latencies and counts while the load runs.
 //!
 //! Each thread has recorders of its own; nothing is shared but the counters in
-//! [`Progress`] and what shows an outage, such as the gaps of each topic and partition. All is merged after the trial.
+//! `Progress` and what shows an outage, such as the gaps of each topic and partition. All is merged after the trial.
 //! Histograms hold nanoseconds at three digits for the
 //! phases, two digits for the windows of the time series.
 
@@ -23,7 +23,8 @@ pub(crate) use handover::Handover;
 pub(crate) use outage_watch::Heartbeat;
 pub(crate) use routes::RouteRecorder;
 pub(crate) use waits::{Bin, Grid, Slicing, WaitRecorder};
-pub use windows::{WindowClock, WindowCounts, WindowSeries, Windows};
+pub(crate) use windows::WindowSeries;
+pub use windows::{WindowClock, Windows};
 
 /// An empty histogram of a window.
 pub(crate) fn window_histogram() -> Histogram<u64> {
@@ -32,22 +33,22 @@ pub(crate) fn window_histogram() -> Histogram<u64> {
 
 /// What a producer's thread records as it sends.
 #[derive(Debug)]
-pub struct SendRecorder {
+pub(crate) struct SendRecorder {
     /// Due time to actual send, by phase.
-    pub schedule_lag: Vec<Histogram<u64>>,
+    pub(crate) schedule_lag: Vec<Histogram<u64>>,
     /// Messages sent, by phase.
-    pub sent: Vec<u64>,
+    pub(crate) sent: Vec<u64>,
     /// Due messages that had to wait for the bound on messages in flight or for the subject's client, by phase.
-    pub blocked: Vec<u64>,
+    pub(crate) blocked: Vec<u64>,
     /// When the last message of a phase was sent.
-    pub last_sent: Vec<Nanos>,
+    pub(crate) last_sent: Vec<Nanos>,
     /// Lag over time.
-    pub windows: Windows,
+    pub(crate) windows: Windows,
 }
 
 impl SendRecorder {
     /// For `phases` phases.
-    pub fn new(phases: usize, windows: Windows) -> Self {
+    pub(crate) fn new(phases: usize, windows: Windows) -> Self {
         Self {
             schedule_lag: (0..phases).map(|_| new_histogram()).collect(),
             sent: vec![0; phases],
@@ -58,7 +59,7 @@ impl SendRecorder {
     }
 
     /// A message of `phase` that was due at `due` goes out at `now`.
-    pub fn send(&mut self, phase: usize, due: Nanos, now: Nanos) {
+    pub(crate) fn send(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let lag = now.saturating_sub(due);
         self.schedule_lag[phase].saturating_record(lag.max(1));
         self.sent[phase] += 1;
@@ -80,24 +81,24 @@ impl SendRecorder {
 
 /// What is recorded as acknowledgements arrive.
 #[derive(Debug)]
-pub struct AckRecorder {
+pub(crate) struct AckRecorder {
     /// Due time to acknowledgement, by phase.
-    pub response: Vec<Histogram<u64>>,
+    pub(crate) response: Vec<Histogram<u64>>,
     /// Actual send to acknowledgement, by phase.
-    pub service: Vec<Histogram<u64>>,
+    pub(crate) service: Vec<Histogram<u64>>,
     /// Messages refused, by phase.
-    pub rejected: Vec<u64>,
+    pub(crate) rejected: Vec<u64>,
     /// Messages with an unknown outcome, by phase.
-    pub unknown: Vec<u64>,
+    pub(crate) unknown: Vec<u64>,
     /// When the last message of a phase was acknowledged.
-    pub last_acknowledged: Vec<Nanos>,
+    pub(crate) last_acknowledged: Vec<Nanos>,
     /// Response over time.
-    pub windows: Windows,
+    pub(crate) windows: Windows,
 }
 
 impl AckRecorder {
     /// For `phases` phases.
-    pub fn new(phases: usize, windows: Windows) -> Self {
+    pub(crate) fn new(phases: usize, windows: Windows) -> Self {
         Self {
             response: (0..phases).map(|_| new_histogram()).collect(),
             service: (0..phases).map(|_| new_histogram()).collect(),
@@ -109,12 +110,12 @@ impl AckRecorder {
     }
 
     /// A message of `phase` is acknowledged at `now`.
-    pub fn acknowledge(&mut self, phase: usize, due: Nanos, sent: Nanos, now: Nanos) {
+    pub(crate) fn acknowledge(&mut self, phase: usize, due: Nanos, sent: Nanos, now: Nanos) {
         self.service[phase].saturating_record(now.saturating_sub(sent).max(1));
         self.respond(phase, due, now);
     }
 
-    /// The same without the service time.
+    /// Records the response time of a message that is acknowledged at `now`, and no service time.
     #[inline]
     pub(crate) fn respond(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let response = now.saturating_sub(due);
@@ -133,7 +134,7 @@ impl AckRecorder {
     }
 
     /// A message of `phase` was refused at `now`.
-    pub fn reject(&mut self, phase: usize, now: Nanos) {
+    pub(crate) fn reject(&mut self, phase: usize, now: Nanos) {
         self.rejected[phase] += 1;
         self.windows.fail(now);
         if let Some(counters) = self.windows.counters_of(phase) {
@@ -149,7 +150,7 @@ impl AckRecorder {
         }
     }
 
-    /// The same for a message that was due at `due`.
+    /// A message of `phase` that was due at `due` was refused at `now`.
     pub(crate) fn reject_due(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.reject(phase, now);
         if let Some(by_due_time) = &mut self.windows.by_due_time {
@@ -162,9 +163,9 @@ impl AckRecorder {
 #[derive(Debug)]
 pub struct ReceiveRecorder {
     /// Due time to receipt, by phase of the message.
-    pub end_to_end: Vec<Histogram<u64>>,
+    pub(crate) end_to_end: Vec<Histogram<u64>>,
     /// End-to-end over time.
-    pub windows: Windows,
+    pub(crate) windows: Windows,
 }
 
 impl ReceiveRecorder {
@@ -194,6 +195,7 @@ impl ReceiveRecorder {
         self.windows.leave_out(phase);
     }
 
+    /// Adds a receipt to the time series, the timeline and the record of outages.
     #[inline]
     fn count_over_time(&mut self, phase: usize, due: Nanos, now: Nanos) {
         self.windows.count(now, now.saturating_sub(due));
@@ -207,23 +209,23 @@ impl ReceiveRecorder {
 /// Counters that the coordinator reads while the load runs. Each has one writer, so an increment is a load
 /// and a store.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub(crate) struct Progress {
     /// Messages sent, received or acknowledged, depending on the owner.
-    pub done: AtomicU64,
+    pub(crate) done: AtomicU64,
     /// Messages with an unknown outcome.
-    pub unknown: AtomicU64,
+    pub(crate) unknown: AtomicU64,
     /// Messages refused.
-    pub failed: AtomicU64,
+    pub(crate) failed: AtomicU64,
 }
 
 impl Progress {
     /// Adds to a counter of which the caller is the only writer.
-    pub fn add(counter: &AtomicU64, n: u64) {
+    pub(crate) fn add(counter: &AtomicU64, n: u64) {
         counter.store(counter.load(Ordering::Relaxed) + n, Ordering::Release);
     }
 
     /// Reads a counter.
-    pub fn read(counter: &AtomicU64) -> u64 {
+    pub(crate) fn read(counter: &AtomicU64) -> u64 {
         counter.load(Ordering::Acquire)
     }
 }

@@ -70,7 +70,7 @@ pub(crate) mod parts {
     pub(crate) use super::driver::{Driver, Threads};
     pub(crate) use super::pacer::Pacer;
     pub(crate) use super::phase::{
-        Halt, Inbox, Orders, PhaseOrder, ReplySender, all_answered, client_runtime,
+        Halt, Inbox, Orders, PhaseOrder, ReplySender, SegmentOrder, all_answered, client_runtime,
     };
     pub(crate) use super::producer::ProducerResult;
     pub(crate) use super::usage::OwnUsage;

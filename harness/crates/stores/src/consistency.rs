@@ -262,13 +262,13 @@ fn op<'h>(entry: &'h Entry, values: &mut Values<'h>) -> Option<Op> {
         | (Kind::Get, Completion::Unknown | Completion::Conflict) => {
             return None;
         }
-        (Kind::Get, Completion::Ok) => Effect::Read(values.of(entry.value.as_deref())),
+        (Kind::Get, Completion::Ok) => Effect::Read(values.number_for(entry.value.as_deref())),
         (Kind::Put | Kind::Delete, Completion::Conflict) => return None,
-        (Kind::Put, _) => Effect::Write(values.of(entry.argument.as_deref())),
-        (Kind::Delete, _) => Effect::Write(values.of(None)),
+        (Kind::Put, _) => Effect::Write(values.number_for(entry.argument.as_deref())),
+        (Kind::Delete, _) => Effect::Write(values.number_for(None)),
         (Kind::Cas, outcome) => {
-            let expected = values.of(entry.expected.as_deref());
-            let new = values.of(entry.argument.as_deref());
+            let expected = values.number_for(entry.expected.as_deref());
+            let new = values.number_for(entry.argument.as_deref());
             match outcome {
                 Completion::Ok => Effect::Swapped { expected, new },
                 Completion::Conflict => Effect::Kept { expected },

@@ -94,7 +94,7 @@ impl Nodes {
 
     /// Fetches the views of these nodes concurrently.
     pub(crate) async fn views(&self, of: &[usize]) -> Vec<Option<View>> {
-        join_all(self.endpoints(of).into_iter().map(View::of)).await
+        join_all(self.endpoints(of).into_iter().map(View::fetch)).await
     }
 
     /// Whether these views agree that exactly these nodes are members.

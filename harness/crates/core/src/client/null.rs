@@ -228,7 +228,9 @@ impl Publisher for NullPublisher {
     }
 
     fn wake_consumers(&self) {
-        self.groups.iter().for_each(|group| group.filled.notify_one());
+        for group in self.groups.iter() {
+            group.filled.notify_one();
+        }
     }
 
     async fn publish_batch(&self, batch: &mut VecDeque<(Message, Token)>) -> Result<usize, PublishError> {

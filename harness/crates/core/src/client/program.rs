@@ -125,10 +125,10 @@ impl Program {
         kills_due.sort_by(|a, b| b.cmp(a));
         let activity = Arc::new(Mutex::new(Activity { kills_due, ..Activity::default() }));
         let history = Arc::default();
-        let start = |index| Producer::start(&launcher, index, trial, failure, &activity, &history);
-        let mut producers = vec![start(0).await?];
-        producers
-            .extend(futures_util::future::try_join_all((1..profile.workload.producers).map(start)).await?);
+        let mut producers = vec![Producer::start(&launcher, 0, trial, failure, &activity, &history).await?];
+        let others = (1..profile.workload.producers)
+            .map(|index| Producer::start(&launcher, index, trial, failure, &activity, &history));
+        producers.extend(futures_util::future::try_join_all(others).await?);
         Ok(Self {
             producers,
             publishers: AtomicUsize::new(0),
@@ -187,7 +187,9 @@ impl Program {
                     .to_owned(),
             );
         }
-        if let Some(at) = activity.kills_due.last().filter(|_| !self.failure.stop.is_cancelled()) {
+        if let Some(at) = activity.kills_due.last()
+            && !self.failure.stop.is_cancelled()
+        {
             self.failure
                 .report(Role::Worker, format!("the kill-consumer at {at:?} found no worker in a job"));
         }
@@ -238,7 +240,8 @@ impl Queue for Program {
             answer => answer?,
         };
         let cannot_count_held = held.is_none() || self.launcher.config.hides_held_jobs();
-        let (waiting, held) = (u64::from(waiting), u64::from(held.unwrap_or(0)));
+        let waiting = u64::from(waiting);
+        let held = u64::from(held.unwrap_or(0));
         activity.depth = Some((waiting + held, asked));
         activity.figures.cannot_count_held = cannot_count_held;
         // The drain must wait for every job that may still come, and `ledger::held` then says where each one is. A queue

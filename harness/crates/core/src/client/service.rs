@@ -137,11 +137,10 @@ impl Service {
         let message = self.messages.message(id - ids.first, &mut Values::new(id));
         let mut parts =
             message.headers.iter().map(|(_, value)| value).chain([&message.key, &message.payload]);
-        let has = |text: &str, part: &[u8]| part.windows(text.len()).any(|window| window == text.as_bytes());
         let digits = id.to_string();
         let uuid = uuid_of(id).to_string();
         let has_only_uuid =
-            !parts.clone().any(|part| has(&digits, part)) && parts.any(|part| has(&uuid, part));
+            !parts.clone().any(|part| contains(part, &digits)) && parts.any(|part| contains(part, &uuid));
         if has_only_uuid { uuid } else { digits }
     }
 }
@@ -210,4 +209,8 @@ impl Queue for Service {
     async fn remove(&self) -> Result<(), QueueError> {
         Ok(())
     }
+}
+
+fn contains(bytes: &[u8], text: &str) -> bool {
+    bytes.windows(text.len()).any(|window| window == text.as_bytes())
 }

@@ -29,7 +29,8 @@ impl Hiccups {
     /// Only the calling thread may use the result.
     pub fn of_this_thread() -> Self {
         let waits = WaitForCore::of_this_thread();
-        Self { total_ns: waits.is_some().then_some(0), waits }
+        let total_ns = if waits.is_some() { Some(0) } else { None };
+        Self { waits, total_ns }
     }
 
     /// `None` if the kernel does not tell hiccups from waits for a core.
@@ -39,17 +40,24 @@ impl Hiccups {
 
     /// Sleeps once, and adds the hiccup if there was one.
     pub fn sleep(&mut self) {
-        if self.total_ns.is_none() {
-            return std::thread::sleep(Duration::from_nanos(UNMETERED_SLEEP_NS));
-        }
+        let Some(total_ns) = self.total_ns else {
+            std::thread::sleep(Duration::from_nanos(UNMETERED_SLEEP_NS));
+            return;
+        };
+        self.total_ns = self.metered_sleep().map(|hiccup_ns| total_ns + hiccup_ns);
+    }
+
+    /// Sleeps once, and returns its hiccup. `None` if the kernel does not tell how long the thread waited for a core.
+    fn metered_sleep(&self) -> Option<Nanos> {
         // In this order, every wait between the two readings of the clock is subtracted.
-        let (before, from) = (self.waited_ns(), clock::now());
+        let waited_before = self.waited_ns();
+        let start = clock::now();
         std::thread::sleep(Duration::from_nanos(SLEEP_NS));
-        let to = clock::now();
+        let slept_ns = clock::now() - start;
         // A sleep that ended on time has no hiccup, whatever a second reading would say.
-        let after = if hiccup(to - from, 0) == 0 { before } else { self.waited_ns() };
-        self.total_ns =
-            self.total_ns.and_then(|total| Some(total + hiccup(to - from, after?.checked_sub(before?)?)));
+        let waited_after = if hiccup(slept_ns, 0) == 0 { waited_before } else { self.waited_ns() };
+        let waited_ns = waited_after?.checked_sub(waited_before?)?;
+        Some(hiccup(slept_ns, waited_ns))
     }
 
     /// How long this thread has waited for a core so far.
@@ -58,6 +66,7 @@ impl Hiccups {
     }
 }
 
+/// By how much a sleep was too long, without its wait for a core. What a wake-up may take is no hiccup.
 fn hiccup(slept_ns: Nanos, waited_ns: Nanos) -> Nanos {
     let late_ns = slept_ns.saturating_sub(SLEEP_NS + waited_ns);
     if late_ns > WAKE_UP_NS { late_ns } else { 0 }

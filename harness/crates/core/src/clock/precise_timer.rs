@@ -25,11 +25,13 @@ thread_local! {
 /// A due time, and a number that tells equal ones apart.
 type Ticket = (Nanos, u64);
 
+/// A thread's timer, and the tasks that wait for it.
 #[derive(Debug)]
 struct Shared {
     timer: Timer,
     /// The earliest first.
     waiting: RefCell<VecDeque<(Ticket, Option<Waker>)>>,
+    /// How many tickets were given out.
     tickets: Cell<u64>,
     /// Whose due time the timer has.
     set_by: Cell<Ticket>,
@@ -43,6 +45,7 @@ pub(crate) struct PreciseTimer {
 }
 
 impl PreciseTimer {
+    /// A share in the calling thread's timer. The first one makes that timer.
     pub(crate) fn new(pacing: Pacing) -> io::Result<Self> {
         if let Some(shared) = OF_THREAD.with_borrow(Weak::upgrade) {
             return Ok(Self { shared, pacing });
@@ -79,19 +82,20 @@ impl PreciseTimer {
         }
     }
 
+    /// Sleeps on the shared timer until `due`, in slices between which it looks at `stopped`. A pacer that spins yields for the last part.
     async fn sleep(&self, due: Nanos, stopped: impl Fn() -> bool) -> io::Result<Nanos> {
-        let early = self.pacing.spin_ns();
+        let spin_ns = self.pacing.spin_ns();
         loop {
             let now = clock::now();
             if now >= due || stopped() {
                 return Ok(now);
             }
-            if now + early >= due {
+            if now + spin_ns >= due {
                 tokio::task::yield_now().await;
                 continue;
             }
             let slice_ns = if self.shared.waiting.borrow().len() > 1 { SHARED_SLICE_NS } else { SLICE_NS };
-            self.shared.timer.sleep_until((due - early).min(now + slice_ns)).await?;
+            self.shared.timer.sleep_until((due - spin_ns).min(now + slice_ns)).await?;
         }
     }
 }
@@ -103,6 +107,7 @@ struct Turn<'a> {
 }
 
 impl<'a> Turn<'a> {
+    /// Lines up by the due time, behind those who wait for the same.
     fn at(shared: &'a Shared, due: Nanos) -> Self {
         shared.tickets.set(shared.tickets.get() + 1);
         let turn = Self { shared, ticket: (due, shared.tickets.get()) };
@@ -111,6 +116,7 @@ impl<'a> Turn<'a> {
         turn
     }
 
+    /// How many tasks are before this one.
     fn place(&self) -> usize {
         self.shared.waiting.borrow().partition_point(|(ticket, _)| *ticket < self.ticket)
     }
@@ -131,7 +137,9 @@ impl Drop for Turn<'_> {
         let place = self.place();
         let mut waiting = self.shared.waiting.borrow_mut();
         waiting.remove(place);
-        if let Some((_, Some(next))) = waiting.front().filter(|_| place == 0) {
+        if place == 0
+            && let Some((_, Some(next))) = waiting.front()
+        {
             next.wake_by_ref();
         }
     }

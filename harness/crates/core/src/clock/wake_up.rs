@@ -16,6 +16,7 @@ pub(crate) fn wake_up_cost() -> Duration {
     *COST.get_or_init(|| (0..ROUNDS).map(|_| round()).min().unwrap_or_default())
 }
 
+/// Sleeps a few times, and returns the mean CPU time of one sleep.
 fn round() -> Duration {
     let before = os::thread_cpu();
     for _ in 0..SLEEPS_PER_ROUND {

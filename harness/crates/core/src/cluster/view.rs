@@ -58,7 +58,7 @@ impl View {
     }
 
     /// Fetches a node's view; `None` if the node does not respond.
-    pub async fn of(endpoint: &str) -> Option<Self> {
+    pub async fn fetch(endpoint: &str) -> Option<Self> {
         match line::ask(endpoint, "/cluster", REQUEST_TIMEOUT).await {
             Ok((StatusCode::OK, body)) => Self::read(&body),
             _ => None,
@@ -69,13 +69,9 @@ impl View {
     /// replication factor asks for.
     pub fn is_whole(&self, members: &BTreeSet<String>, replication_factor: usize) -> bool {
         let count = replication_factor.min(members.len());
-        let placed = |owners: &Owners| {
-            let nodes: BTreeSet<_> = owners.replica_nodes.iter().chain([&owners.primary_node]).collect();
-            nodes.len() == count
-                && owners.replica_nodes.len() + 1 == count
-                && nodes.iter().all(|node| members.contains(*node))
-        };
-        self.members == *members && !self.partitions.is_empty() && self.partitions.values().all(placed)
+        self.members == *members
+            && !self.partitions.is_empty()
+            && self.partitions.values().all(|owners| is_placed(owners, members, count))
     }
 
     /// The number of partitions whose owners differ from those in `other`.
@@ -94,11 +90,23 @@ pub fn agree(views: &[Option<View>], members: &BTreeSet<String>, replication_fac
 pub async fn hooks(endpoint: &str) -> Option<(u64, u64)> {
     let (_, body) = line::ask(endpoint, "/metrics/prometheus", REQUEST_TIMEOUT).await.ok()?;
     let text = std::str::from_utf8(&body).ok()?;
-    let value = |name: &str| {
-        let line = text.lines().find(|line| line.split(' ').next() == Some(name))?;
-        line.rsplit(' ').next()?.parse().ok()
-    };
-    Some((value("cluster_hooks_delivered_total")?, value("cluster_hooks_missed_total")?))
+    let delivered = metric(text, "cluster_hooks_delivered_total")?;
+    let missed = metric(text, "cluster_hooks_missed_total")?;
+    Some((delivered, missed))
+}
+
+/// The value of a metric without labels in Prometheus's text form.
+fn metric(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find(|line| line.split(' ').next() == Some(name))?;
+    line.rsplit(' ').next()?.parse().ok()
+}
+
+/// Whether a partition has exactly `count` distinct owners, all among `members`.
+fn is_placed(owners: &Owners, members: &BTreeSet<String>, count: usize) -> bool {
+    let nodes: BTreeSet<_> = owners.replica_nodes.iter().chain([&owners.primary_node]).collect();
+    nodes.len() == count
+        && owners.replica_nodes.len() + 1 == count
+        && nodes.iter().all(|node| members.contains(*node))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use queuebench_queue::message::{Headers, Message};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{Envelope, LEN, Received};
+use super::{Envelope, HEX_DIGITS, LEN, Received, offset, put, u64_at};
 
 /// The name of the header that holds the envelope.
 pub const HEADER_NAME: &str = "qb-stamp";
@@ -42,6 +42,7 @@ impl Stamp {
         *self == Self::Body
     }
 
+    /// Looks for the envelope of a received message where this stamp has it.
     #[inline]
     pub(crate) fn find(self, message: &Message) -> Stamped<'_> {
         match self {
@@ -52,48 +53,62 @@ impl Stamp {
 
     /// The body of an intact message.
     pub(crate) fn body(self, message: &Message) -> Bytes {
-        message.payload.slice(if self.is_in_body() { LEN } else { 0 }..)
+        let start = if self.is_in_body() { LEN } else { 0 };
+        message.payload.slice(start..)
     }
 }
 
 /// Whether a message is an intact one of the trial that it names, wherever its stamp is.
 pub fn is_of_a_run(message: &Message) -> bool {
-    [Stamp::Body, Stamp::Header].into_iter().any(|stamp| {
+    for stamp in [Stamp::Body, Stamp::Header] {
         let stamped = stamp.find(message);
-        let trial_id =
-            stamped.head().get(8..).and_then(<[u8]>::first_chunk).map(|id| u64::from_le_bytes(*id));
-        trial_id.is_some_and(|id| matches!(stamped.open(id), Received::Whole(_)))
-    })
+        if stamped.head().len() < LEN {
+            continue;
+        }
+        let trial_id = u64_at(stamped.head(), offset::TRIAL_ID);
+        if matches!(stamped.open(trial_id), Received::Whole(_)) {
+            return true;
+        }
+    }
+    false
 }
 
 fn find_in_header(message: &Message) -> Stamped<'_> {
     // Some client libraries change the case of a name.
     let header = message.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(HEADER_NAME.as_bytes()));
-    match header.map(|(_, digits)| decode(digits)) {
-        Some(Some(head)) => Stamped::InHeader(head, &message.payload),
-        Some(None) => Stamped::Unreadable,
-        None => Stamped::Without,
+    let Some((_, digits)) = header else { return Stamped::Without };
+    match decode(digits) {
+        Some(head) => Stamped::InHeader(head, &message.payload),
+        None => Stamped::Unreadable,
     }
 }
 
+/// The envelope's bytes in the value of a header.
 fn decode(digits: &[u8]) -> Option<[u8; LEN]> {
     if digits.len() != Stamp::HEADER_LEN {
         return None;
     }
-    let value = |digit: u8| match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    };
+
     let mut head = [0; LEN];
     for (byte, pair) in head.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = (value(pair[0])? << 4) | value(pair[1])?;
+        *byte = (digit_value(pair[0])? << 4) | digit_value(pair[1])?;
     }
     Some(head)
 }
 
+/// Only lower case is accepted: we write no other, so any other was altered on its way.
+#[inline]
+fn digit_value(digit: u8) -> Option<u8> {
+    match digit {
+        b'0'..=b'9' => Some(digit - b'0'),
+        b'a'..=b'f' => Some(digit - b'a' + 10),
+        _ => None,
+    }
+}
+
+/// The checksum of a message whose envelope is in a header.
 fn checksum(head: &[u8; LEN], body: &[u8]) -> u64 {
-    xxh3_64_with_seed(body, xxh3_64(&head[8..]))
+    xxh3_64_with_seed(body, xxh3_64(&head[offset::TRIAL_ID..]))
 }
 
 impl Stamped<'_> {
@@ -123,11 +138,10 @@ impl Stamped<'_> {
 impl Envelope {
     /// The headers of a message with this envelope and `body`. The value goes into the empty buffer `digits`.
     pub(crate) fn seal_in_header(&self, body: &[u8], mut digits: BytesMut) -> Headers {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
         let mut head = self.head(body);
         let checksum = checksum(&head, body);
-        head[..8].copy_from_slice(&checksum.to_le_bytes());
-        let pairs = head.map(|byte| [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
+        put(&mut head, offset::CHECKSUM, checksum.to_le_bytes());
+        let pairs = head.map(|byte| [HEX_DIGITS[usize::from(byte >> 4)], HEX_DIGITS[usize::from(byte & 15)]]);
         digits.extend_from_slice(pairs.as_flattened());
         vec![(Bytes::from_static(HEADER_NAME.as_bytes()), digits.freeze())]
     }

@@ -57,19 +57,23 @@ pub struct ConsumerLedger {
 
 static NOTHING: SeqSet = SeqSet::new();
 
+/// Stores the producers as a list, in which each has its number.
 fn as_list<S: Serializer>(producers: &BTreeMap<u16, FromProducer>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(producers.values())
 }
 
-/// Up to 0.1.8 the list had every producer, each at the place of its number.
+/// Reads that list. In a `trial.json` of 0.1.8 or earlier it has no numbers: every producer stands at the place of its own.
 fn from_list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<u16, FromProducer>, D::Error> {
-    let numbered = |(place, from): (u16, FromProducer)| {
-        let number = from.producer.unwrap_or(place);
-        (number, FromProducer { producer: Some(number), ..from })
-    };
-    Ok((0..=u16::MAX).zip(Vec::deserialize(deserializer)?).map(numbered).collect())
+    let list = Vec::<FromProducer>::deserialize(deserializer)?;
+    let mut producers = BTreeMap::new();
+    for (place, mut from) in (0..=u16::MAX).zip(list) {
+        let number = *from.producer.get_or_insert(place);
+        producers.insert(number, from);
+    }
+    Ok(producers)
 }
 
+/// What one consumer received from one producer.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct FromProducer {
     #[serde(default)]
@@ -89,6 +93,7 @@ impl FromProducer {
         Self { producer: Some(producer), ..Self::default() }
     }
 
+    /// Counts a duplicate.
     #[cold]
     fn repeat(&mut self, sequence: u64) {
         self.duplicates += 1;
@@ -104,7 +109,13 @@ impl ConsumerLedger {
 
     /// A consumer of `group` in one of several topics. `sends` says which producers send to this topic; a message from
     /// any other producer is stray.
-    pub fn of_topic(topic: u16, group: u16, producers: u16, keys: u32, sends: impl Fn(u16) -> bool) -> Self {
+    pub(crate) fn of_topic(
+        topic: u16,
+        group: u16,
+        producers: u16,
+        keys: u32,
+        sends: impl Fn(u16) -> bool,
+    ) -> Self {
         Self::of_senders(topic, group, producers, keys, (0..producers).filter(|id| sends(*id)).collect())
     }
 
@@ -130,14 +141,17 @@ impl ConsumerLedger {
         }
     }
 
+    /// `keyless` is the key number of the messages that have no key.
     pub(crate) fn with_keyless(self, keyless: Option<usize>) -> Self {
         Self { keyless, ..self }
     }
 
+    /// With a slicer, it also keeps its own latencies, for the comparison of topics and groups.
     pub(crate) fn with_slicer(self, slicer: Option<Slicer>) -> Self {
         Self { latencies: Latencies::new(slicer), ..self }
     }
 
+    /// `name` is what the evidence calls this consumer.
     pub(crate) fn with_name(mut self, name: String) -> Self {
         self.trail.name = name;
         self
@@ -173,16 +187,18 @@ impl ConsumerLedger {
         true
     }
 
-    /// Whether the message's producer and key are in the plan. The next three methods take only such messages. They are
-    /// the steps of [`receive`](Self::receive), for a consumer that works between receipt and acknowledgement.
+    /// Whether the message's producer and key are in the plan. Only such messages may go to [`check_order`](Self::check_order),
+    /// [`finish`](Self::finish) and [`duplicate`](Self::duplicate). Those are the steps of [`receive`](Self::receive), for a consumer that works between receipt and acknowledgement.
     pub(crate) fn expects(&self, message: &Envelope) -> bool {
         message.key < self.keys && self.senders.binary_search(&message.producer).is_ok()
     }
 
+    /// The receipts from a producer, which begin empty.
     fn heard_from(&mut self, producer: u16) -> &mut FromProducer {
         self.producers.entry(producer).or_insert_with(|| FromProducer::new(producer))
     }
 
+    /// Counts the message as reordered, if a later one of its key came before.
     pub(crate) fn check_order(&mut self, message: &Envelope, is_redelivered: bool) {
         let Envelope { producer, key, sequence, .. } = *message;
         let keys = self.keys;
@@ -193,6 +209,7 @@ impl ConsumerLedger {
         }
     }
 
+    /// Counts a reordered message. Unless it is a redelivery, its sequence is kept for the verdict and the evidence.
     #[cold]
     fn reorder(&mut self, producer: u16, sequence: u64, is_redelivered: bool) {
         self.reordered += 1;
@@ -203,10 +220,12 @@ impl ConsumerLedger {
         }
     }
 
+    /// Enters a message as received, once its job is done.
     pub(crate) fn finish(&mut self, message: &Envelope) {
         self.heard_from(message.producer).seen.insert(message.sequence);
     }
 
+    /// Counts a further delivery of a message whose job is done.
     pub(crate) fn duplicate(&mut self, message: &Envelope) {
         self.heard_from(message.producer).repeat(message.sequence);
     }
@@ -226,8 +245,10 @@ impl ConsumerLedger {
         }
     }
 
+    /// Counts no message as reordered, for a queue that has no order.
     pub(crate) fn forget_order(&mut self) {
-        (self.reordered, self.reordered_redelivered) = (0, 0);
+        self.reordered = 0;
+        self.reordered_redelivered = 0;
         self.overtaken.clear();
     }
 
@@ -237,15 +258,16 @@ impl ConsumerLedger {
     }
 
     /// Counts a message whose checksum is wrong.
-    pub fn corrupted_one(&mut self) {
+    pub(crate) fn corrupted_one(&mut self) {
         self.corrupted += 1;
     }
 
     /// Counts a message that is not of this trial.
-    pub fn stray_one(&mut self) {
+    pub(crate) fn stray_one(&mut self) {
         self.stray += 1;
     }
 
+    /// Counts a stray message that another process sent by the same plan.
     pub(crate) fn stray_of_same_plan(&mut self) {
         self.stray += 1;
         self.of_same_plan += 1;
@@ -258,54 +280,62 @@ impl ConsumerLedger {
         for (producer, theirs) in std::mem::take(&mut other.producers) {
             let ours = self.heard_from(producer);
             ours.repeated.absorb(&theirs.repeated);
-            ours.repeated.absorb(&ours.seen.iter_in(&theirs.seen).collect());
-            ours.duplicates += theirs.duplicates + ours.seen.absorb(&theirs.seen);
+            // A message that both have received is a duplicate too.
+            let seen_by_both: SeqSet = ours.seen.iter_in(&theirs.seen).collect();
+            ours.repeated.absorb(&seen_by_both);
+            ours.seen.absorb(&theirs.seen);
+            ours.duplicates += theirs.duplicates + seen_by_both.len();
         }
         self.trail.stands_for_group = true;
         self.log.absorb(&std::mem::take(&mut other.log));
     }
 
     /// Which group it consumed for.
-    pub fn group(&self) -> u16 {
+    pub(crate) fn group(&self) -> u16 {
         self.group
     }
 
     /// Which topic it consumed.
-    pub fn topic(&self) -> u16 {
+    pub(crate) fn topic(&self) -> u16 {
         self.topic
     }
 
-    /// Distinct sequences of a producer.
-    pub fn seen_of(&self, producer: u16) -> Option<&SeqSet> {
-        self.producers.get(&producer).map(|from| &from.seen).or((producer < self.planned).then_some(&NOTHING))
+    /// Distinct sequences of a producer; `None` if the trial has no such producer.
+    pub(crate) fn seen_of(&self, producer: u16) -> Option<&SeqSet> {
+        match self.producers.get(&producer) {
+            Some(from) => Some(&from.seen),
+            None if producer < self.planned => Some(&NOTHING),
+            None => None,
+        }
     }
 
-    /// The same for each producer that it has heard from.
+    /// The distinct sequences of each producer that it has heard from.
     pub(crate) fn seen(&self) -> impl Iterator<Item = (u16, &SeqSet)> {
         self.heard().map(|(producer, from)| (producer, &from.seen))
     }
 
+    /// Each producer that it has heard from, with all that it knows of those receipts.
     pub(super) fn heard(&self) -> impl Iterator<Item = (u16, &FromProducer)> {
         self.producers.iter().map(|(producer, from)| (*producer, from))
     }
 
     /// Receipts below the highest sequence seen of their producer and key.
-    pub fn reordered(&self) -> u64 {
+    pub(crate) fn reordered(&self) -> u64 {
         self.reordered
     }
 
     /// Of the [reordered](Self::reordered), those that the subject had to deliver again.
-    pub fn reordered_redelivered(&self) -> u64 {
+    pub(crate) fn reordered_redelivered(&self) -> u64 {
         self.reordered_redelivered
     }
 
     /// Messages whose checksum was wrong.
-    pub fn corrupted(&self) -> u64 {
+    pub(crate) fn corrupted(&self) -> u64 {
         self.corrupted
     }
 
     /// Messages that are not of this trial.
-    pub fn stray(&self) -> u64 {
+    pub(crate) fn stray(&self) -> u64 {
         self.stray
     }
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use queuebench_model::{DeliveryEvidence, Doubt, Evidence, Fate, MessageEvidence, Stretch, Trial};
 
+use super::times::Times;
 use super::trail::{ConsumerTrail, ProducerTrail, Receipt};
 use super::{ConsumerLedger, Ledger, Receipts, SeqSet, Unusual};
 use crate::clock::{self, Nanos};
@@ -29,8 +30,12 @@ struct Found {
 impl Ledger {
     /// Makes the times of this ledger's messages later by `seconds`.
     pub fn shift(&mut self, seconds: f64) {
-        self.producers.values_mut().for_each(|producer| producer.trail.offset_s += seconds);
-        self.consumers.iter_mut().for_each(|consumer| consumer.trail.offset_s += seconds);
+        for producer in self.producers.values_mut() {
+            producer.trail.offset_s += seconds;
+        }
+        for consumer in &mut self.consumers {
+            consumer.trail.offset_s += seconds;
+        }
     }
 
     /// Takes the evidence of a judged trial, of all its shards together. `plan` gives the plan of the whole trial for the
@@ -50,12 +55,17 @@ impl Ledger {
         } else {
             Inquiry::new(self, groups, plan().as_ref().map(P::borrow)).evidence(trial)
         };
-        self.producers.values_mut().for_each(|producer| producer.trail = ProducerTrail::default());
-        self.consumers.iter_mut().for_each(|consumer| consumer.trail = ConsumerTrail::default());
+        for producer in self.producers.values_mut() {
+            producer.trail = ProducerTrail::default();
+        }
+        for consumer in &mut self.consumers {
+            consumer.trail = ConsumerTrail::default();
+        }
         evidence
     }
 }
 
+/// A ledger with its unusual receipts indexed by message, for the search for evidence.
 struct Inquiry<'a> {
     ledger: &'a Ledger,
     groups: u16,
@@ -77,14 +87,18 @@ impl<'a> Inquiry<'a> {
         Self { ledger, groups, plan, receipts }
     }
 
+    /// The messages that are missing, altered, reordered or repeated.
     fn evidence(&self, trial: &Trial) -> Evidence {
-        let (mut missing, mut repeated) = (Vec::new(), Vec::new());
-        let receipts = Receipts::of(self.ledger);
+        let mut missing = Vec::new();
+        let mut repeated = Vec::new();
+        let receipts = Receipts::in_ledger(self.ledger);
         for group in 0..self.groups {
             for (&producer, sent) in &self.ledger.producers {
-                let (mut seen, mut again) = (SeqSet::default(), SeqSet::default());
+                let mut seen = SeqSet::default();
+                let mut again = SeqSet::default();
                 for from in receipts.each(group, producer) {
                     again.absorb(&from.repeated);
+                    // A message that two consumers of the group have received is repeated too.
                     again.absorb(&seen.iter_in(&from.seen).collect());
                     seen.absorb(&from.seen);
                 }
@@ -121,69 +135,84 @@ impl<'a> Inquiry<'a> {
         found
     }
 
-    /// `None` if they were only on their way when the trial was interrupted.
+    /// What became of so many `missing` messages; `None` if they were only on their way when the trial was interrupted.
     fn fate_of_missing(&self, trial: &Trial, missing: u64) -> Option<Fate> {
-        match trial.not_received {
-            0 => Some(Fate::Lost),
-            _ if self.ledger.stopped => None,
-            open => {
-                let held = trial.program.map_or(open, |program| program.held(open));
-                let are_held = held == missing && matches!(trial.doubt.clone(), Some(Doubt::Unsettled(_)));
-                Some(if are_held { Fate::Held } else { Fate::Missing })
-            }
+        // `not_received` counts the missing messages that the verdict does not call lost.
+        if trial.not_received == 0 {
+            return Some(Fate::Lost);
         }
+        if self.ledger.stopped {
+            return None;
+        }
+        let held = match trial.program {
+            Some(program) => program.held(trial.not_received),
+            None => trial.not_received,
+        };
+        let does_queue_hold_them = held == missing && matches!(trial.doubt, Some(Doubt::Unsettled(_)));
+        Some(if does_queue_hold_them { Fate::Held } else { Fate::Missing })
     }
 
+    /// Adds the messages of one fate: a sample of them one by one, and all as stretches of time.
     fn add(&self, fate: Fate, found: &[Found], evidence: &mut Evidence) {
         let step = usize::try_from(total(found).div_ceil(LISTED_MAX).max(1)).unwrap_or(usize::MAX);
-        let all = found.iter().flat_map(|it| it.sequences.iter().map(move |sequence| (it, sequence)));
-        evidence.messages.extend(
-            all.step_by(step)
-                .map(|(it, sequence)| self.message(fate, it.group, Some((it.producer, sequence)))),
-        );
-        let mut stretches = Vec::new();
-        for Found { producer, sequences, .. } in found {
-            let trail = &self.ledger.producers[producer].trail;
-            let times = if fate.is_acknowledged() { &trail.acknowledgements } else { &trail.sends.times };
-            let mut sequences = sequences.iter().peekable();
-            while let Some(first) = sequences.next() {
-                let change = times.next_change(first);
-                let alike = std::iter::from_fn(|| sequences.next_if(|next| *next < change)).count();
-                let time_s = times.window(first).map(|window| window.map(|at| seconds(at, trail.offset_s)));
-                stretches.push(Stretch { fate, count: 1 + alike as u64, time_s });
-            }
+        let all = found.iter().flat_map(|part| part.sequences.iter().map(move |sequence| (part, sequence)));
+        for (part, sequence) in all.step_by(step) {
+            evidence.messages.push(self.message(fate, part.group, Some((part.producer, sequence))));
         }
+        let stretches = found.iter().flat_map(|part| self.stretches(fate, part)).collect();
         evidence.stretches.extend(joined(stretches));
     }
 
-    /// An altered message is known only by what its damaged envelope says.
+    /// Cuts one producer's messages into stretches, each of those for which the producer has noted the same time.
+    fn stretches(&self, fate: Fate, found: &Found) -> Vec<Stretch> {
+        let trail = &self.ledger.producers[&found.producer].trail;
+        let times = if fate.is_acknowledged() { &trail.acknowledgements } else { &trail.sends.times };
+        let mut stretches = Vec::new();
+        let mut sequences = found.sequences.iter().peekable();
+        while let Some(first) = sequences.next() {
+            let next_change = times.next_change(first);
+            let mut count = 1;
+            while sequences.next_if(|next| *next < next_change).is_some() {
+                count += 1;
+            }
+            let time_s = window_s(times, first, trail.offset_s);
+            stretches.push(Stretch { fate, count, time_s });
+        }
+        stretches
+    }
+
+    /// Adds the messages with a wrong checksum. One is known only by what its damaged envelope says.
     fn add_altered(&self, evidence: &mut Evidence) {
         let fate = Fate::Altered;
-        let receipts = self.ledger.consumers.iter().flat_map(|consumer| {
-            consumer
-                .trail
-                .receipts
-                .iter()
-                .filter(|it| it.what == Unusual::Altered)
-                .map(move |it| (consumer, it))
-        });
-        let was_sent = |(producer, sequence): &(u16, u64)| {
-            self.ledger.producers.get(producer).is_some_and(|it| *sequence < it.attempted())
-        };
         let mut stretches = Vec::new();
-        for (_, (consumer, receipt)) in (0..LISTED_MAX).zip(receipts) {
-            let mut message = self.message(fate, consumer.group(), receipt.message.filter(was_sent));
-            message.deliveries.extend(message.sequence.is_none().then(|| delivery(consumer, receipt)));
-            stretches.push(Stretch { fate, count: 1, time_s: message.sent_s });
-            evidence.messages.push(message);
+        for consumer in &self.ledger.consumers {
+            for receipt in &consumer.trail.receipts {
+                if receipt.what != Unusual::Altered || stretches.len() as u64 >= LISTED_MAX {
+                    continue;
+                }
+                let identity =
+                    receipt.message.filter(|&(producer, sequence)| self.was_sent(producer, sequence));
+                let mut message = self.message(fate, consumer.group(), identity);
+                if identity.is_none() {
+                    message.deliveries.push(delivery(consumer, receipt));
+                }
+                stretches.push(Stretch { fate, count: 1, time_s: message.sent_s });
+                evidence.messages.push(message);
+            }
         }
         let all: u64 = self.ledger.consumers.iter().map(ConsumerLedger::corrupted).sum();
-        if let count @ 1.. = all.saturating_sub(stretches.len() as u64) {
-            stretches.push(Stretch { fate, count, time_s: None });
+        let unlisted = all.saturating_sub(stretches.len() as u64);
+        if unlisted > 0 {
+            stretches.push(Stretch { fate, count: unlisted, time_s: None });
         }
         evidence.stretches.extend(joined(stretches));
     }
 
+    fn was_sent(&self, producer: u16, sequence: u64) -> bool {
+        self.ledger.producers.get(&producer).is_some_and(|ledger| sequence < ledger.attempted())
+    }
+
+    /// All that is known of one message. `identity` is its producer and sequence, unless its envelope was too damaged to tell.
     fn message(&self, fate: Fate, group: u16, identity: Option<(u16, u64)>) -> MessageEvidence {
         let unknown = MessageEvidence {
             fate,
@@ -191,7 +220,7 @@ impl<'a> Inquiry<'a> {
             producer: None,
             sequence: None,
             key: None,
-            group: (self.groups > 1).then_some(group + 1),
+            group: if self.groups > 1 { Some(group + 1) } else { None },
             witness: false,
             sent_s: None,
             acknowledged_s: None,
@@ -200,19 +229,18 @@ impl<'a> Inquiry<'a> {
         let Some((producer, sequence)) = identity else { return unknown };
         let sent = &self.ledger.producers[&producer];
         let ProducerTrail { trial_id, sends, acknowledgements, offset_s } = &sent.trail;
-        let in_seconds = |window: [Nanos; 2]| window.map(|at| seconds(at, *offset_s));
-        let text =
-            |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(KEY_BYTES_MAX)]).into_owned();
+        let was_acknowledged = sent.acknowledged().contains(sequence);
         MessageEvidence {
-            id: trial_id.map(|trial| text(&message_id(trial, producer, sequence))),
+            id: trial_id.map(|trial| short_text(&message_id(trial, producer, sequence))),
             producer: Some(producer),
             sequence: Some(sequence),
-            key: self.plan.and_then(|plan| sends.key(sequence, plan)).map(text),
-            sent_s: sends.times.window(sequence).map(in_seconds),
-            acknowledged_s: acknowledgements
-                .window(sequence)
-                .filter(|_| sent.acknowledged().contains(sequence))
-                .map(in_seconds),
+            key: self.plan.and_then(|plan| sends.key(sequence, plan)).map(short_text),
+            sent_s: window_s(&sends.times, sequence, *offset_s),
+            acknowledged_s: if was_acknowledged {
+                window_s(acknowledgements, sequence, *offset_s)
+            } else {
+                None
+            },
             deliveries: self.deliveries(producer, sequence),
             ..unknown
         }
@@ -220,16 +248,20 @@ impl<'a> Inquiry<'a> {
 
     /// The deliveries to all groups: first those without a time, then the others in order.
     fn deliveries(&self, producer: u16, sequence: u64) -> Vec<DeliveryEvidence> {
-        let (consumers, noted) = (&self.ledger.consumers, self.receipts.get(&(producer, sequence)));
-        let noted = || noted.into_iter().flatten();
-        let mut all: Vec<_> = noted().map(|(index, receipt)| delivery(&consumers[*index], receipt)).collect();
+        let consumers = &self.ledger.consumers;
+        let unusual = self.receipts.get(&(producer, sequence)).map(Vec::as_slice).unwrap_or_default();
+        let mut all: Vec<_> =
+            unusual.iter().map(|(index, receipt)| delivery(&consumers[*index], receipt)).collect();
+        // A consumer's first receipt is among those only if it was a redelivery. Otherwise its time is not known.
         for (index, consumer) in consumers.iter().enumerate() {
-            let is_noted =
-                noted().any(|(other, receipt)| *other == index && receipt.what == Unusual::Redelivered);
-            if consumer.has_received(producer, sequence) && !is_noted {
-                let to = match consumer.trail.stands_for_group {
-                    true => format!("group {}", consumer.group() + 1),
-                    false => consumer.trail.name.clone(),
+            let is_listed = unusual
+                .iter()
+                .any(|(other, receipt)| *other == index && receipt.what == Unusual::Redelivered);
+            if consumer.has_received(producer, sequence) && !is_listed {
+                let to = if consumer.trail.stands_for_group {
+                    format!("group {}", consumer.group() + 1)
+                } else {
+                    consumer.trail.name.clone()
                 };
                 all.push(DeliveryEvidence {
                     to,
@@ -244,6 +276,7 @@ impl<'a> Inquiry<'a> {
     }
 }
 
+/// An unusual receipt, as the record shows it.
 fn delivery(consumer: &ConsumerLedger, receipt: &Receipt) -> DeliveryEvidence {
     let (partition, offset) = receipt.position.unzip();
     DeliveryEvidence {
@@ -257,7 +290,18 @@ fn delivery(consumer: &ConsumerLedger, receipt: &Receipt) -> DeliveryEvidence {
 }
 
 fn total(found: &[Found]) -> u64 {
-    found.iter().map(|it| it.sequences.len()).sum()
+    found.iter().map(|part| part.sequences.len()).sum()
+}
+
+/// An id or a key as text, cut to [`KEY_BYTES_MAX`].
+fn short_text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(KEY_BYTES_MAX)]).into_owned()
+}
+
+/// The earliest and the latest time that `times` allows for a message, as times of the evidence.
+fn window_s(times: &Times, sequence: u64, offset_s: f64) -> Option<[f64; 2]> {
+    let [from, to] = times.window(sequence)?;
+    Some([seconds(from, offset_s), seconds(to, offset_s)])
 }
 
 /// A time of the evidence, to the microsecond.
@@ -265,23 +309,31 @@ fn seconds(at: Nanos, offset_s: f64) -> f64 {
     ((clock::seconds(at) + offset_s) * 1e6).round() / 1e6
 }
 
+/// Sorts the stretches of one fate by time, and joins neighbours until at most [`STRETCHES_MAX`] are left.
 fn joined(mut stretches: Vec<Stretch>) -> Vec<Stretch> {
-    let start = |stretch: &Stretch| stretch.time_s.map_or(f64::MAX, |[from, _]| from);
-    stretches.sort_by(|a, b| start(a).total_cmp(&start(b)));
+    stretches.sort_by(|one, other| start_s(one).total_cmp(&start_s(other)));
     let mut gap_s = GAP_S;
     loop {
-        stretches.dedup_by(|next, stretch| {
-            match (&mut stretch.time_s, next.time_s) {
-                (Some([_, end]), Some([from, to])) if from - *end <= gap_s => *end = end.max(to),
-                (None, None) => {}
-                _ => return false,
-            }
-            stretch.count += next.count;
-            true
-        });
+        stretches.dedup_by(|next, stretch| join_if_close(stretch, next, gap_s));
         if stretches.len() <= STRETCHES_MAX {
             return stretches;
         }
         gap_s *= 2.0;
     }
+}
+
+/// A stretch without a time comes last.
+fn start_s(stretch: &Stretch) -> f64 {
+    stretch.time_s.map_or(f64::MAX, |[from, _]| from)
+}
+
+/// Adds `next` to `stretch` if it begins at most `gap_s` after that ends, or if neither has a time. Returns whether it did.
+fn join_if_close(stretch: &mut Stretch, next: &Stretch, gap_s: f64) -> bool {
+    match (&mut stretch.time_s, next.time_s) {
+        (Some([_, end]), Some([from, to])) if from - *end <= gap_s => *end = end.max(to),
+        (None, None) => {}
+        _ => return false,
+    }
+    stretch.count += next.count;
+    true
 }

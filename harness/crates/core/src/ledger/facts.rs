@@ -27,13 +27,19 @@ impl Ledger {
             }
             None if self.drain_deadline_passed => Some("the drain_deadline passed".to_owned()),
             None if trial.queue_gone.is_some() => None,
-            None => {
-                let mut seen = self.consumers.iter().flat_map(super::ConsumerLedger::seen);
-                let has_read = seen.any(|(id, seen)| self.producers.contains_key(&id) && !seen.is_empty());
-                let (_, error) = trial.client_errors.clone().filter(|_| !has_read)?;
-                Some(format!("the client never read a message: {error}"))
-            }
+            None => match &trial.client_errors {
+                Some((_, error)) if !self.has_read_any() => {
+                    Some(format!("the client never read a message: {error}"))
+                }
+                _ => None,
+            },
         }
+    }
+
+    /// Whether any consumer received a message of one of this ledger's producers.
+    fn has_read_any(&self) -> bool {
+        let mut by_producer = self.consumers.iter().flat_map(super::ConsumerLedger::seen);
+        by_producer.any(|(id, seen)| self.producers.contains_key(&id) && !seen.is_empty())
     }
 
     /// Whether every group received the last acknowledged message of every producer.
@@ -41,12 +47,17 @@ impl Ledger {
     /// For a queue that does not tell its depth, this shows that consumers saw its end. Earlier messages that are missing
     /// then count as lost.
     fn has_newest(&self, groups: u16) -> bool {
-        let receipts = Receipts::of(self);
-        self.producers.iter().all(|(id, producer)| {
+        let receipts = Receipts::in_ledger(self);
+        for (&id, producer) in &self.producers {
             let newest =
                 (0..producer.attempted()).rfind(|sequence| producer.acknowledged().contains(*sequence));
-            let Some(newest) = newest else { return true };
-            (0..groups).all(|group| receipts.each(group, *id).iter().any(|from| from.seen.contains(newest)))
-        })
+            let Some(newest) = newest else { continue };
+            for group in 0..groups {
+                if !receipts.each(group, id).iter().any(|from| from.seen.contains(newest)) {
+                    return false;
+                }
+            }
+        }
+        true
     }
 }

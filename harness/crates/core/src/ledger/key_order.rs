@@ -24,6 +24,7 @@ impl KeyOrder {
         is_overtaken
     }
 
+    /// The entry of a key while there is no table, which is 0 at first. It makes the table once the list is too long to search.
     #[inline(never)]
     fn place_in_list(&mut self, key: u32, keys: u32) -> &mut u64 {
         if keys <= SMALL_TABLE || self.list.len() >= LISTED_MAX {
@@ -33,10 +34,13 @@ impl KeyOrder {
             }
             return &mut self.table[key as usize];
         }
-        let place = self.list.iter().position(|(known, _)| *known == key).unwrap_or_else(|| {
-            self.list.push((key, 0));
-            self.list.len() - 1
-        });
+        let place = match self.list.iter().position(|(known, _)| *known == key) {
+            Some(place) => place,
+            None => {
+                self.list.push((key, 0));
+                self.list.len() - 1
+            }
+        };
         &mut self.list[place].1
     }
 }

@@ -27,15 +27,20 @@ pub(crate) struct Slicer {
 
 impl Slicer {
     /// `None` for a load with one topic and one group.
-    pub(crate) fn of(profile: &Profile, clock: &WindowClock) -> Option<Self> {
-        let lengths =
-            profile.phases.iter().map(|phase| u64::from(phase.measured) * clock::nanos(phase.duration.0));
+    pub(crate) fn for_profile(profile: &Profile, clock: &WindowClock) -> Option<Self> {
         let has_parts = profile.workload.topics > 1 || profile.workload.groups > 1;
-        has_parts
-            .then(|| Self { clock: clock.clone(), slice_ns: lengths.map(|length| length / SLICES).collect() })
+        if !has_parts {
+            return None;
+        }
+        let slice_ns = profile
+            .phases
+            .iter()
+            .map(|phase| if phase.measured { clock::nanos(phase.duration.0) / SLICES } else { 0 });
+        Some(Self { clock: clock.clone(), slice_ns: slice_ns.collect() })
     }
 }
 
+/// One client's latencies in each measured phase. It stays empty without a slicer.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Latencies {
@@ -71,14 +76,19 @@ impl Latencies {
         }
     }
 
+    /// The work of [`note`](Self::note), out of line so that a load without parts has small loops.
     #[inline(never)]
     fn record(&mut self, phase: usize, due: Nanos, now: Nanos) {
         let Some(slicer) = &self.slicer else { return };
-        let Some(&slice_ns @ 1..) = slicer.slice_ns.get(phase) else { return };
+        let slice_ns = slicer.slice_ns.get(phase).copied().unwrap_or(0);
+        if slice_ns == 0 {
+            return;
+        }
         let due_in_trial = slicer.clock.since_origin(due);
         self.of_phase(phase).note(slice_ns, due_in_trial, now.saturating_sub(due) / 1_000);
     }
 
+    /// Those of a phase, which begin empty.
     fn of_phase(&mut self, phase: usize) -> &mut PhaseLatencies {
         if self.phases.len() <= phase {
             self.phases.resize_with(phase + 1, PhaseLatencies::default);
@@ -94,7 +104,7 @@ impl Latencies {
 }
 
 impl PhaseLatencies {
-    /// `due` counts from the trial's start.
+    /// Adds one latency to its bucket and to its slice. `due` counts from the trial's start.
     pub(super) fn note(&mut self, slice_ns: Nanos, due: Nanos, latency_us: u64) {
         self.slice_ns = slice_ns;
         *self.buckets.entry(bucket_of(latency_us.max(1))).or_default() += 1;
@@ -120,44 +130,50 @@ impl PhaseLatencies {
         self.slices.iter().map(|(slice, (count, total_us))| (*slice, *total_us as f64 / *count as f64))
     }
 
+    /// The count, the mean and the percentiles, in microseconds.
     pub(super) fn summary(&self) -> Latency {
         let count: u64 = self.buckets.values().sum();
-        let at = |quantile: f64| {
-            let mut below = 0;
-            let mut reached = self.buckets.iter().filter(|(_, own)| {
-                below += **own;
-                below as f64 >= quantile * count as f64
-            });
-            reached.next().map_or(0.0, |(bucket, _)| middle_of(*bucket))
-        };
         let total_us: f64 = self.slices.values().map(|(_, total_us)| *total_us as f64).sum();
-        let [min, p50, p90, p95, p99, p999, p9999, max] =
-            [0.0, 0.5, 0.9, 0.95, 0.99, 0.999, 0.9999, 1.0].map(at);
         Latency {
             count,
-            min,
+            min: self.quantile_us(0.0, count),
             mean: (total_us / count.max(1) as f64).round(),
-            p50,
-            p90,
-            p95,
-            p99,
-            p999,
-            p9999,
-            max,
+            p50: self.quantile_us(0.5, count),
+            p90: self.quantile_us(0.9, count),
+            p95: self.quantile_us(0.95, count),
+            p99: self.quantile_us(0.99, count),
+            p999: self.quantile_us(0.999, count),
+            p9999: self.quantile_us(0.9999, count),
+            max: self.quantile_us(1.0, count),
         }
+    }
+
+    /// The middle of the first bucket up to which there is that share of all `count` latencies; 0 without any.
+    fn quantile_us(&self, quantile: f64, count: u64) -> f64 {
+        let mut so_far = 0;
+        for (&bucket, in_bucket) in &self.buckets {
+            so_far += in_bucket;
+            if so_far as f64 >= quantile * count as f64 {
+                return middle_of(bucket);
+            }
+        }
+        0.0
     }
 }
 
+/// The bucket of a value above 0. Like a floating-point number, it has an exponent and the leading bits of the value.
 #[expect(clippy::cast_possible_truncation, reason = "at most 64 times 64 buckets")]
 fn bucket_of(value: u64) -> u16 {
     let shift = value.ilog2().saturating_sub(BUCKET_BITS);
     ((u64::from(shift) << BUCKET_BITS) + (value >> shift)) as u16
 }
 
+/// The value in the middle of those that [`bucket_of`] puts into `bucket`.
 fn middle_of(bucket: u16) -> f64 {
     let shift = (bucket >> BUCKET_BITS).saturating_sub(1);
     let width = 2_f64.powi(shift.into());
-    (f64::from(bucket - (shift << BUCKET_BITS)) * width + width / 2.0).floor()
+    let leading_bits = bucket - (shift << BUCKET_BITS);
+    (f64::from(leading_bits) * width + width / 2.0).floor()
 }
 
 #[cfg(test)]

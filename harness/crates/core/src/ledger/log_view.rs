@@ -10,7 +10,9 @@ use crate::plan::mix;
 /// A reader remembers at most this many positions, at four bytes each. Later ones are not compared.
 const POSITIONS_MAX: usize = 1 << 21;
 
+/// Stands for a fingerprint at a position that nobody has read.
 const UNREAD: u32 = 0;
+/// Stands for one at a position where different messages were found. Real fingerprints are above it.
 const DIVERGED: u32 = 1;
 
 /// One reader's view of a topic, or the views of several readers joined.
@@ -33,13 +35,16 @@ impl LogView {
     pub(super) fn read(&mut self, position: Position, producer: u16, sequence: u64, is_redelivered: bool) {
         let partition = self.partitions.entry(position.partition).or_default();
         if !is_redelivered {
-            self.jumps_back +=
-                u64::from(partition.last_offset.replace(position.offset) >= Some(position.offset));
+            if partition.last_offset.is_some_and(|last| last >= position.offset) {
+                self.jumps_back += 1;
+            }
+            partition.last_offset = Some(position.offset);
         }
-        let reach = partition.found.len() + POSITIONS_MAX - self.positions;
-        let Some(offset) = usize::try_from(position.offset).ok().filter(|offset| *offset < reach) else {
+        let room = POSITIONS_MAX - self.positions;
+        let Ok(offset) = usize::try_from(position.offset) else { return };
+        if offset >= partition.found.len() + room {
             return;
-        };
+        }
         self.positions += (offset + 1).saturating_sub(partition.found.len());
         let fingerprint = (mix(mix(0, producer.into()), sequence) >> 32) as u32;
         partition.note(offset, fingerprint.max(DIVERGED + 1));
@@ -53,7 +58,9 @@ impl LogView {
     /// At how many positions the readers of one topic found different messages.
     pub(super) fn diverged<'a>(readers: impl Iterator<Item = &'a Self>) -> u64 {
         let mut joined = Self::default();
-        readers.for_each(|reader| joined.absorb(reader));
+        for reader in readers {
+            joined.absorb(reader);
+        }
         let found = joined.partitions.values().flat_map(|partition| &partition.found);
         found.filter(|found| **found == DIVERGED).count() as u64
     }
@@ -63,20 +70,24 @@ impl LogView {
         self.jumps_back += other.jumps_back;
         for (number, partition) in &other.partitions {
             let all = self.partitions.entry(*number).or_default();
-            for (offset, found) in partition.found.iter().enumerate().filter(|(_, found)| **found != UNREAD) {
-                all.note(offset, *found);
+            for (offset, &fingerprint) in partition.found.iter().enumerate() {
+                if fingerprint != UNREAD {
+                    all.note(offset, fingerprint);
+                }
             }
         }
     }
 }
 
 impl Partition {
+    /// Notes what a read found at `offset`. If an earlier one found something else there, the offset has diverged.
     fn note(&mut self, offset: usize, fingerprint: u32) {
         if offset >= self.found.len() {
             self.found.resize(offset + 1, UNREAD);
         }
         let found = &mut self.found[offset];
-        *found = if [UNREAD, fingerprint].contains(found) { fingerprint } else { DIVERGED };
+        let agrees = *found == UNREAD || *found == fingerprint;
+        *found = if agrees { fingerprint } else { DIVERGED };
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use queuebench_model::{Breakdown, Model, PartFigures, Trial, Until};
+use statrs::distribution::{Binomial, DiscreteCDF as _};
 
 use super::Ledger;
 use super::latencies::{Latencies, PhaseLatencies};
@@ -26,6 +27,15 @@ struct Grade {
     least_chance: f64,
 }
 
+impl Grade {
+    /// In how many slices `part` is slow, compared with the typical part of each.
+    fn slow_slices(&self, part: &PhaseLatencies, typical_us: &BTreeMap<u64, f64>) -> usize {
+        part.means_us()
+            .filter(|(slice, mean_us)| *mean_us > self.factor * typical_us[slice] + self.margin_us)
+            .count()
+    }
+}
+
 /// A part must be a little slower for a third of the phase, or far slower for a fifth.
 const GRADES: [Grade; 2] = [
     Grade { factor: 3.0, margin_us: 5e3, least_chance: 0.02 },
@@ -39,9 +49,12 @@ impl Ledger {
     /// Gives each measured phase the figures of its groups and topics.
     pub fn add_parts(&self, trial: &mut Trial) {
         for (index, phase) in trial.phases.iter_mut().enumerate() {
-            let delivered =
-                self.consumers.iter().map(|one| ((Some(one.topic()), Some(one.group())), &one.latencies));
-            let answered = self.producers.values().map(|one| ((Some(one.topic), None), &one.latencies));
+            let delivered = self
+                .consumers
+                .iter()
+                .map(|consumer| ((Some(consumer.topic()), Some(consumer.group())), &consumer.latencies));
+            let answered =
+                self.producers.values().map(|producer| ((Some(producer.topic), None), &producer.latencies));
             // At top speed, the groups race each other, and some always lose.
             let is_judged = phase.model == Model::Open;
             phase.breakdowns = [
@@ -54,39 +67,64 @@ impl Ledger {
 
     /// Frees what only [`add_parts`](Self::add_parts) needs.
     pub(crate) fn forget_latencies(&mut self) {
-        self.producers.values_mut().for_each(|producer| producer.latencies = Latencies::default());
-        self.consumers.iter_mut().for_each(|consumer| consumer.latencies = Latencies::default());
+        for producer in self.producers.values_mut() {
+            producer.latencies = Latencies::default();
+        }
+        for consumer in &mut self.consumers {
+            consumer.latencies = Latencies::default();
+        }
     }
 }
 
+/// The clients that have latencies in `phase`, each with those.
 fn of_phase<'a>(
     clients: impl Iterator<Item = (Place, &'a Latencies)>,
     phase: usize,
 ) -> Vec<(Place, &'a PhaseLatencies)> {
-    let own = clients.filter_map(|(place, latencies)| Some((place, latencies.phases.get(phase)?)));
-    own.filter(|(_, latencies)| !latencies.slices.is_empty()).collect()
+    let mut found = Vec::new();
+    for (place, latencies) in clients {
+        if let Some(in_phase) = latencies.phases.get(phase)
+            && !in_phase.slices.is_empty()
+        {
+            found.push((place, in_phase));
+        }
+    }
+    found
 }
 
+/// The breakdown by group and that by topic, as far as there are several of them.
 fn breakdowns(clients: &[(Place, &PhaseLatencies)], until: Until, is_judged: bool) -> Vec<Breakdown> {
-    let split = |by: fn(Place) -> Place| {
-        let mut parts = BTreeMap::<Place, PhaseLatencies>::new();
-        clients.iter().for_each(|(place, latencies)| parts.entry(by(*place)).or_default().absorb(latencies));
-        parts
-    };
-    let groups = split(|(_, group)| (None, group));
-    let topics = split(|(topic, _)| (topic, None));
-    let mut all = Vec::from_iter(breakdown(&groups, until, is_judged, 1));
+    let groups = join_into_parts(clients, |(_, group)| (None, group));
+    let topics = join_into_parts(clients, |(topic, _)| (topic, None));
+    let mut all = Vec::new();
+    all.extend(breakdown(&groups, until, is_judged, 1));
     all.extend(breakdown(&topics, until, is_judged, groups.len()));
     // One group of one topic hides in both of those. It is listed only if nothing else explains it.
     if all.len() == 2 && all.iter().all(|found| found.standing_out == 0) {
-        let mut pairs = breakdown(&split(|place| place), until, is_judged, 1);
-        pairs.iter_mut().for_each(|pairs| pairs.slowest.retain(|part| part.stands_out));
-        all.extend(pairs.filter(|pairs| pairs.standing_out > 0));
+        let pairs = join_into_parts(clients, |place| place);
+        if let Some(mut by_pair) = breakdown(&pairs, until, is_judged, 1)
+            && by_pair.standing_out > 0
+        {
+            by_pair.slowest.retain(|part| part.stands_out);
+            all.push(by_pair);
+        }
     }
     all
 }
 
-/// `None` for fewer than two parts. A part has so many `copies` of each message.
+/// Adds up the latencies of the clients for which `part_of` names the same part.
+fn join_into_parts(
+    clients: &[(Place, &PhaseLatencies)],
+    part_of: fn(Place) -> Place,
+) -> BTreeMap<Place, PhaseLatencies> {
+    let mut parts = BTreeMap::<Place, PhaseLatencies>::new();
+    for (place, latencies) in clients {
+        parts.entry(part_of(*place)).or_default().absorb(latencies);
+    }
+    parts
+}
+
+/// The figures of each part, the slowest first; `None` for fewer than two parts. A part has so many `copies` of each message.
 fn breakdown(
     parts: &BTreeMap<Place, PhaseLatencies>,
     until: Until,
@@ -125,61 +163,89 @@ fn breakdown(
 
 /// For each part, whether it stands out.
 fn standing_out(parts: &[&PhaseLatencies]) -> Vec<bool> {
-    let mut by_slice = BTreeMap::<u64, Vec<f64>>::new();
-    for (slice, mean_us) in parts.iter().flat_map(|part| part.means_us()) {
-        by_slice.entry(slice).or_default().push(mean_us);
-    }
-    let lower_median = |(slice, mut means_us): (u64, Vec<f64>)| {
-        let middle = (means_us.len() - 1) / 2;
-        (slice, *means_us.select_nth_unstable_by(middle, f64::total_cmp).1)
-    };
-    let typical_us: BTreeMap<u64, f64> = by_slice.into_iter().map(lower_median).collect();
+    let typical_us = typical_by_slice_us(parts);
     let all_slices: usize = parts.iter().map(|part| part.slices.len()).sum();
 
     let mut found = vec![false; parts.len()];
     for grade in &GRADES {
-        let is_slow =
-            |(slice, mean_us): &(u64, f64)| *mean_us > grade.factor * typical_us[slice] + grade.margin_us;
-        let slow = Vec::from_iter(parts.iter().map(|part| part.means_us().filter(is_slow).count()));
-        let all_slow: usize = slow.iter().sum();
-        for ((part, own), stands_out) in parts.iter().zip(slow).zip(&mut found) {
+        let slow_by_part: Vec<usize> =
+            parts.iter().map(|part| grade.slow_slices(part, &typical_us)).collect();
+        let all_slow: usize = slow_by_part.iter().sum();
+        for (index, part) in parts.iter().enumerate() {
+            let slow = slow_by_part[index];
             let slices = part.slices.len();
-            let of_others = (all_slow - own) as f64 / (all_slices - slices) as f64;
-            let chance = chance_of_at_least(own, slices, of_others.max(grade.least_chance));
-            *stands_out |= chance * (parts.len() as f64) < FALSE_ALARMS;
+            let share_of_others = (all_slow - slow) as f64 / (all_slices - slices) as f64;
+            let chance = chance_of_at_least(slow, slices, share_of_others.max(grade.least_chance));
+            // Each part has this chance to look so slow by bad luck.
+            if chance * (parts.len() as f64) < FALSE_ALARMS {
+                found[index] = true;
+            }
         }
     }
     found
 }
 
-/// The binomial distribution's upper tail.
+/// For each slice, the lower median of the parts' mean latencies in it.
+fn typical_by_slice_us(parts: &[&PhaseLatencies]) -> BTreeMap<u64, f64> {
+    let mut by_slice = BTreeMap::<u64, Vec<f64>>::new();
+    for (slice, mean_us) in parts.iter().flat_map(|part| part.means_us()) {
+        by_slice.entry(slice).or_default().push(mean_us);
+    }
+    let mut typical_us = BTreeMap::new();
+    for (slice, mut means_us) in by_slice {
+        let middle = (means_us.len() - 1) / 2;
+        let (_, median_us, _) = means_us.select_nth_unstable_by(middle, f64::total_cmp);
+        typical_us.insert(slice, *median_us);
+    }
+    typical_us
+}
+
+/// The chance of at least so many `hits` in so many `tries`, if `each` is the chance of a hit in one.
 fn chance_of_at_least(hits: usize, tries: usize, each: f64) -> f64 {
-    let exactly = |hits: usize| {
-        let ways: f64 = (0..hits).map(|taken| (tries - taken) as f64 / (taken + 1) as f64).product();
-        ways * each.powf(hits as f64) * (1.0 - each).powf((tries - hits) as f64)
-    };
-    if hits == 0 { 1.0 } else { (hits..=tries).map(exactly).sum() }
+    if hits == 0 {
+        return 1.0;
+    }
+    let binomial = Binomial::new(each, tries as u64).expect("a share of slices is between 0 and 1");
+    // The survival function is the chance of more than its argument.
+    binomial.sf(hits as u64 - 1)
 }
 
-/// How many messages were due and not served at the end of each slice but the last, which the phase may not fill.
-///
-/// It takes a slice's messages as evenly spaced, and each as having the mean latency.
+/// How many messages were due and not served at the end of each slice.
 fn backlogs(latencies: &PhaseLatencies) -> Vec<f64> {
-    let slice_us = latencies.slice_ns as f64 / 1e3;
-    let waiting_after = |end: &u64| {
-        let earlier = latencies.slices.range(..=end).map(|(slice, (count, total_us))| {
-            let slices_of_wait = *total_us as f64 / *count as f64 / slice_us;
-            *count as f64 * (slices_of_wait - (end - slice) as f64).clamp(0.0, 1.0)
-        });
-        earlier.sum()
-    };
-    latencies.slices.keys().take(latencies.slices.len().max(2) - 1).map(waiting_after).collect()
+    let mut slices: Vec<u64> = latencies.slices.keys().copied().collect();
+    // The phase may end within its last slice, so that one is left out, unless there is no other.
+    if slices.len() > 1 {
+        slices.pop();
+    }
+    slices.into_iter().map(|slice| backlog_after(latencies, slice)).collect()
 }
 
+/// How many messages were due and not served at the end of the slice `last`.
+///
+/// It takes a slice's messages as evenly spaced, and each as having the slice's mean latency.
+fn backlog_after(latencies: &PhaseLatencies, last: u64) -> f64 {
+    let slice_us = latencies.slice_ns as f64 / 1e3;
+    let mut backlog = 0.0;
+    for (&slice, &(count, total_us)) in latencies.slices.range(..=last) {
+        let wait_in_slices = total_us as f64 / count as f64 / slice_us;
+        let slices_since = (last - slice) as f64;
+        let share_still_waiting = (wait_in_slices - slices_since).clamp(0.0, 1.0);
+        backlog += count as f64 * share_still_waiting;
+    }
+    backlog
+}
+
+/// Whether the backlog grew by [`GROWTH`] in the second third of the phase, and again in the last.
 fn keeps_growing(backlogs: &[f64]) -> bool {
-    let [first, second, last] =
-        [1, 2, 3].map(|thirds| backlogs[(backlogs.len() * thirds / 3).saturating_sub(1)]);
+    let first = backlog_after_thirds(backlogs, 1);
+    let second = backlog_after_thirds(backlogs, 2);
+    let last = backlog_after_thirds(backlogs, 3);
     second > GROWTH * first && last > GROWTH * second
+}
+
+fn backlog_after_thirds(backlogs: &[f64], thirds: usize) -> f64 {
+    let slices = backlogs.len() * thirds / 3;
+    backlogs[slices.saturating_sub(1)]
 }
 
 #[cfg(test)]

@@ -26,14 +26,15 @@ pub struct ProducerLedger {
 }
 
 impl ProducerLedger {
-    /// That of one of so many producers.
+    /// An empty ledger for a producer of `topic`. The more `producers` the shard has, the fewer times each keeps.
     pub(crate) fn one_of(producers: u16, topic: u16, slicer: Option<Slicer>) -> Self {
         let trail = ProducerTrail { acknowledgements: Times::one_of(producers), ..ProducerTrail::default() };
         Self { trail, topic, latencies: Latencies::new(slicer), ..Self::default() }
     }
 
     /// Takes the next sequence.
-    pub fn attempt(&mut self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn attempt(&mut self) -> u64 {
         self.attempted += 1;
         self.attempted - 1
     }
@@ -49,11 +50,11 @@ impl ProducerLedger {
     }
 
     /// Records that the subject refused the message.
-    pub fn reject(&mut self, sequence: u64) {
+    pub(crate) fn reject(&mut self, sequence: u64) {
         self.rejected.insert(sequence);
     }
 
-    /// The same, and counts the reason.
+    /// Records that the subject refused the message, and counts the reason.
     pub(crate) fn reject_for(&mut self, sequence: u64, reason: RejectReason) {
         self.reject(sequence);
         match self.reasons.iter_mut().find(|(known, _)| *known == reason) {
@@ -62,27 +63,28 @@ impl ProducerLedger {
         }
     }
 
+    /// How many messages were refused for each reason.
     pub(super) fn reasons(&self) -> &[(RejectReason, u64)] {
         &self.reasons
     }
 
     /// How many messages were tried.
-    pub fn attempted(&self) -> u64 {
+    pub(crate) fn attempted(&self) -> u64 {
         self.attempted
     }
 
     /// The acknowledged sequences.
-    pub fn acknowledged(&self) -> &SeqSet {
+    pub(crate) fn acknowledged(&self) -> &SeqSet {
         &self.acknowledged
     }
 
     /// The refused sequences.
-    pub fn rejected(&self) -> &SeqSet {
+    pub(crate) fn rejected(&self) -> &SeqSet {
         &self.rejected
     }
 
     /// How many messages have an unknown outcome.
-    pub fn unknown(&self) -> u64 {
+    pub(crate) fn unknown(&self) -> u64 {
         self.attempted - self.acknowledged.len() - self.rejected.len()
     }
 }

@@ -7,13 +7,14 @@ use std::collections::HashMap;
 use super::consumer::FromProducer;
 use super::{Ledger, SeqSet};
 
+/// An index over the consumers of a ledger.
 pub(super) struct Receipts<'a> {
     /// By group and producer.
     all: HashMap<(u16, u16), Vec<&'a FromProducer>>,
 }
 
 impl<'a> Receipts<'a> {
-    pub(super) fn of(ledger: &'a Ledger) -> Self {
+    pub(super) fn in_ledger(ledger: &'a Ledger) -> Self {
         let mut all = HashMap::<_, Vec<_>>::new();
         for consumer in &ledger.consumers {
             for (producer, from) in consumer.heard() {
@@ -31,8 +32,13 @@ impl<'a> Receipts<'a> {
     /// What any consumer of these groups received, and how many receipts were further ones.
     pub(super) fn joined(&self, groups: impl IntoIterator<Item = u16>, producer: u16) -> (SeqSet, u64) {
         let mut seen = SeqSet::default();
-        let each = groups.into_iter().flat_map(|group| self.each(group, producer));
-        let duplicates = each.map(|from| from.duplicates + seen.absorb(&from.seen)).sum();
+        let mut duplicates = 0;
+        for group in groups {
+            for from in self.each(group, producer) {
+                let seen_by_others = seen.absorb(&from.seen);
+                duplicates += from.duplicates + seen_by_others;
+            }
+        }
         (seen, duplicates)
     }
 }

@@ -7,6 +7,7 @@
 use roaring::RoaringTreemap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// The sequences of one block, and the 64-bit words that hold them.
 const BITS: u64 = 1 << 16;
 const WORDS: usize = 1 << 10;
 
@@ -15,7 +16,7 @@ const MAX_SEQUENCE: u64 = (1 << 40) - 1;
 
 /// A set of `u64` up to 2^40 - 1.
 #[derive(Clone, Debug, Default)]
-pub struct SeqSet {
+pub(crate) struct SeqSet {
     blocks: Vec<Block>,
     len: u64,
 }
@@ -39,13 +40,16 @@ impl SeqSet {
 
     /// Adds a sequence; returns false if it was present. A sequence above the maximum is ignored and returns true: no
     /// producer sends one, so no intact envelope holds one.
-    pub fn insert(&mut self, sequence: u64) -> bool {
+    pub(crate) fn insert(&mut self, sequence: u64) -> bool {
         if sequence > MAX_SEQUENCE {
             return true;
         }
         let (block, bit) = place(sequence);
         if block >= self.blocks.len() {
-            self.blocks.reserve_exact(usize::from(self.blocks.is_empty()));
+            if self.blocks.is_empty() {
+                // Most sets never need a second block, and a `Vec` would make room for four.
+                self.blocks.reserve_exact(1);
+            }
             self.blocks.resize(block + 1, Block::Empty);
         }
         let fresh = self.blocks[block].insert(bit);
@@ -54,34 +58,37 @@ impl SeqSet {
     }
 
     /// Whether the set holds `sequence`.
-    pub fn contains(&self, sequence: u64) -> bool {
-        let (block, bit) = place(sequence.min(MAX_SEQUENCE));
-        sequence <= MAX_SEQUENCE
-            && self.blocks.get(block).is_some_and(|b| b.word(bit / 64) >> (bit % 64) & 1 == 1)
+    pub(crate) fn contains(&self, sequence: u64) -> bool {
+        if sequence > MAX_SEQUENCE {
+            return false;
+        }
+        let (block, bit) = place(sequence);
+        let Some(block) = self.blocks.get(block) else { return false };
+        block.word(bit / 64) & (1 << (bit % 64)) != 0
     }
 
     /// The number of sequences.
-    pub fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.len
     }
 
     /// Whether the set is empty.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// How many are also in `other`.
-    pub fn len_in(&self, other: &Self) -> u64 {
-        self.blocks.iter().zip(&other.blocks).map(|(a, b)| a.common(b)).sum()
+    pub(crate) fn len_in(&self, other: &Self) -> u64 {
+        self.blocks.iter().zip(&other.blocks).map(|(mine, theirs)| mine.common(theirs)).sum()
     }
 
     /// How many are not in `other`.
-    pub fn len_without(&self, other: &Self) -> u64 {
+    pub(crate) fn len_without(&self, other: &Self) -> u64 {
         self.len - self.len_in(other)
     }
 
     /// Adds all of `other`; returns how many were already there.
-    pub fn absorb(&mut self, other: &Self) -> u64 {
+    pub(crate) fn absorb(&mut self, other: &Self) -> u64 {
         let common = self.len_in(other);
         if self.blocks.len() < other.blocks.len() {
             self.blocks.resize(other.blocks.len(), Block::Empty);
@@ -103,7 +110,9 @@ impl SeqSet {
         self.select(other, u64::MAX)
     }
 
-    /// Compares whole words, so that a few sequences among millions are found quickly.
+    /// The own sequences whose bit is also set in `other`, once each word of that is XORed with `flip`.
+    ///
+    /// It compares whole words, so that a few sequences among millions are found quickly.
     fn select<'a>(&'a self, other: &'a Self, flip: u64) -> impl Iterator<Item = u64> + 'a {
         self.blocks.iter().enumerate().flat_map(move |(index, mine)| {
             let theirs = other.blocks.get(index).unwrap_or(&Block::Empty);
@@ -124,7 +133,7 @@ impl SeqSet {
     }
 
     /// All sequences, ascending.
-    pub fn iter(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = u64> {
         self.blocks
             .iter()
             .zip(0_u64..)
@@ -142,6 +151,7 @@ impl FromIterator<u64> for SeqSet {
     }
 }
 
+/// The block of a sequence, and its bit in that block.
 fn place(sequence: u64) -> (usize, usize) {
     let block = usize::try_from(sequence / BITS).expect("2^24 blocks fit any address space");
     let bit = usize::try_from(sequence % BITS).expect("less than 65,536");
@@ -154,18 +164,21 @@ fn set_bits(words: usize, word_at: impl Fn(usize) -> u64) -> impl Iterator<Item 
         let mut bits = word_at(word);
         (0..bits.count_ones()).map(move |_| {
             let lowest = bits.trailing_zeros();
+            // Clears that bit.
             bits &= bits - 1;
             word as u64 * 64 + u64::from(lowest)
         })
     })
 }
 
+/// Makes room for at least so many words, and for more to come.
 #[cold]
 fn grow(words: &mut Vec<u64>, least: usize) {
     words.resize((least * 4).min(WORDS), 0);
 }
 
 impl Block {
+    /// Sets a bit; returns false if it was set.
     fn insert(&mut self, bit: usize) -> bool {
         match self {
             Self::Full => false,
@@ -194,6 +207,7 @@ impl Block {
         }
     }
 
+    /// The 64 bits at `index`.
     fn word(&self, index: usize) -> u64 {
         match self {
             Self::Empty => 0,
@@ -224,6 +238,7 @@ impl Block {
         }
     }
 
+    /// How many bits are set in both.
     fn common(&self, other: &Self) -> u64 {
         match (self, other) {
             (Self::Empty, _) | (_, Self::Empty) => 0,
@@ -234,6 +249,7 @@ impl Block {
         }
     }
 
+    /// Sets all bits that `other` has.
     fn absorb(&mut self, other: &Self) {
         match (&mut *self, other) {
             (_, Self::Empty) | (Self::Full, _) => {}
@@ -260,14 +276,16 @@ impl Serialize for SeqSet {
             let first = index * BITS;
             match block {
                 Block::Empty => {}
-                Block::Full => _ = treemap.insert_range(first..first + BITS),
+                Block::Full => {
+                    treemap.insert_range(first..first + BITS);
+                }
                 Block::Some { .. } => treemap.extend(block.iter().map(|bit| first + bit)),
             }
         }
         treemap.optimize();
         let mut bytes = Vec::new();
         treemap.serialize_into(&mut bytes).map_err(serde::ser::Error::custom)?;
-        serializer.collect_str(&Hex(&bytes))
+        serializer.serialize_str(&hex::encode(bytes))
     }
 }
 
@@ -278,10 +296,10 @@ impl<'de> Deserialize<'de> for SeqSet {
 }
 
 impl SeqSet {
-    /// Not generic, so that the unoptimised runner calls optimised code.
+    /// Reads the stored form. It is not generic, so that the unoptimised runner calls optimised code.
     #[inline(never)]
     fn from_hex(text: &str) -> Result<Self, String> {
-        let bytes = unhex(text).ok_or("a sequence set is pairs of hexadecimal digits")?;
+        let bytes = hex::decode(text).map_err(|_| "a sequence set is pairs of hexadecimal digits")?;
         let treemap =
             RoaringTreemap::deserialize_from(&bytes[..]).map_err(|e| format!("not a roaring bitmap: {e}"))?;
         if treemap.max().is_some_and(|max| max > MAX_SEQUENCE) {
@@ -289,20 +307,6 @@ impl SeqSet {
         }
         Ok(treemap.into_iter().collect())
     }
-}
-
-struct Hex<'a>(&'a [u8]);
-
-impl std::fmt::Display for Hex<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u8>> = text.chars().map(|c| c.to_digit(16)?.try_into().ok()).collect();
-    let digits = digits.filter(|d| d.len().is_multiple_of(2))?;
-    Some(digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect())
 }
 
 #[cfg(test)]

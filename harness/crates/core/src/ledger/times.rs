@@ -15,6 +15,7 @@ const TICKS_MIN: usize = 64;
 /// The first ticks last 2^20 ns, about a millisecond.
 const FIRST_TICK_BITS: u32 = 20;
 
+/// The messages from sequence `low` to `high` may have been noted between the times `from` and `to`.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct Tick {
     from: Nanos,
@@ -29,6 +30,7 @@ pub(crate) struct Times {
     /// When the current tick ends; 0 before the first.
     until: Nanos,
     past: Vec<Tick>,
+    /// How often the length of the ticks has doubled.
     doublings: u32,
     /// Stands for [`TICKS_MAX`], if present.
     #[serde(skip)]
@@ -36,50 +38,68 @@ pub(crate) struct Times {
 }
 
 impl Times {
+    /// Empty times, with the room that one of so many producers gets.
     pub(super) fn one_of(producers: u16) -> Self {
         let room = TICKS_MAX * PRODUCERS_WITH_ALL_TICKS / usize::from(producers.max(1));
         Self { room: Some(room.clamp(TICKS_MIN, TICKS_MAX)), ..Self::default() }
     }
 
+    /// Notes that the message with this `sequence` was sent, or acknowledged, at `now`.
     #[inline]
     pub(crate) fn note(&mut self, sequence: u64, now: Nanos) {
         if now >= self.until {
             self.begin_tick(sequence, now);
         }
         let tick = &mut self.current;
-        (tick.to, tick.low, tick.high) = (tick.to.max(now), tick.low.min(sequence), tick.high.max(sequence));
+        tick.to = tick.to.max(now);
+        tick.low = tick.low.min(sequence);
+        tick.high = tick.high.max(sequence);
     }
 
+    /// Ends the current tick, and begins the one in which `now` lies.
     #[cold]
     fn begin_tick(&mut self, sequence: u64, now: Nanos) {
-        self.past.extend((self.until > 0).then_some(self.current));
+        if self.has_begun() {
+            self.past.push(self.current);
+        }
         while self.past.len() >= self.room.unwrap_or(TICKS_MAX) {
-            self.doublings += 1;
-            let bits = FIRST_TICK_BITS + self.doublings;
-            // By the clock and not in pairs, so that no tick reaches across an outage.
-            self.past.dedup_by(|next, tick| {
-                let is_same = next.from >> bits == tick.from >> bits;
-                if is_same {
-                    (tick.to, tick.low, tick.high) =
-                        (next.to, tick.low.min(next.low), tick.high.max(next.high));
-                }
-                is_same
-            });
+            self.double_tick_length();
         }
         let bits = FIRST_TICK_BITS + self.doublings;
         self.until = ((now >> bits) + 1) << bits;
         self.current = Tick { from: now, to: now, low: sequence, high: sequence };
     }
 
+    /// Joins the past ticks that lie in the same longer one. It goes by the clock and not by pairs, so that no tick reaches across an outage.
+    fn double_tick_length(&mut self) {
+        self.doublings += 1;
+        let bits = FIRST_TICK_BITS + self.doublings;
+        self.past.dedup_by(|next, tick| {
+            let is_same = next.from >> bits == tick.from >> bits;
+            if is_same {
+                tick.to = next.to;
+                tick.low = tick.low.min(next.low);
+                tick.high = tick.high.max(next.high);
+            }
+            is_same
+        });
+    }
+
+    fn has_begun(&self) -> bool {
+        self.until > 0
+    }
+
     fn ticks(&self) -> impl DoubleEndedIterator<Item = &Tick> + Clone {
-        self.past.iter().chain((self.until > 0).then_some(&self.current))
+        let current = if self.has_begun() { Some(&self.current) } else { None };
+        self.past.iter().chain(current)
     }
 
     /// The earliest and the latest time at which `sequence` may have been noted.
     pub(super) fn window(&self, sequence: u64) -> Option<[Nanos; 2]> {
         let mut possible = self.ticks().filter(|tick| (tick.low..=tick.high).contains(&sequence));
         let first = possible.next()?;
-        Some([first.from, possible.next_back().unwrap_or(first).to])
+        let last = possible.next_back().unwrap_or(first);
+        Some([first.from, last.to])
     }
 
     /// The next sequence after this one that may have another [`window`](Self::window).

@@ -43,21 +43,23 @@ impl Sends {
         Self { times: Times::one_of(producers), phases: Vec::new() }
     }
 
-    /// Begins the next phase for producer `index` of `of`. A load without keys need not call it.
+    /// Begins the next phase for the producer at `index` among so many `producers`. A load without keys need not call it.
     pub(crate) fn begin_phase(
         &mut self,
         plan: &Plan,
         shard: Shard,
-        (index, of): (u16, u16),
+        index: u16,
+        producers: u16,
         first_sequence: u64,
     ) {
-        let slots = if of > 1 && plan.phases[self.phases.len()].schedule.is_some() {
+        let is_open = plan.phases[self.phases.len()].schedule.is_some();
+        let slots = if producers > 1 && is_open {
             Slots::Won {
                 won: SeqSet::default(),
-                limit: SLOT_BITS_MAX / u64::from(of) / plan.phases.len() as u64,
+                limit: SLOT_BITS_MAX / u64::from(producers) / plan.phases.len() as u64,
             }
         } else {
-            Slots::Even { first: index.into(), step: of.into() }
+            Slots::Even { first: index.into(), step: producers.into() }
         };
         self.phases.push(PhaseSlots { first_sequence, shard, slots });
     }
@@ -80,14 +82,18 @@ impl Sends {
             Slots::Even { first, step } => first + (sequence - first_sequence) * step,
             Slots::Won { won, .. } => won.nth(sequence - first_sequence)?,
         };
-        let key = plan.phases.get(index)?.keys.of_slot(slot * u64::from(shard.of) + u64::from(shard.index));
-        plan.keys.get(key as usize).map(|name| &name[..]).filter(|name| !name.is_empty())
+        // The shards take the slots of the whole plan in turn.
+        let slot_in_whole = slot * u64::from(shard.of) + u64::from(shard.index);
+        let key = plan.phases.get(index)?.keys.of_slot(slot_in_whole);
+        let name = plan.keys.get(key as usize)?;
+        if name.is_empty() { None } else { Some(name) }
     }
 }
 
+/// What a producer knows of its single messages.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ProducerTrail {
-    /// Part of each message's id. Shards without a coordinator have one each, and those of 0.1.2 did not keep it.
+    /// Part of each message's id. Shards without a coordinator have one each. `None` in a `trial.json` of 0.1.2.
     pub(crate) trial_id: Option<u64>,
     pub(crate) sends: Sends,
     pub(crate) acknowledgements: Times,
@@ -142,11 +148,13 @@ pub(crate) struct ConsumerTrail {
 }
 
 impl ConsumerTrail {
+    /// Notes an unusual receipt of an intact message.
     #[cold]
     pub(crate) fn note(&mut self, message: &Envelope, what: Unusual, at: Nanos, position: Option<Position>) {
         self.push(Some((message.producer, message.sequence)), what, at, position);
     }
 
+    /// Notes the receipt of a damaged message, as that of the message which its `payload` claims to be.
     #[cold]
     pub(crate) fn note_altered(
         &mut self,
@@ -158,11 +166,12 @@ impl ConsumerTrail {
         self.push(Envelope::claimed_identity(payload, trial_id), Unusual::Altered, at, position);
     }
 
+    /// Keeps a receipt, if there is room.
     fn push(&mut self, message: Option<(u16, u64)>, what: Unusual, at: Nanos, position: Option<Position>) {
         // Failures are part of some loads. They must leave room for the rest.
         let room = if what == Unusual::Failed { RECEIPTS_MAX / 2 } else { RECEIPTS_MAX };
         if self.receipts.len() < room {
-            let position = position.map(|it| (it.partition, it.offset));
+            let position = position.map(|position| (position.partition, position.offset));
             self.receipts.push(Receipt { message, what, at, position });
         }
     }
@@ -180,7 +189,7 @@ mod tests {
         let (profile, shard) = (Profile::parse(text, "test").unwrap(), Shard { index: 1, of: 3 });
         let [own, whole] = [shard, Shard::WHOLE].map(|shard| Plan::new(&profile, 7, shard).unwrap());
         let (mut sends, slots) = (Sends::default(), [2, 3, 70_000, 200_000]);
-        sends.begin_phase(&own, shard, (0, 2), 0);
+        sends.begin_phase(&own, shard, 0, 2, 0);
         slots.into_iter().for_each(|slot| sends.take_slot(slot));
         let sends: Sends = serde_json::from_str(&serde_json::to_string(&sends).unwrap()).unwrap();
         for (sequence, slot) in (0..).zip(slots) {

@@ -52,17 +52,21 @@ impl WorkerPool {
             + self.sum(|live| &live.settled.unknown);
         self.sum(|live| &live.sent.done).saturating_sub(ended)
     }
-    fn sum(&self, of: impl Fn(&LiveCounters) -> &AtomicU64) -> u64 {
-        self.workers.iter().map(|w| Progress::read(of(&w.live))).sum()
+    /// Adds up one counter of every worker.
+    fn sum(&self, counter: impl Fn(&LiveCounters) -> &AtomicU64) -> u64 {
+        self.workers.iter().map(|worker| Progress::read(counter(&worker.live))).sum()
     }
 
+    /// The highest of the workers' recent response times; `None` before the first window has ended.
     #[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53 ns")]
     fn p95_us(&self) -> Option<f64> {
-        let worst = self.workers.iter().map(|w| w.live.recent_p95_ns.load(Ordering::Relaxed)).max()?;
-        (worst > 0).then(|| worst as f64 / 1e3)
+        let worst =
+            self.workers.iter().map(|worker| worker.live.recent_p95_ns.load(Ordering::Relaxed)).max()?;
+        if worst == 0 { None } else { Some(worst as f64 / 1e3) }
     }
 }
 
+/// The whole trial: connects the workers, sends the load, and builds the record.
 pub(super) async fn run_phases<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
@@ -78,13 +82,16 @@ pub(super) async fn run_phases<O: Operate>(
     let driver = Driver { threads: &pool, plan, spec, windows: &windows, stop };
     let driven = driver.run(&mut Barrier::new(None), events).await;
     let after = OwnUsage::now().with_network();
-    let (mut producers, mut leaves, mut attempted) = (Vec::new(), Vec::new(), 0);
+    let mut producers = Vec::new();
+    let mut leaves = Vec::new();
+    let mut attempted = 0;
     for (WorkerHandle { orders, .. }, thread) in pool.workers.into_iter().zip(threads) {
         drop(orders);
         // The worker has finished its last phase, so it ends as soon as it has disconnected.
-        let ended = tokio::task::spawn_blocking(move || thread.join()).await;
-        let (result, left) =
-            ended.ok().and_then(Result::ok).ok_or_else(|| TrialError::Panicked("worker".to_owned()))??;
+        let Ok(Ok(ended)) = tokio::task::spawn_blocking(move || thread.join()).await else {
+            return Err(TrialError::Panicked("worker".to_owned()));
+        };
+        let (result, left) = ended?;
         attempted += result.ledgers.iter().map(|(_, ledger)| ledger.attempted()).sum::<u64>();
         producers.push(result);
         leaves.push(left);
@@ -111,21 +118,23 @@ pub(super) async fn run_phases<O: Operate>(
     Ok((trial, leaves))
 }
 
+/// Starts a thread for each worker, and waits until all have connected.
 async fn spawn<O: Operate>(
     subject: &Arc<O>,
     plan: &Arc<Plan>,
     spec: &TrialConfig,
     windows: &WindowClock,
 ) -> Result<(WorkerPool, Vec<WorkerThread<Leaves<O>>>), TrialError> {
-    let of = spec.profile.workload.producers;
-    let lanes = plan.phases.iter().map(|phase| phase.in_flight_each(of)).max().unwrap_or(1);
+    let workers = spec.profile.workload.producers;
+    let lanes = plan.phases.iter().map(|phase| phase.in_flight_each(workers)).max().unwrap_or(1);
     let mut pool = WorkerPool { workers: Vec::new(), halt: Halt::new() };
-    let (mut threads, mut ready) = (Vec::new(), Vec::new());
-    for index in 0..of {
+    let mut threads = Vec::new();
+    let mut ready = Vec::new();
+    for index in 0..workers {
         let (answer, answered) = oneshot::channel();
-        let id = spec.shard.index * of + index;
+        let id = spec.shard.index * workers + index;
         let counters = Arc::clone(&spec.counters);
-        let worker = WorkerSpec { id, index, of, lanes, windows: windows.clone(), counters };
+        let worker = WorkerSpec { id, index, workers, lanes, windows: windows.clone(), counters };
         let (handle, thread) = worker::start(Arc::clone(subject), Arc::clone(plan), worker, answer)?;
         pool.workers.push(handle);
         threads.push(thread);

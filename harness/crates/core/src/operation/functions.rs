@@ -117,6 +117,7 @@ impl Worker for Caller {
     }
 }
 
+/// Counts errors under their text, or together with all others once there are too many texts.
 fn count_error(errors: &mut Errors, text: String, count: u64) {
     let has_room = errors.len() < ERROR_TEXTS_MAX || errors.contains_key(&text);
     *errors.entry(if has_room { text } else { OTHER_ERRORS.to_owned() }).or_default() += count;
@@ -130,8 +131,9 @@ fn describe(trial: &mut Trial, of_workers: &[Errors]) {
         count_error(&mut errors, text.clone(), *count);
     }
     trial.rejections = errors.into_iter().collect();
-    let measured = || trial.phases.iter().filter(|phase| phase.measured);
-    if measured().any(|phase| phase.errors > 0) && measured().all(|phase| phase.acknowledged() == 0) {
+    let has_error = trial.phases.iter().any(|phase| phase.measured && phase.errors > 0);
+    let has_success = trial.phases.iter().any(|phase| phase.measured && phase.acknowledged() > 0);
+    if has_error && !has_success {
         trial.add_fact(Fact::Unproven("no call of the measured load succeeded".to_owned()));
     }
 }

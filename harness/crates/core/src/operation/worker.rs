@@ -20,7 +20,9 @@ use crate::plan::{Plan, Schedule};
 use crate::recorder::{AckRecorder, Handover, Progress, RouteRecorder, SendRecorder, WindowClock, Windows};
 use crate::runtime::{block_on_local, spawn_thread};
 use crate::trial::TrialError;
-use crate::trial::parts::{Inbox, Orders, Pacer, PhaseOrder, ProducerResult, ReplySender, client_runtime};
+use crate::trial::parts::{
+    Inbox, Orders, Pacer, PhaseOrder, ProducerResult, ReplySender, SegmentOrder, client_runtime,
+};
 
 /// What the coordinator reads while the load runs.
 #[derive(Debug, Default)]
@@ -48,7 +50,7 @@ pub(super) struct WorkerSpec {
     /// Place among the workers of this shard.
     pub(super) index: u16,
     /// How many workers share the plan of this shard.
-    pub(super) of: u16,
+    pub(super) workers: u16,
     /// The most operations in flight in any phase.
     pub(super) lanes: u32,
     pub(super) windows: WindowClock,
@@ -91,6 +93,7 @@ struct Shared<W> {
     live: Arc<LiveCounters>,
 }
 
+/// The life of a worker: it connects, and runs each segment that the driver orders, until its inbox closes.
 async fn work<O: Operate>(
     subject: Arc<O>,
     plan: Arc<Plan>,
@@ -100,18 +103,15 @@ async fn work<O: Operate>(
     mut inbox: Inbox,
     ready: ReplySender,
 ) -> Result<(ProducerResult, Leaves<O>), TrialError> {
-    let failed = |reason: String| TrialError::Publish { producer: spec.id, reason };
     let worker = match timeout(SETTLE_DEADLINE, subject.worker(spec.id, spec.lanes)).await {
         Ok(Ok(worker)) => worker,
         Ok(Err(reason)) => {
-            let _ = ready.send(Err(failed(reason.clone())));
-            return Err(failed(reason));
+            let _ = ready.send(Err(TrialError::Publish { producer: spec.id, reason: reason.clone() }));
+            return Err(TrialError::Publish { producer: spec.id, reason });
         }
         Err(_) => {
-            let error =
-                || TrialError::NotReady { what: "connect a worker".to_owned(), waited: SETTLE_DEADLINE };
-            let _ = ready.send(Err(error()));
-            return Err(error());
+            let _ = ready.send(Err(not_connected()));
+            return Err(not_connected());
         }
     };
     let send = SendRecorder::new(plan.phases.len(), Windows::new(spec.windows.clone()));
@@ -126,31 +126,7 @@ async fn work<O: Operate>(
     });
     let _ = ready.send(Ok(()));
     while let Some((segment, done)) = inbox.recv().await {
-        let mut tasks = JoinSet::new();
-        let lanes = Rc::new(Lanes::new(segment.most_in_flight()));
-        let mut result = Ok(());
-        for order in segment.phases() {
-            match &plan.phases[usize::from(order.index)].schedule {
-                Some(schedule) => result = open_phase(&shared, schedule, order, &lanes, &mut tasks).await,
-                None => closed_phase(&shared, order, &spec, &mut tasks),
-            }
-            if result.is_err() {
-                break;
-            }
-        }
-        // The next segment is a separate measurement, so every outcome is awaited before it begins.
-        let overdue = async {
-            segment.last().until_over().await;
-            tokio::time::sleep(SETTLE_DEADLINE).await;
-        };
-        tokio::select! {
-            () = async { while tasks.join_next().await.is_some() {} } => {}
-            () = overdue => {}
-        }
-        tasks.shutdown().await;
-        for order in segment.phases() {
-            shared.abandon(usize::from(order.index));
-        }
+        let result = run_segment(&shared, &segment, &plan, &spec).await;
         if done.send(result).is_err() {
             break;
         }
@@ -168,8 +144,49 @@ async fn work<O: Operate>(
     Ok((result, shared.worker.leave()))
 }
 
+fn not_connected() -> TrialError {
+    TrialError::NotReady { what: "connect a worker".to_owned(), waited: SETTLE_DEADLINE }
+}
+
+/// Runs the phases of one segment, and waits for the operations that are then in flight. Those that take too long count as unknown.
+async fn run_segment<W: Worker>(
+    shared: &Rc<Shared<W>>,
+    segment: &SegmentOrder,
+    plan: &Plan,
+    spec: &WorkerSpec,
+) -> Result<(), TrialError> {
+    let mut tasks = JoinSet::new();
+    let lanes = Rc::new(Lanes::new(segment.most_in_flight()));
+    let mut result = Ok(());
+    for order in segment.phases() {
+        match &plan.phases[usize::from(order.index)].schedule {
+            Some(schedule) => result = open_phase(shared, schedule, order, &lanes, &mut tasks).await,
+            None => closed_phase(shared, order, spec, &mut tasks),
+        }
+        if result.is_err() {
+            break;
+        }
+    }
+    // The next segment is a separate measurement, so every outcome is awaited before it begins.
+    let all_ended = async { while tasks.join_next().await.is_some() {} };
+    let overdue = async {
+        segment.last().until_over().await;
+        tokio::time::sleep(SETTLE_DEADLINE).await;
+    };
+    tokio::select! {
+        () = all_ended => {}
+        () = overdue => {}
+    }
+    tasks.shutdown().await;
+    for order in segment.phases() {
+        shared.abandon(usize::from(order.index));
+    }
+    result
+}
+
 impl<W: Worker> Shared<W> {
-    async fn one(&self, phase: u16, slot: u64, lane: u32, due: Option<Nanos>) {
+    /// Runs one operation, and records its sending and its outcome. In a closed phase it has no `due` time.
+    async fn operate(&self, phase: u16, slot: u64, lane: u32, due: Option<Nanos>) {
         let phase = usize::from(phase);
         let sent = clock::now();
         let due = due.unwrap_or(sent);
@@ -183,14 +200,17 @@ impl<W: Worker> Shared<W> {
         }
         let outcome = self.worker.operate(operation).await;
         let now = clock::now();
-        match (route, outcome) {
-            (None, _) => {}
-            (Some(route), OperationStatus::Done) => route.serve(None, due, now),
-            (Some(route), _) => route.fail(None, due, now),
+        if let Some(route) = route {
+            match outcome {
+                OperationStatus::Done => route.serve(None, due, now),
+                OperationStatus::Refused | OperationStatus::Unknown => route.fail(None, due, now),
+            }
         }
         let mut ack = self.ack.borrow_mut();
-        let is_overdue = || self.worker.time_limit().is_some_and(|limit| now - sent >= clock::nanos(limit));
-        if outcome != OperationStatus::Done && is_overdue() {
+        if outcome != OperationStatus::Done
+            && let Some(limit) = self.worker.time_limit()
+            && now - sent >= clock::nanos(limit)
+        {
             ack.time_out(phase, due, now);
         }
         match outcome {
@@ -207,6 +227,10 @@ impl<W: Worker> Shared<W> {
                 Progress::add(&self.live.settled.unknown, 1);
             }
         }
+    }
+
+    fn is_read(&self, phase: u16, slot: u64) -> bool {
+        !self.worker.is_write(Operation { phase: phase.into(), slot, lane: 0, due: 0 })
     }
 
     /// Counts the operations of a phase that were sent and never finished as unknown.
@@ -227,14 +251,16 @@ fn closed_phase<W: Worker>(
     tasks: &mut JoinSet<()>,
 ) {
     let next = Rc::new(Cell::new(u64::from(spec.index)));
-    let step = u64::from(spec.of);
+    let step = u64::from(spec.workers);
     for lane in 0..order.in_flight.min(spec.lanes) {
-        let (shared, order, next) = (Rc::clone(shared), order.clone(), Rc::clone(&next));
+        let shared = Rc::clone(shared);
+        let order = order.clone();
+        let next = Rc::clone(&next);
         tasks.spawn_local(async move {
             while clock::now() < order.end && !order.halt.is_triggered() {
                 let slot = next.get();
                 next.set(slot + step);
-                shared.one(order.index, slot, lane, None).await;
+                shared.operate(order.index, slot, lane, None).await;
                 // A subject that answers at once must not starve the other lanes.
                 tokio::task::coop::consume_budget().await;
             }
@@ -252,8 +278,7 @@ async fn open_phase<W: Worker>(
 ) -> Result<(), TrialError> {
     let mut pacer = Pacer::new(schedule, order)?;
     lanes.set_bound(order.in_flight);
-    let is_read =
-        |slot| !shared.worker.is_write(Operation { phase: order.index.into(), slot, lane: 0, due: 0 });
+
     loop {
         let slot = tokio::select! {
             biased;
@@ -261,7 +286,7 @@ async fn open_phase<W: Worker>(
                 Some(slot) => slot,
                 None => return Ok(()),
             },
-            () = shared.worker.until_probe() => match pacer.take_early(|slot| is_read(slot) && lanes.has_free()) {
+            () = shared.worker.until_probe() => match pacer.take_early(|slot| shared.is_read(order.index, slot) && lanes.has_free()) {
                 Some(slot) => slot,
                 None => continue,
             },
@@ -273,9 +298,11 @@ async fn open_phase<W: Worker>(
                 lanes.take().await
             }
         };
-        let (shared, lanes, index) = (Rc::clone(shared), Rc::clone(lanes), order.index);
+        let shared = Rc::clone(shared);
+        let lanes = Rc::clone(lanes);
+        let phase = order.index;
         tasks.spawn_local(async move {
-            shared.one(index, slot.number, lane, Some(slot.due)).await;
+            shared.operate(phase, slot.number, lane, Some(slot.due)).await;
             lanes.give_back(lane);
         });
         // Remove finished tasks, so that the set holds only the operations in flight.

@@ -37,16 +37,21 @@ pub(super) enum Detail {
 }
 
 impl ByDueTime {
+    /// The record of a trial with faults.
     pub(super) fn new(clock: WindowClock, detail: Detail) -> Self {
-        let latencies = (detail == Detail::TimesAndLatencies).then(BTreeMap::new);
+        let latencies = match detail {
+            Detail::Times => None,
+            Detail::TimesAndLatencies => Some(BTreeMap::new()),
+        };
         Self { clock, times: Times::OfFaults(Box::default()), latencies }
     }
 
+    /// The record of a trial without faults, which looks for outages.
     pub(super) fn of_outages(clock: WindowClock, times: ThreadTimes) -> Self {
         Self { clock, times: Times::OfOutages(times), latencies: None }
     }
 
-    /// `blocked` counts the messages that the subject has held up so far.
+    /// A message that was due at `due` is sent at `now`. `blocked` counts the messages that the subject has held up so far.
     #[inline(never)]
     pub(super) fn send(&mut self, due: Nanos, now: Nanos, blocked: u64) {
         let due = self.clock.since_origin(due);
@@ -56,6 +61,7 @@ impl ByDueTime {
         }
     }
 
+    /// A message that was due at `due` was refused.
     #[inline(never)]
     pub(super) fn reject(&mut self, due: Nanos) {
         let due = self.clock.since_origin(due);
@@ -65,6 +71,7 @@ impl ByDueTime {
         }
     }
 
+    /// A message that was due at `due` is acknowledged at `now`.
     #[inline(never)]
     pub(super) fn acknowledge(&mut self, due: Nanos, now: Nanos) {
         let due_in_trial = self.clock.since_origin(due);
@@ -75,6 +82,7 @@ impl ByDueTime {
         self.count_latency(due, now);
     }
 
+    /// A message that was due at `due` is received at `now`.
     #[inline(never)]
     pub(super) fn deliver(&mut self, due: Nanos, now: Nanos) {
         let due_in_trial = self.clock.since_origin(due);
@@ -85,12 +93,14 @@ impl ByDueTime {
         self.count_latency(due, now);
     }
 
+    /// Counts a latency in the window of its due time, if the trial keeps those.
     fn count_latency(&mut self, due: Nanos, now: Nanos) {
         let Some(latencies) = &mut self.latencies else { return };
         let latency = now.saturating_sub(due).max(1);
         let dropped_bits = (latency.ilog2() + 1).saturating_sub(LATENCY_BITS);
         let window = self.clock.since_origin(due) / self.clock.length_ns();
-        *latencies.entry((window, latency >> dropped_bits << dropped_bits)).or_default() += 1;
+        let rounded_down = (latency >> dropped_bits) << dropped_bits;
+        *latencies.entry((window, rounded_down)).or_default() += 1;
     }
 
     /// Adds what this thread recorded to that of the others.

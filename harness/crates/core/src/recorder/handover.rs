@@ -6,9 +6,11 @@ use std::sync::atomic::Ordering;
 use super::waits::WaitRecorder;
 use crate::counts::{Arrivals, Counters, PhaseCounters};
 
+/// One thread's link to the counters of its trial.
 #[derive(Debug)]
 pub(crate) struct Handover {
     counters: Arc<Counters>,
+    /// Picks the counters that this thread adds to.
     arrivals: fn(&PhaseCounters) -> &Arrivals,
     /// By phase: the messages of earlier windows, and those that are left out.
     passed: Vec<u64>,
@@ -24,7 +26,7 @@ impl Handover {
     }
 
     pub(super) fn counters_of(&self, phase: usize) -> Option<&PhaseCounters> {
-        self.counters.of(phase)
+        self.counters.of_phase(phase)
     }
 
     /// A message of the current window counts for no phase.
@@ -40,10 +42,13 @@ impl Handover {
     pub(super) fn add(&mut self, values: &[(u64, u64)], length: u64, waits: &WaitRecorder) {
         self.passed.resize(waits.phases.len(), 0);
         for (index, (phase, passed)) in waits.phases.iter().zip(&mut self.passed).enumerate() {
-            let count = phase.done - std::mem::replace(passed, phase.done);
-            let Some(arrivals) = self.counters.of(index).filter(|_| count > 0).map(self.arrivals) else {
+            let count = phase.done - *passed;
+            *passed = phase.done;
+            if count == 0 {
                 continue;
-            };
+            }
+            let Some(counters) = self.counters.of_phase(index) else { continue };
+            let arrivals = (self.arrivals)(counters);
             arrivals.count.fetch_add(count, Ordering::Relaxed);
             if count == length {
                 arrivals.add_latencies(values);

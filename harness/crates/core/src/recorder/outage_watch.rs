@@ -33,9 +33,6 @@ pub(super) struct SharedTimes {
     started_at: Mutex<jiff::Timestamp>,
 }
 
-// The locks would take this auto trait from the released recorders. A panic can at most leave a message out of a bin.
-impl std::panic::RefUnwindSafe for SharedTimes {}
-
 impl SharedTimes {
     /// Notes the time of day of `origin`.
     pub(super) fn start(&self, origin: Nanos) {
@@ -44,10 +41,15 @@ impl SharedTimes {
         *self.started_at.lock() = now.checked_add(jiff::SignedDuration::from_nanos(ahead_ns)).unwrap_or(now);
     }
 
+    /// This process did not run between two times.
     pub(super) fn note_own_pause(&self, [from, to]: [Nanos; 2]) {
         let mut all = self.own_pauses.lock();
         match all.get_mut(PAUSES_MAX - 1) {
-            Some(last) => *last = [last[0].min(from), last[1].max(to)],
+            // The list is full.
+            Some([last_from, last_to]) => {
+                *last_from = from.min(*last_from);
+                *last_to = to.max(*last_to);
+            }
             None => all.push([from, to]),
         }
     }
@@ -57,12 +59,12 @@ impl SharedTimes {
         let all = &mut self.times.lock().unread;
         let is_full = all.len() >= UNSEEN_MAX;
         match all.last_mut() {
-            Some(last) if is_full || from <= last[1] + PAUSE_MIN_NS => last[1] = last[1].max(to),
+            Some([_, last_to]) if is_full || from <= *last_to + PAUSE_MIN_NS => *last_to = to.max(*last_to),
             _ => all.push([from, to]),
         }
     }
 
-    /// Call it once each thread has handed over its last bin.
+    /// Takes all that was recorded. Call it once each thread has handed over its last bin.
     pub(super) fn take(&self) -> MessageTimes {
         let watch = OutageWatch {
             started_at_ms: self.started_at.lock().as_millisecond(),
@@ -90,11 +92,12 @@ impl ThreadTimes {
         Self { shared, bin: None, last_sent: 0, blocked: 0, late: None }
     }
 
-    /// The bin of a message.
+    /// The bin of a message that was due at `due`. If that is not the current one, the current one is handed over.
     #[inline]
     pub(super) fn bin(&mut self, due: Nanos) -> &mut DueBin {
-        let index = |at: Nanos| at / MessageTimes::PRECISION_NS;
-        if self.bin.as_ref().is_some_and(|bin| index(bin.first_due) != index(due)) {
+        if let Some(bin) = &self.bin
+            && bin.first_due / MessageTimes::PRECISION_NS != due / MessageTimes::PRECISION_NS
+        {
             self.hand_over();
         }
         let bin = self.bin.get_or_insert_with(|| DueBin { first_due: due, ..DueBin::default() });
@@ -103,6 +106,8 @@ impl ThreadTimes {
         bin
     }
 
+    /// Counts a send, and notes the pauses of this thread.
+    ///
     /// A late send is a pause of our own, unless the subject held up that message or the one before. A producer counts a
     /// message as `blocked` only after it is sent, so the next send decides.
     #[inline]
@@ -121,6 +126,7 @@ impl ThreadTimes {
         self.blocked = blocked;
     }
 
+    /// Adds the current bin to the record of the shard.
     #[cold]
     pub(super) fn hand_over(&mut self) {
         if let Some(bin) = self.bin.take() {
@@ -144,28 +150,33 @@ impl Heartbeat {
         }
         let (stop, stopped) = mpsc::channel();
         let windows = windows.clone();
-        let beat = move || {
-            let mut before = clock::now();
-            loop {
-                let is_last = stopped.recv_timeout(HEARTBEAT) != Err(RecvTimeoutError::Timeout);
-                let now = clock::now();
-                if now - before > clock::nanos(HEARTBEAT) + PAUSE_MIN_NS {
-                    windows.note_own_pause(before, now);
-                }
-                if is_last {
-                    return;
-                }
-                before = now;
-            }
-        };
-        let thread = runtime::spawn_thread("heartbeat".to_owned(), Box::new(beat))?;
+        let thread =
+            runtime::spawn_thread("heartbeat".to_owned(), Box::new(move || beat(&stopped, &windows)))?;
         Ok(Some(Self { stop, thread: Some(thread) }))
+    }
+}
+
+/// Wakes up regularly until `stopped` gets a message, and notes each time that it slept far too long.
+fn beat(stopped: &mpsc::Receiver<()>, windows: &WindowClock) {
+    let mut before = clock::now();
+    loop {
+        let is_last = stopped.recv_timeout(HEARTBEAT) != Err(RecvTimeoutError::Timeout);
+        let now = clock::now();
+        if now - before > clock::nanos(HEARTBEAT) + PAUSE_MIN_NS {
+            windows.note_own_pause(before, now);
+        }
+        if is_last {
+            return;
+        }
+        before = now;
     }
 }
 
 impl Drop for Heartbeat {
     fn drop(&mut self) {
         let _ = self.stop.send(());
-        let _ = self.thread.take().map(JoinHandle::join);
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
     }
 }

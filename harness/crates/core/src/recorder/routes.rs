@@ -27,20 +27,24 @@ pub(crate) struct RouteRecorder {
 }
 
 impl RouteRecorder {
+    /// `None` if `parts` has no such route.
     pub(super) fn new(clock: WindowClock, parts: Arc<PartRecorder>, route: Route) -> Option<Self> {
         Some(Self { number: parts.number_of(route)?, clock, parts })
     }
 
+    /// A request that was due at `due` is made.
     #[inline(never)]
     pub(crate) fn ask(&self, due: Nanos) {
         self.parts.ask(self.number, self.clock.since_origin(due));
     }
 
+    /// A request that was due at `due` succeeds at `now`.
     #[inline(never)]
     pub(crate) fn serve(&self, partition: Option<u32>, due: Nanos, now: Nanos) {
         self.parts.serve(self.number, partition, self.clock.since_origin(due), self.clock.since_origin(now));
     }
 
+    /// A request that was due at `due` fails at `now`.
     #[inline(never)]
     pub(crate) fn fail(&self, partition: Option<u32>, due: Nanos, now: Nanos) {
         self.parts.fail(self.number, partition, self.clock.since_origin(due), self.clock.since_origin(now));

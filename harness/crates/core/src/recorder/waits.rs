@@ -30,24 +30,31 @@ pub(crate) struct Grid {
     pub(crate) tick_ns: Nanos,
 }
 
+/// How many slices a phase has, and how long each is.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Slicing {
     pub(crate) count: u64,
     pub(crate) length_ns: Nanos,
 }
 
+impl Slicing {
+    /// `None` for a closed phase, which has no timeline.
+    fn for_phase(phase: &Phase) -> Option<Self> {
+        if phase.model != Model::Open {
+            return None;
+        }
+        let is_steady = matches!(phase.rate, Some(RateShape::Constant(_)));
+        let wanted_ns = clock::nanos(if is_steady { STEADY_SLICE } else { CHANGING_SLICE });
+        let duration_ns = clock::nanos(phase.duration.0);
+        let count = duration_ns.div_ceil(wanted_ns).clamp(SLICES_MIN, SLICES_MAX);
+        Some(Self { count, length_ns: duration_ns.div_ceil(count).max(1) })
+    }
+}
+
 impl Grid {
-    pub(crate) fn of(profile: &Profile) -> Self {
-        let slicing = |phase: &Phase| {
-            let is_steady = matches!(phase.rate, Some(RateShape::Constant(_)));
-            let wanted = clock::nanos(if is_steady { STEADY_SLICE } else { CHANGING_SLICE });
-            let duration_ns = clock::nanos(phase.duration.0);
-            let count = duration_ns.div_ceil(wanted).clamp(SLICES_MIN, SLICES_MAX);
-            (phase.model == Model::Open)
-                .then_some(Slicing { count, length_ns: duration_ns.div_ceil(count).max(1) })
-        };
+    pub(crate) fn for_profile(profile: &Profile) -> Self {
         Self {
-            phases: profile.phases.iter().map(slicing).collect(),
+            phases: profile.phases.iter().map(Slicing::for_phase).collect(),
             tick_ns: (clock::nanos(profile.planned_duration()) / TICKS_MAX).max(TICK_MIN_NS),
         }
     }
@@ -103,7 +110,7 @@ pub(crate) struct PhaseWaits {
 }
 
 impl PhaseWaits {
-    /// `None` in a closed phase. `due` is since the trial's start.
+    /// The bin of a message; `None` in a closed phase. `due` is since the trial's start.
     #[inline]
     fn bin(&mut self, due: Nanos) -> Option<&mut Bin> {
         let slicing = self.slicing?;
@@ -113,9 +120,11 @@ impl PhaseWaits {
         self.ring[self.place].as_mut()
     }
 
+    /// Makes the bin of `due` the current one.
     #[cold]
     #[expect(clippy::cast_possible_truncation, reason = "a ring has a few hundred places")]
-    fn turn_to(&mut self, due: Nanos, Slicing { count, length_ns }: Slicing) {
+    fn turn_to(&mut self, due: Nanos, slicing: Slicing) {
+        let Slicing { count, length_ns } = slicing;
         // A phase may begin within a bin, and the clocks of shards differ a little.
         let places = count + 3;
         self.ring.resize(places as usize, None);
@@ -140,9 +149,12 @@ pub(crate) struct WaitRecorder {
 
 impl WaitRecorder {
     pub(super) fn new(grid: &Grid) -> Self {
-        let phase = |slicing: &Option<Slicing>| PhaseWaits { slicing: *slicing, ..PhaseWaits::default() };
         Self {
-            phases: grid.phases.iter().map(phase).collect(),
+            phases: grid
+                .phases
+                .iter()
+                .map(|&slicing| PhaseWaits { slicing, ..PhaseWaits::default() })
+                .collect(),
             tick_ns: grid.tick_ns,
             tick_end: 0,
             ticks: Vec::new(),
@@ -162,9 +174,10 @@ impl WaitRecorder {
             bin.min_us = bin.min_us.min(wait_us);
             bin.note(wait_us);
         }
+        // The times of a watched group may go back, so both ends of the tick are checked.
+        let is_in_last_tick = now < self.tick_end && now + self.tick_ns >= self.tick_end;
         match self.ticks.last_mut() {
-            // The times of a watched group may go back.
-            Some((_, done)) if now < self.tick_end && now + self.tick_ns >= self.tick_end => *done += 1,
+            Some((_, done)) if is_in_last_tick => *done += 1,
             _ => {
                 let tick = now / self.tick_ns;
                 self.tick_end = (tick + 1) * self.tick_ns;
@@ -188,6 +201,7 @@ impl WaitRecorder {
     }
 }
 
+/// At least 1, which is the least that a histogram takes.
 #[inline]
 fn wait_us(due: Nanos, now: Nanos) -> u64 {
     (now.saturating_sub(due) / 1_000).max(1)

@@ -40,7 +40,7 @@ pub struct WindowClock {
 }
 
 impl WindowClock {
-    /// Windows of this length; the first begins with [`start`](Self::start).
+    /// Windows of this length; the first begins with the load.
     pub fn new(length_ns: u64) -> Self {
         Self {
             origin: Arc::new(AtomicU64::new(0)),
@@ -54,17 +54,21 @@ impl WindowClock {
 
     /// The windows of a trial with this profile, in a shard whose topics begin at `first_topic`.
     pub(crate) fn for_profile(profile: &Profile, first_topic: u16) -> Self {
-        let detail = if profile.has_rolling_fault() { Detail::TimesAndLatencies } else { Detail::Times };
-        Self {
-            by_due_time: profile.has_faults().then_some(detail),
-            parts: profile.has_faults().then(|| Arc::new(routes::recorder(&profile.workload, first_topic))),
-            grid: Some(Grid::of(profile)),
+        let mut clock = Self {
+            grid: Some(Grid::for_profile(profile)),
             origin: Arc::new(AtomicU64::new(NOT_STARTED)),
             ..Self::new(profile.window_ns())
+        };
+        if profile.has_faults() {
+            clock.by_due_time =
+                Some(if profile.has_rolling_fault() { Detail::TimesAndLatencies } else { Detail::Times });
+            clock.parts = Some(Arc::new(routes::recorder(&profile.workload, first_topic)));
         }
+        clock
     }
 
-    /// As [`for_profile`](Self::for_profile), for a subject that can stop while we go on. Without faults, the trial looks for its outages.
+    /// As [`for_profile`](Self::for_profile), for a subject that can stop while we go on. Without faults, the trial looks for its
+    /// outages.
     pub(crate) fn for_server(profile: &Profile, first_topic: u16) -> Self {
         let mut clock = Self::for_profile(profile, first_topic);
         if !profile.has_faults() {
@@ -97,6 +101,7 @@ impl WindowClock {
         self.outage_watch.as_ref().map(|watch| watch.take())
     }
 
+    /// An empty record by due time for one thread; `None` if the trial keeps none.
     fn by_due_time(&self) -> Option<ByDueTime> {
         match &self.outage_watch {
             Some(watch) => Some(ByDueTime::of_outages(self.clone(), ThreadTimes::new(Arc::clone(watch)))),
@@ -114,13 +119,14 @@ impl WindowClock {
         self.parts.as_ref().map(|parts| parts.finish()).unwrap_or_default()
     }
 
+    /// A time on the clock of the trial, which starts at 0 with the load.
     #[inline]
     pub(crate) fn since_origin(&self, at: Nanos) -> Nanos {
         at.saturating_sub(self.origin.load(Ordering::Relaxed))
     }
 
     /// The first window begins at `origin`.
-    pub fn start(&self, origin: Nanos) {
+    pub(crate) fn start(&self, origin: Nanos) {
         self.origin.store(origin, Ordering::Relaxed);
         if let Some(watch) = &self.outage_watch {
             watch.start(origin);
@@ -128,7 +134,7 @@ impl WindowClock {
     }
 
     /// Length of a window.
-    pub fn length_ns(&self) -> u64 {
+    pub(crate) fn length_ns(&self) -> u64 {
         self.length_ns
     }
 
@@ -145,9 +151,11 @@ impl WindowClock {
 #[derive(Debug)]
 pub struct Windows {
     clock: WindowClock,
+    /// The number of the current window.
     index: u64,
     /// When the current window ends; saves a division at every message.
     until: Nanos,
+    /// The latencies of the current window.
     live: Histogram<u64>,
     failed: u64,
     finished: Vec<Finished>,
@@ -169,17 +177,18 @@ struct Finished {
 }
 
 /// All threads' windows, by index.
-pub type WindowSeries = BTreeMap<u64, WindowCounts>;
+pub(crate) type WindowSeries = BTreeMap<u64, WindowCounts>;
 
 /// What happened in one window.
 #[derive(Debug)]
-pub struct WindowCounts {
+pub(crate) struct WindowCounts {
     /// Latencies in nanoseconds.
-    pub latency: Histogram<u64>,
+    pub(crate) latency: Histogram<u64>,
     /// Failures.
-    pub failed: u64,
+    pub(crate) failed: u64,
 }
 
+/// The window at `index`, which begins empty.
 pub(super) fn counts_at(series: &mut WindowSeries, index: u64) -> &mut WindowCounts {
     series.entry(index).or_insert_with(|| WindowCounts { latency: window_histogram(), failed: 0 })
 }
@@ -224,10 +233,11 @@ impl Windows {
 
     /// Records a latency at `now`. One thread's times must not go backwards.
     #[inline]
-    pub fn count(&mut self, now: Nanos, latency_ns: u64) {
+    pub(crate) fn count(&mut self, now: Nanos, latency_ns: u64) {
         self.count_n(now, latency_ns, 1);
     }
 
+    /// Records the same latency so many `times`.
     #[inline]
     pub(super) fn count_n(&mut self, now: Nanos, latency_ns: u64, times: u64) {
         self.turn(now);
@@ -250,6 +260,7 @@ impl Windows {
         }
     }
 
+    /// Records for the timeline that a request of `phase` is given up.
     pub(super) fn note_time_out(&mut self, phase: usize, due: Nanos, now: Nanos) {
         if let Some(waits) = &mut self.waits {
             waits.time_out(phase, self.clock.since_origin(due), self.clock.since_origin(now));
@@ -262,17 +273,18 @@ impl Windows {
     }
 
     /// Records a failure at `now`.
-    pub fn fail(&mut self, now: Nanos) {
+    pub(crate) fn fail(&mut self, now: Nanos) {
         self.turn(now);
         self.failed += 1;
     }
 
     /// A shared cell with the 95th percentile of the last finished window; 0 before there is one. Other threads read it
     /// without blocking the recording thread.
-    pub fn recent_p95_ns(&self) -> Arc<AtomicU64> {
+    pub(crate) fn recent_p95_ns(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.recent_p95_ns)
     }
 
+    /// Makes the window of `now` the current one.
     #[inline]
     fn turn(&mut self, now: Nanos) {
         if now >= self.until {
@@ -280,6 +292,7 @@ impl Windows {
         }
     }
 
+    /// Finishes the current window, if `now` lies in a later one.
     #[cold]
     fn move_to(&mut self, now: Nanos) {
         let (index, until) = self.clock.at(now);
@@ -290,6 +303,7 @@ impl Windows {
         }
     }
 
+    /// Keeps the current window as its distinct values, passes it on to the dashboard, and empties it.
     fn finish(&mut self) {
         if self.live.is_empty() && self.failed == 0 {
             return;
@@ -297,9 +311,11 @@ impl Windows {
         if !self.live.is_empty() {
             self.recent_p95_ns.store(self.live.value_at_quantile(0.95), Ordering::Relaxed);
         }
-        let values =
-            Vec::from_iter(self.live.iter_recorded().map(|v| (v.value_iterated_to(), v.count_at_value())));
-        if let (Some(handover), Some(waits)) = (&mut self.handover, &self.waits) {
+        let values: Vec<(u64, u64)> =
+            self.live.iter_recorded().map(|step| (step.value_iterated_to(), step.count_at_value())).collect();
+        if let Some(handover) = &mut self.handover
+            && let Some(waits) = &self.waits
+        {
             handover.add(&values, self.live.len(), waits);
         }
         self.finished.push(Finished { index: self.index, values, failed: self.failed });
@@ -308,10 +324,11 @@ impl Windows {
     }
 
     /// Adds these windows to those of the other threads.
-    pub fn merge_into(mut self, series: &mut WindowSeries) {
+    pub(crate) fn merge_into(mut self, series: &mut WindowSeries) {
         self.drain_into(series);
     }
 
+    /// Moves these windows into those of the other threads, and keeps the rest of the record.
     pub(crate) fn drain_into(&mut self, series: &mut WindowSeries) {
         self.finish();
         for window in self.finished.drain(..) {

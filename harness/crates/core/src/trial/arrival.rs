@@ -33,7 +33,8 @@ impl Arrival {
     /// Whether consumers have been idle long enough to stop, provided that the queue also reports itself empty.
     /// Idleness alone proves nothing: a killed server may redeliver only after half a minute.
     pub fn is_silent(&self) -> bool {
-        self.quiet >= if self.outstanding == 0 { QUIET_UNCERTAIN } else { QUIET_MISSING }
+        let needed = if self.outstanding == 0 { QUIET_UNCERTAIN } else { QUIET_MISSING };
+        self.quiet >= needed
     }
 
     /// How long the queue must keep saying that it is empty before the missing messages count as lost.

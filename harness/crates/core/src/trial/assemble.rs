@@ -44,6 +44,7 @@ pub(crate) struct PhaseMark {
 }
 
 impl PhaseMark {
+    /// How long the producers were sending. It is never 0, since rates are divided by it.
     fn sending_s(&self) -> f64 {
         seconds(self.sent_by.saturating_sub(self.start)).max(1e-9)
     }
@@ -75,36 +76,12 @@ pub(crate) fn assemble(
     events: &mut dyn FnMut(Event),
 ) -> Result<Measurement, TrialError> {
     let mut acknowledged = WindowSeries::new();
-    collected.producers.iter_mut().for_each(|producer| producer.ack.windows.drain_into(&mut acknowledged));
-    let mut histograms = Histograms::default();
-    let mut phases = Vec::new();
-    let timelines = super::timeline::of_phases(&collected, plan, spec, groups);
-    for (index, (mark, timeline)) in collected.marks.iter().zip(timelines).enumerate() {
-        let merged = Merged::of(&collected, index);
-        let mut phase = Phase { timeline, ..merged.phase(&collected, index, plan, spec) };
-        phase.allow_for_slower_work(phases.last(), may_stall(&spec.profile, index));
-        phase.take_rates_from_timeline();
-        phase.load_verdict = merged.load_verdict(&phase, mark, spec);
-        phase.harness_cpu = Some(Duration::try_from_secs_f64(mark.own_cpu_s).unwrap_or_default());
-        // Simulated users keep their own time.
-        if phase.model == Model::Open && spec.profile.users.is_empty() {
-            let pacing = spec.profile.pacing_facts();
-            phase.pacing = Some(pacing);
-            phase.own_waits.pacer_us = super::own_waits::for_pacer_us(&phase, pacing);
-        }
-        let span = Span { start_s: phase.start_s, length_s: phase.end_s - phase.start_s };
-        for (kind, histogram) in [
-            (Kind::Response, &merged.response),
-            (Kind::Service, &merged.service),
-            (Kind::ScheduleLag, &merged.lag),
-            (Kind::EndToEnd, &merged.end_to_end),
-        ] {
-            histograms.add(Key::new(&spec.subject, spec.index, &phase.name, kind), span, histogram)?;
-        }
-        phases.push(phase);
+    for producer in &mut collected.producers {
+        producer.ack.windows.drain_into(&mut acknowledged);
     }
+    let (phases, histograms) = phases_and_histograms(&collected, plan, spec, groups)?;
 
-    let failed_acks: u64 = collected.consumers.iter().map(|c| c.failed_acks).sum();
+    let failed_acks: u64 = collected.consumers.iter().map(|consumer| consumer.failed_acks).sum();
     if failed_acks > 0 {
         events(Event::Warning {
             text: format!("{failed_acks} acknowledgements of consumers did not reach the queue"),
@@ -126,7 +103,8 @@ pub(crate) fn assemble(
         ledger.consumers.extend(consumer.ledgers);
         consumer.recorder.windows.merge_into(&mut received);
     }
-    if let jumps @ 1.. = ledger.jumps_back() {
+    let jumps = ledger.jumps_back();
+    if jumps > 0 {
         events(Event::Warning { text: format!("consumer rewinds to an earlier offset: {jumps}") });
     }
     let delivery = judge(&ledger, &phases);
@@ -157,6 +135,43 @@ pub(crate) fn assemble(
     Ok(Measurement { trial, histograms, ledger, started_ns: collected.origin, partial: collected.partial })
 }
 
+/// The figures of each phase that was begun, and the histograms from which its latencies come.
+fn phases_and_histograms(
+    collected: &Collected,
+    plan: &Plan,
+    spec: &TrialConfig,
+    groups: u16,
+) -> Result<(Vec<Phase>, Histograms), TrialError> {
+    let mut phases = Vec::new();
+    let mut histograms = Histograms::default();
+    let timelines = super::timeline::of_phases(collected, plan, spec, groups);
+    for (index, (mark, timeline)) in collected.marks.iter().zip(timelines).enumerate() {
+        let merged = Merged::from_threads(collected, index);
+        let mut phase = Phase { timeline, ..merged.phase(collected, index, plan, spec) };
+        phase.allow_for_slower_work(phases.last(), may_stall(&spec.profile, index));
+        phase.take_rates_from_timeline();
+        phase.load_verdict = merged.load_verdict(&phase, mark, spec);
+        phase.harness_cpu = Some(Duration::try_from_secs_f64(mark.own_cpu_s).unwrap_or_default());
+        // Simulated users keep their own time.
+        if phase.model == Model::Open && spec.profile.users.is_empty() {
+            let pacing = spec.profile.pacing_facts();
+            phase.pacing = Some(pacing);
+            phase.own_waits.pacer_us = super::own_waits::for_pacer_us(&phase, pacing);
+        }
+        let span = Span { start_s: phase.start_s, length_s: phase.end_s - phase.start_s };
+        for (kind, histogram) in [
+            (Kind::Response, &merged.response),
+            (Kind::Service, &merged.service),
+            (Kind::ScheduleLag, &merged.lag),
+            (Kind::EndToEnd, &merged.end_to_end),
+        ] {
+            histograms.add(Key::new(&spec.subject, spec.index, &phase.name, kind), span, histogram)?;
+        }
+        phases.push(phase);
+    }
+    Ok((phases, histograms))
+}
+
 /// Whether a fault that can stop the subject is planned within the phase at `index`.
 fn may_stall(profile: &profile::Profile, index: usize) -> bool {
     let start = profile.planned_start(index);
@@ -164,9 +179,8 @@ fn may_stall(profile: &profile::Profile, index: usize) -> bool {
     profile.timeline().iter().any(|fault| {
         let only_slows =
             matches!(fault.action, FaultAction::Basic(FaultKind::SlowLink(_) | FaultKind::SlowDisk(_)));
-        !only_slows
-            && fault.at.0 < end
-            && fault.at.0 + fault.duration.map_or(Duration::ZERO, |span| span.0) >= start
+        let fault_end = fault.at.0 + fault.duration.map_or(Duration::ZERO, |span| span.0);
+        !only_slows && fault.at.0 < end && fault_end >= start
     })
 }
 
@@ -178,6 +192,7 @@ struct AllByDueTime {
 }
 
 impl AllByDueTime {
+    /// Takes those records out of `collected`, and adds the times in which no consumer was meant to read.
     fn take(collected: &mut Collected, spec: &TrialConfig, groups: u16) -> Self {
         let mut times = MessageTimes { groups, ..MessageTimes::default() };
         if let Some(producer) = collected.producers.first() {
@@ -188,19 +203,14 @@ impl AllByDueTime {
                 times.unread.push([mark.start, mark.sent_by].map(|at| at.saturating_sub(collected.origin)));
             }
         }
-        let mut add = |windows: &mut Windows, latencies: &mut WindowSeries| {
-            if let Some(recorded) = windows.by_due_time.take() {
-                recorded.merge_into(&mut times, latencies);
-            }
-        };
         let mut responses = WindowSeries::new();
         for producer in &mut collected.producers {
-            add(&mut producer.send.windows, &mut responses);
-            add(&mut producer.ack.windows, &mut responses);
+            take_by_due_time(&mut producer.send.windows, &mut times, &mut responses);
+            take_by_due_time(&mut producer.ack.windows, &mut times, &mut responses);
         }
         let mut deliveries = WindowSeries::new();
         for consumer in &mut collected.consumers {
-            add(&mut consumer.recorder.windows, &mut deliveries);
+            take_by_due_time(&mut consumer.recorder.windows, &mut times, &mut deliveries);
         }
         let clock = collected.producers.first().map(|producer| producer.send.windows.clock());
         if let Some(watched) = clock.and_then(WindowClock::take_watched_times) {
@@ -211,6 +221,13 @@ impl AllByDueTime {
             }
         }
         Self { times, responses, deliveries }
+    }
+}
+
+/// Moves what one thread recorded by due time into the `times` and `latencies` of all threads.
+fn take_by_due_time(windows: &mut Windows, times: &mut MessageTimes, latencies: &mut WindowSeries) {
+    if let Some(recorded) = windows.by_due_time.take() {
+        recorded.merge_into(times, latencies);
     }
 }
 
@@ -231,28 +248,31 @@ struct Merged {
 }
 
 impl Merged {
-    fn of(collected: &Collected, index: usize) -> Self {
+    /// Adds up what the threads recorded in the phase at `index`.
+    fn from_threads(collected: &Collected, index: usize) -> Self {
         let producers = &collected.producers;
-        let sum = |of: fn(&ProducerResult) -> &Vec<u64>| producers.iter().map(|p| of(p)[index]).sum();
-        let last = |of: fn(&ProducerResult) -> &Vec<Nanos>| {
-            producers.iter().map(|p| of(p)[index]).max().unwrap_or(0)
-        };
-        let timed_out = merge(producers.iter().filter_map(|p| p.ack.windows.timed_out(index)));
+        let consumers = &collected.consumers;
+        let timed_out = merge(producers.iter().filter_map(|thread| thread.ack.windows.timed_out(index)));
         Self {
-            response: merge(producers.iter().map(|p| &p.ack.response[index]).chain([&timed_out])),
-            service: merge(producers.iter().map(|p| &p.ack.service[index])),
-            lag: merge(producers.iter().map(|p| &p.send.schedule_lag[index])),
-            end_to_end: merge(collected.consumers.iter().map(|c| &c.recorder.end_to_end[index])),
-            sent: sum(|p| &p.send.sent),
-            blocked: sum(|p| &p.send.blocked),
-            rejected: sum(|p| &p.ack.rejected),
-            unknown: sum(|p| &p.ack.unknown),
-            last_sent: last(|p| &p.send.last_sent),
-            last_acknowledged: last(|p| &p.ack.last_acknowledged),
+            response: merge(producers.iter().map(|thread| &thread.ack.response[index]).chain([&timed_out])),
+            service: merge(producers.iter().map(|thread| &thread.ack.service[index])),
+            lag: merge(producers.iter().map(|thread| &thread.send.schedule_lag[index])),
+            end_to_end: merge(consumers.iter().map(|thread| &thread.recorder.end_to_end[index])),
+            sent: producers.iter().map(|thread| thread.send.sent[index]).sum(),
+            blocked: producers.iter().map(|thread| thread.send.blocked[index]).sum(),
+            rejected: producers.iter().map(|thread| thread.ack.rejected[index]).sum(),
+            unknown: producers.iter().map(|thread| thread.ack.unknown[index]).sum(),
+            last_sent: producers.iter().map(|thread| thread.send.last_sent[index]).max().unwrap_or(0),
+            last_acknowledged: producers
+                .iter()
+                .map(|thread| thread.ack.last_acknowledged[index])
+                .max()
+                .unwrap_or(0),
             timed_out: timed_out.len(),
         }
     }
 
+    /// The record of the phase at `index`: its times, rates, counts and latencies, without verdicts.
     #[expect(clippy::cast_precision_loss, reason = "counts of messages are exact below 2^53")]
     fn phase(&self, collected: &Collected, index: usize, plan: &Plan, spec: &TrialConfig) -> Phase {
         let mark = &collected.marks[index];
@@ -267,12 +287,16 @@ impl Merged {
             mark.start.max(self.last_sent).max(self.last_acknowledged)
         };
         let length_s = seconds(end.saturating_sub(mark.start)).max(1e-9);
-        // Slots that were due after a stop were never offered, and do not count as unsent.
-        let offered = Duration::from_nanos(mark.planned_end.saturating_sub(mark.start));
-        let due = plan.schedule.as_ref().map(|schedule| schedule.slots_within(offered));
-        let offered_per_s = due.map(|due| due as f64 / offered.as_secs_f64().max(1e-9));
-        let owed = if offered < written.duration.0 { offered.saturating_sub(STOP_MARGIN) } else { offered };
-        let unsent = plan.schedule.as_ref().map_or(0, |it| it.slots_within(owed).saturating_sub(self.sent));
+        let mut offered_per_s = None;
+        let mut unsent = 0;
+        if let Some(schedule) = &plan.schedule {
+            // Slots that were due after a stop were never offered, and do not count as unsent.
+            let offering = Duration::from_nanos(mark.planned_end.saturating_sub(mark.start));
+            offered_per_s = Some(schedule.slots_within(offering) as f64 / offering.as_secs_f64().max(1e-9));
+            let was_stopped = offering < written.duration.0;
+            let owing = if was_stopped { offering.saturating_sub(STOP_MARGIN) } else { offering };
+            unsent = schedule.slots_within(owing).saturating_sub(self.sent);
+        }
         Phase {
             name: written.name.clone(),
             model: match written.model {
@@ -304,14 +328,14 @@ impl Merged {
     /// lag explains how long messages waited.
     fn load_verdict(&self, phase: &Phase, mark: &PhaseMark, spec: &TrialConfig) -> LoadVerdict {
         let is_unread = phase.timeline.as_ref().is_some_and(|timeline| timeline.is_unread);
-        let late = phase.offered_per_s.is_some()
+        let is_late = phase.offered_per_s.is_some()
             && self.blocked == 0
             && is_late_by_itself(&self.lag, &self.service, clock::nanos(spec.profile.pacing_slack()))
             && (is_unread || explains_wait(&self.lag, &self.end_to_end));
         let cores = std::thread::available_parallelism()
             .map_or(1.0, |n| f64::from(u32::try_from(n.get()).unwrap_or(1)));
-        let saturated = !spec.embedded && mark.own_cpu_s / mark.sending_s() > SATURATED * cores;
-        if late || saturated {
+        let is_saturated = !spec.embedded && mark.own_cpu_s / mark.sending_s() > SATURATED * cores;
+        if is_late || is_saturated {
             LoadVerdict::GeneratorLimited
         } else if phase.fell_short() {
             LoadVerdict::OfferedRateNotReached
@@ -321,6 +345,7 @@ impl Merged {
     }
 }
 
+/// The sum of some threads' histograms.
 fn merge<'a>(parts: impl Iterator<Item = &'a Histogram<u64>>) -> Histogram<u64> {
     let mut whole = new_histogram();
     for part in parts {
@@ -329,7 +354,8 @@ fn merge<'a>(parts: impl Iterator<Item = &'a Histogram<u64>>) -> Histogram<u64> 
     whole
 }
 
-#[expect(clippy::cast_precision_loss, reason = "window numbers and latencies are far below 2^53")]
+/// The time series of a trial: the counts and percentiles of every window up to the last in which anything happened.
+#[expect(clippy::cast_precision_loss, reason = "window numbers are far below 2^53")]
 fn series(
     window_ns: u64,
     groups: u64,
@@ -337,33 +363,43 @@ fn series(
     acknowledged: &WindowSeries,
     received: &WindowSeries,
 ) -> Series {
-    let last = [sent, acknowledged, received].iter().filter_map(|s| s.keys().next_back()).max();
-    let count = |series: &WindowSeries, at: u64| series.get(&at).map_or(0, |w| w.latency.len());
-    let percentile_us = |series: &WindowSeries, at: u64, q: f64| {
-        let latency = &series.get(&at)?.latency;
-        (!latency.is_empty()).then(|| latency.value_at_quantile(q) as f64 / 1e3)
-    };
+    let last_index =
+        [sent, acknowledged, received].iter().filter_map(|series| series.keys().next_back()).max();
+    let window_count = last_index.map_or(0, |last| last + 1);
     let window_s = seconds(window_ns);
-    let windows = last.map_or(Vec::new(), |&last| {
-        (0..=last)
-            .map(|at| Window {
-                start_s: at as f64 * window_s,
-                sent: count(sent, at),
-                acknowledged: count(acknowledged, at),
-                received: count(received, at),
-                errors: acknowledged.get(&at).map_or(0, |w| w.failed),
-                response_p50_us: percentile_us(acknowledged, at, 0.5),
-                response_p95_us: percentile_us(acknowledged, at, 0.95),
-                response_p99_us: percentile_us(acknowledged, at, 0.99),
-                schedule_lag_p99_us: percentile_us(sent, at, 0.99),
-                end_to_end_p95_us: percentile_us(received, at, 0.95),
-                ..Window::default()
-            })
-            .collect()
-    });
+    let mut windows = Vec::new();
+    for index in 0..window_count {
+        windows.push(Window {
+            start_s: index as f64 * window_s,
+            sent: count_in_window(sent, index),
+            acknowledged: count_in_window(acknowledged, index),
+            received: count_in_window(received, index),
+            errors: acknowledged.get(&index).map_or(0, |window| window.failed),
+            response_p50_us: percentile_in_window_us(acknowledged, index, 0.5),
+            response_p95_us: percentile_in_window_us(acknowledged, index, 0.95),
+            response_p99_us: percentile_in_window_us(acknowledged, index, 0.99),
+            schedule_lag_p99_us: percentile_in_window_us(sent, index, 0.99),
+            end_to_end_p95_us: percentile_in_window_us(received, index, 0.95),
+            ..Window::default()
+        });
+    }
     let mut series = Series { window_s, windows };
     series.count_backlog(groups);
     series
+}
+
+fn count_in_window(series: &WindowSeries, index: u64) -> u64 {
+    series.get(&index).map_or(0, |window| window.latency.len())
+}
+
+/// `None` for a window without a message.
+#[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53")]
+fn percentile_in_window_us(series: &WindowSeries, index: u64, quantile: f64) -> Option<f64> {
+    let latency = &series.get(&index)?.latency;
+    if latency.is_empty() {
+        return None;
+    }
+    Some(latency.value_at_quantile(quantile) as f64 / 1e3)
 }
 
 /// Whether sends were late although the subject answered fast. One that acknowledged nothing did not.

@@ -16,12 +16,14 @@ const BALANCE_LIMIT: Duration = Duration::from_secs(15);
 /// Asking the server about each topic takes time too.
 const LIMIT_FOR_TOPIC: Duration = Duration::from_millis(50);
 
-fn of_groups(queues: &[Arc<dyn Topic>], trial: &TrialConfig) -> Vec<Assignment> {
+/// How each group of each topic has divided its partitions, as this shard's members know it.
+fn known_to_members(queues: &[Arc<dyn Topic>], trial: &TrialConfig) -> Vec<Assignment> {
     queues.iter().take(trial.profile.workload.topics.into()).flat_map(|topic| topic.assignments()).collect()
 }
 
 /// Whether every partition has an owner, and no member has two more than another.
-fn is_balanced(Assignment { partitions, members }: &Assignment) -> bool {
+fn is_balanced(assignment: &Assignment) -> bool {
+    let Assignment { partitions, members } = assignment;
     if members.is_empty() {
         return false;
     }
@@ -43,31 +45,33 @@ pub(super) async fn until_balanced(
     let members = first_members(&trial.profile) * usize::from(shards);
     let balanced = async {
         if members > 0 {
-            until_stable_at_servers(queues, trial, members).await;
+            // Only the server sees the members of other shards, of a stock client and of a composite's child.
+            stream::iter((0..trial.profile.workload.topics).zip(queues))
+                .for_each_concurrent(TOPICS_AT_ONCE, |(topic, queue)| {
+                    until_stable_at_server(&**queue, topic, trial, members)
+                })
+                .await;
         }
         // The members learn of their partitions after the server. A shard sees only its own members.
-        while trial.shard.of == 1 && !of_groups(queues, trial).iter().all(is_balanced) {
+        while trial.shard.of == 1 && !known_to_members(queues, trial).iter().all(is_balanced) {
             sleep(QUEUE_POLL_INTERVAL).await;
         }
     };
     timeout(BALANCE_LIMIT + LIMIT_FOR_TOPIC * trial.profile.workload.topics.into(), balanced).await.is_ok()
 }
 
-/// Only the server sees the members of other shards, of a stock client and of a composite's child.
-async fn until_stable_at_servers(queues: &[Arc<dyn Topic>], trial: &TrialConfig, members: usize) {
-    let workload = &trial.profile.workload;
-    let is_stable = |found: &Assignment| found.members.len() >= members && is_balanced(found);
-    let until_stable = async |(topic, queue): (u16, &Arc<dyn Topic>)| {
-        for group in 0..workload.groups {
-            let name = subscription(trial.trial_id, trial.first_topic + topic, group).group;
-            while !queue.assignments_at_server(&name).await.iter().all(is_stable) {
-                sleep(QUEUE_POLL_INTERVAL).await;
+/// Waits until the server says that every group of one topic is balanced, and has at least so many `members`.
+async fn until_stable_at_server(queue: &dyn Topic, topic: u16, trial: &TrialConfig, members: usize) {
+    for group in 0..trial.profile.workload.groups {
+        let name = subscription(trial.trial_id, trial.first_topic + topic, group).group;
+        loop {
+            let assignments = queue.assignments_at_server(&name).await;
+            if assignments.iter().all(|found| found.members.len() >= members && is_balanced(found)) {
+                break;
             }
+            sleep(QUEUE_POLL_INTERVAL).await;
         }
-    };
-    stream::iter((0..workload.topics).zip(queues))
-        .for_each_concurrent(TOPICS_AT_ONCE, |topic| until_stable(topic))
-        .await;
+    }
 }
 
 /// The consumers that each group has in one shard when the load begins.
@@ -78,6 +82,11 @@ fn first_members(profile: &Profile) -> usize {
 
 /// How many consumers have no partition, and how many there are; `None` if the backend assigns none.
 pub(super) fn unassigned(queues: &[Arc<dyn Topic>], trial: &TrialConfig) -> Option<(usize, usize)> {
-    let members: Vec<_> = of_groups(queues, trial).into_iter().flat_map(|group| group.members).collect();
-    (!members.is_empty()).then(|| (members.iter().filter(|own| **own == 0).count(), members.len()))
+    let groups = known_to_members(queues, trial);
+    let partitions_by_member: Vec<usize> = groups.into_iter().flat_map(|group| group.members).collect();
+    if partitions_by_member.is_empty() {
+        return None;
+    }
+    let idle = partitions_by_member.iter().filter(|partitions| **partitions == 0).count();
+    Some((idle, partitions_by_member.len()))
 }

@@ -41,7 +41,9 @@ impl Barrier {
         stop: &CancellationToken,
         events: &mut dyn FnMut(Event),
     ) -> Option<Nanos> {
-        self.orders.as_ref()?;
+        if !self.is_coordinated() {
+            return None;
+        }
         while let Some(Order::Begin { phase: begun, at_ns }) = self.next(phase, &totals, stop, events).await {
             if begun == phase {
                 return Some(at_ns);
@@ -72,9 +74,11 @@ impl Barrier {
     pub(super) async fn linger(&mut self, drain: Duration, is_first: bool) {
         let Some(orders) = &mut self.orders else { return };
         let ended = async { while let Some(Order::Begin { .. }) = orders.recv().await {} };
-        let _ = tokio::time::timeout(if is_first { drain + OTHERS_END } else { drain }, ended).await;
+        let limit = if is_first { drain + OTHERS_END } else { drain };
+        let _ = tokio::time::timeout(limit, ended).await;
     }
 
+    /// Reports that this shard waits for `phase`, until an order comes. `None` after `stop`, and if the coordinator is gone.
     async fn next(
         &mut self,
         phase: usize,

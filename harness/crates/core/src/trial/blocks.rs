@@ -25,6 +25,7 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
+    /// The buffers of one of so many producers, which together keep to a bound of memory.
     pub(super) fn for_one_of(producers: u16) -> Self {
         let block_bytes = BLOCK_BYTES * PRODUCERS_WITH_FULL_BLOCKS / usize::from(producers.max(1));
         Self { block_bytes: block_bytes.min(BLOCK_BYTES), piece_len: 0, pieces: Vec::new() }
@@ -53,6 +54,7 @@ impl Blocks {
         piece.freeze()
     }
 
+    /// Allocates a new block, and cuts it into pieces with room for at least `len` bytes.
     #[cold]
     fn refill(&mut self, len: usize) {
         self.piece_len = self.piece_len.max(len).max(1);
@@ -62,7 +64,9 @@ impl Blocks {
         let mut block = BytesMut::zeroed(count * self.piece_len);
         block.clear();
         self.pieces.clear();
-        self.pieces.extend((0..count).rev().map(|index| block.split_off(index * self.piece_len)));
+        for index in (0..count).rev() {
+            self.pieces.push(block.split_off(index * self.piece_len));
+        }
     }
 }
 

@@ -29,6 +29,7 @@ const LINGER_SHARES: std::ops::RangeInclusive<f64> = 0.5..=2.0;
 /// No message waits at a server that answers within this factor of its time under a light load.
 const UNLOADED_FACTOR: f64 = 1.25;
 
+/// Makes the bottleneck that a thread is, from the share of the time in which it ran.
 type Cause = fn(f64) -> Bottleneck;
 
 /// How the names of a trial's threads begin. In a user's test, the process has other threads too.
@@ -45,40 +46,56 @@ const THREADS: [(&str, Cause); 6] = [
 pub(crate) struct ThreadTimes(HashMap<u64, (Thread, Cause)>);
 
 impl ThreadTimes {
+    /// The times at the start of the phase at `index`.
+    ///
     /// Leaves out the threads whose work is what the trial measures: an embedded queue, and consumers with jobs. Also
     /// leaves out threads that spin between the slots of the phase, since they are always busy.
-    pub(crate) fn of_phase(spec: &TrialConfig, index: usize) -> Self {
+    pub(crate) fn at_start_of_phase(spec: &TrialConfig, index: usize) -> Self {
         let has_jobs = spec.profile.consumer().is_some();
         let spins = spec.profile.pacing == Pacing::Spin && spec.profile.phases[index].rate.is_some();
-        Self::of(|name| {
-            let is_measured = spec.embedded || has_jobs && name.starts_with("consumer-");
+        Self::now(|name| {
+            let is_measured = spec.embedded || (has_jobs && name.starts_with("consumer-"));
             let is_pacing = name.starts_with("producer-") || name.starts_with("worker-");
-            !(is_measured || spins && is_pacing)
+            let is_spinning = spins && is_pacing;
+            !is_measured && !is_spinning
         })
     }
 
-    fn of(counts: impl Fn(&str) -> bool) -> Self {
-        let with_cause = |thread: Thread| {
-            let (_, cause) = THREADS.iter().find(|(prefix, _)| thread.name.starts_with(prefix))?;
-            counts(&thread.name).then_some((thread.id, (thread, *cause)))
-        };
-        Self(cpu::threads().into_iter().flatten().filter_map(with_cause).collect())
+    /// The times of those threads of the trial for whose name `is_watched` holds.
+    fn now(is_watched: impl Fn(&str) -> bool) -> Self {
+        let mut times = HashMap::new();
+        for thread in cpu::threads().into_iter().flatten() {
+            if let Some((_, cause)) = THREADS.iter().find(|(prefix, _)| thread.name.starts_with(prefix))
+                && is_watched(&thread.name)
+            {
+                times.insert(thread.id, (thread, *cause));
+            }
+        }
+        Self(times)
     }
 
     /// The busiest thread since this moment, if it had no time left.
     pub(crate) fn saturated(&self) -> Option<Bottleneck> {
-        self.saturated_until(&Self::of(|_| true))
+        self.saturated_until(&Self::now(|_| true))
     }
 
+    /// The busiest thread between this moment and `end`, if it had no time left.
     fn saturated_until(&self, end: &Self) -> Option<Bottleneck> {
-        let shares = self.0.iter().filter_map(|(id, (before, cause))| {
-            let (after, _) = end.0.get(id)?;
+        let mut shares = Vec::new();
+        for (id, (before, cause)) in &self.0 {
+            let Some((after, _)) = end.0.get(id) else { continue };
             let length_s = clock::seconds(after.at.saturating_sub(before.at));
             let used_s = after.cpu.saturating_sub(before.cpu).as_secs_f64();
-            (length_s >= PHASE_MIN_S).then_some((used_s / length_s, cause))
-        });
-        let (share, cause) = shares.max_by(|one, other| one.0.total_cmp(&other.0))?;
-        (share >= BUSY_SHARE).then(|| cause((share.min(1.0) * 100.0).round() / 100.0))
+            if length_s >= PHASE_MIN_S {
+                shares.push((used_s / length_s, cause));
+            }
+        }
+        let (share, cause) = shares.into_iter().max_by(|(one, _), (other, _)| one.total_cmp(other))?;
+        if share < BUSY_SHARE {
+            return None;
+        }
+        let rounded_share = (share.min(1.0) * 100.0).round() / 100.0;
+        Some(cause(rounded_share))
     }
 }
 
@@ -100,12 +117,15 @@ pub(super) fn judge_thread(trial: &mut Trial, index: usize, saturated: Option<Bo
 pub(super) fn judge_windows(phases: &mut [Phase], linger: Duration, profile: &Profile) {
     let are_alike = !profile.has_faults() && profile.phases.iter().all(|phase| phase.payload.is_none());
     for at in 0..phases.len() {
-        if let Some(window) = window(&phases[at], linger, if are_alike { phases } else { &[] }) {
+        let comparable: &[Phase] = if are_alike { phases } else { &[] };
+        if let Some(window) = window(&phases[at], linger, comparable) {
             phases[at].set_bottleneck(window);
         }
     }
 }
 
+/// The bottleneck of a phase whose rate was set by its window of messages in flight: either the client lingered for most of that
+/// time, or the server answered as fast as in one of the `others` with a light load.
 fn window(phase: &Phase, linger: Duration, others: &[Phase]) -> Option<Bottleneck> {
     if !is_held_back(phase) || phase.bottleneck.is_some() || phase.errors + phase.unknown > 0 {
         return None;
@@ -116,10 +136,11 @@ fn window(phase: &Phase, linger: Duration, others: &[Phase]) -> Option<Bottlenec
         return Some(Bottleneck::Linger { linger_ms: linger.as_micros() as f64 / 1e3 });
     }
     // A warm-up is slow for other reasons than its load.
-    let is_light =
-        |it: &&Phase| it.measured && !is_held_back(it) && it.achieved_per_s * 2.0 <= phase.achieved_per_s;
-    let unloaded_us = others.iter().filter(is_light).map(|it| it.service_us.p50).reduce(f64::min)?;
-    (in_flight_s * 1e6 <= UNLOADED_FACTOR * unloaded_us).then_some(Bottleneck::Window)
+    let light = others.iter().filter(|other| {
+        other.measured && !is_held_back(other) && other.achieved_per_s * 2.0 <= phase.achieved_per_s
+    });
+    let unloaded_us = light.map(|other| other.service_us.p50).reduce(f64::min)?;
+    if in_flight_s * 1e6 <= UNLOADED_FACTOR * unloaded_us { Some(Bottleneck::Window) } else { None }
 }
 
 #[cfg(test)]
@@ -188,7 +209,7 @@ mod tests {
         let is_seen = |name: &'static str| {
             let look = move || {
                 let _runtime = crate::runtime::of_load_thread().unwrap();
-                ThreadTimes::of(|_| true).0.values().any(|(thread, _)| thread.name == name)
+                ThreadTimes::now(|_| true).0.values().any(|(thread, _)| thread.name == name)
             };
             crate::runtime::spawn_thread(name.to_owned(), Box::new(look)).unwrap().join().unwrap()
         };

@@ -33,11 +33,16 @@ struct Ceiling {
 }
 
 impl Ceiling {
+    /// This ceiling as the bottleneck of a phase, if it allows about the rate that was reached, and less than was offered.
+    ///
     /// `per_s` is the rate that `phase` reached.
     fn explaining(self, phase: &Phase, per_s: f64, round_trip_s: f64) -> Option<Bottleneck> {
         let allowed_per_s = self.messages / round_trip_s;
         let is_reached = peak_per_s(phase).is_none_or(|offered| allowed_per_s <= ABOVE_OFFERED_MAX * offered);
-        (is_reached && EXPLAINS.contains(&(allowed_per_s / per_s))).then(|| Bottleneck::Bound {
+        if !is_reached || !EXPLAINS.contains(&(allowed_per_s / per_s)) {
+            return None;
+        }
+        Some(Bottleneck::Bound {
             setting: self.setting.to_owned(),
             messages: self.messages.round(),
             round_trip_ms: round_trip_s * 1e3,
@@ -60,19 +65,21 @@ fn peak_per_s(phase: &Phase) -> Option<f64> {
 /// Blames the `in_flight` of open phases. In a closed phase it is the load itself.
 pub(super) fn judge_in_flight(phases: &mut [Phase]) {
     for phase in phases {
-        if phase.model == Model::Open
-            && phase.blocked > 0
-            && phase.bottleneck.is_none()
-            && publishers_fell_behind(phase)
-            && let Some(in_flight) = phase.in_flight
-            && let Some(bottleneck) = (Ceiling { messages: in_flight as f64, setting: "in_flight" })
-                .explaining(phase, phase.achieved_per_s, phase.service_us.min / 1e6)
-        {
+        let was_held_at_bound =
+            phase.model == Model::Open && phase.blocked > 0 && publishers_fell_behind(phase);
+        if !was_held_at_bound || phase.bottleneck.is_some() {
+            continue;
+        }
+        let Some(in_flight) = phase.in_flight else { continue };
+        let ceiling = Ceiling { messages: in_flight as f64, setting: "in_flight" };
+        let round_trip_s = phase.service_us.min / 1e6;
+        if let Some(bottleneck) = ceiling.explaining(phase, phase.achieved_per_s, round_trip_s) {
             phase.set_bottleneck(bottleneck);
         }
     }
 }
 
+/// Whether fewer messages were acknowledged than offered, and refusals do not explain that.
 fn publishers_fell_behind(phase: &Phase) -> bool {
     phase.fell_short() && !phase.is_short_by_failures()
 }
@@ -91,6 +98,7 @@ impl<'a> Clients<'a> {
         Self { bounds, profile, linger, message_bytes: profile.longest_message().max(1) }
     }
 
+    /// Gives each phase that has no bottleneck yet the bound that explains its rate or its wait, if one does.
     pub(super) fn judge(&self, trial: &mut Trial) {
         let answered = trial.phases.iter().filter(|phase| phase.service_us.count > 0);
         let Some(round_trip_s) = answered.map(|phase| phase.service_us.min / 1e6).reduce(f64::min) else {
@@ -105,15 +113,17 @@ impl<'a> Clients<'a> {
         }
     }
 
+    /// The first that explains the phase at `index`: a bound of the publishers, one of the consumers, or partitions that take turns.
     fn bottleneck(&self, trial: &Trial, index: usize, round_trip_s: f64) -> Option<Bottleneck> {
         let phase = &trial.phases[index];
         if phase.model == Model::Closed || publishers_fell_behind(phase) {
             let window = phase.in_flight.map_or(f64::INFINITY, |in_flight| in_flight as f64);
-            let mut ceilings = self.of_publishers().into_iter().filter(|ceiling| ceiling.messages < window);
-            if let Some(found) =
-                ceilings.find_map(|ceiling| ceiling.explaining(phase, phase.achieved_per_s, round_trip_s))
-            {
-                return Some(found);
+            for ceiling in self.ceilings_of_publishers() {
+                if ceiling.messages < window
+                    && let Some(found) = ceiling.explaining(phase, phase.achieved_per_s, round_trip_s)
+                {
+                    return Some(found);
+                }
             }
         }
         let groups = u64::from(self.profile.workload.groups);
@@ -121,16 +131,17 @@ impl<'a> Clients<'a> {
             || consumers_fell_behind_closed_loop(trial, phase, groups);
         if fell_behind && self.profile.phases[index].consumers == Consumers::Running {
             let per_s = phase.received_per_s / groups as f64;
-            if let Some(found) =
-                self.of_group().into_iter().find_map(|ceiling| ceiling.explaining(phase, per_s, round_trip_s))
-            {
-                return Some(found);
+            for ceiling in self.ceilings_of_group() {
+                if let Some(found) = ceiling.explaining(phase, per_s, round_trip_s) {
+                    return Some(found);
+                }
             }
         }
         self.turns(phase, round_trip_s)
     }
 
-    fn of_publishers(&self) -> Vec<Ceiling> {
+    /// The ceilings on what the publishers of this shard send, the lowest first.
+    fn ceilings_of_publishers(&self) -> Vec<Ceiling> {
         let producers = f64::from(self.profile.workload.producers);
         self.ceilings(|holder| match holder {
             Holder::Publisher => Some(producers),
@@ -139,8 +150,10 @@ impl<'a> Clients<'a> {
         })
     }
 
+    /// The ceilings on what one group receives in this shard, the lowest first.
+    ///
     /// The jobs' own figures name a prefetch or a group's limit that holds workers back.
-    fn of_group(&self) -> Vec<Ceiling> {
+    fn ceilings_of_group(&self) -> Vec<Ceiling> {
         let has_jobs = self.profile.consumer().is_some();
         let consumers = f64::from(self.profile.most_consumers());
         // Each shard has its part of a group.
@@ -152,28 +165,31 @@ impl<'a> Clients<'a> {
         })
     }
 
-    /// The lowest first. `holders` counts those of one topic, and is `None` for the other side.
+    /// The ceilings of one side, the lowest first. `holders` counts those of a bound in one topic, and is `None` for the other side.
     fn ceilings(&self, holders: impl Fn(Holder) -> Option<f64>) -> Vec<Ceiling> {
-        let ceiling = |bound: &Bound| {
+        let mut ceilings = Vec::new();
+        for bound in self.bounds {
             let (holder, most, setting) = match *bound {
                 Bound::RoundTrip { holder, most, setting } => (holder, most, setting),
                 Bound::Prefetch if self.profile.consumer().is_none() => {
                     (Holder::Consumer, Amount::Messages(PREFETCH), "consumers")
                 }
-                _ => return None,
+                _ => continue,
             };
-            let each = match most {
+            let Some(holders_per_topic) = holders(holder) else { continue };
+            let messages_each = match most {
                 Amount::Messages(messages) => messages,
                 Amount::Bytes(bytes) => (bytes / self.message_bytes).max(1),
             };
-            let messages = each as f64 * holders(holder)? * f64::from(self.profile.workload.topics);
-            Some(Ceiling { messages, setting })
-        };
-        let mut ceilings: Vec<Ceiling> = self.bounds.iter().filter_map(ceiling).collect();
+            let messages = messages_each as f64 * holders_per_topic * f64::from(self.profile.workload.topics);
+            ceilings.push(Ceiling { messages, setting });
+        }
         ceilings.sort_by(|a, b| a.messages.total_cmp(&b.messages));
         ceilings
     }
 
+    /// The bottleneck of a client with fewer requests in flight than partitions, if that explains the usual wait.
+    ///
     /// Partitions that take turns cap no rate, because their batches grow. But the usual message waits for half a round.
     fn turns(&self, phase: &Phase, fastest_s: f64) -> Option<Bottleneck> {
         let round_trip_s = fastest_s - self.linger.as_secs_f64();
@@ -184,13 +200,15 @@ impl<'a> Clients<'a> {
         {
             return None;
         }
-        self.bounds.iter().find_map(|bound| {
-            let Bound::Requests { in_flight, partitions } = *bound else { return None };
+        for bound in self.bounds {
+            let Bound::Requests { in_flight, partitions } = *bound else { continue };
             let turns = f64::from(partitions) / f64::from(in_flight);
             let expected_s = fastest_s + round_trip_s * turns / 2.0;
-            (turns >= 2.0 && EXPLAINS.contains(&(expected_s / usual_s)))
-                .then_some(Bottleneck::Requests { in_flight, partitions })
-        })
+            if turns >= 2.0 && EXPLAINS.contains(&(expected_s / usual_s)) {
+                return Some(Bottleneck::Requests { in_flight, partitions });
+            }
+        }
+        None
     }
 
     /// A warning, if messages waited as long after a fault as the server waits for a consumer that is gone.
@@ -200,12 +218,13 @@ impl<'a> Clients<'a> {
             _ => None,
         })?;
         let longest_us = trial.phases.iter().map(|phase| phase.end_to_end_us.max).reduce(f64::max)?;
-        (self.profile.has_faults() && longest_us / 1e6 >= SESSION_SHARE * timeout.as_secs_f64()).then(|| {
-            format!(
-                "up to {timeout:?} of the recovery may follow from the consumers' `session_timeout_ms`: Kafka waits that long \
+        if !self.profile.has_faults() || longest_us / 1e6 < SESSION_SHARE * timeout.as_secs_f64() {
+            return None;
+        }
+        Some(format!(
+            "up to {timeout:?} of the recovery may follow from the consumers' `session_timeout_ms`: Kafka waits that long \
                  for a consumer that was killed, or that lost its session in a longer outage"
-            )
-        })
+        ))
     }
 }
 

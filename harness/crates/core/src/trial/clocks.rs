@@ -46,8 +46,8 @@ impl ConsumerClock {
     /// A message's due time on this machine's clock.
     #[inline]
     pub(super) fn due(&self, message: &Envelope) -> Nanos {
-        let sender = usize::from(message.producer / self.producers_per_shard);
-        let behind = self.clocks.behind_ns.get(sender).map_or(0, |behind| behind.load(Ordering::Relaxed));
+        let shard = usize::from(message.producer / self.producers_per_shard);
+        let behind = self.clocks.behind_ns.get(shard).map_or(0, |behind| behind.load(Ordering::Relaxed));
         message.due.saturating_add_signed(behind)
     }
 }

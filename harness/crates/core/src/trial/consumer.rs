@@ -28,6 +28,10 @@ const BATCH: usize = 512;
 /// thousands pending.
 pub(super) const PREFETCH: usize = 4_096;
 
+/// A consumer looks at its signals, and lets other tasks run, after so many batches in a row.
+const BATCHES_BETWEEN_YIELDS: u32 = 16;
+
+/// The pause before a consumer tries again to subscribe, or to publish a dead letter.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// A consumer's ledger while it receives. Only the drain reads it too, and only when the consumer is idle.
@@ -126,130 +130,166 @@ pub(crate) struct ConsumerTask {
     pub(super) ready: ReplySender,
 }
 
+/// The life of a consumer: it subscribes, and receives whenever it is not paused, until the trial stops it.
+///
+/// An error of the queue ends only this consumer, and is noted in its `failed`.
 pub(super) async fn work<Q: Queue>(queue: &Q, task: ConsumerTask) -> Result<Consumed, TrialError> {
-    let ConsumerTask { trial, spec, received, ready } = task;
+    let ConsumerTask { trial, mut spec, received, ready } = task;
     let options = subscription(trial.trial_id, trial.first_topic + spec.topic, spec.group);
-    let ConsumerSpec {
-        group,
-        index,
-        ledger,
-        recorder,
-        route,
-        first_receipts,
-        clock,
-        mut paused,
-        absent,
-        stop,
-        last_received,
-        mut resubscriber,
-        failed,
-        ..
-    } = spec;
-    let mut ready = Some(ready);
-    if absent {
+    let subscribing = subscribe_first(queue, &options, &mut spec, trial.profile.has_faults(), ready);
+    let Some(mut subscriber) = Box::pin(subscribing).await? else { return Ok(Consumed::default()) };
+
+    let mut receiver = Receiver {
+        receipts: Receipts {
+            ledger: spec.ledger,
+            recorder: spec.recorder,
+            route: spec.route,
+            first_receipts: spec.first_receipts,
+            clock: spec.clock,
+            stamp: trial.profile.stamp(),
+            trial_id: trial.trial_id,
+            follows_log: trial.profile.has_faults(),
+        },
+        paused: spec.paused,
+        last_received: spec.last_received,
+        received,
+        failed_acks: 0,
+    };
+    let mut batch = Vec::new();
+    while let Err(error) = receiver.receive(&mut subscriber, &mut batch, &spec.stop).await {
+        if matches!(error, SubscribeError::Closed) {
+            break;
+        }
+        if !spec.resubscriber.forgives(&error) {
+            let reason = error.to_string();
+            spec.failed.note(TrialError::Subscribe { group: spec.group, consumer: spec.index, reason })?;
+            break;
+        }
+        drop(subscriber);
+        let subscribing = Box::pin(spec.resubscriber.subscribe(|| queue.subscriber(options.clone())));
+        subscriber = match spec.stop.run_until_cancelled(subscribing).await {
+            Some(Ok(subscriber)) => subscriber,
+            Some(Err(error)) => {
+                spec.failed.note(error.into())?;
+                break;
+            }
+            None => break,
+        };
+    }
+    Ok(Consumed { failed_acks: receiver.failed_acks, of_service: None })
+}
+
+/// Makes a consumer's first subscription, and tells the trial on `ready` that the load may begin. An absent consumer says so once its
+/// group exists, and subscribes only when it is resumed.
+///
+/// `None` if the trial stops first, or if the queue refuses.
+async fn subscribe_first<Q: Queue>(
+    queue: &Q,
+    options: &SubscribeOptions,
+    spec: &mut ConsumerSpec,
+    has_faults: bool,
+    ready: ReplySender,
+) -> Result<Option<Q::Subscriber>, TrialError> {
+    let mut unanswered = None;
+    if spec.absent {
         let declared = queue.declare_group(&options.group).await;
-        let _ = ready.take().map(|ready| ready.send(declared.map_err(Into::into)));
+        let _ = ready.send(declared.map_err(Into::into));
         tokio::select! {
-            () = stop.cancelled() => return Ok(Consumed::default()),
-            _ = paused.wait_for(|paused| !paused) => {}
+            () = spec.stop.cancelled() => return Ok(None),
+            _ = spec.paused.wait_for(|paused| !paused) => {}
+        }
+    } else {
+        unanswered = Some(ready);
+    }
+
+    let subscribing = async {
+        if spec.absent && has_faults {
+            // A fault may have taken the server away meanwhile.
+            spec.resubscriber.subscribe(|| queue.subscriber(options.clone())).await
+        } else {
+            queue.subscriber(options.clone()).await
+        }
+    };
+    let Some(subscribed) = spec.stop.run_until_cancelled(subscribing).await else { return Ok(None) };
+    if let Some(ready) = unanswered {
+        // Before the load, the coordinator fails the trial with an error.
+        let _ = ready.send(match &subscribed {
+            Ok(_) => Ok(()),
+            Err(error) => Err(error.clone().into()),
+        });
+    }
+    match subscribed {
+        Ok(subscriber) => Ok(Some(subscriber)),
+        Err(error) => {
+            spec.failed.note(error.into())?;
+            Ok(None)
         }
     }
-    let subscribe = || queue.subscriber(options.clone());
-    let subscribing = Box::pin(async {
-        if absent && trial.profile.has_faults() {
-            resubscriber.subscribe(subscribe).await
-        } else {
-            subscribe().await
-        }
-    });
-    let mut subscriber = match stop.run_until_cancelled(subscribing).await {
-        Some(Ok(subscriber)) => subscriber,
-        Some(Err(error)) => {
-            // Before the load, the coordinator fails the trial with this error.
-            let _ = ready.map(|ready| ready.send(Err(error.clone().into())));
-            failed.note(error.into())?;
-            return Ok(Consumed::default());
-        }
-        None => return Ok(Consumed::default()),
-    };
-    let _ = ready.map(|ready| ready.send(Ok(())));
-    let mut batch = Vec::new();
-    let receipts = Receipts {
-        ledger,
-        recorder,
-        route,
-        first_receipts,
-        clock,
-        stamp: trial.profile.stamp(),
-        trial_id: trial.trial_id,
-        follows_log: trial.profile.has_faults(),
-    };
-    let mut failed_acks = 0;
-    let mut since_yield = 0;
-    let mut stopped = pin!(stop.cancelled());
-    'pauses: loop {
-        if *paused.borrow_and_update() {
-            tokio::select! {
-                () = &mut stopped => break,
-                changed = paused.changed() => if changed.is_err() { break } else { continue },
-            }
-        }
-        let mut changed = pin!(paused.changed());
+}
+
+/// The part of a consumer that runs for each batch.
+struct Receiver {
+    receipts: Receipts,
+    paused: watch::Receiver<bool>,
+    last_received: Arc<AtomicU64>,
+    received: Arc<Progress>,
+    failed_acks: u64,
+}
+
+impl Receiver {
+    /// Receives, records and acknowledges batches while the consumer is not paused. Returns at `stop`, or with the error that ends the
+    /// subscription.
+    async fn receive<S: Subscriber>(
+        &mut self,
+        subscriber: &mut S,
+        batch: &mut Vec<S::Delivery>,
+        stop: &CancellationToken,
+    ) -> Result<(), SubscribeError> {
+        let mut batches_since_yield = 0;
+        let mut stopped = pin!(stop.cancelled());
         loop {
-            since_yield += 1;
-            if since_yield >= 16 {
-                // A backend whose messages are always there would starve this runtime's other tasks, and the
-                // signals below.
-                since_yield = 0;
+            let is_paused = *self.paused.borrow_and_update();
+            // It fails once the trial has dropped its end of the channel.
+            let mut pause_changed = pin!(self.paused.changed());
+            let changed = loop {
+                if is_paused {
+                    tokio::select! {
+                        () = &mut stopped => return Ok(()),
+                        changed = &mut pause_changed => break changed,
+                    }
+                }
+                batches_since_yield += 1;
+                if batches_since_yield >= BATCHES_BETWEEN_YIELDS {
+                    // A backend whose messages are always there would starve this runtime's other tasks, and the
+                    // signals below.
+                    batches_since_yield = 0;
+                    tokio::select! {
+                        biased;
+                        () = &mut stopped => return Ok(()),
+                        changed = &mut pause_changed => break changed,
+                        () = tokio::task::yield_now() => {}
+                    }
+                }
+                // Poll for messages first. Checking the signals costs more than a message, so they are checked only when
+                // there is none.
                 tokio::select! {
                     biased;
-                    () = &mut stopped => break 'pauses,
-                    changed = &mut changed => if changed.is_err() { break 'pauses } else { continue 'pauses },
-                    () = tokio::task::yield_now() => {}
-                }
-            }
-            // Poll for messages first. Checking the signals costs more than a message, so they are checked only when
-            // there is none.
-            let taken = tokio::select! {
-                biased;
-                taken = subscriber.recv_batch(BATCH, &mut batch) => taken,
-                () = &mut stopped => break 'pauses,
-                changed = &mut changed => if changed.is_err() { break 'pauses } else { continue 'pauses },
+                    taken = subscriber.recv_batch(BATCH, batch) => taken?,
+                    () = &mut stopped => return Ok(()),
+                    changed = &mut pause_changed => break changed,
+                };
+                // Read the clock once for the whole batch.
+                let now = clock::now();
+                self.last_received.store(now, Ordering::Relaxed);
+                let fresh = self.receipts.record(batch, now);
+                self.failed_acks += Delivery::ack_all(batch).await as u64;
+                Progress::add(&self.received.done, fresh);
             };
-            match taken {
-                Ok(_) => {}
-                Err(SubscribeError::Closed) => break 'pauses,
-                Err(error) if resubscriber.forgives(&error) => {
-                    drop(subscriber);
-                    let subscribing = Box::pin(resubscriber.subscribe(subscribe));
-                    subscriber = match stop.run_until_cancelled(subscribing).await {
-                        Some(Ok(subscriber)) => subscriber,
-                        Some(Err(error)) => {
-                            failed.note(error.into())?;
-                            break 'pauses;
-                        }
-                        None => break 'pauses,
-                    };
-                    continue 'pauses;
-                }
-                Err(error) => {
-                    failed.note(TrialError::Subscribe {
-                        group,
-                        consumer: index,
-                        reason: error.to_string(),
-                    })?;
-                    break 'pauses;
-                }
+            if changed.is_err() {
+                return Ok(());
             }
-            // Read the clock once for the whole batch.
-            let now = clock::now();
-            last_received.store(now, Ordering::Relaxed);
-            let fresh = receipts.record(&batch, now);
-            failed_acks += Delivery::ack_all(&mut batch).await as u64;
-            Progress::add(&received.done, fresh);
         }
     }
-    Ok(Consumed { failed_acks, of_service: None })
 }
 
 /// Where a consumer records what it receives.
@@ -266,7 +306,7 @@ struct Receipts {
 }
 
 impl Receipts {
-    /// Returns how many messages of the batch no consumer of the group had before.
+    /// Checks and records a batch that arrived at `now`. Returns how many of its messages no consumer of the group had before.
     #[inline]
     fn record(&self, batch: &[impl Delivery], now: Nanos) -> u64 {
         let mut ledger = self.ledger.lock();
@@ -276,27 +316,8 @@ impl Receipts {
             let stamped = self.stamp.find(delivery.message());
             match stamped.open(self.trial_id) {
                 Received::Whole(envelope) => {
-                    let Envelope { producer, key, sequence, .. } = envelope;
-                    if self.follows_log
-                        && let Some(position) = delivery.position()
-                    {
-                        ledger.read_at(position, &envelope, delivery.redelivered());
-                    }
-                    if ledger.receive(producer, key, sequence, || delivery.redelivered()) {
-                        if self.first_receipts.as_ref().is_none_or(|group| group.note(producer, sequence)) {
-                            fresh += 1;
-                            let due = self.clock.as_ref().map_or(envelope.due, |clock| clock.due(&envelope));
-                            recorder.receive(usize::from(envelope.phase), due, now);
-                            ledger.latencies.note(envelope.phase, due, now);
-                            if let Some(route) = &self.route {
-                                route.serve(delivery.partition(), due, now);
-                            }
-                        }
-                        if self.follows_log && delivery.redelivered() {
-                            ledger.trail.note(&envelope, Unusual::Redelivered, now, delivery.position());
-                        }
-                    } else {
-                        ledger.trail.note(&envelope, Unusual::Repeated, now, delivery.position());
+                    if self.record_intact(&mut ledger, &mut recorder, delivery, &envelope, now) {
+                        fresh += 1;
                     }
                 }
                 Received::Corrupted => {
@@ -310,5 +331,47 @@ impl Receipts {
             }
         }
         fresh
+    }
+
+    /// Enters an intact message into the ledger. Returns whether it is the first receipt in its group, which alone has a latency.
+    #[inline(always)]
+    fn record_intact(
+        &self,
+        ledger: &mut ConsumerLedger,
+        recorder: &mut ReceiveRecorder,
+        delivery: &impl Delivery,
+        envelope: &Envelope,
+        now: Nanos,
+    ) -> bool {
+        let Envelope { producer, key, sequence, phase, .. } = *envelope;
+        if self.follows_log
+            && let Some(position) = delivery.position()
+        {
+            ledger.read_at(position, envelope, delivery.redelivered());
+        }
+        let is_new_to_consumer = ledger.receive(producer, key, sequence, || delivery.redelivered());
+        if !is_new_to_consumer {
+            ledger.trail.note(envelope, Unusual::Repeated, now, delivery.position());
+            return false;
+        }
+        let is_new_to_group = match &self.first_receipts {
+            Some(of_group) => of_group.note(producer, sequence),
+            None => true,
+        };
+        if is_new_to_group {
+            let due = match &self.clock {
+                Some(clock) => clock.due(envelope),
+                None => envelope.due,
+            };
+            recorder.receive(usize::from(phase), due, now);
+            ledger.latencies.note(phase, due, now);
+            if let Some(route) = &self.route {
+                route.serve(delivery.partition(), due, now);
+            }
+        }
+        if self.follows_log && delivery.redelivered() {
+            ledger.trail.note(envelope, Unusual::Redelivered, now, delivery.position());
+        }
+        is_new_to_group
     }
 }

@@ -41,7 +41,7 @@ impl Signals {
     pub(super) fn new(trial: &TrialConfig, jobs: Option<Arc<Jobs>>) -> Self {
         Self {
             // Consumers that are paused or absent in the first phase must not fetch messages before it begins.
-            paused: watch::Sender::new(at_first(trial) != Consumers::Running),
+            paused: watch::Sender::new(consumers_at_first(trial) != Consumers::Running),
             stop: CancellationToken::new(),
             last_received: Arc::new(AtomicU64::new(clock::now())),
             subscription_errors: Arc::default(),
@@ -51,7 +51,8 @@ impl Signals {
     }
 }
 
-fn at_first(trial: &TrialConfig) -> Consumers {
+/// What the consumers do in the first phase.
+fn consumers_at_first(trial: &TrialConfig) -> Consumers {
     trial.profile.phases.first().map(|first| first.consumers).unwrap_or_default()
 }
 
@@ -104,14 +105,21 @@ impl Setup<'_> {
     /// The last thread is that of the dead letters, if there is such a queue. Each consumer subscribes at its turn.
     pub(super) fn start(&self) -> Result<(Vec<ConsumerThread>, Vec<Turn>), TrialError> {
         let workload = &self.trial.profile.workload;
-        let members = Vec::from_iter((0..workload.topics).flat_map(|topic| self.members_of(topic)));
-        let count = threads::count(members.len(), &*self.topics[0], self.trial);
-        let of_dead_letters =
-            (self.topics.len() > usize::from(workload.topics)).then(|| self.members_of(workload.topics));
-        let mut by_thread =
-            Vec::from_iter((0..count).map(|first| Vec::from_iter(members.iter().skip(first).step_by(count))));
-        by_thread.extend(of_dead_letters.as_ref().map(Vec::from_iter));
-        let (mut threads, mut turns) = (Vec::new(), Vec::new());
+        let members: Vec<Member> = (0..workload.topics).flat_map(|topic| self.members_of(topic)).collect();
+        let thread_count = threads::count(members.len(), &*self.topics[0], self.trial);
+        // The consumers are dealt to the threads in turn.
+        let mut by_thread: Vec<Vec<&Member>> = vec![Vec::new(); thread_count];
+        for (place, member) in members.iter().enumerate() {
+            by_thread[place % thread_count].push(member);
+        }
+        let readers_of_dead_letters;
+        if self.topics.len() > usize::from(workload.topics) {
+            readers_of_dead_letters = self.members_of(workload.topics);
+            by_thread.push(readers_of_dead_letters.iter().collect());
+        }
+
+        let mut threads = Vec::new();
+        let mut turns = Vec::new();
         for members in by_thread {
             let (thread, own_turns) = self.start_thread(&members)?;
             threads.push(thread);
@@ -120,63 +128,96 @@ impl Setup<'_> {
         Ok((threads, threads::in_rotation(turns)))
     }
 
+    /// Whether `topic` is the queue of dead letters, which comes after all others.
     fn has_dead_letters(&self, topic: u16) -> bool {
         topic == self.trial.profile.workload.topics
     }
 
+    /// The consumers of all groups of a topic.
     fn members_of(&self, topic: u16) -> Vec<Member> {
         let workload = &self.trial.profile.workload;
-        let here = workload.all_producers();
-        let shards = self.trial.shard.of;
-        let (group_size, own) = match &self.signals.jobs {
-            // One plain consumer reads the dead-letter queue.
-            _ if self.has_dead_letters(topic) => (1, 0..here),
-            jobs => {
-                let size = jobs.as_ref().map_or(workload.consumers.into(), |jobs| jobs.members.len());
-                let size = u16::try_from(size).expect("validated: at most 10,000 consumers");
-                (size, topic * workload.producers..(topic + 1) * workload.producers)
-            }
-        };
-        let senders: Arc<[u16]> =
-            (0..shards).flat_map(|shard| own.clone().map(move |index| shard * here + index)).collect();
+        let group_size = self.group_size(topic);
+        let senders = self.senders_to(topic);
         // An in-process queue hands a message to one consumer, and the check would show in its rate.
         let may_repeat = group_size > 1 && !self.trial.embedded;
-        let streams = usize::from(here) * usize::from(shards) * usize::from(workload.groups);
-        let of_group = |group| {
-            let first_receipts =
-                may_repeat.then(|| Arc::new(FirstReceipts::new(Arc::clone(&senders), streams)));
-            let senders = Arc::clone(&senders);
-            (0..group_size).map(move |index| Member {
-                topic,
-                group,
-                index,
-                senders: Arc::clone(&senders),
-                first_receipts: first_receipts.clone(),
-            })
-        };
-        (0..workload.groups).flat_map(of_group).collect()
+        let all_producers = usize::from(workload.all_producers()) * usize::from(self.trial.shard.of);
+        let streams = all_producers * usize::from(workload.groups);
+
+        let mut members = Vec::new();
+        for group in 0..workload.groups {
+            let first_receipts = if may_repeat {
+                Some(Arc::new(FirstReceipts::new(Arc::clone(&senders), streams)))
+            } else {
+                None
+            };
+            for index in 0..group_size {
+                members.push(Member {
+                    topic,
+                    group,
+                    index,
+                    senders: Arc::clone(&senders),
+                    first_receipts: first_receipts.clone(),
+                });
+            }
+        }
+        members
     }
 
+    /// How many consumers each group of a topic has, with those that join later.
+    fn group_size(&self, topic: u16) -> u16 {
+        if self.has_dead_letters(topic) {
+            return 1;
+        }
+        match &self.signals.jobs {
+            Some(jobs) => u16::try_from(jobs.members.len()).expect("validated: at most 10,000 consumers"),
+            None => self.trial.profile.workload.consumers,
+        }
+    }
+
+    /// The numbers of the producers in all shards whose messages reach a topic, in rising order.
+    fn senders_to(&self, topic: u16) -> Arc<[u16]> {
+        let workload = &self.trial.profile.workload;
+        let producers_per_shard = workload.all_producers();
+        let in_each_shard = if self.has_dead_letters(topic) {
+            0..producers_per_shard
+        } else {
+            topic * workload.producers..(topic + 1) * workload.producers
+        };
+        let mut senders = Vec::new();
+        for shard in 0..self.trial.shard.of {
+            for index in in_each_shard.clone() {
+                senders.push(shard * producers_per_shard + index);
+            }
+        }
+        senders.into()
+    }
+
+    /// Starts one thread for these consumers, which share its recorder.
     fn start_thread(&self, members: &[&Member]) -> Result<(ConsumerThread, Vec<Turn>), TrialError> {
         let Member { topic, group, index, .. } = *members[0];
         let mut windows = Windows::new(self.windows.clone());
+        let mut slicer = None;
+        // Dead letters count neither for a dashboard nor in the comparison of topics and groups.
         if !self.has_dead_letters(topic) {
             windows = windows.with_handover(Handover::of_deliveries(&self.trial.counters));
+            slicer = Slicer::for_profile(&self.trial.profile, self.windows);
         }
         let recent_p95_ns = windows.recent_p95_ns();
         let recorder = Arc::new(Mutex::new(ReceiveRecorder::new(self.plan.phases.len(), windows)));
-        let slicer = Slicer::of(&self.trial.profile, self.windows).filter(|_| !self.has_dead_letters(topic));
-        let keyless = self.plan.keys.iter().position(|key| key.is_empty());
-        let keyless = keyless.filter(|_| self.trial.profile.workload.has_keys());
+        let keyless = self.number_of_no_key();
+
         let mut received = BTreeMap::<u16, Arc<Progress>>::new();
-        let (mut ledgers, mut clients, mut turns) = (Vec::new(), Vec::new(), Vec::new());
+        let mut ledgers = Vec::new();
+        let mut clients = Vec::new();
+        let mut turns = Vec::new();
         for member in members {
-            let spec =
-                self.spec(member, self.ledger(member, slicer.clone()).with_keyless(keyless), &recorder);
+            let ledger = self.ledger(member, slicer.clone()).with_keyless(keyless);
+            let spec = self.spec(member, ledger, &recorder);
             ledgers.push(spec.ledger.clone());
             let received = Arc::clone(received.entry(member.group).or_default());
-            let (queue, trial) = (Arc::clone(&self.topics[usize::from(member.topic)]), self.trial.clone());
-            let jobs = self.signals.jobs.clone().filter(|_| !self.has_dead_letters(member.topic));
+            let queue = Arc::clone(&self.topics[usize::from(member.topic)]);
+            let trial = self.trial.clone();
+            let jobs = if self.has_dead_letters(member.topic) { None } else { self.signals.jobs.clone() };
             let (client, turn) = Client::new(move |ready| async move {
                 let task = ConsumerTask { trial, spec, received, ready };
                 queue.receivers().run(&*queue, jobs.as_deref(), task).await
@@ -188,6 +229,15 @@ impl Setup<'_> {
         Ok((ConsumerThread { ledgers, received, recent_p95_ns, recorder, thread }, turns))
     }
 
+    /// The key number of the messages without a key, in a trace that has keys for the others.
+    fn number_of_no_key(&self) -> Option<usize> {
+        if !self.trial.profile.workload.has_keys() {
+            return None;
+        }
+        self.plan.keys.iter().position(|key| key.is_empty())
+    }
+
+    /// An empty ledger for a consumer.
     fn ledger(&self, member: &Member, slicer: Option<Slicer>) -> ConsumerLedger {
         let keys = u32::try_from(self.plan.keys.len()).unwrap_or(u32::MAX);
         let producers = self.trial.profile.workload.all_producers().saturating_mul(self.trial.shard.of);
@@ -196,10 +246,11 @@ impl Setup<'_> {
             .with_slicer(slicer)
     }
 
+    /// All that a consumer gets from its trial and its thread.
     fn spec(&self, member: &Member, ledger: ConsumerLedger, recorder: &SharedRecorder) -> ConsumerSpec {
         let Self { trial, signals, .. } = *self;
         let Member { topic, group, index, .. } = *member;
-        let clocks = self.clocks.filter(|_| !self.has_dead_letters(topic));
+        let clocks = if self.has_dead_letters(topic) { None } else { self.clocks };
         ConsumerSpec {
             topic,
             group,
@@ -210,7 +261,7 @@ impl Setup<'_> {
             first_receipts: member.first_receipts.clone(),
             clock: clocks.map(|clocks| ConsumerClock::new(clocks, trial.profile.workload.all_producers())),
             paused: signals.paused.subscribe(),
-            absent: at_first(trial) == Consumers::Absent,
+            absent: consumers_at_first(trial) == Consumers::Absent,
             // Thousands of tasks would wait for one lock of a single token.
             stop: signals.stop.child_token(),
             last_received: Arc::clone(&signals.last_received),
@@ -224,14 +275,19 @@ impl Setup<'_> {
     }
 
     /// What the evidence calls a consumer. It counts from 1.
-    fn name(&self, &Member { topic, group, index, .. }: &Member) -> String {
+    fn name(&self, member: &Member) -> String {
+        let Member { topic, group, index, .. } = *member;
         if self.has_dead_letters(topic) {
             return "the reader of the dead letters".to_owned();
         }
         let TrialConfig { profile, shard, .. } = self.trial;
         let mut name = format!("consumer {}", index + 1);
-        name.extend((profile.workload.groups > 1).then(|| format!(" of group {}", group + 1)));
-        name.extend((shard.of > 1).then(|| format!(" in shard {}", shard.index)));
+        if profile.workload.groups > 1 {
+            name += &format!(" of group {}", group + 1);
+        }
+        if shard.of > 1 {
+            name += &format!(" in shard {}", shard.index);
+        }
         name
     }
 }

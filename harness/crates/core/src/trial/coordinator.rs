@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use queuebench_model::Doubt;
+use queuebench_model::{Doubt, Trial};
 use queuebench_queue::{ClientErrors, Queue, Storage};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -43,7 +43,9 @@ struct Coordinator<'a> {
 
 /// How the wait for the last messages ended.
 struct Drained {
+    /// Whether messages were still outstanding when the wait ended.
     deadline_passed: bool,
+    /// Why the consumers may not have seen the end of the queue.
     doubt: Option<Doubt>,
     /// What the server answered, if the queue was gone.
     gone: Option<String>,
@@ -86,25 +88,31 @@ pub(crate) fn run_erased(
     let coordinator = Coordinator { topics, plan, spec, stop: &stop.child_token(), clocks };
     let runtime = runtime::on_this_thread()?;
     let mut samples = Vec::new();
+    // The trial and the watch for warnings run side by side, and both emit events.
     let events = RefCell::new(events);
     let emit = |event| events.borrow_mut()(event);
     let mut emit_of_run = &emit;
-    let mut outcome = runtime::block_on(&runtime, async {
+    let mut measurement = runtime::block_on(&runtime, async {
         tokio::select! {
-            outcome = coordinator.run(Barrier::new(orders), &mut emit_of_run) => outcome,
+            measurement = coordinator.run(Barrier::new(orders), &mut emit_of_run) => measurement,
             never = coordinator.pass_on_warnings(&emit) => never,
             never = coordinator.sample_storage(&mut samples) => never,
         }
     })?;
+    add_storage(&mut measurement, &samples, spec.profile.window_ns());
+    Ok(measurement)
+}
+
+/// Gives each window of the time series the last sample of the queue's storage that was taken in it.
+fn add_storage(measurement: &mut Measurement, samples: &[(Nanos, Storage)], window_ns: Nanos) {
     for (at, storage) in samples {
-        let index = at.saturating_sub(outcome.started_ns) / spec.profile.window_ns();
-        if let Some(window) =
-            outcome.trial.series.windows.get_mut(usize::try_from(index).unwrap_or(usize::MAX))
-        {
-            (window.stored_bytes, window.dead_rows) = (Some(storage.bytes), Some(storage.dead_rows));
+        let index = at.saturating_sub(measurement.started_ns) / window_ns;
+        let index = usize::try_from(index).unwrap_or(usize::MAX);
+        if let Some(window) = measurement.trial.series.windows.get_mut(index) {
+            window.stored_bytes = Some(storage.bytes);
+            window.dead_rows = Some(storage.dead_rows);
         }
     }
-    Ok(outcome)
 }
 
 impl Coordinator<'_> {
@@ -122,15 +130,18 @@ impl Coordinator<'_> {
         }
     }
 
-    /// The user should hear of a dead service while the load runs.
+    /// Emits the warnings of the receivers as they come: the user should hear of a dead service while the load runs.
     async fn pass_on_warnings(&self, emit: &dyn Fn(Event)) -> ! {
         let Some(notices) = self.topics[0].receivers().notices() else { std::future::pending().await };
         loop {
-            notices.take_warnings().into_iter().for_each(|text| emit(Event::Warning { text }));
+            for text in notices.take_warnings() {
+                emit(Event::Warning { text });
+            }
             tokio::time::sleep(QUEUE_POLL_INTERVAL).await;
         }
     }
 
+    /// The whole trial: connects the clients, sends the load, drains, and builds the record.
     async fn run(
         &self,
         mut barrier: Barrier,
@@ -155,13 +166,14 @@ impl Coordinator<'_> {
         let found = phases.finish();
         let drained = self.drain(&pool, &driven, holdings.as_deref(), &mut barrier, events).await;
 
-        let errors = [drain::client_errors(topics), pool.signals.subscription_errors.lock().clone()];
-        let errors: ClientErrors = errors.into_iter().sum();
+        let errors_of_clients = drain::client_errors(topics);
+        let errors_of_subscriptions = pool.signals.subscription_errors.lock().clone();
+        let errors: ClientErrors = [errors_of_clients, errors_of_subscriptions].into_iter().sum();
         let usage_after = OwnUsage::now().with_network();
         let failed_consumers = pool.signals.failed.clone();
         let (producers, mut consumers) = pool.join(spec.trial_id).await?;
         drop(heartbeat);
-        let of_service = consumers.iter_mut().find_map(|consumer| consumer.of_service.take());
+        let seen_of_service = consumers.iter_mut().find_map(|consumer| consumer.of_service.take());
         if let Some(error) = driven.failure {
             return Err(error);
         }
@@ -180,21 +192,21 @@ impl Coordinator<'_> {
         let groups = spec.profile.workload.groups;
         let promise = Ledger::promise_to(spec.profile.workload.has_keys(), topics[0].promise());
         let judge = |ledger: &Ledger, _: &[_]| ledger.judge(promise, groups);
-        let mut outcome = assemble::assemble(collected, plan, spec, groups, &judge, events)?;
-        found.describe(&mut outcome.trial, groups);
+        let mut measurement = assemble::assemble(collected, plan, spec, groups, &judge, events)?;
+        found.describe(&mut measurement.trial, groups);
         if let Some(holdings) = holdings {
-            outcome.trial.holdings = holdings.count(topics);
+            measurement.trial.holdings = holdings.count(topics);
         }
-        self.describe_clients(&mut outcome, jobs.as_deref(), &errors, events);
+        self.describe_clients(&mut measurement, jobs.as_deref(), &errors, events);
         // A drain that was cut short has not asked, and a consumer may have failed since.
-        outcome.trial.doubt = failed_consumers.doubt().or(drained.doubt);
-        outcome.trial.queue_gone = drained.gone;
-        outcome.ledger.add_to(&mut outcome.trial, promise, groups);
-        if let Some(seen) = of_service {
-            topics[0].receivers().add_seen(seen, &mut outcome.trial, &spec.profile);
+        measurement.trial.doubt = failed_consumers.doubt().or(drained.doubt);
+        measurement.trial.queue_gone = drained.gone;
+        measurement.ledger.add_to(&mut measurement.trial, promise, groups);
+        if let Some(seen) = seen_of_service {
+            topics[0].receivers().add_seen(seen, &mut measurement.trial, &spec.profile);
         }
-        super::evidence::add(&mut outcome, plan, spec, &*topics[0]);
-        Ok(outcome)
+        super::evidence::add(&mut measurement, plan, spec, &*topics[0]);
+        Ok(measurement)
     }
 
     /// Lets the consumers receive what is outstanding, also after an interruption or a failure.
@@ -211,56 +223,89 @@ impl Coordinator<'_> {
         pool.signals.paused.send_replace(false);
         events(Event::Draining { outstanding: pool.outstanding() });
         let mut drain = Drain::new(self.topics, pool, profile);
-        // With several shards, their coordinator says when the drain is over, and whether its deadline has passed.
-        let mut passed_for_all = None;
-        if !has_failed {
-            let emptied = AtomicBool::new(false);
-            let totals =
-                || Snapshot { emptied: emptied.load(Ordering::Relaxed), ..pool.totals(driven.origin) };
-            passed_for_all = tokio::select! {
-                passed = barrier.end(profile.phases.len(), totals, self.stop, events) => passed,
-                never = drain.watch(&emptied) => never,
-            };
-        }
+        // Where shards receive each other's messages, only their coordinator knows whether any are outstanding.
         let needs_others = barrier.is_coordinated() && !profile.shards_follow_own_messages();
-        let passed_for_all = passed_for_all.filter(|_| needs_others);
-        let deadline = profile.drain_deadline.0;
-        let ending = async {
-            let begin = Instant::now();
-            let passed = match passed_for_all {
-                Some(passed) => passed,
-                None => !drain.wait(deadline).await,
-            };
-            let doubt = drain.doubt(passed, profile).await;
-            // What a failed consumer has not read says nothing about a child.
-            if let Some(holdings) = holdings.filter(|_| pool.signals.failed.count() == 0) {
-                holdings.drain(self.topics, deadline.saturating_sub(begin.elapsed())).await;
+        let mut deadline_passed_for_all = None;
+        if !has_failed {
+            let ordered = self.until_ordered_to_end(pool, driven.origin, &mut drain, barrier, events).await;
+            if needs_others {
+                deadline_passed_for_all = ordered;
             }
-            (passed && doubt.is_some(), doubt)
-        };
+        }
+
         let cut_short = self.stop.child_token();
         // Without an acknowledged message, no wait can verify the trial. A shard does not know those of the others.
         let is_nothing_owed = pool.acknowledged() == 0 && !needs_others;
         if has_failed || is_nothing_owed {
             cut_short.cancel();
         }
-        let ended = tokio::select! {
-            ended = cut_short.run_until_cancelled(ending) => ended,
+        let draining = self.drain_fully(pool, &mut drain, holdings, deadline_passed_for_all);
+        let drained = tokio::select! {
+            drained = cut_short.run_until_cancelled(draining) => drained,
             never = self.report_drain(pool, driven.origin, events) => never,
         };
-        let (deadline_passed, doubt) = match ended {
-            Some(ended) => ended,
+        if let Some(drained) = drained {
+            return drained;
+        }
+
+        let brief = BRIEF_DRAIN.min(profile.drain_deadline.0);
+        let deadline_passed = if needs_others {
+            barrier.linger(brief, self.spec.shard.index == 0 && !has_failed).await;
             // This shard's counts say nothing about what the others miss.
-            None if needs_others => {
-                barrier.linger(BRIEF_DRAIN.min(deadline), self.spec.shard.index == 0 && !has_failed).await;
-                (true, None)
-            }
-            None => (!drain.wait(BRIEF_DRAIN.min(deadline)).await, None),
+            true
+        } else {
+            !drain.wait(brief).await
         };
-        Drained { deadline_passed, doubt, gone: drain.gone() }
+        Drained { deadline_passed, doubt: None, gone: drain.gone() }
     }
 
-    /// A service may take minutes to catch up, and a dashboard should show that.
+    /// Reports this shard's totals until the coordinator of the shards ends the trial. Returns whether the drain deadline has passed;
+    /// `None` if no such order comes, as in a trial without a coordinator.
+    async fn until_ordered_to_end(
+        &self,
+        pool: &WorkerPool,
+        origin: Nanos,
+        drain: &mut Drain<'_>,
+        barrier: &mut Barrier,
+        events: &mut dyn FnMut(Event),
+    ) -> Option<bool> {
+        let emptied = AtomicBool::new(false);
+        let totals = || Snapshot { emptied: emptied.load(Ordering::Relaxed), ..pool.totals(origin) };
+        tokio::select! {
+            passed = barrier.end(self.spec.profile.phases.len(), totals, self.stop, events) => passed,
+            never = drain.watch(&emptied) => never,
+        }
+    }
+
+    /// Waits up to the drain deadline for the outstanding messages, and finds out whether consumers saw the end of the queue.
+    ///
+    /// `deadline_passed_for_all` is present if the coordinator of the shards has done the waiting already.
+    async fn drain_fully(
+        &self,
+        pool: &WorkerPool,
+        drain: &mut Drain<'_>,
+        holdings: Option<&Holdings>,
+        deadline_passed_for_all: Option<bool>,
+    ) -> Drained {
+        let profile = &self.spec.profile;
+        let deadline = profile.drain_deadline.0;
+        let begin = Instant::now();
+        let has_passed = match deadline_passed_for_all {
+            Some(has_passed) => has_passed,
+            None => !drain.wait(deadline).await,
+        };
+        let doubt = drain.doubt(has_passed, profile).await;
+        // What a failed consumer has not read says nothing about a child of a composite.
+        if let Some(holdings) = holdings
+            && pool.signals.failed.count() == 0
+        {
+            holdings.drain(self.topics, deadline.saturating_sub(begin.elapsed())).await;
+        }
+        // If consumers saw the end of the queue after all, a missing message is not merely late.
+        Drained { deadline_passed: has_passed && doubt.is_some(), doubt, gone: drain.gone() }
+    }
+
+    /// Reports the totals during the drain. A service may take minutes to catch up, and a dashboard should show that.
     async fn report_drain(&self, pool: &WorkerPool, origin: Nanos, events: &mut dyn FnMut(Event)) -> ! {
         loop {
             tokio::time::sleep(TICK).await;
@@ -268,31 +313,40 @@ impl Coordinator<'_> {
         }
     }
 
+    /// Marks the phases in which our clients, and not the server, set the rate or the wait.
+    fn find_client_limits(&self, trial: &mut Trial, events: &mut dyn FnMut(Event)) {
+        let profile = &self.spec.profile;
+        let queue = &*self.topics[0];
+        let abilities = queue.abilities();
+        let bounds = queue.bounds();
+        let clients = Clients::new(&bounds, profile, abilities.linger);
+        bottleneck::judge_windows(&mut trial.phases, abilities.linger, profile);
+        clients.judge(trial);
+        // A composite delivers the first copy, which need not be the one that waited for its batch.
+        if queue.backend() != "composite" {
+            let publishers = u32::from(profile.workload.producers) * u32::from(profile.workload.topics);
+            for phase in &mut trial.phases {
+                phase.own_waits.batch_us = super::own_waits::for_batch_us(phase, &abilities, publishers);
+            }
+        }
+        if let Some(text) = clients.session_warning(trial) {
+            events(Event::Warning { text });
+        }
+    }
+
     /// Adds what only the clients know: their limits, their jobs and their errors.
     fn describe_clients(
         &self,
-        outcome: &mut Measurement,
+        measurement: &mut Measurement,
         jobs: Option<&Jobs>,
         errors: &ClientErrors,
         events: &mut dyn FnMut(Event),
     ) {
         let profile = &self.spec.profile;
         let queue = &*self.topics[0];
-        let trial = &mut outcome.trial;
+        let trial = &mut measurement.trial;
         if !self.spec.embedded {
-            let bounds = queue.bounds();
-            let clients = Clients::new(&bounds, profile, queue.abilities().linger);
-            bottleneck::judge_windows(&mut trial.phases, queue.abilities().linger, profile);
-            clients.judge(trial);
-            let publishers = u32::from(profile.workload.producers) * u32::from(profile.workload.topics);
-            // A composite delivers the first copy, which need not be the one that waited.
-            for phase in trial.phases.iter_mut().filter(|_| queue.backend() != "composite") {
-                phase.own_waits.batch_us =
-                    super::own_waits::for_batch_us(phase, &queue.abilities(), publishers);
-            }
-            if let Some(text) = clients.session_warning(trial) {
-                events(Event::Warning { text });
-            }
+            self.find_client_limits(trial, events);
         }
         if let Some(limit) = super::delivery_limit::effect(queue, jobs, profile) {
             trial.delivery_limit = Some(limit);
@@ -301,7 +355,7 @@ impl Coordinator<'_> {
             jobs.describe(trial);
         }
         queue.receivers().describe(trial);
-        trial.rejections = outcome.ledger.rejections(errors).into_iter().collect();
+        trial.rejections = measurement.ledger.rejections(errors).into_iter().collect();
         trial.consumer_restarts = errors.consumer_restarts();
         trial.client_errors = errors.most_frequent().map(|error| (errors.count(), error.to_owned()));
     }

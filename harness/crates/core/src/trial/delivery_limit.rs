@@ -10,22 +10,30 @@ use super::Topic;
 use super::jobs::Jobs;
 use crate::profile::{FaultKind, Profile};
 
-/// `None` if the server has no limit.
+/// How many jobs may have used up the server's limit on deliveries; `None` if it has no limit.
 pub(super) fn effect(topic: &dyn Topic, jobs: Option<&Jobs>, profile: &Profile) -> Option<DeliveryLimit> {
     let limit = topic.abilities().delivery_limit?;
-    let killed = profile.timeline().into_iter().filter(|fault| fault.is(FaultKind::KillConsumer)).count();
+    let faults = profile.timeline();
+
+    // Each consumer that is killed or leaves may have cost a message one delivery.
+    let killed = faults.iter().filter(|fault| fault.is(FaultKind::KillConsumer)).count();
     let left = jobs.map_or(0, |jobs| jobs.members.iter().filter(|member| member.leaves.is_some()).count());
-    let seen = limit.most.saturating_sub(u32::try_from(killed + left).unwrap_or(u32::MAX));
-    let (early_dead_letters, used_up) = jobs.map_or((0, 0), |jobs| jobs.at_delivery_limit(seen));
-    // Each of these may cost a delivery too. But a server may also lose messages in them, so they only raise a doubt.
-    let of_servers = profile.timeline().into_iter().filter(|fault| !fault.hits_client()).count();
-    let breaks =
-        u32::try_from(of_servers).unwrap_or(u32::MAX).max((topic.statistics().reconnects > 0).into());
-    let seen = seen.saturating_sub(breaks);
-    let may_be_used_up = match jobs {
-        _ if seen == 0 => None,
-        Some(jobs) => Some(jobs.at_delivery_limit(seen).1),
-        None => Some(0),
+    let seen_by_workers = limit.most.saturating_sub(u32::try_from(killed + left).unwrap_or(u32::MAX));
+    let (early_dead_letters, used_up) = match jobs {
+        Some(jobs) => (jobs.early_dead_letters(), jobs.unfinished_after(seen_by_workers)),
+        None => (0, 0),
+    };
+
+    // A fault of a server, or a lost connection, may cost one too. But a server may also lose messages in them, so they only raise a doubt.
+    let server_faults = faults.iter().filter(|fault| !fault.hits_client()).count();
+    let has_reconnected = topic.statistics().reconnects > 0;
+    let breaks = u32::try_from(server_faults).unwrap_or(u32::MAX).max(u32::from(has_reconnected));
+    let seen_at_least = seen_by_workers.saturating_sub(breaks);
+    let may_be_used_up = if seen_at_least == 0 {
+        // Even a message that no worker saw may have used up its deliveries.
+        None
+    } else {
+        Some(jobs.map_or(0, |jobs| jobs.unfinished_after(seen_at_least)))
     };
     Some(DeliveryLimit { setting: limit.to_string(), early_dead_letters, used_up, may_be_used_up })
 }

@@ -25,8 +25,7 @@ const LAST_LOOK: Duration = Duration::from_secs(15);
 pub(super) struct Drain<'a> {
     topics: &'a [Arc<dyn Topic>],
     pool: &'a WorkerPool,
-    /// Since when the queue has been empty, and the number of client errors at that time.
-    empty_since: Option<(Instant, u64)>,
+    empty: Option<Empty>,
     /// Whether the latest look found that nothing more will arrive.
     is_exhausted: bool,
     has_faults: bool,
@@ -37,11 +36,28 @@ pub(super) struct Drain<'a> {
     gone: Option<Gone>,
 }
 
+/// The queue has been empty at every look, and the consumers silent.
+#[derive(Clone, Copy)]
+struct Empty {
+    since: Instant,
+    /// How many errors the clients had then.
+    client_errors: u64,
+}
+
+/// What the servers say of all topics together.
+struct Remaining {
+    /// The depth of the topics that exist.
+    depth: Depth,
+    /// What a server said of one that does not.
+    gone: Option<String>,
+}
+
 /// The servers have said at every look that the queue does not exist.
 struct Gone {
     answer: String,
     /// When that began, or when consumers last finished a message that they had prefetched.
     since: Instant,
+    /// How many messages consumers had received at the last look.
     received: u64,
 }
 
@@ -51,7 +67,7 @@ impl<'a> Drain<'a> {
         Self {
             topics,
             pool,
-            empty_since: None,
+            empty: None,
             is_exhausted: false,
             has_faults: profile.has_faults(),
             acknowledges_late: pool.signals.jobs.is_some() || profile.message().is_some(),
@@ -62,29 +78,37 @@ impl<'a> Drain<'a> {
 
     /// What the server answered, if the drain ended because the queue was gone.
     pub(super) fn gone(&self) -> Option<String> {
-        self.gone.as_ref().filter(|_| self.is_exhausted).map(|gone| gone.answer.clone())
+        match &self.gone {
+            Some(gone) if self.is_exhausted => Some(gone.answer.clone()),
+            _ => None,
+        }
     }
 
     /// Waits until nothing more will arrive; false if the deadline passes first.
     pub(super) async fn wait(&mut self, deadline: Duration) -> bool {
-        let arrived = async {
-            let begin = Instant::now();
-            while !self.pool.has_no_reader() {
-                let arrival = self.arrival();
-                if arrival.is_complete() && self.is_settled().await || self.poll(arrival).await {
-                    return;
-                }
-                // Frequent wake-ups during a long drain would show in the CPU per message.
-                let pause = (begin.elapsed() / 50).clamp(POLL_INTERVAL, QUEUE_POLL_INTERVAL);
-                sleep(if self.is_worth_a_look(arrival) || arrival.is_complete() {
-                    QUEUE_POLL_INTERVAL
-                } else {
-                    pause
-                })
-                .await;
+        timeout(deadline, self.until_nothing_comes()).await.is_ok()
+    }
+
+    /// Returns when all messages have arrived, when the queue has no more, or when no consumer is left to receive them.
+    async fn until_nothing_comes(&mut self) {
+        let begin = Instant::now();
+        while !self.pool.has_no_reader() {
+            let arrival = self.arrival();
+            if arrival.is_complete() && self.is_settled().await {
+                return;
             }
-        };
-        timeout(deadline, arrived).await.is_ok()
+            if self.poll(arrival).await {
+                return;
+            }
+            let asks_server = self.is_worth_a_look(arrival) || arrival.is_complete();
+            let pause = if asks_server {
+                QUEUE_POLL_INTERVAL
+            } else {
+                // Frequent wake-ups during a long drain would show in the CPU per message.
+                (begin.elapsed() / 50).clamp(POLL_INTERVAL, QUEUE_POLL_INTERVAL)
+            };
+            sleep(pause).await;
+        }
     }
 
     /// Keeps `emptied` up to date: true while nothing is received and the queue is empty.
@@ -105,53 +129,67 @@ impl<'a> Drain<'a> {
         if !deadline_passed && !self.arrival().counts_uncertain && totals.sent == totals.acknowledged {
             return None;
         }
-        let (begin, deadline) = (Instant::now(), profile.drain_deadline);
+        let begin = Instant::now();
+        let deadline = profile.drain_deadline;
         while !self.is_exhausted {
-            let (depth, arrival) = (self.look().await, self.arrival());
-            let is_late = begin.elapsed() >= LAST_LOOK && !self.is_exhausted;
-            let why = match depth {
-                Ok(Some(held @ 1..)) => {
+            let depth = self.look().await;
+            let arrival = self.arrival();
+            let is_out_of_time = begin.elapsed() >= LAST_LOOK && !self.is_exhausted;
+            match depth {
+                Ok(Some(0)) if is_out_of_time => {
+                    return Some(Doubt::Unfinished(
+                        "the queue did not stay empty and free of errors".to_owned(),
+                    ));
+                }
+                Err(error) if is_out_of_time => return Some(Doubt::Unreadable(error)),
+                // The queue may yet stay empty for long enough, or answer.
+                Ok(Some(0)) | Err(_) => sleep(QUEUE_POLL_INTERVAL).await,
+                Ok(Some(held)) => {
                     let why = format!("the queue still had {held} at the drain_deadline of {deadline}");
                     let counts_all = profile.shards == 1 || !self.topics[0].abilities().has_depth_per_process;
-                    if deadline_passed && counts_all {
-                        return Some(Doubt::Unsettled(why));
-                    }
-                    why
+                    let is_unsettled = deadline_passed && counts_all;
+                    return Some(if is_unsettled { Doubt::Unsettled(why) } else { Doubt::Unfinished(why) });
                 }
+                // The backend does not tell its depth.
                 Ok(None) if arrival.is_silent() && !self.may_redeliver(profile) => {
                     return Some(Doubt::Uncounted);
                 }
-                Ok(None) => format!("more may have come after the drain_deadline of {deadline}"),
-                Ok(Some(0)) if is_late => "the queue did not stay empty and free of errors".to_owned(),
-                Err(error) if is_late => return Some(Doubt::Unreadable(error)),
-                _ => {
-                    sleep(QUEUE_POLL_INTERVAL).await;
-                    continue;
+                Ok(None) => {
+                    let why = format!("more may have come after the drain_deadline of {deadline}");
+                    return Some(Doubt::Unfinished(why));
                 }
-            };
-            return Some(Doubt::Unfinished(why));
+            }
         }
         None
     }
 
     /// Whether the server has taken the acknowledgement of every message, as far as it tells. Work can outlast its patience.
     async fn is_settled(&self) -> bool {
-        !self.acknowledges_late || matches!(depth(self.topics).await.map(Depth::total), Ok(None | Some(0)))
+        if !self.acknowledges_late {
+            return true;
+        }
+        let held = depth(self.topics).await.map(Depth::total);
+        matches!(held, Ok(None | Some(0)))
     }
 
     /// Whether deliveries may have gone astray, so that the server holds them until its ack wait ends.
     fn may_redeliver(&self, profile: &Profile) -> bool {
         let were_present = profile.phases.iter().any(|phase| phase.consumers != Consumers::Absent);
         let was_disturbed = profile.has_faults() || client_errors(self.topics).count() > 0;
-        were_present && was_disturbed || profile.timeline().into_iter().any(|fault| fault.hits_client())
+        let was_consumer_hit = profile.timeline().into_iter().any(|fault| fault.hits_client());
+        (were_present && was_disturbed) || was_consumer_hit
     }
 
+    /// The state of delivery by the counts, and whether those can be trusted.
     fn arrival(&self) -> Arrival {
         let mut arrival = self.pool.arrival();
         // A message that two consumers received counts twice, and hides one that is missing. Jobs count once.
-        arrival.counts_uncertain |= self.pool.signals.jobs.is_none()
+        if self.pool.signals.jobs.is_none()
             && arrival.is_complete()
-            && self.topics.iter().any(|topic| topic.statistics().redelivered > 0);
+            && self.topics.iter().any(|topic| topic.statistics().redelivered > 0)
+        {
+            arrival.counts_uncertain = true;
+        }
         arrival
     }
 
@@ -165,36 +203,46 @@ impl<'a> Drain<'a> {
         self.is_exhausted
     }
 
+    /// Whether to ask the servers for their depth: once consumers are silent, or have lost a subscription.
+    ///
     /// Consumers that try to subscribe to a queue that is gone never fall silent.
     fn is_worth_a_look(&self, arrival: Arrival) -> bool {
         arrival.is_silent() || self.pool.signals.subscription_errors.lock().count() > 0
     }
 
-    /// Asks how many messages the servers hold, and notes whether more can arrive.
+    /// Asks how many messages the servers hold, and notes whether more can arrive. `Ok(None)` if the backend does not tell.
     async fn look(&mut self) -> Result<Option<u64>, String> {
-        let found = depth_of_remaining(self.topics).await;
-        let (arrival, received, before) = (self.arrival(), self.pool.received(), self.gone.take());
-        match found.map(|(depth, gone)| (depth.total(), gone)) {
-            Ok((Some(0), Some(answer))) => {
-                // Clients fail for as long as their queue is gone, so their errors say nothing here.
-                let is_idle = |gone: &Gone| gone.received == received && !arrival.quiet.is_zero();
-                let since = before.filter(is_idle).map_or_else(Instant::now, |gone| gone.since);
-                self.empty_since = None;
-                self.is_exhausted = self.had_server_fault && since.elapsed() >= RECOVERY;
-                self.gone = Some(Gone { answer: answer.clone(), since, received });
-                Err(answer)
+        let remaining = depth_of_remaining(self.topics).await;
+        let arrival = self.arrival();
+        let received = self.pool.received();
+        let gone_before = self.gone.take();
+        let Remaining { depth, gone } = match remaining {
+            Ok(remaining) => remaining,
+            Err(error) => {
+                self.observe(arrival, false);
+                return Err(error);
             }
-            found => {
-                let depth = found.map(|(depth, _)| depth);
-                let is_empty = match depth {
-                    Ok(Some(held)) => held == 0,
-                    Ok(None) => self.is_empty_by_ledgers(arrival),
-                    Err(_) => false,
-                };
-                self.observe(arrival, is_empty);
-                depth
-            }
+        };
+        let held = depth.total();
+        if let Some(answer) = gone
+            && held == Some(0)
+        {
+            // Clients fail for as long as their queue is gone, so their errors say nothing here.
+            let since = match gone_before {
+                Some(before) if before.received == received && !arrival.quiet.is_zero() => before.since,
+                _ => Instant::now(),
+            };
+            self.empty = None;
+            self.is_exhausted = self.had_server_fault && since.elapsed() >= RECOVERY;
+            self.gone = Some(Gone { answer: answer.clone(), since, received });
+            return Err(answer);
         }
+        let is_empty = match held {
+            Some(held) => held == 0,
+            None => self.is_empty_by_ledgers(arrival),
+        };
+        self.observe(arrival, is_empty);
+        Ok(held)
     }
 
     /// Answers for a queue that does not tell its depth. After a fault, it may still deliver messages a second time.
@@ -202,44 +250,57 @@ impl<'a> Drain<'a> {
         !self.has_faults && arrival.outstanding == 0 && self.pool.has_received_all_acknowledged()
     }
 
+    /// Notes one look at the queue. It is exhausted once it has stayed empty for long enough, with silent consumers and no new error.
     fn observe(&mut self, arrival: Arrival, is_empty: bool) {
-        self.empty_since = (is_empty && arrival.is_silent()).then(|| {
+        if !is_empty || !arrival.is_silent() {
+            self.empty = None;
+            self.is_exhausted = false;
+            return;
+        }
+        let client_errors = client_errors(self.topics).count();
+        let empty = match self.empty {
+            Some(empty) if empty.client_errors == client_errors => empty,
             // The silence of a client that still fails proves nothing.
-            let errors = client_errors(self.topics).count();
-            self.empty_since.filter(|(_, before)| *before == errors).unwrap_or((Instant::now(), errors))
-        });
-        self.is_exhausted = self.empty_since.is_some_and(|(since, _)| since.elapsed() >= arrival.empty_for());
+            _ => Empty { since: Instant::now(), client_errors },
+        };
+        self.empty = Some(empty);
+        self.is_exhausted = empty.since.elapsed() >= arrival.empty_for();
     }
 }
 
 /// The depth of all topics together, or why a server did not tell it.
 pub(super) async fn depth(topics: &[Arc<dyn Topic>]) -> Result<Depth, String> {
-    let (depth, gone) = depth_of_remaining(topics).await?;
-    gone.map_or(Ok(depth), Err)
+    let remaining = depth_of_remaining(topics).await?;
+    match remaining.gone {
+        Some(answer) => Err(answer),
+        None => Ok(remaining.depth),
+    }
 }
 
-/// The depth of the topics that exist, and what a server said of one that is gone.
-async fn depth_of_remaining(topics: &[Arc<dyn Topic>]) -> Result<(Depth, Option<String>), String> {
-    let mut gone = None;
-    let add = |a: Option<u64>, b: Option<u64>| Some(a? + b?);
-    let mut all = Depth { ready: Some(0), unacknowledged: Some(0) };
+/// Asks for the depth of every topic. A topic that is gone is no error here.
+async fn depth_of_remaining(topics: &[Arc<dyn Topic>]) -> Result<Remaining, String> {
+    let mut all = Remaining { depth: Depth { ready: Some(0), unacknowledged: Some(0) }, gone: None };
     let asking = stream::iter(topics).map(|topic| timeout(DEPTH_LIMIT, topic.depth()));
     let mut answers = asking.buffered(TOPICS_AT_ONCE);
     while let Some(answer) = answers.next().await {
-        let answer = answer.map_err(|_| format!("no answer within {DEPTH_LIMIT:?}"))?;
-        if let Err(DepthError::Gone { answer: words, .. }) = answer {
-            gone = Some(words);
-            continue;
+        match answer {
+            Ok(Ok(depth)) => {
+                all.depth.ready = sum_if_known(all.depth.ready, depth.ready);
+                all.depth.unacknowledged = sum_if_known(all.depth.unacknowledged, depth.unacknowledged);
+            }
+            Ok(Err(DepthError::Gone { answer, .. })) => all.gone = Some(answer),
+            Ok(Err(error)) => return Err(error.to_string()),
+            Err(_) => return Err(format!("no answer within {DEPTH_LIMIT:?}")),
         }
-        let one = answer.map_err(|error| error.to_string())?;
-        all = Depth {
-            ready: add(all.ready, one.ready),
-            unacknowledged: add(all.unacknowledged, one.unacknowledged),
-        };
     }
-    Ok((all, gone))
+    Ok(all)
 }
 
+fn sum_if_known(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+    Some(one? + other?)
+}
+
+/// The errors of the clients of all topics together.
 pub(super) fn client_errors(topics: &[Arc<dyn Topic>]) -> ClientErrors {
     topics.iter().map(|topic| topic.client_errors()).sum()
 }

@@ -22,7 +22,7 @@ use super::{SETTLE_DEADLINE, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot};
 use crate::plan::Plan;
-use crate::profile::{BehindWatch, CATCH_UP_MAX, Consumers};
+use crate::profile::{BehindWatch, CATCH_UP_MAX, Consumers, Phase};
 use crate::recorder::WindowClock;
 
 /// How far ahead a segment's first slot is due, so that every thread gets the order in time.
@@ -31,6 +31,8 @@ pub const LEAD_NS: u64 = 5_000_000;
 const LEAD_FOR_SENDER_NS: u64 = 20_000;
 /// How often progress is reported to the runner.
 pub(super) const TICK: Duration = Duration::from_millis(200);
+/// Two reports that are closer than this, such as the start and the first tick, show no rate.
+const RATE_SPAN_MIN_S: f64 = 0.05;
 /// A sending thread waits for the last answers of a segment, and has as long again to reply.
 const REPLY_DEADLINE: Duration = SETTLE_DEADLINE.saturating_mul(2);
 
@@ -39,8 +41,10 @@ pub(crate) trait Threads {
     /// What an error calls a sending thread.
     const SENDER: &str;
 
+    /// The channel to each sending thread.
     fn senders(&self) -> Vec<&Orders>;
 
+    /// The signal that ends their load early.
     fn halt(&self) -> &Halt;
 
     /// The trial's current totals; the driver adds the rate.
@@ -70,6 +74,7 @@ pub(crate) struct PhaseEnd {
 
 /// What became of the phases.
 pub(crate) struct Driven {
+    /// When the load began.
     pub(crate) origin: Nanos,
     /// One for each phase that was begun.
     pub(crate) marks: Vec<PhaseMark>,
@@ -78,6 +83,7 @@ pub(crate) struct Driven {
     pub(crate) failure: Option<TrialError>,
 }
 
+/// Orders the sending threads of one trial, and marks its phases.
 pub(crate) struct Driver<'a, T> {
     pub(crate) threads: &'a T,
     pub(crate) plan: &'a Plan,
@@ -86,7 +92,17 @@ pub(crate) struct Driver<'a, T> {
     pub(crate) stop: &'a CancellationToken,
 }
 
+/// How far the driver has followed a segment.
+struct SegmentProgress<'o> {
+    /// When the trial's load began.
+    origin: Nanos,
+    /// The messages of all earlier segments.
+    sent_before: u64,
+    begun: RefCell<Vec<&'o PhaseOrder>>,
+}
+
 impl<T: Threads> Driver<'_, T> {
+    /// Runs one segment after the other. It ends early after a stop signal, after a sender's error, or if the subject cannot go on.
     pub(crate) async fn run(&self, barrier: &mut Barrier, events: &mut dyn FnMut(Event)) -> Driven {
         let profile = &self.spec.profile;
         let lead_ns = LEAD_NS.max(LEAD_FOR_SENDER_NS * self.threads.senders().len() as u64);
@@ -100,30 +116,24 @@ impl<T: Threads> Driver<'_, T> {
         let mut behind = BehindWatch::new(profile);
         for phases in profile.segments() {
             let mut start = origin;
-            if let Some(mark) = driven.marks.last() {
-                let before = &profile.phases[phases.start - 1];
+            if let Some(last_mark) = driven.marks.last() {
                 // With several shards, only their coordinator knows what is outstanding.
                 if !barrier.is_coordinated() {
-                    let catching_up = timeout(CATCH_UP_MAX, async {
-                        if before.consumers == Consumers::Running {
-                            self.threads.until_received().await;
-                        }
-                    });
-                    let caught_up = self.stop.run_until_cancelled(catching_up).await.and_then(Result::ok);
-                    let late_ns = caught_up.map(|()| clock::now().saturating_sub(mark.planned_end));
+                    let last_phase = &profile.phases[phases.start - 1];
+                    let late_ns = self.catch_up(last_phase, last_mark).await;
                     let acknowledged = self.threads.totals(origin).acknowledged;
-                    if behind.ends_trial(before, late_ns) || behind.has_died(before, acknowledged) {
+                    if behind.ends_trial(last_phase, late_ns) || behind.has_died(last_phase, acknowledged) {
                         break;
                     }
                 }
-                let totals = || self.threads.totals(origin);
-                let ordered_start = barrier.begin(phases.start, totals, self.stop, events).await;
+                let ordered_start =
+                    barrier.begin(phases.start, || self.threads.totals(origin), self.stop, events).await;
                 start = ordered_start.unwrap_or_else(|| clock::now() + lead_ns);
             }
             if self.stop.is_cancelled() {
                 break;
             }
-            if let Err(error) = self.segment(phases, start, &mut driven, events).await {
+            if let Err(error) = self.run_segment(phases, start, &mut driven, events).await {
                 driven.failure = Some(error);
                 break;
             }
@@ -131,7 +141,22 @@ impl<T: Threads> Driver<'_, T> {
         driven
     }
 
-    async fn segment(
+    /// Lets the consumers receive what `phase` has left. Returns how long after its planned end they were done; `None` if they were not
+    /// within [`CATCH_UP_MAX`], or before a stop signal.
+    async fn catch_up(&self, phase: &Phase, mark: &PhaseMark) -> Option<Nanos> {
+        let receiving = async {
+            if phase.consumers == Consumers::Running {
+                self.threads.until_received().await;
+            }
+        };
+        match self.stop.run_until_cancelled(timeout(CATCH_UP_MAX, receiving)).await {
+            Some(Ok(())) => Some(clock::now().saturating_sub(mark.planned_end)),
+            Some(Err(_)) | None => None,
+        }
+    }
+
+    /// Has the threads send these `phases` from `start` on, and adds a mark for each to `driven`.
+    async fn run_segment(
         &self,
         phases: Range<usize>,
         start: Nanos,
@@ -139,9 +164,15 @@ impl<T: Threads> Driver<'_, T> {
         events: &mut dyn FnMut(Event),
     ) -> Result<(), TrialError> {
         let senders = self.threads.senders();
-        let of = u16::try_from(senders.len()).expect("validated: at most 10,000 producers");
-        let segment =
-            Arc::new(SegmentOrder::new(phases, start, of, self.plan, self.spec, self.threads.halt()));
+        let sender_count = u16::try_from(senders.len()).expect("validated: at most 10,000 producers");
+        let segment = Arc::new(SegmentOrder::new(
+            phases,
+            start,
+            sender_count,
+            self.plan,
+            self.spec,
+            self.threads.halt(),
+        ));
         let mut answers = Vec::new();
         for orders in senders {
             let (answer, answered) = oneshot::channel();
@@ -150,46 +181,56 @@ impl<T: Threads> Driver<'_, T> {
             answers.push(answered);
         }
 
+        // Marking the phases and reporting progress run side by side, and both emit events.
         let events = RefCell::new(events);
         let emit = |event| events.borrow_mut()(event);
+        let progress = SegmentProgress {
+            origin: driven.origin,
+            sent_before: self.threads.totals(driven.origin).sent,
+            begun: RefCell::default(),
+        };
         let all_sent = CancellationToken::new();
         let sending = async {
             let result = self.until_answered(&segment, answers).await;
             all_sent.cancel();
             result
         };
-        let origin = driven.origin;
-        let begun = RefCell::new(Vec::new());
-        let sent_before = self.threads.totals(origin).sent;
-        let count_offered = || {
-            let sent = self.threads.totals(origin).sent - sent_before;
-            begun.borrow().iter().copied().for_each(|order| self.count_offered(order, sent));
-        };
-        let following = async {
-            let mut orders = segment.phases().peekable();
-            while let Some(order) = orders.next() {
-                begun.borrow_mut().push(order);
-                let is_followed = async {
-                    order.until_planned_end().await;
-                    let is_followed = orders.peek().is_some();
-                    if !is_followed {
-                        all_sent.cancelled().await;
-                    }
-                    is_followed
-                };
-                driven.marks.push(self.phase(order, origin, is_followed, &emit).await);
-            }
-            count_offered();
-        };
+        let marking = self.mark_phases(&segment, &progress, &all_sent, &mut driven.marks, &emit);
         tokio::select! {
-            (result, ()) = async { tokio::join!(sending, following) } => result,
-            never = self.report_progress(origin, &count_offered, &emit) => never,
+            (result, ()) = async { tokio::join!(sending, marking) } => result,
+            never = self.report_progress(&progress, &emit) => never,
             never = segment.end_extension() => never,
         }
     }
 
+    /// Follows the phases of a segment by the clock, and adds the mark of each to `marks`. The last one lasts until `all_sent`.
+    async fn mark_phases<'o>(
+        &self,
+        segment: &'o SegmentOrder,
+        progress: &SegmentProgress<'o>,
+        all_sent: &CancellationToken,
+        marks: &mut Vec<PhaseMark>,
+        emit: &dyn Fn(Event),
+    ) {
+        let mut orders = segment.phases().peekable();
+        while let Some(order) = orders.next() {
+            progress.begun.borrow_mut().push(order);
+            let until_end = async {
+                order.until_planned_end().await;
+                // Only now is it known whether a halt leaves out the next phase.
+                let is_followed = orders.peek().is_some();
+                if !is_followed {
+                    all_sent.cancelled().await;
+                }
+                is_followed
+            };
+            marks.push(self.mark_phase(order, progress.origin, until_end, emit).await);
+        }
+        self.count_offered(progress);
+    }
+
     /// Marks one phase. `until_end` waits for its end, and tells whether the next one follows at once.
-    async fn phase(
+    async fn mark_phase(
         &self,
         order: &PhaseOrder,
         origin: Nanos,
@@ -202,16 +243,16 @@ impl<T: Threads> Driver<'_, T> {
         let received_before = self.threads.totals(origin).received;
         emit(Event::Phase { name: phase.name.clone(), measured: phase.measured });
         let load = async {
-            let usage = OwnUsage::now();
-            let thread_times = ThreadTimes::of_phase(self.spec, index);
-            let hidden_threads = HiddenThreads::of_trial(self.spec);
+            let usage_before = OwnUsage::now();
+            let thread_times = ThreadTimes::at_start_of_phase(self.spec, index);
+            let hidden_threads = HiddenThreads::in_trial(self.spec);
             let is_followed = until_end.await;
             let mark = PhaseMark {
                 start: order.start,
                 planned_end: order.planned_end.min(order.halt.triggered_at()),
                 sent_by: if is_followed { order.planned_end } else { clock::now() },
                 received_while: self.threads.totals(origin).received - received_before,
-                own_cpu_s: OwnUsage::now().cpu_s - usage.cpu_s,
+                own_cpu_s: OwnUsage::now().cpu_s - usage_before.cpu_s,
                 saturated_thread: thread_times.saturated().or_else(|| hidden_threads.as_ref()?.suspected()),
                 has_hidden_threads: hidden_threads.is_some(),
             };
@@ -237,28 +278,36 @@ impl<T: Threads> Driver<'_, T> {
             answered = all_answered(answers, T::SENDER) => answered,
             overdue = overdue => overdue,
         };
-        result.inspect_err(|_| self.threads.halt().trigger())
+        if result.is_err() {
+            self.threads.halt().trigger();
+        }
+        result
+    }
+
+    /// Tells the dashboard's counters how many messages each phase that has begun has offered by now.
+    fn count_offered(&self, progress: &SegmentProgress<'_>) {
+        let sent = self.threads.totals(progress.origin).sent - progress.sent_before;
+        for order in progress.begun.borrow().iter() {
+            self.spec.counters.offer(usize::from(order.index), self.offered(order, sent));
+        }
     }
 
     /// An open phase offers what is due, also if the subject holds the senders up. A closed phase is a segment of its own, and offers
-    /// what that has `sent`.
-    fn count_offered(&self, order: &PhaseOrder, sent: u64) {
-        let index = usize::from(order.index);
+    /// what that segment has `sent`.
+    fn offered(&self, order: &PhaseOrder, sent: u64) -> u64 {
         let until = clock::now().min(order.halt.triggered_at());
-        let offered = match &self.plan.phases[index].schedule {
-            None => sent,
-            Some(schedule) if until >= order.planned_end => schedule.slots_within(schedule.span()),
-            // After a stop, the record may leave out the last slots.
-            Some(schedule) => {
-                let elapsed = Duration::from_nanos(until.saturating_sub(order.start));
-                schedule.slots_within(elapsed.saturating_sub(STOP_MARGIN))
-            }
-        };
-        self.spec.counters.offer(index, offered);
+        let Some(schedule) = &self.plan.phases[usize::from(order.index)].schedule else { return sent };
+        if until >= order.planned_end {
+            return schedule.slots_within(schedule.span());
+        }
+        let elapsed = Duration::from_nanos(until.saturating_sub(order.start));
+        // After a stop, the record may leave out the last slots.
+        schedule.slots_within(elapsed.saturating_sub(STOP_MARGIN))
     }
 
     /// Reports the totals several times a second, and halts the load after a stop signal.
-    async fn report_progress(&self, origin: Nanos, count_offered: &dyn Fn(), emit: &dyn Fn(Event)) -> ! {
+    async fn report_progress(&self, progress: &SegmentProgress<'_>, emit: &dyn Fn(Event)) -> ! {
+        let origin = progress.origin;
         let halt = self.threads.halt();
         let mut stopped = pin!(self.stop.cancelled());
         let mut tick = tokio::time::interval(TICK);
@@ -273,10 +322,10 @@ impl<T: Threads> Driver<'_, T> {
                     let span_s = clock::seconds(now - last_at);
                     #[expect(clippy::cast_precision_loss, reason = "a count of messages")]
                     let acknowledged = (totals.acknowledged - last_acknowledged) as f64;
-                    let rate_per_s = if span_s > 0.05 { acknowledged / span_s } else { 0.0 };
+                    let rate_per_s = if span_s > RATE_SPAN_MIN_S { acknowledged / span_s } else { 0.0 };
                     last_at = now;
                     last_acknowledged = totals.acknowledged;
-                    count_offered();
+                    self.count_offered(progress);
                     emit(Event::Progress(Snapshot { rate_per_s, ..totals }));
                 }
             }

@@ -4,6 +4,8 @@ use super::{Measurement, Topic, TrialConfig};
 use crate::clock;
 use crate::plan::Plan;
 
+/// Adds the figures of groups and topics, and the evidence of single messages.
+///
 /// One shard of several keeps what it noted, since only the merged ledger shows which messages are missing.
 pub(super) fn add(outcome: &mut Measurement, plan: &Plan, spec: &TrialConfig, queue: &dyn Topic) {
     let Measurement { trial, ledger, started_ns, .. } = outcome;

@@ -43,24 +43,38 @@ impl FirstReceipts {
     #[inline]
     pub(super) fn note(&self, producer: u16, sequence: u64) -> bool {
         let Ok(sender) = self.senders.binary_search(&producer) else { return true };
-        let count = 1_u64 << self.page_bits;
-        let pages = self.by_sender[sender].get_or_init(|| (0..count).map(|_| OnceLock::new()).collect());
+        let page_count = 1_u64 << self.page_bits;
+        let pages = self.by_sender[sender].get_or_init(|| (0..page_count).map(|_| OnceLock::new()).collect());
         let word_number = sequence / MESSAGES_PER_WORD;
         let page_number = word_number / WORDS_PER_PAGE;
-        let page = pages[(page_number & (count - 1)) as usize]
+        // The pages are a ring, which a long trial goes round several times.
+        let page = pages[(page_number & (page_count - 1)) as usize]
             .get_or_init(|| (0..WORDS_PER_PAGE).map(|_| AtomicU64::new(0)).collect());
+        let word = &page[(word_number % WORDS_PER_PAGE) as usize];
         let round = page_number >> self.page_bits;
         let bit = 1 << (sequence % MESSAGES_PER_WORD);
 
-        let with_bit = |word: u64| match (word >> MESSAGES_PER_WORD).cmp(&round) {
-            std::cmp::Ordering::Less => Some(round << MESSAGES_PER_WORD | bit),
-            std::cmp::Ordering::Equal => Some(word | bit),
-            std::cmp::Ordering::Greater => None,
-        };
-        match page[(word_number % WORDS_PER_PAGE) as usize].fetch_update(Relaxed, Relaxed, with_bit) {
-            Ok(before) => before >> MESSAGES_PER_WORD < round || before & bit == 0,
+        match word.fetch_update(Relaxed, Relaxed, |before| with_bit(before, round, bit)) {
+            Ok(before) => round_of(before) < round || before & bit == 0,
+            // The message is too old to be known.
             Err(_) => true,
         }
+    }
+}
+
+/// The round of the ring that a word's bits are from.
+#[inline]
+fn round_of(word: u64) -> u64 {
+    word >> MESSAGES_PER_WORD
+}
+
+/// `word` with the `bit` of a message of this `round`. A word of an earlier round starts afresh; `None` for one of a later round.
+#[inline]
+fn with_bit(word: u64, round: u64, bit: u64) -> Option<u64> {
+    match round_of(word).cmp(&round) {
+        std::cmp::Ordering::Less => Some((round << MESSAGES_PER_WORD) | bit),
+        std::cmp::Ordering::Equal => Some(word | bit),
+        std::cmp::Ordering::Greater => None,
     }
 }
 

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use queuebench_model::Holding;
 use queuebench_queue::composite::{ChildSet, CopyWatcher};
 use queuebench_queue::message::MessageId;
-use queuebench_queue::{ClientErrors, DepthError, Queue, RejectReason};
+use queuebench_queue::{ClientErrors, DepthError, Queue, RejectReason, SingleQueue};
 use tokio::time::{sleep, timeout};
 
 use super::arrival::RECOVERY;
@@ -46,12 +46,16 @@ impl Messages {
         self.0.values().map(SeqSet::len).sum()
     }
 
+    /// How many of these messages `other` does not have.
     fn count_without(&self, other: &Self) -> u64 {
-        let of_producer = |(producer, own): (&u16, &SeqSet)| match other.0.get(producer) {
-            Some(theirs) => own.len_without(theirs),
-            None => own.len(),
-        };
-        self.0.iter().map(of_producer).sum()
+        let mut count = 0;
+        for (producer, own) in &self.0 {
+            count += match other.0.get(producer) {
+                Some(theirs) => own.len_without(theirs),
+                None => own.len(),
+            };
+        }
+        count
     }
 }
 
@@ -122,6 +126,7 @@ impl Holdings {
         let _ = timeout(left.max(LEAST_WAIT), join_all(children)).await;
     }
 
+    /// Waits until nothing more will come from a child: it has everything, or is silent and owes nothing, or has long been empty.
     async fn drain_child(&self, topics: &[Arc<dyn Topic>], index: usize) {
         let child = &self.children[index];
         let mut delivered = child.delivered.lock().count();
@@ -156,6 +161,7 @@ impl Holdings {
         all.count_without(&self.children[index].delivered.lock()) == 0
     }
 
+    /// All that any child but the one at `index` has delivered.
     fn delivered_by_others(&self, index: usize) -> Messages {
         let mut all = Messages::default();
         for (other, child) in self.children.iter().enumerate() {
@@ -168,35 +174,43 @@ impl Holdings {
 
     /// The counts of each child. Empty if no child has a message with an id of this trial.
     pub(super) fn count(&self, topics: &[Arc<dyn Topic>]) -> Vec<Holding> {
-        let holding = |(index, child): (usize, &Child)| {
-            let of_others = self.delivered_by_others(index);
-            let missing = child.missing();
-            let delivered = child.delivered.lock();
-            let queues = || topics.iter().filter_map(|topic| topic.composite()?.child_queues().nth(index));
-            let errors: ClientErrors = queues().map(Queue::client_errors).sum();
-            let reasons =
-                [RejectReason::Full, RejectReason::Refused, RejectReason::TooLarge, RejectReason::NotSent];
-            Holding {
-                lacks: of_others.count_without(&delivered),
-                rejected: queues().map(|queue| queue.statistics().rejected).sum(),
-                rejection: reasons.into_iter().find_map(|reason| errors.rejection(reason)).map(str::to_owned),
-                child: child.name.clone(),
-                holds: delivered.count(),
-                alone: delivered.count_without(&of_others),
-                missing,
-                is_read_to_end: *child.is_exhausted.lock(),
-                lost_of_witness: 0,
-                forgotten: child.forgotten.load(Relaxed),
-            }
-        };
-        let all: Vec<_> = self.children.iter().enumerate().map(holding).collect();
+        let all: Vec<Holding> =
+            (0..self.children.len()).map(|index| self.count_child(topics, index)).collect();
         if all.iter().all(|child| child.holds + child.missing == 0) { Vec::new() } else { all }
     }
+
+    /// What the child at `index` holds, lacks and has refused, over all topics.
+    fn count_child(&self, topics: &[Arc<dyn Topic>], index: usize) -> Holding {
+        let child = &self.children[index];
+        let of_others = self.delivered_by_others(index);
+        let missing = child.missing();
+        let delivered = child.delivered.lock();
+        let errors: ClientErrors = child_queues(topics, index).map(Queue::client_errors).sum();
+        let reasons =
+            [RejectReason::Full, RejectReason::Refused, RejectReason::TooLarge, RejectReason::NotSent];
+        Holding {
+            lacks: of_others.count_without(&delivered),
+            rejected: child_queues(topics, index).map(|queue| queue.statistics().rejected).sum(),
+            rejection: reasons.into_iter().find_map(|reason| errors.rejection(reason)).map(str::to_owned),
+            child: child.name.clone(),
+            holds: delivered.count(),
+            alone: delivered.count_without(&of_others),
+            missing,
+            is_read_to_end: *child.is_exhausted.lock(),
+            lost_of_witness: 0,
+            forgotten: child.forgotten.load(Relaxed),
+        }
+    }
+}
+
+/// The queue of one child in each topic.
+fn child_queues(topics: &[Arc<dyn Topic>], child: usize) -> impl Iterator<Item = &SingleQueue> {
+    topics.iter().filter_map(move |topic| topic.composite()?.child_queues().nth(child))
 }
 
 /// Whether this child of each topic says that it has nothing left, or that its queue is gone.
 async fn is_empty(topics: &[Arc<dyn Topic>], child: usize) -> bool {
-    for queue in topics.iter().filter_map(|topic| topic.composite()?.child_queues().nth(child)) {
+    for queue in child_queues(topics, child) {
         let is_empty = match queue.depth_or_gone().await {
             Ok(depth) => depth.total() == Some(0),
             Err(error) => matches!(error, DepthError::Gone { .. }),

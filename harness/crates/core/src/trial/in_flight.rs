@@ -30,6 +30,7 @@ pub(super) struct Sent {
     pub(super) phase: u16,
 }
 
+/// A [`Sent`] that one thread writes and another reads.
 #[derive(Default)]
 struct Slot {
     due: AtomicU64,
@@ -78,17 +79,19 @@ impl InFlight {
         (bound - (bound / 16).max(1)) as usize
     }
 
+    /// The cell of the ring at a position, which only ever grows.
     fn ring(&self, position: usize) -> &AtomicU32 {
         &self.free[position & (self.free.len() - 1)]
     }
 
     /// Fills `into` with as many slots as the bound allows, and returns their number.
     pub(super) fn try_take_many(&self, into: &mut [u32]) -> usize {
-        let spare = self.slots.len().saturating_sub(self.bound.load(Ordering::Relaxed) as usize);
+        // The table is made for the phase with the highest bound. In others, so many slots must stay free.
+        let reserved = self.slots.len().saturating_sub(self.bound.load(Ordering::Relaxed) as usize);
         let mut head = self.head.load(Ordering::Acquire);
         loop {
             let free = self.tail.load(Ordering::Acquire).wrapping_sub(head);
-            let count = free.saturating_sub(spare).min(into.len());
+            let count = free.saturating_sub(reserved).min(into.len());
             if count == 0 {
                 return 0;
             }
@@ -111,7 +114,7 @@ impl InFlight {
     /// Takes a slot if fewer than the bound are taken.
     pub(super) fn try_take(&self) -> Option<u32> {
         let mut slot = [0];
-        (self.try_take_many(&mut slot) == 1).then_some(slot[0])
+        if self.try_take_many(&mut slot) == 1 { Some(slot[0]) } else { None }
     }
 
     /// Waits for a slot.
@@ -129,22 +132,22 @@ impl InFlight {
 
     /// Fills a taken slot, before the message is handed to the backend.
     pub(super) fn fill(&self, slot: u32, message: Sent) {
-        let at = &self.slots[slot as usize];
-        at.due.store(message.due, Ordering::Relaxed);
-        at.sent.store(message.sent, Ordering::Relaxed);
-        at.sequence.store(message.sequence, Ordering::Relaxed);
+        let entry = &self.slots[slot as usize];
+        entry.due.store(message.due, Ordering::Relaxed);
+        entry.sent.store(message.sent, Ordering::Relaxed);
+        entry.sequence.store(message.sequence, Ordering::Relaxed);
         // Publishes the fields above to the thread that reads the outcome.
-        at.phase.store(u32::from(message.phase), Ordering::Release);
+        entry.phase.store(u32::from(message.phase), Ordering::Release);
     }
 
     /// What a slot holds.
     pub(super) fn read(&self, slot: u32) -> Sent {
-        let at = &self.slots[slot as usize];
-        let phase = at.phase.load(Ordering::Acquire);
+        let entry = &self.slots[slot as usize];
+        let phase = entry.phase.load(Ordering::Acquire);
         Sent {
-            due: at.due.load(Ordering::Relaxed),
-            sent: at.sent.load(Ordering::Relaxed),
-            sequence: at.sequence.load(Ordering::Relaxed),
+            due: entry.due.load(Ordering::Relaxed),
+            sent: entry.sent.load(Ordering::Relaxed),
+            sequence: entry.sequence.load(Ordering::Relaxed),
             phase: u16::try_from(phase).expect("filled from 16 bits"),
         }
     }
@@ -166,7 +169,8 @@ impl InFlight {
         let free = tail.wrapping_sub(self.head.load(Ordering::Acquire));
         self.tail.store(tail, Ordering::Release);
         drop(freeing);
-        if self.slots.len().saturating_sub(free) <= self.wake_below() {
+        let taken = self.slots.len().saturating_sub(free);
+        if taken <= self.wake_below() {
             self.freed.wake();
         }
     }
@@ -174,7 +178,8 @@ impl InFlight {
     /// How many are taken.
     fn taken(&self) -> usize {
         let head = self.head.load(Ordering::Acquire);
-        self.slots.len().saturating_sub(self.tail.load(Ordering::Acquire).wrapping_sub(head))
+        let free = self.tail.load(Ordering::Acquire).wrapping_sub(head);
+        self.slots.len().saturating_sub(free)
     }
 }
 
@@ -187,17 +192,20 @@ pub(super) struct SpareSlots<'a> {
 }
 
 impl<'a> SpareSlots<'a> {
-    pub(super) fn of(table: &'a InFlight) -> Self {
+    pub(super) fn new(table: &'a InFlight) -> Self {
         Self { table, slots: [0; SPARE_MAX], count: 0 }
     }
 
-    /// `None` at the bound.
+    /// Takes a spare slot, and fetches more from the table if there is none. `None` at the bound.
     #[inline]
     pub(super) fn try_take(&mut self) -> Option<u32> {
         if self.count == 0 {
             self.count = self.table.try_take_many(&mut self.slots);
         }
-        self.count = self.count.checked_sub(1)?;
+        if self.count == 0 {
+            return None;
+        }
+        self.count -= 1;
         Some(self.slots[self.count])
     }
 

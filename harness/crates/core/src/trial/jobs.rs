@@ -5,6 +5,7 @@
 //! the dead-letter queue. So a retry or a dead letter that the server drops is lost. Several shards have a tally each, so
 //! their jobs must not fail.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
-use queuebench_model::{Latency, Trial};
+use queuebench_model::{ConsumerFigures, Latency, Trial};
 use queuebench_queue::message::Message;
 use queuebench_queue::{Abilities, QueueError};
 use tokio::time::sleep;
@@ -21,7 +22,6 @@ use super::consumer::{ConsumerResult, RETRY_PAUSE};
 use super::phase::PhaseOrder;
 use super::{Topic, TrialConfig};
 use crate::clock;
-use crate::ledger::ConsumerLedger;
 use crate::plan::Plan;
 use crate::plan_clock::PlanClock;
 use crate::profile::{Consumer, EventKind, Member, Model};
@@ -37,7 +37,7 @@ pub(super) mod worker;
 
 use crate::handler::Handler;
 use client::Sink;
-use tally::Tally;
+use tally::{PhaseTally, Tally};
 
 /// What the working consumers of a trial share.
 pub(crate) struct Jobs {
@@ -68,21 +68,22 @@ impl Jobs {
         trial: &TrialConfig,
     ) -> Result<Option<Arc<Self>>, QueueError> {
         let profile = &trial.profile;
-        let instant = queues[0].receivers().always_have_jobs().then(Consumer::default);
-        let Some(settings) = profile.consumer().or(instant.as_ref()) else { return Ok(None) };
-        let backend = queues[0].backend();
-        let has_own_code = profile.consumer().is_none() || trial.user_code.handler.is_some();
-        let own_code = has_own_code.then_some("your own workers: one process counts a message's attempts");
-        if let Some(reason) = settings.needs_one_shard().or(own_code).filter(|_| trial.shard.of > 1) {
+        let without_work = Consumer::default();
+        let settings = match profile.consumer() {
+            Some(settings) => settings,
+            None if queues[0].receivers().always_have_jobs() => &without_work,
+            None => return Ok(None),
+        };
+        if trial.shard.of > 1
+            && let Some(reason) = why_one_shard(settings, trial)
+        {
             let reason = format!("must be 1 with {reason}");
-            return Err(QueueError::Setting { backend, setting: "shards", reason });
+            return Err(QueueError::Setting { backend: queues[0].backend(), setting: "shards", reason });
         }
         let (topics, dead_letters) = queues.split_at(profile.workload.topics.into());
         // After a fault, RabbitMQ may hold a dead letter for minutes where no depth shows it. It would count as lost.
-        let address =
-            dead_letters.first().filter(|_| !profile.has_faults()).and_then(|it| it.dead_letter_address());
         let server_moves_dead_letters =
-            address.is_some_and(|to| topics.iter().all(|topic| topic.send_dead_letters_to(to)));
+            !profile.has_faults() && let_server_move_dead_letters(topics, dead_letters.first());
         for topic in topics {
             topic.set_concurrency(settings.concurrency as usize);
             if !settings.delay.0.is_zero() {
@@ -116,14 +117,18 @@ impl Jobs {
         Ok(())
     }
 
+    /// Tells the tally and the clock of the plan that a phase has begun.
     pub(super) fn begin_phase(&self, order: &PhaseOrder) {
         self.tally.lock().begin_phase(clock::now());
         self.phases_begun.fetch_add(1, Relaxed);
         self.plan_clock.begin(order.index.into(), order.start);
     }
 
+    /// Tells the tally that the current phase has ended.
     pub(super) fn end_phase(&self) {
-        self.tally.lock().end_phase(self.phases_ended.fetch_add(1, Relaxed), clock::now());
+        let mut tally = self.tally.lock();
+        let phase = self.phases_ended.fetch_add(1, Relaxed);
+        tally.end_phase(phase, clock::now());
     }
 
     /// Whether a message can wait in one consumer although another could take it. With partitions that is the queue's own rule,
@@ -134,8 +139,10 @@ impl Jobs {
             && topic.assignments().is_empty()
     }
 
+    /// `None` between two phases, and after the last.
     fn current_phase(&self) -> Option<usize> {
-        Some(self.phases_ended.load(Relaxed)).filter(|ended| *ended < self.phases_begun.load(Relaxed))
+        let ended = self.phases_ended.load(Relaxed);
+        if ended < self.phases_begun.load(Relaxed) { Some(ended) } else { None }
     }
 
     /// Whether a message of this phase gets no work any more. A second of a closed phase can leave minutes of it.
@@ -156,20 +163,30 @@ impl Jobs {
         }
     }
 
+    /// Holds a snapshot open on the server during each `long-transaction` event of the profile.
     async fn run_long_transactions(&self, topic: &dyn Topic) -> Result<(), QueueError> {
-        let events = self.settings.events.iter().zip(self.settings.periods());
-        let transactions =
-            events.filter(|(event, _)| event.kind == EventKind::LongTransaction).map(async |(_, period)| {
-                self.plan_clock.until(period.start).await;
-                topic.hold_snapshot(period.end - period.start).await
-            });
-        try_join_all(transactions).await.map(drop)
+        let mut transactions = Vec::new();
+        for (event, period) in self.settings.events.iter().zip(self.settings.periods()) {
+            if event.kind == EventKind::LongTransaction {
+                transactions.push(async move {
+                    self.plan_clock.until(period.start).await;
+                    topic.hold_snapshot(period.end - period.start).await
+                });
+            }
+        }
+        try_join_all(transactions).await?;
+        Ok(())
     }
 
     /// Counts what the reader of the dead-letter queue received. Dead letters have no order and no time until done.
     pub(super) fn count_dead_letters(&self, consumers: &mut [ConsumerResult]) {
-        let Some(reader) = consumers.last_mut().filter(|_| self.settings.fails()) else { return };
-        reader.ledgers.iter_mut().for_each(ConsumerLedger::forget_order);
+        if !self.settings.fails() {
+            return;
+        }
+        let Some(reader) = consumers.last_mut() else { return };
+        for ledger in &mut reader.ledgers {
+            ledger.forget_order();
+        }
         for (phase, received) in self.tally.lock().phases.iter_mut().zip(&mut reader.recorder.end_to_end) {
             phase.figures.dead_lettered = received.len();
             phase.figures.slowest_dead_letter_us = clock::seconds(received.max()) * 1e6;
@@ -177,10 +194,14 @@ impl Jobs {
         }
     }
 
-    /// The jobs that the delivery limit made dead letters, and those that wait for a retry after so many `deliveries`.
-    pub(super) fn at_delivery_limit(&self, deliveries: u32) -> (u64, u64) {
-        let tally = self.tally.lock();
-        (tally.early_dead_letters, tally.unfinished_after(deliveries))
+    /// The jobs that the delivery limit made dead letters.
+    pub(super) fn early_dead_letters(&self) -> u64 {
+        self.tally.lock().early_dead_letters
+    }
+
+    /// The jobs that wait for a retry after at least so many `deliveries`.
+    pub(super) fn unfinished_after(&self, deliveries: u32) -> u64 {
+        self.tally.lock().unfinished_after(deliveries)
     }
 
     /// Adds the consumers' figures to the record.
@@ -189,33 +210,7 @@ impl Jobs {
         for ((phase, counted), start) in trial.phases.iter_mut().zip(&tally.phases).zip(&self.planned_starts)
         {
             let period = *start..*start + Duration::try_from_secs_f64(phase.length_s()).unwrap_or_default();
-            let busy = counted.busy_s.iter().zip(self.members.iter().cycle()).map(|(busy_s, member)| {
-                let available_s =
-                    member.presence(&period).as_secs_f64() * f64::from(self.settings.concurrency);
-                (available_s > 0.0).then(|| (busy_s / available_s).min(1.0))
-            });
-            let mut figures = counted.figures();
-            figures.busy = busy.collect();
-            if tally.shards > 1 {
-                figures.waiting_counts = counted.waiting_counts();
-            }
-            figures.least_time_s = (self.settings.delay.0 + self.settings.work.mean()).as_secs_f64();
-            if self.handler.is_some() {
-                figures.least_time_s += figures.work_s / (figures.deliveries - figures.cleared).max(1) as f64;
-            }
-            (figures.concurrency, figures.prefetch) = (self.settings.concurrency, self.settings.prefetch());
-            let retries = self.settings.fails() || self.handler.is_some() && figures.retries > 0;
-            figures.retry_method = self.abilities.retry.filter(|_| retries).map(str::to_owned);
-            figures.server_moved_dead_letters = self.server_moves_dead_letters;
-            // Each group of each topic has the limit to itself, and each shard has its part of a group.
-            let groups = (counted.busy_s.len() / self.members.len()) as u64;
-            let reached = self.abilities.unacknowledged_limit.filter(|limit| {
-                counted.most_held >= u64::from(limit.most) * groups / u64::from(tally.shards)
-            });
-            figures.reached_limit = reached.map(|limit| limit.to_string());
-            let strands =
-                self.abilities.strands_on_leave.filter(|_| self.settings.has_event(EventKind::Leave));
-            figures.stranded_s = strands.and_then(|wait| stranded_s(wait, &figures.waiting_us));
+            let figures = self.figures(counted, &period, tally.shards);
             // The fastest publish stands for the round trip.
             if !held::needs_prefetch(&figures, phase.service_us.min / 1e6) {
                 phase.own_waits.prefetch_us = counted.prefetch_waits_us();
@@ -224,12 +219,73 @@ impl Jobs {
         }
         trial.consumer_periods = tally.periods();
     }
+
+    /// The figures of one phase: what was `counted` in its `period` of the plan, and the settings and limits that explain it.
+    fn figures(&self, counted: &PhaseTally, period: &Range<Duration>, shards: u16) -> ConsumerFigures {
+        let mut figures = counted.figures();
+        figures.busy = self.busy_shares(counted, period);
+        if shards > 1 {
+            figures.waiting_counts = counted.waiting_counts();
+        }
+        figures.least_time_s = (self.settings.delay.0 + self.settings.work.mean()).as_secs_f64();
+        if self.handler.is_some() {
+            figures.least_time_s += figures.work_s / (figures.deliveries - figures.cleared).max(1) as f64;
+        }
+        figures.concurrency = self.settings.concurrency;
+        figures.prefetch = self.settings.prefetch();
+        let has_handler_failed = self.handler.is_some() && figures.retries > 0;
+        if self.settings.fails() || has_handler_failed {
+            figures.retry_method = self.abilities.retry.map(str::to_owned);
+        }
+        figures.server_moved_dead_letters = self.server_moves_dead_letters;
+        if let Some(limit) = self.abilities.unacknowledged_limit {
+            // Each group of each topic has the limit to itself, and each shard has its part of a group.
+            let groups = (counted.busy_s.len() / self.members.len()) as u64;
+            if counted.most_held >= u64::from(limit.most) * groups / u64::from(shards) {
+                figures.reached_limit = Some(limit.to_string());
+            }
+        }
+        if let Some(wait) = self.abilities.strands_on_leave
+            && self.settings.has_event(EventKind::Leave)
+        {
+            figures.stranded_s = stranded_s(wait, &figures.waiting_us);
+        }
+        figures
+    }
+
+    /// For each consumer, the share of its workers' time in `period` in which they were busy; `None` if it was away all that time.
+    fn busy_shares(&self, counted: &PhaseTally, period: &Range<Duration>) -> Vec<Option<f64>> {
+        let mut shares = Vec::new();
+        // Every group of every topic has the same members.
+        for (busy_s, member) in counted.busy_s.iter().zip(self.members.iter().cycle()) {
+            let available_s = member.presence(period).as_secs_f64() * f64::from(self.settings.concurrency);
+            shares.push(if available_s > 0.0 { Some((busy_s / available_s).min(1.0)) } else { None });
+        }
+        shares
+    }
+}
+
+/// What keeps these jobs from running in several shards, if anything does.
+fn why_one_shard(settings: &Consumer, trial: &TrialConfig) -> Option<&'static str> {
+    if let Some(reason) = settings.needs_one_shard() {
+        return Some(reason);
+    }
+    let has_own_code = trial.profile.consumer().is_none() || trial.user_code.handler.is_some();
+    if has_own_code { Some("your own workers: one process counts a message's attempts") } else { None }
+}
+
+/// Asks every topic to have its server move rejected messages to `dead_letters`. Returns whether all of them will.
+fn let_server_move_dead_letters(topics: &[Arc<dyn Topic>], dead_letters: Option<&Arc<dyn Topic>>) -> bool {
+    let Some(address) = dead_letters.and_then(|queue| queue.dead_letter_address()) else { return false };
+    topics.iter().all(|topic| topic.send_dead_letters_to(address))
 }
 
 /// `wait` in seconds, if a few messages waited so long. If many did, a backlog explains it as well.
 fn stranded_s(wait: Duration, waiting_us: &Latency) -> Option<f64> {
     let wait_s = wait.as_secs_f64();
-    (waiting_us.p50 * 10.0..=waiting_us.max).contains(&(wait_s * 1e6)).then_some(wait_s)
+    let wait_us = wait_s * 1e6;
+    let have_few_waited_so_long = waiting_us.p50 * 10.0 <= wait_us && wait_us <= waiting_us.max;
+    if have_few_waited_so_long { Some(wait_s) } else { None }
 }
 
 #[cfg(test)]

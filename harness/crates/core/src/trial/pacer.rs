@@ -38,11 +38,13 @@ pub(crate) struct Slack {
     wait_ns: Nanos,
     /// It does only while the slots are on average closer than this.
     spacing_ns: Nanos,
+    /// The most slots in a group.
     group_max: u64,
 }
 
 impl Slack {
-    pub(super) fn of(pacing: PacingFacts, senders: u16) -> Self {
+    /// The rule of a profile with this `pacing`, for so many `senders`.
+    pub(super) fn new(pacing: PacingFacts, senders: u16) -> Self {
         let spacing = Duration::try_from_secs_f64(pacing.waits_above_per_s().recip()).unwrap_or_default();
         let group_max = GROUP_MAX as u64 * SENDERS_WITH_FULL_GROUPS / u64::from(senders.max(1));
         Self {
@@ -95,7 +97,9 @@ impl<'a> Pacer<'a> {
         Self { rests: usize::from(producers) > THREADS_MIN, ..self }
     }
 
-    /// Lets some others go first. In a fixed order, a server that stalls once a second would always hit the same topics.
+    /// Sleeps for a random time, so that some other pacers take their groups first.
+    ///
+    /// In a fixed order, a server that stalls once a second would always hit the same topics.
     async fn rest(&self) {
         let next = self.order.next_slot.load(Ordering::Relaxed);
         if next >= self.schedule.slots() {
@@ -116,7 +120,7 @@ impl<'a> Pacer<'a> {
             self.rest().await;
         }
         let mut now = clock::now();
-        if !self.has_group() {
+        if !self.ensure_group() {
             return Ok(None);
         }
         if now < self.release {
@@ -137,13 +141,17 @@ impl<'a> Pacer<'a> {
         if self.rests && self.group.is_empty() {
             return None;
         }
-        let may_go = self.has_group() && (self.release..=self.sending_since + SENDING_MAX_NS).contains(&now);
-        if may_go { self.take_slot(now) } else { None }
+        if !self.ensure_group() {
+            return None;
+        }
+        let is_released = now >= self.release;
+        let must_yield = now > self.sending_since + SENDING_MAX_NS;
+        if is_released && !must_yield { self.take_slot(now) } else { None }
     }
 
-    /// Takes the next group, if the current one is empty.
+    /// Takes the next group, if the current one is empty. Returns false if the phase has none left.
     #[inline]
-    fn has_group(&mut self) -> bool {
+    fn ensure_group(&mut self) -> bool {
         if self.group.is_empty() {
             let Some(group) = self.take_group() else { return false };
             self.release = self.due(group.end - 1);
@@ -152,6 +160,7 @@ impl<'a> Pacer<'a> {
         true
     }
 
+    /// The next slot of the current group; `None` once the phase is over.
     #[inline]
     fn take_slot(&mut self, now: Nanos) -> Option<DueSlot> {
         if self.order.is_over(now) {
@@ -170,6 +179,7 @@ impl<'a> Pacer<'a> {
         self.group.next().map(|number| DueSlot { number, due: self.due(number).min(now) })
     }
 
+    /// Claims the next slots that no other pacer has, by moving the shared counter past them.
     fn take_group(&self) -> Option<Range<u64>> {
         let mut first = self.order.next_slot.load(Ordering::Relaxed);
         while first < self.schedule.slots() {
@@ -182,27 +192,35 @@ impl<'a> Pacer<'a> {
         None
     }
 
+    /// When a slot is due on this machine's clock.
     fn due(&self, slot: u64) -> Nanos {
         self.order.start + self.schedule.due_ns(slot)
     }
 }
 
-/// The slot after the group that begins with `first`.
-fn group_end(schedule: &Schedule, first: u64, Slack { wait_ns, spacing_ns, group_max }: Slack) -> u64 {
+/// The slot after the group that begins with `first`. At a low rate, each slot is a group of its own.
+fn group_end(schedule: &Schedule, first: u64, slack: Slack) -> u64 {
     let first_due = schedule.due_ns(first);
-    let after_first = |slot: u64| schedule.due_ns(slot).saturating_sub(first_due);
 
-    let ahead = LOOK_AHEAD.min(schedule.slots() - 1 - first);
+    let slots_ahead = LOOK_AHEAD.min(schedule.slots() - 1 - first);
+    let span_ahead_ns = schedule.due_ns(first + slots_ahead).saturating_sub(first_due);
     // Due times are rounded, which must not lift a rate that is just at the bound above it.
-    let is_rate_high = after_first(first + ahead) + 1 < ahead.saturating_mul(spacing_ns);
+    let is_rate_high = span_ahead_ns + 1 < slots_ahead.saturating_mul(slack.spacing_ns);
     if !is_rate_high {
         return first + 1;
     }
-    let limit = schedule.slots().min(first + group_max);
-    if after_first(limit - 1) < wait_ns {
+
+    let limit = schedule.slots().min(first + slack.group_max);
+    let fits_whole = schedule.due_ns(limit - 1).saturating_sub(first_due) < slack.wait_ns;
+    if fits_whole {
         return limit;
     }
-    (first + 1..limit).find(|slot| after_first(*slot) >= wait_ns).unwrap_or(limit)
+    for slot in first + 1..limit {
+        if schedule.due_ns(slot).saturating_sub(first_due) >= slack.wait_ns {
+            return slot;
+        }
+    }
+    limit
 }
 
 #[cfg(test)]
@@ -223,7 +241,7 @@ mod tests {
     }
 
     fn slack(wait_ns: Nanos, above_per_s: Option<u64>) -> Slack {
-        Slack::of(PacingFacts::new(false, Duration::from_nanos(wait_ns), above_per_s), 1)
+        Slack::new(PacingFacts::new(false, Duration::from_nanos(wait_ns), above_per_s), 1)
     }
 
     #[test]
@@ -297,7 +315,7 @@ mod tests {
     fn thousands_of_producers_get_small_groups() {
         let pacing = PacingFacts::new(false, Duration::from_nanos(SLACK_NS), None);
         let first_group =
-            |producers| group_end(&schedule(&constant(1e6), None), 0, Slack::of(pacing, producers));
+            |producers| group_end(&schedule(&constant(1e6), None), 0, Slack::new(pacing, producers));
         assert_eq!([256, 4_000, 10_000].map(first_group), [64, 4, 1]);
     }
 

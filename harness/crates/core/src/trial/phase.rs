@@ -58,11 +58,11 @@ pub(crate) struct PhaseOrder {
 }
 
 impl SegmentOrder {
-    /// The phases at `indices`, from `start` on, shared by `of` senders.
+    /// The phases at `indices`, from `start` on, shared by so many `senders`.
     pub(super) fn new(
         indices: Range<usize>,
         start: Nanos,
-        of: u16,
+        senders: u16,
         plan: &Plan,
         spec: &TrialConfig,
         halt: &Halt,
@@ -70,7 +70,8 @@ impl SegmentOrder {
         let profile = &spec.profile;
         let duration = profile.phases[indices.clone()].iter().map(|phase| phase.duration.0).sum();
         let end = plan.phases[indices.start].end_ns(start, duration);
-        let load_end = (indices.end == plan.phases.len()).then(|| spec.load_end.clone());
+        let has_last_phase = indices.end == plan.phases.len();
+        let load_end = if has_last_phase { Some(spec.load_end.clone()) } else { None };
         let mut phases = Vec::new();
         let mut start = start;
         for index in indices {
@@ -81,9 +82,9 @@ impl SegmentOrder {
                 planned_end,
                 end,
                 next_slot: Arc::default(),
-                in_flight: plan.phases[index].in_flight_each(of),
+                in_flight: plan.phases[index].in_flight_each(senders),
                 pacing: profile.pacing,
-                slack: Slack::of(profile.pacing_facts(), of),
+                slack: Slack::new(profile.pacing_facts(), senders),
                 halt: halt.clone(),
             });
             start = planned_end;
@@ -100,10 +101,12 @@ impl SegmentOrder {
         })
     }
 
+    /// Whether `phase` is an extension of the load that the faults did not need.
     fn skips(&self, phase: &PhaseOrder) -> bool {
-        let Some(load_end) = self.load_end.as_ref().filter(|_| phase.index == self.last().index) else {
+        let Some(load_end) = &self.load_end else { return false };
+        if phase.index != self.last().index {
             return false;
-        };
+        }
         *self.skips_last.get_or_init(|| load_end.leaves_out_last_phase())
     }
 
@@ -120,9 +123,9 @@ impl SegmentOrder {
     pub(super) async fn end_extension(&self) -> ! {
         if let Some(load_end) = &self.load_end {
             let last = self.last();
-            let ordered = load_end.last_phase().await;
+            let needed_length = load_end.last_phase().await;
             // If the faults ended before the extension was to begin, the earlier phases may still overrun.
-            let after_start = if self.skips(last) { OVERRUN_MAX } else { ordered };
+            let after_start = if self.skips(last) { OVERRUN_MAX } else { needed_length };
             let halt_at = last.start.saturating_add(clock::nanos(after_start));
             tokio::time::sleep(Duration::from_nanos(halt_at.saturating_sub(clock::now()))).await;
             last.halt.trigger();
@@ -148,6 +151,7 @@ impl PhaseOrder {
         self.until(self.planned_end, Duration::from_nanos(SLICE_NS)).await;
     }
 
+    /// Sleeps until `time`, and looks for a halt after each `halt_check`.
     async fn until(&self, time: Nanos, halt_check: Duration) {
         while !self.halt.is_triggered()
             && let Some(left) = time.checked_sub(clock::now())
@@ -172,9 +176,16 @@ pub(crate) fn client_runtime(ready: ReplySender) -> std::io::Result<(tokio::runt
 
 /// Waits for all replies, or for the first error. A dropped channel is reported as a panic of a `who` thread.
 pub(crate) async fn all_answered(answers: Vec<ReplyReceiver>, who: &str) -> Result<(), TrialError> {
-    let reply =
-        async |answer: ReplyReceiver| answer.await.map_err(|_| TrialError::Panicked(who.to_owned()))?;
-    try_join_all(answers.into_iter().map(reply)).await.map(drop)
+    try_join_all(answers.into_iter().map(|answer| reply(answer, who))).await?;
+    Ok(())
+}
+
+/// What one `who` thread replies. It drops its channel only if it panics.
+async fn reply(answer: ReplyReceiver, who: &str) -> Result<(), TrialError> {
+    match answer.await {
+        Ok(result) => result,
+        Err(_) => Err(TrialError::Panicked(who.to_owned())),
+    }
 }
 
 /// Ends the load early in every thread that has a clone. Holds the time of the halt, or `Nanos::MAX` before it.
@@ -186,6 +197,7 @@ impl Halt {
         Self(Arc::new(AtomicU64::new(Nanos::MAX)))
     }
 
+    /// The first call sets the time of the halt.
     pub(crate) fn trigger(&self) {
         self.0.fetch_min(clock::now(), Ordering::Relaxed);
     }

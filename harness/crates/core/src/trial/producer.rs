@@ -1,10 +1,8 @@
 //! A producer: a task that paces its part of the load and runs its client.
 
 use std::future::poll_fn;
-use std::iter::{from_fn, once};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
 use queuebench_model::Route;
@@ -12,15 +10,16 @@ use queuebench_queue::{Publisher, Queue};
 use tokio::sync::mpsc;
 
 use super::in_flight::SpareSlots;
-use super::pacer::{GROUP_MAX, Pacer};
+use super::pacer::{DueSlot, GROUP_MAX, Pacer};
 use super::phase::{Inbox, Orders, PhaseOrder, ReplySender};
 use super::sender::{BATCH_MAX, ScheduledSend, Sender, Sending};
 use super::settlement::{Outcomes, Settlement};
 use super::threads::{Client, ClientThread, Turn};
 use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError, users};
+use crate::clock::Nanos;
 use crate::ledger::{ProducerLedger, Sends, Slicer};
 use crate::plan::{Plan, Schedule};
-use crate::recorder::{AckRecorder, Handover, SendRecorder, WindowClock, Windows};
+use crate::recorder::{AckRecorder, Handover, Progress, SendRecorder, WindowClock, Windows};
 
 /// The results of one thread's producers.
 #[derive(Debug)]
@@ -54,7 +53,7 @@ struct ProducerSpec {
     /// Place among the producers of this shard.
     index: u16,
     /// How many producers share the plan of this shard.
-    of: u16,
+    producers: u16,
 }
 
 impl ProducerThread {
@@ -67,31 +66,27 @@ impl ProducerThread {
         windows: &WindowClock,
     ) -> Result<(Self, Vec<Turn>), TrialError> {
         let workload = &trial.profile.workload;
-        let of = workload.all_producers();
-        let phases = plan.phases.len();
-        let capacity = plan.phases.iter().map(|phase| phase.in_flight_each(of)).max().unwrap_or(1);
-        let members = Vec::from_iter(indices.iter().map(|index| trial.shard.index * of + index));
-        let topic_of = |index: u16| index / workload.producers;
-        let slicer = Slicer::of(&trial.profile, windows).filter(|_| workload.topics > 1);
-        let ledgers =
-            indices.iter().map(|index| ProducerLedger::one_of(of, topic_of(*index), slicer.clone()));
-        let own_windows =
-            Windows::new(windows.clone()).with_handover(Handover::of_acknowledgements(&trial.counters));
-        let outcomes =
-            Arc::new(Outcomes::new(plan, AckRecorder::new(phases, own_windows), ledgers.collect()));
-        let recorder = Mutex::new(SendRecorder::new(phases, Windows::new(windows.clone())));
-        let sending = Arc::new(Sending { recorder, progress: Default::default() });
+        let producers = workload.all_producers();
+        let capacity = plan.phases.iter().map(|phase| phase.in_flight_each(producers)).max().unwrap_or(1);
+        let members: Vec<u16> = indices.iter().map(|index| trial.shard.index * producers + index).collect();
+        let outcomes = Arc::new(new_outcomes(indices, plan, trial, windows));
+        let recorder = SendRecorder::new(plan.phases.len(), Windows::new(windows.clone()));
+        let sending = Arc::new(Sending { recorder: Mutex::new(recorder), progress: Progress::default() });
 
-        let (mut orders, mut clients, mut turns) = (Vec::new(), Vec::new(), Vec::new());
+        let mut orders = Vec::new();
+        let mut clients = Vec::new();
+        let mut turns = Vec::new();
         for (seat, (&index, &id)) in indices.iter().zip(&members).enumerate() {
-            let topic = topic_of(index);
+            let topic = index / workload.producers;
             let route = windows.route(Route::Publishing { topic: trial.first_topic + topic });
             let settlement = Arc::new(Settlement::new(capacity, Arc::clone(&outcomes), seat, route));
             let (own_orders, inbox) = mpsc::channel(1);
-            let (plan, trial, sending) = (Arc::clone(plan), trial.clone(), Arc::clone(&sending));
+            let plan = Arc::clone(plan);
+            let trial = trial.clone();
+            let sending = Arc::clone(&sending);
             let queue = Arc::clone(&topics[usize::from(topic)]);
             let (client, turn) = Client::new(move |ready| async move {
-                let spec = ProducerSpec { id, index, of };
+                let spec = ProducerSpec { id, index, producers };
                 queue.produce(ProducerTask { plan, trial, spec, settlement, sending, inbox, ready }).await
             });
             orders.push(own_orders);
@@ -105,17 +100,33 @@ impl ProducerThread {
     /// Waits for its end, which comes once its `orders` are dropped.
     pub(super) async fn join(self, trial_id: u64) -> Result<ProducerResult, TrialError> {
         let produced = self.thread.join().await?;
-        let (ack, ledgers) = self.outcomes.finish();
-        let ledger = |((id, mut ledger), Produced { attempted, sends }): ((u16, ProducerLedger), _)| {
-            ledger.set_attempted(attempted);
-            (ledger.trail.trial_id, ledger.trail.sends) = (Some(trial_id), sends);
-            (id, ledger)
-        };
-        let ledgers = self.members.into_iter().zip(ledgers).zip(produced).map(ledger).collect();
+        let (ack, outcomes) = self.outcomes.finish();
+        let mut ledgers = Vec::new();
+        for ((id, mut ledger), produced) in self.members.into_iter().zip(outcomes).zip(produced) {
+            ledger.set_attempted(produced.attempted);
+            ledger.trail.trial_id = Some(trial_id);
+            ledger.trail.sends = produced.sends;
+            ledgers.push((id, ledger));
+        }
         let sending =
             Arc::into_inner(self.sending).ok_or_else(|| TrialError::Panicked("producer".to_owned()))?;
         Ok(ProducerResult { send: sending.recorder.into_inner(), ack, ledgers })
     }
+}
+
+/// Empty records for the outcomes of the producers with these `indices`, which share a thread.
+fn new_outcomes(indices: &[u16], plan: &Plan, trial: &TrialConfig, windows: &WindowClock) -> Outcomes {
+    let workload = &trial.profile.workload;
+    // Response times are compared between topics, and not between groups.
+    let slicer = if workload.topics > 1 { Slicer::for_profile(&trial.profile, windows) } else { None };
+    let mut ledgers = Vec::new();
+    for index in indices {
+        let topic = index / workload.producers;
+        ledgers.push(ProducerLedger::one_of(workload.all_producers(), topic, slicer.clone()));
+    }
+    let handover = Handover::of_acknowledgements(&trial.counters);
+    let windows = Windows::new(windows.clone()).with_handover(handover);
+    Outcomes::new(plan, AckRecorder::new(plan.phases.len(), windows), ledgers)
 }
 
 /// All that a producer needs beside its queue.
@@ -129,6 +140,7 @@ pub(crate) struct ProducerTask {
     ready: ReplySender,
 }
 
+/// The life of a producer: it connects, and sends each segment that the driver orders, until its inbox closes.
 pub(super) async fn work<Q: Queue>(queue: &Q, task: ProducerTask) -> Result<Produced, TrialError> {
     let ProducerTask { plan, trial, spec, settlement, sending, mut inbox, ready } = task;
     let publisher = match queue.publisher(Arc::clone(&settlement) as _).await {
@@ -146,12 +158,13 @@ pub(super) async fn work<Q: Queue>(queue: &Q, task: ProducerTask) -> Result<Prod
         let mut result = Ok(());
         for order in segment.phases() {
             settlement.in_flight.set_bound(order.in_flight);
-            // Simulated users choose their slots by themselves.
-            if trial.profile.workload.has_keys() && trial.profile.users.is_empty() {
-                let first = sender.attempted();
-                sender.sends.begin_phase(&plan, trial.shard, (spec.index, spec.of), first);
+            let has_users = !trial.profile.users.is_empty();
+            // The evidence finds a message's key by its slot. Simulated users choose their slots by themselves.
+            if trial.profile.workload.has_keys() && !has_users {
+                let first_sequence = sender.attempted();
+                sender.sends.begin_phase(&plan, trial.shard, spec.index, spec.producers, first_sequence);
             }
-            if !trial.profile.users.is_empty() {
+            if has_users {
                 (sender, result) =
                     Box::pin(users::phase(sender, queue, &trial.profile, order.clone())).await?;
             } else if let Some(schedule) = &plan.phases[usize::from(order.index)].schedule {
@@ -182,31 +195,33 @@ async fn closed_phase<P: Publisher>(
     let settlement = Arc::clone(&sender.settlement);
     // Use one timer for the whole phase: a timer for each wait would cost too much.
     let mut over = pin!(order.until_over());
-    let mut places = SpareSlots::of(&settlement.in_flight);
+    let mut places = SpareSlots::new(&settlement.in_flight);
     let mut slot = u64::from(spec.index);
-    let (mut since_pause, mut since_wake_up) = (0_u32, 0_u32);
+    let mut sent_since_pause = 0_u32;
+    let mut sent_since_wake_up = 0_u32;
     while !order.is_over(sender.now()) {
         let place = match places.try_take() {
             Some(place) => place,
             None => {
-                since_pause = 0;
+                sent_since_pause = 0;
                 let Some(place) = wait_for_place(sender, &settlement, over.as_mut()).await else { break };
                 place
             }
         };
         let due = ScheduledSend { phase: order.index, slot, at: None, place };
-        places.keep(sender.send(due).await.map_err(|e| publish_error(sender.id, &e))?);
-        slot += u64::from(spec.of);
-        since_wake_up += 1;
-        if since_wake_up >= order.in_flight {
-            // No more messages than are in flight wait for each other.
-            since_wake_up = 0;
+        let free_again = sender.send(due).await.map_err(|error| publish_error(sender.id, &error))?;
+        places.keep(free_again);
+        slot += u64::from(spec.producers);
+        sent_since_wake_up += 1;
+        if sent_since_wake_up >= order.in_flight {
+            // Consumers in this process are woken for batches, but for none larger than the bound on messages in flight.
+            sent_since_wake_up = 0;
             sender.wake_consumers();
         }
-        since_pause += 1;
-        if since_pause >= BATCH_MAX {
+        sent_since_pause += 1;
+        if sent_since_pause >= BATCH_MAX {
             // The client's own tasks live on this thread; a loop that never waits would starve them.
-            since_pause = 0;
+            sent_since_pause = 0;
             sender.record_buffered();
             tokio::task::yield_now().await;
         }
@@ -223,22 +238,23 @@ async fn open_phase<P: Publisher>(
     spec: &ProducerSpec,
 ) -> Result<(), TrialError> {
     let settlement = Arc::clone(&sender.settlement);
-    let mut pacer = Pacer::new(schedule, order)?.among(spec.of);
+    let mut pacer = Pacer::new(schedule, order)?.among(spec.producers);
     let mut over = pin!(order.until_over());
-    let mut places = SpareSlots::of(&settlement.in_flight);
+    let mut places = SpareSlots::new(&settlement.in_flight);
     let group_max = if sender.can_send_groups() { GROUP_MAX } else { 1 };
     let mut slots = Vec::new();
     'slots: loop {
         slots.clear();
-        let now = sender.now();
-        slots.extend(from_fn(|| pacer.next_at_once(now)).take(group_max));
+        add_due_slots(&mut slots, &mut pacer, sender.now(), group_max);
         if slots.is_empty() {
             sender.pause();
             let Some(slot) = pacer.next().await? else { break };
             let now = sender.now();
-            slots.extend(once(slot).chain(from_fn(|| pacer.next_at_once(now))).take(group_max));
+            slots.push(slot);
+            add_due_slots(&mut slots, &mut pacer, now, group_max);
         }
         let stored = if slots.len() > 1 { sender.send_group(order.index, &slots) } else { 0 };
+        // What the queue did not take as a group goes out one by one.
         for slot in &slots[stored..] {
             // A full queue may have held up the slot before this one for long.
             if order.is_over(sender.now()) {
@@ -259,11 +275,22 @@ async fn open_phase<P: Publisher>(
             if free_place.is_none() || was_held {
                 sender.note_blocked(order.index);
             }
-            places.keep(sent.map_err(|error| publish_error(sender.id, &error))?);
+            let free_again = sent.map_err(|error| publish_error(sender.id, &error))?;
+            places.keep(free_again);
         }
     }
     sender.pause();
     Ok(())
+}
+
+/// Fills `slots` up to a length of `most` with those that may go out at `now` without a wait.
+#[inline]
+fn add_due_slots(slots: &mut Vec<DueSlot>, pacer: &mut Pacer<'_>, now: Nanos, most: usize) {
+    while slots.len() < most
+        && let Some(slot) = pacer.next_at_once(now)
+    {
+        slots.push(slot);
+    }
 }
 
 /// Waits at the bound on messages in flight. `None` if the phase is `over` first.

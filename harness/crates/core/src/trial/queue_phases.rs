@@ -41,6 +41,7 @@ pub(super) struct QueuePhases<'a> {
     found: RefCell<Found>,
 }
 
+/// The moment at which paused consumers resumed, and the counts until then.
 #[derive(Clone, Copy)]
 struct Resumed {
     at: Nanos,
@@ -52,19 +53,30 @@ struct Resumed {
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) backlog: Option<Backlog>,
-    /// The phase that built it, and how many messages were received by its end.
-    built: Option<(usize, u64)>,
+    built: Option<Built>,
     /// By phase: how many consumers had no partition at its end, and how many there were.
     unassigned: Vec<Option<(usize, usize)>>,
 }
 
+/// The end of the phase that built a backlog.
+#[derive(Clone, Copy)]
+struct Built {
+    phase: usize,
+    /// The messages that were received by then, over all groups.
+    received: u64,
+}
+
 impl Found {
+    /// Corrects the backlog in `trial` by the final counts, and adds the consumers that had no partition.
     pub(super) fn describe(self, trial: &mut Trial, groups: u16) {
         // The backlog was counted just after its phase, when the next one may have sent its first messages.
-        if let (Some(backlog), Some((index, received))) = (&mut trial.backlog, self.built) {
-            let acknowledged: u64 = trial.phases[..=index].iter().map(|phase| phase.response_us.count).sum();
-            backlog.messages =
-                backlog.messages.min((acknowledged * u64::from(groups)).saturating_sub(received));
+        if let Some(backlog) = &mut trial.backlog
+            && let Some(built) = self.built
+        {
+            let acknowledged: u64 =
+                trial.phases[..=built.phase].iter().map(|phase| phase.response_us.count).sum();
+            let owed = acknowledged * u64::from(groups);
+            backlog.messages = backlog.messages.min(owed.saturating_sub(built.received));
         }
         for (phase, counts) in trial.phases.iter_mut().zip(self.unassigned) {
             phase.unassigned = counts.map(|(idle, all)| (idle as u64, all as u64));
@@ -93,20 +105,12 @@ impl Threads for QueuePhases<'_> {
         load: impl Future<Output = PhaseEnd>,
         emit: &dyn Fn(Event),
     ) -> PhaseEnd {
-        let jobs = self.pool.signals.jobs.as_deref();
-        if let Some(jobs) = jobs {
+        if let Some(jobs) = &self.pool.signals.jobs {
             jobs.begin_phase(order);
         }
         let load = async {
             let end = load.await;
-            self.due.set(match &self.plan.phases[usize::from(order.index)].schedule {
-                Some(schedule) if end.is_followed => self.due.get() + schedule.slots_within(schedule.span()),
-                _ => self.pool.sent(),
-            });
-            if let Some(jobs) = jobs {
-                jobs.end_phase();
-            }
-            self.found.borrow_mut().unassigned.push(assignment::unassigned(self.topics, self.spec));
+            self.note_phase_end(order, &end);
             end
         };
         match self.spec.profile.phases[usize::from(order.index)].consumers {
@@ -144,6 +148,20 @@ impl<'a> QueuePhases<'a> {
         self.found.into_inner()
     }
 
+    /// Counts the messages that were due by the end of a phase, and the consumers without a partition.
+    fn note_phase_end(&self, order: &PhaseOrder, end: &PhaseEnd) {
+        let due = match &self.plan.phases[usize::from(order.index)].schedule {
+            // The producers may still be sending this phase's last messages, or the first of the next.
+            Some(schedule) if end.is_followed => self.due.get() + schedule.slots_within(schedule.span()),
+            _ => self.pool.sent(),
+        };
+        self.due.set(due);
+        if let Some(jobs) = &self.pool.signals.jobs {
+            jobs.end_phase();
+        }
+        self.found.borrow_mut().unassigned.push(assignment::unassigned(self.topics, self.spec));
+    }
+
     /// A phase in which consumers receive. It times how they drain a backlog that was built on purpose.
     async fn consume(&self, order: &PhaseOrder, load: impl Future<Output = PhaseEnd>) -> PhaseEnd {
         let resumed =
@@ -157,6 +175,7 @@ impl<'a> QueuePhases<'a> {
         tokio::select! {
             biased;
             end = &mut load => {
+                // The next phase goes on timing the drain. If none follows at once, this one waits for it.
                 if !end.is_followed {
                     let _ = timeout(self.spec.profile.drain_deadline.0, parity).await;
                     self.resumed.set(None);
@@ -192,6 +211,7 @@ impl<'a> QueuePhases<'a> {
         (live_per_s * (0.05 + work.as_secs_f64())).ceil() as u64
     }
 
+    /// Waits until no group has more than `level` messages outstanding, and notes how long and how fast the backlog drained.
     async fn time_drain_to(&self, level: u64, resumed: Resumed) {
         let due = || resumed.due_before.min(self.due.get());
         let drained = self.pool.wait_until_outstanding(level, due, resumed.received_before, self.stop).await;
@@ -215,7 +235,7 @@ impl<'a> QueuePhases<'a> {
         }
     }
 
-    /// A phase in which consumers receive nothing.
+    /// A phase in which consumers receive nothing. It notes the backlog that it leaves, and warns of what distorts that.
     async fn build_backlog(
         &self,
         order: &PhaseOrder,
@@ -253,7 +273,7 @@ impl<'a> QueuePhases<'a> {
         let build_s = clock::seconds(end.mark.sent_by.saturating_sub(order.start));
         let mut found = self.found.borrow_mut();
         found.backlog = Some(Backlog { messages, build_s, ..Backlog::default() });
-        found.built = Some((order.index.into(), self.pool.received()));
+        found.built = Some(Built { phase: order.index.into(), received: self.pool.received() });
         if let Some(text) = self.prefetch_warning(order, messages, prefetched.get()) {
             emit(Event::Warning { text });
         }
@@ -263,41 +283,50 @@ impl<'a> QueuePhases<'a> {
     /// Keeps `is_full` up to date. Producers that are still blocked when their segment is over could never end, so then
     /// the consumers must make room.
     async fn watch_for_full_queue(&self, order: &PhaseOrder, is_full: &Cell<bool>) {
-        let mut before = None;
+        let mut progress_before = None;
         loop {
             sleep(STUCK).await;
             let progress = self.pool.progress_of_waiting_producers();
-            is_full.set(progress.is_some() && progress == before);
+            is_full.set(progress.is_some() && progress == progress_before);
             if is_full.get() && clock::now() >= order.end.min(order.halt.triggered_at()) {
                 self.pool.signals.paused.send_replace(false);
                 return;
             }
-            before = progress;
+            progress_before = progress;
         }
     }
 
+    /// Asks the server shortly before the phase ends how many messages the paused consumers hold.
+    ///
     /// A paused consumer's client goes on fetching. That part of a backlog drains from memory, not from the server.
     async fn look_at_prefetch(&self, order: &PhaseOrder, prefetched: &Cell<Option<u64>>) {
-        if self.may_prefetch(order) {
-            let ahead_ns = PREFETCH_LOOK_NS.min((order.planned_end - order.start) / 4);
-            sleep(Duration::from_nanos((order.planned_end - ahead_ns).saturating_sub(clock::now()))).await;
-            prefetched.set(drain::depth(self.topics).await.ok().and_then(|depth| depth.unacknowledged));
+        if !self.may_prefetch(order) {
+            return;
+        }
+        let ahead_ns = PREFETCH_LOOK_NS.min((order.planned_end - order.start) / 4);
+        let look_at = order.planned_end - ahead_ns;
+        sleep(Duration::from_nanos(look_at.saturating_sub(clock::now()))).await;
+        if let Ok(depth) = drain::depth(self.topics).await {
+            prefetched.set(depth.unacknowledged);
         }
     }
 
+    /// Whether consumers stay subscribed to a server while they receive nothing.
     fn may_prefetch(&self, order: &PhaseOrder) -> bool {
         self.spec.profile.phases[usize::from(order.index)].consumers == Consumers::Paused
             && !self.spec.embedded
     }
 
+    /// A warning, if the paused consumers may hold a notable part of a backlog of so many `messages`.
     fn prefetch_warning(&self, order: &PhaseOrder, messages: u64, prefetched: Option<u64>) -> Option<String> {
         let profile = &self.spec.profile;
         let workload = &profile.workload;
         let backlog = messages / u64::from(workload.groups);
         let prefetch = profile.consumer().map_or(PREFETCH as u64, |consumer| consumer.prefetch().into());
-        let most = backlog.min(prefetch * u64::from(workload.consumers) * u64::from(workload.topics));
+        let consumers = u64::from(workload.consumers) * u64::from(workload.topics);
+        let most_prefetched = backlog.min(prefetch * consumers);
         // A hundredth of the backlog does not change the time to drain it.
-        if !self.may_prefetch(order) || most * 100 <= backlog {
+        if !self.may_prefetch(order) || most_prefetched * 100 <= backlog {
             return None;
         }
         let held = match prefetched {

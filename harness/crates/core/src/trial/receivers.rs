@@ -100,27 +100,38 @@ impl Receivers for Program {
 
     fn add_evidence(&self, messages: &mut [MessageEvidence], origin: Nanos) {
         let history = self.history.lock();
-        messages.iter_mut().for_each(|job| add_history(job, &history, origin));
+        for job in messages {
+            add_history(job, &history, origin);
+        }
     }
 }
 
-/// A program knows a job by another id, and its workers report every attempt.
+/// Replaces the evidence of a job by what the program reported: it knows the job by another id, and its workers report every attempt.
 fn add_history(job: &mut MessageEvidence, history: &History, origin: Nanos) {
-    let known =
-        job.producer.zip(job.sequence).and_then(|(producer, sequence)| history.get(producer, sequence));
-    job.id = known.map(|it| it.id.to_string());
-    let Some(known) = known else { return };
-    let seconds = |at: Nanos| (at.saturating_sub(origin) / 1_000) as f64 / 1e6;
-    job.sent_s = known.sent.map(|at| [seconds(at); 2]).or(job.sent_s);
-    job.acknowledged_s = known.acknowledged.map(|at| [seconds(at); 2]).or(job.acknowledged_s);
+    job.id = None;
+    let (Some(producer), Some(sequence)) = (job.producer, job.sequence) else { return };
+    let Some(known) = history.get(producer, sequence) else { return };
+    job.id = Some(known.id.to_string());
+    // The program's times are exact, so the earliest and the latest are the same.
+    if let Some(at) = known.sent {
+        job.sent_s = Some([seconds_since(origin, at); 2]);
+    }
+    if let Some(at) = known.acknowledged {
+        job.acknowledged_s = Some([seconds_since(origin, at); 2]);
+    }
     let attempts = known.attempts().map(|attempt| DeliveryEvidence {
         to: format!("worker {}", attempt.worker + 1),
         outcome: attempt.end.to_string(),
-        at_s: Some(seconds(attempt.began)),
-        ended_s: attempt.ended.map(seconds),
+        at_s: Some(seconds_since(origin, attempt.began)),
+        ended_s: attempt.ended.map(|at| seconds_since(origin, at)),
         ..DeliveryEvidence::default()
     });
     job.deliveries = attempts.collect();
+}
+
+/// The time from `origin` to `at`, cut to whole microseconds.
+fn seconds_since(origin: Nanos, at: Nanos) -> f64 {
+    (at.saturating_sub(origin) / 1_000) as f64 / 1e6
 }
 
 impl Receivers for Service {

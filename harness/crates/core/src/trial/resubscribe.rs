@@ -47,27 +47,33 @@ impl Resubscriber {
         true
     }
 
-    /// Retries while the servers may still recover. The caller ends it when the trial stops its consumers.
+    /// Calls `subscribe` again and again while the servers may still recover. The caller ends it when the trial stops its consumers.
     pub(super) async fn subscribe<S, F: Future<Output = Result<S, QueueError>>>(
         &self,
         subscribe: impl Fn() -> F,
     ) -> Result<S, QueueError> {
-        let mut attempts = pin!(async {
-            loop {
-                match subscribe().await {
-                    Err(error @ (QueueError::Unreachable { .. } | QueueError::Failed { .. })) => {
-                        self.errors.lock().note(&format_args!("subscribing: {error}"));
-                        sleep(RETRY_PAUSE).await;
-                    }
-                    subscribed => return subscribed,
-                }
-            }
-        });
+        let mut attempts = pin!(self.retry(subscribe));
         loop {
             // Reset the quiet time: it means nothing while a consumer cannot receive.
             self.last_received.fetch_max(clock::now(), Ordering::Relaxed);
             if let Ok(subscribed) = timeout(RETRY_PAUSE, &mut attempts).await {
                 return subscribed;
+            }
+        }
+    }
+
+    /// Returns the first subscription, or the first error that no recovery of a server would mend.
+    async fn retry<S, F: Future<Output = Result<S, QueueError>>>(
+        &self,
+        subscribe: impl Fn() -> F,
+    ) -> Result<S, QueueError> {
+        loop {
+            match subscribe().await {
+                Err(error @ (QueueError::Unreachable { .. } | QueueError::Failed { .. })) => {
+                    self.errors.lock().note(&format_args!("subscribing: {error}"));
+                    sleep(RETRY_PAUSE).await;
+                }
+                subscribed => return subscribed,
             }
         }
     }

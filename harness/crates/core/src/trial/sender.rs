@@ -38,6 +38,7 @@ pub(super) struct Sender<P> {
     message_ids: MessageIds,
     messages: Option<Messages>,
     stamp: Stamp,
+    /// That of the next message.
     sequence: u64,
     ids: Blocks,
     keys: Blocks,
@@ -45,6 +46,7 @@ pub(super) struct Sender<P> {
     headers: Blocks,
     /// Sends of a closed phase that are not recorded yet. They have no lag, so they are recorded as one value.
     on_time: OnTime,
+    /// Whether the trial looks at outages, for which every send needs its own time.
     records_due_times: bool,
     /// Messages that were acknowledged immediately and are not recorded yet. They are recorded in a batch, under one lock.
     known: Vec<(Sent, Nanos)>,
@@ -66,10 +68,12 @@ const QUIET_MAX_NS: Nanos = 100_000;
 /// Sends that are further apart are recorded separately, so that a stall moves none into a later window.
 const ON_TIME_GAP_NS: Nanos = 100_000;
 
+/// Sends of a closed phase that follow each other closely.
 #[derive(Default)]
 struct OnTime {
     count: u32,
     phase: u16,
+    /// When the last of them went out.
     last: Nanos,
 }
 
@@ -135,6 +139,7 @@ impl<P: Publisher> Sender<P> {
         self.record_buffered();
     }
 
+    /// Wakes the consumers of a queue in this process, if a message was stored without that.
     pub(super) fn wake_consumers(&mut self) {
         if self.quiet_since.take().is_some() {
             self.fresh_now = None;
@@ -151,8 +156,10 @@ impl<P: Publisher> Sender<P> {
         }
     }
 
+    /// Records the buffered sends of a closed phase.
     fn record_on_time(&mut self) {
-        if let OnTime { count: count @ 1.., phase, last } = std::mem::take(&mut self.on_time) {
+        let OnTime { count, phase, last } = std::mem::take(&mut self.on_time);
+        if count > 0 {
             self.sending.recorder.lock().send_on_time(usize::from(phase), last, count.into());
         }
     }
@@ -174,33 +181,33 @@ impl<P: Publisher> Sender<P> {
         match self.publisher.publish_quietly(message, Token(u64::from(due.place))).await {
             Ok(Submitted::Pending) => Ok(None),
             Ok(Submitted::Acknowledged) => {
-                let now = clock::now();
-                if let Some(route) = &self.settlement.route {
-                    route.serve(None, sent.due, now);
-                }
-                self.known.push((sent, now));
-                self.fresh_now = Some(now);
-                if now - *self.quiet_since.get_or_insert(sent.sent) > QUIET_MAX_NS {
-                    self.wake_consumers();
-                }
-                if self.known.len() >= BATCH_MAX as usize {
-                    self.record_buffered();
-                }
+                self.note_acknowledged(sent);
                 Ok(Some(due.place))
             }
             Err(error) => {
                 self.pause();
-                let reason = match error {
-                    PublishError::Full => RejectReason::Full,
-                    PublishError::TooLarge { .. } => RejectReason::TooLarge,
-                    PublishError::Closed | PublishError::Invalid { .. } | PublishError::Client { .. } => {
-                        RejectReason::NotSent
-                    }
-                };
-                self.settlement.settle(sent, Outcome::Rejected(reason), clock::now());
+                self.settlement.settle(sent, Outcome::Rejected(reject_reason(&error)), clock::now());
                 // A full queue or a child that is down is a result; every other error is permanent.
                 if error.is_temporary() { Ok(Some(due.place)) } else { Err(error) }
             }
+        }
+    }
+
+    /// Buffers a message that the queue acknowledged within the call. Wakes the consumers, and records the buffer, when it is time.
+    #[inline(always)]
+    fn note_acknowledged(&mut self, message: Sent) {
+        let now = clock::now();
+        if let Some(route) = &self.settlement.route {
+            route.serve(None, message.due, now);
+        }
+        self.known.push((message, now));
+        self.fresh_now = Some(now);
+        let quiet_since = *self.quiet_since.get_or_insert(message.sent);
+        if now - quiet_since > QUIET_MAX_NS {
+            self.wake_consumers();
+        }
+        if self.known.len() >= BATCH_MAX as usize {
+            self.record_buffered();
         }
     }
 
@@ -263,7 +270,9 @@ impl<P: Publisher> Sender<P> {
         }
         // A simulated user's send is recorded at once, because no loop calls `pause` for it. What a fault cost
         // is measured from each message's own time.
-        if due.at.is_some() || body.is_some() || self.records_due_times {
+        let is_open_phase = due.at.is_some();
+        let is_from_user = body.is_some();
+        if is_open_phase || is_from_user || self.records_due_times {
             self.sending.recorder.lock().send(usize::from(due.phase), at, now);
         } else {
             if now > self.on_time.last + ON_TIME_GAP_NS {
@@ -275,28 +284,34 @@ impl<P: Publisher> Sender<P> {
         (message, sent)
     }
 
+    /// The message of a slot, with its stamp, id and key. Its body is `body`, or else that of the user's function, or else the plan's.
     #[inline(always)]
     fn build(&mut self, phase: u16, slot: u64, due: Nanos, sequence: u64, body: Option<&Bytes>) -> Message {
-        let plan = &self.plan.phases[usize::from(phase)];
-        let made = self.messages.as_ref().and_then(|messages| messages.next(self.id));
+        let phase_plan = &self.plan.phases[usize::from(phase)];
+        let made_by_user = self.messages.as_ref().and_then(|messages| messages.next(self.id));
         let planned;
         let body: &[u8] = if let Some(body) = body {
             body
-        } else if let Some(body) = &made {
+        } else if let Some(body) = &made_by_user {
             body
         } else {
-            planned = plan.bodies.body(slot);
+            planned = phase_plan.bodies.body(slot);
             &planned
         };
-        let key = plan.keys.of_slot(slot);
-        let key_name = self.plan.keys.get(key as usize).map_or(&[][..], |name| name);
+        let key = phase_plan.keys.of_slot(slot);
+        let key_name: &[u8] = match self.plan.keys.get(key as usize) {
+            Some(name) => name,
+            None => &[],
+        };
         let envelope = Envelope { trial_id: self.trial_id, sequence, due, key, producer: self.id, phase };
         let (payload, headers) = if self.stamp.is_in_body() {
             let mut payload = self.payloads.take(envelope::LEN + body.len());
             envelope.seal(body, &mut payload);
             (payload.freeze(), Vec::new())
         } else {
-            (self.payloads.copy(body), envelope.seal_in_header(body, self.headers.take(Stamp::HEADER_LEN)))
+            let payload = self.payloads.copy(body);
+            let headers = envelope.seal_in_header(body, self.headers.take(Stamp::HEADER_LEN));
+            (payload, headers)
         };
         let id = match self.message_ids {
             MessageIds::None => MessageId::default(),
@@ -306,6 +321,17 @@ impl<P: Publisher> Sender<P> {
             }
         };
         Message { id, key: self.keys.copy(key_name), payload, headers }
+    }
+}
+
+/// Why a message counts as refused, if its client did not take it.
+fn reject_reason(error: &PublishError) -> RejectReason {
+    match error {
+        PublishError::Full => RejectReason::Full,
+        PublishError::TooLarge { .. } => RejectReason::TooLarge,
+        PublishError::Closed | PublishError::Invalid { .. } | PublishError::Client { .. } => {
+            RejectReason::NotSent
+        }
     }
 }
 

@@ -21,7 +21,6 @@ use queuebench_queue::service::{Gap, Sight};
 use super::consumer::{Consumed, ConsumerTask, SharedLedger, SharedRecorder};
 use crate::client::service::{Passed, Sent, Service};
 use crate::clock::{self, Nanos};
-use crate::description::service::Stage;
 use crate::profile::Profile;
 use crate::recorder::{Progress, RouteRecorder};
 
@@ -75,6 +74,7 @@ impl Records {
         }
     }
 
+    /// Ends the watch at `ended`. A service keeps no order that we could see, and a dead letter is not done.
     pub(super) fn into_result(self, ended: Nanos) -> Consumed {
         let mut ledger = self.ledger.lock();
         ledger.forget_order();
@@ -95,7 +95,7 @@ impl Records {
         self.seen.last_done = now;
     }
 
-    /// The backlog follows the likely times, and the latencies the two bounds.
+    /// Records the messages that the group has passed. The backlog follows the likely times, and the latencies the two bounds.
     fn pass(&mut self, mut passed: Vec<Passed>) {
         passed.retain(|one| !self.failed.contains(&(one.message.producer, one.message.sequence)));
         passed.sort_by_key(|one| (one.latest, one.likely));
@@ -108,6 +108,7 @@ impl Records {
     }
 }
 
+/// Watches the group, the results, the stages and the dead letters of a service side by side, until the trial stops its consumers.
 pub(super) async fn run(service: &Service, task: ConsumerTask) -> Consumed {
     let ConsumerTask { spec, received, ready, .. } = task;
     let observers = std::mem::take(&mut *service.observers.lock());
@@ -123,8 +124,14 @@ pub(super) async fn run(service: &Service, task: ConsumerTask) -> Consumed {
         last_received: spec.last_received,
         ..Records::new(spec.ledger, spec.recorder, sight)
     });
-    let unread = |stage: &Stage| Arrivals { is_unread: true, ..Arrivals::named(&stage.name) };
-    records.borrow_mut().seen.figures.stages = service.config.stages().map(unread).collect();
+    for stage in service.config.stages() {
+        records
+            .borrow_mut()
+            .seen
+            .figures
+            .stages
+            .push(Arrivals { is_unread: true, ..Arrivals::named(&stage.name) });
+    }
     let watching = async {
         if let Some((groups, first)) = observers.groups {
             group::watch(service, groups, &first, &records, &spec.stop).await;

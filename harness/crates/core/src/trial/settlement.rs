@@ -31,6 +31,7 @@ pub(super) struct Outcomes {
     pub(super) records: Mutex<Records>,
 }
 
+/// What one thread's producers have recorded of their outcomes.
 #[derive(Debug)]
 pub(super) struct Records {
     pub(super) recorder: AckRecorder,
@@ -42,6 +43,7 @@ pub(super) struct Records {
 }
 
 impl Records {
+    /// Enters an acknowledged message into the ledger of the producer at `seat`, and records its latencies.
     #[inline]
     fn acknowledge(&mut self, seat: usize, message: Sent, now: Nanos) {
         let phase = usize::from(message.phase);
@@ -68,10 +70,13 @@ impl Outcomes {
         let Records { recorder, ledgers, is_closed } = &mut *self.records.lock();
         let empty = AckRecorder::new(is_closed.len(), Windows::new(recorder.windows.clock().clone()));
         let mut recorder = std::mem::replace(recorder, empty);
-        for (phase, _) in is_closed.iter().enumerate().filter(|(_, is_closed)| **is_closed) {
-            recorder.service[phase].clone_from(&recorder.response[phase]);
+        for (phase, &is_closed) in is_closed.iter().enumerate() {
+            if is_closed {
+                recorder.service[phase].clone_from(&recorder.response[phase]);
+            }
         }
-        (recorder, ledgers.iter_mut().map(std::mem::take).collect())
+        let ledgers = ledgers.iter_mut().map(std::mem::take).collect();
+        (recorder, ledgers)
     }
 }
 
@@ -91,10 +96,12 @@ impl Settlement {
         self.in_flight.free(place);
     }
 
+    /// Records the outcome of a message at `now`. Its slot stays taken.
     pub(super) fn settle(&self, message: Sent, outcome: Outcome, now: Nanos) {
         self.record(&mut self.outcomes.records.lock(), message, outcome, None, now);
     }
 
+    /// Records one outcome in `records`, which the caller has locked, and counts it for the progress.
     #[inline]
     fn record(
         &self,
@@ -104,10 +111,11 @@ impl Settlement {
         partition: Option<u32>,
         now: Nanos,
     ) {
-        match (&self.route, outcome) {
-            (None, _) => {}
-            (Some(route), Outcome::Acknowledged) => route.serve(partition, message.due, now),
-            (Some(route), _) => route.fail(partition, message.due, now),
+        if let Some(route) = &self.route {
+            match outcome {
+                Outcome::Acknowledged => route.serve(partition, message.due, now),
+                Outcome::Rejected(_) | Outcome::Unknown(_) => route.fail(partition, message.due, now),
+            }
         }
         let phase = usize::from(message.phase);
         match outcome {
@@ -148,19 +156,23 @@ impl Completions for Settlement {
 
     fn complete_in(&self, token: Token, outcome: Outcome, partition: Option<u32>) {
         let now = clock::now();
-        let message = self.in_flight.read(slot_of(token));
+        let slot = slot_of(token);
+        let message = self.in_flight.read(slot);
         self.record(&mut self.outcomes.records.lock(), message, outcome, partition, now);
-        self.in_flight.free(slot_of(token));
+        self.in_flight.free(slot);
     }
 
     /// The outcomes arrived together, so they share one reading of the clock and one lock.
     fn complete_all(&self, outcomes: &mut dyn Iterator<Item = (Token, Outcome)>) {
         let now = clock::now();
         let mut records = self.outcomes.records.lock();
-        self.in_flight.free_all(outcomes.map(|(token, outcome)| {
-            self.record(&mut records, self.in_flight.read(slot_of(token)), outcome, None, now);
-            slot_of(token)
-        }));
+        // Each outcome is recorded as the table takes its slot back, so the batch needs no buffer.
+        let slots = outcomes.map(|(token, outcome)| {
+            let slot = slot_of(token);
+            self.record(&mut records, self.in_flight.read(slot), outcome, None, now);
+            slot
+        });
+        self.in_flight.free_all(slots);
     }
 }
 

@@ -55,7 +55,7 @@ struct Tally {
 }
 
 impl Tally {
-    fn of(seeds: Range<u64>) -> Self {
+    fn from_seeds(seeds: Range<u64>) -> Self {
         let seeds = Mutex::new(seeds);
         let tally = Mutex::new(Self::default());
         let work = || {
@@ -127,11 +127,11 @@ fn chosen_seeds(usual: Range<u64>) -> Range<u64> {
 
 #[test]
 fn verdicts_gates_and_figures_agree_with_the_truth() {
-    Tally::of(chosen_seeds(SEEDS)).assert_few_mistakes();
+    Tally::from_seeds(chosen_seeds(SEEDS)).assert_few_mistakes();
 }
 
 #[test]
 #[ignore = "needs minutes"]
 fn long_check_the_same_holds_for_further_seeds() {
-    Tally::of(FURTHER_SEEDS).assert_few_mistakes();
+    Tally::from_seeds(FURTHER_SEEDS).assert_few_mistakes();
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::{LocalBoxFuture, join_all};
 use futures_util::{StreamExt as _, stream};
+use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -34,7 +35,8 @@ pub(super) fn count(clients: usize, topic: &dyn Topic, trial: &TrialConfig) -> u
     if has_users_code || !topic.receivers().share_threads() {
         return clients;
     }
-    clients.min(std::thread::available_parallelism().map_or(1, usize::from).max(THREADS_MIN))
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    clients.min(cores.max(THREADS_MIN))
 }
 
 /// Makes a client's future on its thread.
@@ -50,7 +52,18 @@ pub(super) struct Client<T> {
 /// Lets a client connect. If it is dropped, the client never does.
 pub(super) struct Turn(oneshot::Sender<ReplySender>);
 
+impl Turn {
+    /// Lets the client connect. Returns the channel on which it reports the result.
+    fn give(self) -> ReplyReceiver {
+        let (answer, answered) = oneshot::channel();
+        // Without its thread, the answer is dropped.
+        let _ = self.0.send(answer);
+        answered
+    }
+}
+
 impl<T> Client<T> {
+    /// A client whose life is `run`, and the turn that lets it begin.
     pub(super) fn new<F: Future<Output = Result<T, TrialError>> + 'static>(
         run: impl FnOnce(ReplySender) -> F + Send + 'static,
     ) -> (Self, Turn) {
@@ -58,6 +71,7 @@ impl<T> Client<T> {
         (Self { start: Box::new(|ready| Box::pin(run(ready))), turn }, Turn(give))
     }
 
+    /// Waits for its turn, and runs to its end. `None` if its turn never comes.
     async fn run(self) -> Result<Option<T>, TrialError> {
         let Ok(ready) = self.turn.await else { return Ok(None) };
         (self.start)(ready).await.map(Some)
@@ -71,25 +85,14 @@ pub(super) struct ClientThread<T> {
 }
 
 impl<T: Send + 'static> ClientThread<T> {
-    pub(super) fn start(name: String, mut clients: Vec<Client<T>>) -> Result<Self, TrialError> {
+    /// Starts a thread with a runtime of its own for these clients.
+    pub(super) fn start(name: String, clients: Vec<Client<T>>) -> Result<Self, TrialError> {
         let count = u32::try_from(clients.len()).unwrap_or(u32::MAX);
-        let driver = runtime::on_this_thread()?;
+        let runtime = runtime::on_this_thread()?;
         let own_name = name.clone();
-        let work = move || {
-            queuebench_os::cpu::watch_this_thread(&driver);
-            if let Some(only) = clients.pop_if(|_| count == 1) {
-                return runtime::block_on(&driver, only.run()).map(Vec::from_iter);
-            }
-            runtime::block_on_local(&driver, async {
-                let tasks =
-                    join_all(clients.into_iter().map(|client| tokio::task::spawn_local(client.run())));
-                let ended = tasks.await.into_iter();
-                let ended =
-                    ended.map(|task| task.unwrap_or_else(|_| Err(TrialError::Panicked(own_name.clone()))));
-                ended.filter_map(Result::transpose).collect()
-            })
-        };
-        Ok(Self { handle: runtime::spawn_thread(name, Box::new(work))?, clients: count })
+        let handle =
+            runtime::spawn_thread(name, Box::new(move || run_clients(&runtime, clients, &own_name)))?;
+        Ok(Self { handle, clients: count })
     }
 
     /// Waits for the results of its clients, in their order. The caller has told them to end.
@@ -107,6 +110,31 @@ impl<T: Send + 'static> ClientThread<T> {
         }
         self.handle.join().map_err(|_| TrialError::Panicked(name))?
     }
+}
+
+/// The work of the thread `name`. Returns the results of the clients that got their turn, or the first error, once all have ended.
+fn run_clients<T: 'static>(
+    runtime: &Runtime,
+    mut clients: Vec<Client<T>>,
+    name: &str,
+) -> Result<Vec<T>, TrialError> {
+    queuebench_os::cpu::watch_this_thread(runtime);
+    if clients.len() == 1 {
+        // An only client needs no task of its own.
+        let result = runtime::block_on(runtime, clients.remove(0).run())?;
+        return Ok(result.into_iter().collect());
+    }
+    runtime::block_on_local(runtime, async {
+        let tasks = clients.into_iter().map(|client| tokio::task::spawn_local(client.run()));
+        let mut results = Vec::new();
+        for ended in join_all(tasks).await {
+            let Ok(ended) = ended else { return Err(TrialError::Panicked(name.to_owned())) };
+            if let Some(result) = ended? {
+                results.push(result);
+            }
+        }
+        Ok(results)
+    })
 }
 
 /// The first turn of each thread, then the second of each, and so on.
@@ -131,18 +159,18 @@ impl Connecting<'_> {
     /// Calls `on_connected` for each client. Returns at the first that fails.
     pub(super) async fn run(self, mut on_connected: impl FnMut()) -> Result<(), TrialError> {
         let Self { turns, threads, what, patience, stop } = self;
-        let is_long = turns.len() > threads;
-        let connect = |Turn(turn)| -> ReplyReceiver {
-            let (answer, answered) = oneshot::channel();
-            // Without its thread, the answer is dropped.
-            let _ = turn.send(answer);
-            answered
-        };
-        let mut connecting = stream::iter(turns).map(connect).buffer_unordered(threads.max(CONNECTING_MAX));
-        let overdue = |_| TrialError::NotReady { what: what.to_owned(), waited: patience };
-        while let Some(answer) = timeout(patience, connecting.next()).await.map_err(overdue)? {
-            answer.map_err(|_| TrialError::Panicked("client".to_owned()))??;
-            if is_long && stop.is_cancelled() {
+        // Only so many clients can take long enough to make a user wait after a stop signal.
+        let share_threads = turns.len() > threads;
+        let mut connecting =
+            stream::iter(turns).map(Turn::give).buffer_unordered(threads.max(CONNECTING_MAX));
+        loop {
+            match timeout(patience, connecting.next()).await {
+                Ok(Some(Ok(connected))) => connected?,
+                Ok(Some(Err(_))) => return Err(TrialError::Panicked("client".to_owned())),
+                Ok(None) => break,
+                Err(_) => return Err(TrialError::NotReady { what: what.to_owned(), waited: patience }),
+            }
+            if share_threads && stop.is_cancelled() {
                 return Err(interrupted().into());
             }
             on_connected();

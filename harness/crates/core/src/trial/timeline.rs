@@ -24,33 +24,52 @@ pub(super) fn of_phases(
     spec: &TrialConfig,
     groups: u16,
 ) -> Vec<Option<Timeline>> {
-    let grid = Grid::of(&spec.profile);
-    let cuts: Vec<Option<Cut<'_>>> = (collected.marks.iter().zip(&plan.phases).enumerate())
-        .map(|(index, (mark, phase))| {
-            let [start, end] = [mark.start, mark.planned_end].map(|at| at.saturating_sub(collected.origin));
-            let slicing = grid.slicing(index).filter(|_| !spec.profile.phases[index].only_consumes())?;
-            Cut::new(start..end, slicing, phase.schedule.as_ref()?)
-        })
-        .collect();
-    let of_consumers = || collected.consumers.iter().map(|consumer| &consumer.recorder.windows);
-    let producers =
-        Vec::from_iter(collected.producers.iter().flat_map(|producer| &producer.ack.windows.waits));
-    let consumers = Vec::from_iter(of_consumers().flat_map(|windows| &windows.waits));
-    let workers = Vec::from_iter(of_consumers().flat_map(|windows| &windows.taken));
+    let grid = Grid::for_profile(&spec.profile);
+    let cuts = cut_phases(collected, plan, spec, &grid);
+    let producers: Vec<_> = collected.producers.iter().flat_map(|thread| &thread.ack.windows.waits).collect();
+    let consumers: Vec<_> =
+        collected.consumers.iter().flat_map(|thread| &thread.recorder.windows.waits).collect();
+    let workers: Vec<_> =
+        collected.consumers.iter().flat_map(|thread| &thread.recorder.windows.taken).collect();
     let mut responses = tracks(&producers, &cuts, &grid, 1, Until::Answered);
     let mut deliveries = tracks(&consumers, &cuts, &grid, groups.into(), Until::Consumed);
     let mut taken = tracks(&workers, &cuts, &grid, groups.into(), Until::Consumed);
 
-    let timeline = |index: usize| {
-        Some(Timeline {
-            slices: cuts[index].as_ref()?.slices(),
-            responses: responses[index].take().filter(|_| !producers.is_empty())?,
-            deliveries: deliveries[index].take().filter(|_| groups > 0),
-            taken: taken[index].take().filter(|_| !workers.is_empty()),
-            is_unread: spec.profile.phases[index].consumers != Consumers::Running,
-        })
-    };
-    (0..cuts.len()).map(timeline).collect()
+    let mut timelines = Vec::new();
+    for (index, cut) in cuts.iter().enumerate() {
+        let timeline = match (cut, responses[index].take()) {
+            (Some(cut), Some(responses)) if !producers.is_empty() => Some(Timeline {
+                slices: cut.slices(),
+                responses,
+                deliveries: if groups > 0 { deliveries[index].take() } else { None },
+                taken: if workers.is_empty() { None } else { taken[index].take() },
+                is_unread: spec.profile.phases[index].consumers != Consumers::Running,
+            }),
+            _ => None,
+        };
+        timelines.push(timeline);
+    }
+    timelines
+}
+
+/// Cuts each phase that was begun into slices; `None` for a closed one, and for one that sends nothing.
+fn cut_phases<'p>(
+    collected: &Collected,
+    plan: &'p Plan,
+    spec: &TrialConfig,
+    grid: &Grid,
+) -> Vec<Option<Cut<'p>>> {
+    let mut cuts = Vec::new();
+    for (index, (mark, phase)) in collected.marks.iter().zip(&plan.phases).enumerate() {
+        let start = mark.start.saturating_sub(collected.origin);
+        let end = mark.planned_end.saturating_sub(collected.origin);
+        let sends = !spec.profile.phases[index].only_consumes();
+        cuts.push(match (grid.slicing(index), &phase.schedule) {
+            (Some(slicing), Some(schedule)) if sends => Cut::new(start..end, slicing, schedule),
+            _ => None,
+        });
+    }
+    cuts
 }
 
 /// An open phase in slices. Times are since the trial's start.
@@ -82,20 +101,26 @@ impl<'p> Cut<'p> {
         self.ends[self.ends.len() - 1]
     }
 
+    /// The time of each slice.
     fn times(&self) -> impl Iterator<Item = Range<Nanos>> {
         let starts = std::iter::once(&self.start).chain(&self.ends);
         starts.zip(&self.ends).map(|(start, end)| *start..*end)
     }
 
+    /// How many messages the plan has due within `time`.
     fn due_within(&self, time: &Range<Nanos>) -> u64 {
-        let due_before = |at: Nanos| self.schedule.slots_within(Duration::from_nanos(at - self.start));
-        due_before(time.end) - due_before(time.start)
+        self.due_before(time.end) - self.due_before(time.start)
     }
 
+    fn due_before(&self, at: Nanos) -> u64 {
+        self.schedule.slots_within(Duration::from_nanos(at - self.start))
+    }
+
+    /// The slices as the record has them.
     fn slices(&self) -> Vec<Slice> {
-        let slice =
-            |time: Range<Nanos>| Slice { end_s: seconds(time.end - self.start), due: self.due_within(&time) };
-        self.times().map(slice).collect()
+        self.times()
+            .map(|time| Slice { end_s: seconds(time.end - self.start), due: self.due_within(&time) })
+            .collect()
     }
 
     /// The bins of all threads, one for each slice.
@@ -117,7 +142,7 @@ struct Done {
 }
 
 impl Done {
-    fn of(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
+    fn from_threads(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
         let mut by_tick: Vec<(u64, u64)> = threads.iter().flat_map(|thread| &thread.ticks).copied().collect();
         by_tick.sort_unstable();
         let mut total = 0;
@@ -128,14 +153,17 @@ impl Done {
         Self { tick_ns, by_tick }
     }
 
-    /// The messages of a tick count as spread evenly over it.
+    /// How many were done by a moment. The messages of a tick count as spread evenly over it.
     fn by(&self, at: Nanos) -> u64 {
-        let before = |tick: u64| {
-            let earlier = self.by_tick.partition_point(|(number, _)| *number < tick);
-            self.by_tick[..earlier].last().map_or(0, |(_, total)| *total)
-        };
         let tick = at / self.tick_ns;
-        before(tick) + share(before(tick + 1) - before(tick), at % self.tick_ns, self.tick_ns)
+        let before = self.before_tick(tick);
+        let in_tick = self.before_tick(tick + 1) - before;
+        before + share(in_tick, at % self.tick_ns, self.tick_ns)
+    }
+
+    fn before_tick(&self, tick: u64) -> u64 {
+        let earlier = self.by_tick.partition_point(|(number, _)| *number < tick);
+        self.by_tick[..earlier].last().map_or(0, |(_, total)| *total)
     }
 
     fn within(&self, time: &Range<Nanos>) -> u64 {
@@ -151,7 +179,7 @@ struct WaitingInVain {
 }
 
 impl WaitingInVain {
-    fn of(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
+    fn from_threads(threads: &[&WaitRecorder], tick_ns: Nanos) -> Self {
         let mut by_tick = Vec::from_iter(threads.iter().flat_map(|thread| thread.waiting_in_vain.clone()));
         by_tick.sort_unstable();
         let mut waiting = 0;
@@ -162,6 +190,7 @@ impl WaitingInVain {
         Self { tick_ns, by_tick }
     }
 
+    /// How many waited at the start of the tick in which `at` lies.
     fn at(&self, at: Nanos) -> u64 {
         let earlier = self.by_tick.partition_point(|(tick, _)| *tick < at / self.tick_ns);
         self.by_tick[..earlier].last().map_or(0, |(_, waiting)| waiting.unsigned_abs())
@@ -182,13 +211,17 @@ fn tracks(
     copies: u64,
     until: Until,
 ) -> Vec<Option<Track>> {
-    let done = Done::of(threads, grid.tick_ns);
-    let in_vain = WaitingInVain::of(threads, grid.tick_ns);
-    let bins_of = |(phase, cut): (usize, &Option<Cut<'_>>)| {
-        cut.as_ref().map_or(Vec::new(), |cut| cut.bins(threads, phase))
-    };
-    let bins: Vec<Vec<Bin>> = cuts.iter().enumerate().map(bins_of).collect();
+    let done = Done::from_threads(threads, grid.tick_ns);
+    let in_vain = WaitingInVain::from_threads(threads, grid.tick_ns);
+    let mut bins: Vec<Vec<Bin>> = Vec::new();
+    for (phase, cut) in cuts.iter().enumerate() {
+        bins.push(match cut {
+            Some(cut) => cut.bins(threads, phase),
+            None => Vec::new(),
+        });
+    }
     let usual_wait_us = usual_wait_us(&bins, until);
+    // No message is done sooner than this, so the count of a phase is shifted by it.
     let filled = bins.iter().flatten().filter(|bin| bin.count > 0);
     let shortest_ns = filled.map(|bin| bin.min_us * 1_000).min().unwrap_or(0);
 
@@ -207,6 +240,31 @@ fn tracks(
     all
 }
 
+/// Tells how many messages were due and not done at each moment of one slice.
+struct SliceBacklog<'a> {
+    cut: &'a Cut<'a>,
+    time: &'a Range<Nanos>,
+    /// The messages of the slice that the threads recorded, and those that the plan has.
+    count: u64,
+    planned: u64,
+    /// The messages of all earlier slices and phases.
+    due_earlier: u64,
+    done: &'a Done,
+    in_vain: &'a WaitingInVain,
+}
+
+impl SliceBacklog<'_> {
+    fn at(&self, at: Nanos) -> u64 {
+        // The threads count a slice as a whole. The plan tells when its messages were due.
+        let due_in_slice = if at == self.time.end {
+            self.count
+        } else {
+            share(self.count, self.cut.due_within(&(self.time.start..at)), self.planned)
+        };
+        (self.due_earlier + due_in_slice).saturating_sub(self.done.by(at)) + self.in_vain.at(at)
+    }
+}
+
 /// The slices of one track. `due_earlier` counts the messages of earlier phases.
 fn waits(
     cut: &Cut<'_>,
@@ -217,20 +275,19 @@ fn waits(
 ) -> Vec<Waits> {
     let mut all = Vec::new();
     for (time, bin) in cut.times().zip(bins) {
-        // The threads count a slice as a whole. The plan tells when its messages were due.
-        let planned = cut.due_within(&time);
-        let backlog_at = |at: Nanos| {
-            let due = if at == time.end {
-                bin.count
-            } else {
-                share(bin.count, cut.due_within(&(time.start..at)), planned)
-            };
-            (due_earlier + due).saturating_sub(done.by(at)) + in_vain.at(at)
+        let backlog = SliceBacklog {
+            cut,
+            time: &time,
+            count: bin.count,
+            planned: cut.due_within(&time),
+            due_earlier,
+            done,
+            in_vain,
         };
         let ticks = (time.start.div_ceil(done.tick_ns)..time.end.div_ceil(done.tick_ns))
             .map(|tick| tick * done.tick_ns);
         let moments = [time.start, time.end].into_iter().chain(ticks);
-        let (peak, peak_at) = moments.map(|at| (backlog_at(at), at)).max().unwrap_or_default();
+        let (peak, peak_at) = moments.map(|at| (backlog.at(at), at)).max().unwrap_or_default();
         let p95_us = bin.waits_us.median_equivalent(bin.waits_us.value_at_quantile(0.95));
         all.push(Waits {
             count: bin.count,
@@ -238,7 +295,7 @@ fn waits(
             mean_us: (bin.total_us / bin.count.max(1)) as f64,
             p95_us: if bin.waits_us.is_empty() { 0.0 } else { p95_us as f64 },
             done: done.within(&time),
-            backlog: backlog_at(time.end),
+            backlog: backlog.at(time.end),
             peak,
             peak_s: seconds(peak_at - cut.start),
         });
@@ -262,7 +319,9 @@ fn usual_wait_us(phases: &[Vec<Bin>], until: Until) -> f64 {
             count += bin.count;
             total_us = total_us.saturating_add(if is_batch { bin.count * bin.min_us } else { bin.total_us });
             if count >= USUAL_MESSAGES_MIN {
-                means_us.push(std::mem::take(&mut total_us) / std::mem::take(&mut count));
+                means_us.push(total_us / count);
+                total_us = 0;
+                count = 0;
             }
         }
     }
@@ -294,7 +353,7 @@ mod tests {
             }
         }
         let plan = plan(&spec);
-        let grid = Grid::of(&spec.profile);
+        let grid = Grid::for_profile(&spec.profile);
         let cut =
             Cut::new(0..4_000 * MS, grid.slicing(0).unwrap(), plan.phases[0].schedule.as_ref().unwrap());
         let threads = Vec::from_iter(&recorder.windows.waits);

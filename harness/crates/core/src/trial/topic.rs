@@ -61,11 +61,13 @@ pub(crate) fn erase<Q: Queue>(queues: &[Arc<Q>]) -> Vec<Arc<dyn Topic>> {
     erase_with(queues, usual_abilities(&**first))
 }
 
-/// The same with these abilities.
+/// Each queue as a topic that our consumers read, and that has these `abilities`.
 pub(crate) fn erase_with<Q: Queue>(queues: &[Arc<Q>], abilities: Abilities) -> Vec<Arc<dyn Topic>> {
-    let topic =
-        |queue| Arc::new(Erased { queue: Arc::clone(queue), abilities, receivers: Arc::new(Consumers) }) as _;
-    queues.iter().map(topic).collect()
+    let mut topics: Vec<Arc<dyn Topic>> = Vec::new();
+    for queue in queues {
+        topics.push(Arc::new(Erased { queue: Arc::clone(queue), abilities, receivers: Arc::new(Consumers) }));
+    }
+    topics
 }
 
 /// A queue that has receivers of its own as a topic. Without `abilities`, it has the usual ones.

@@ -29,20 +29,41 @@ pub(super) fn add(
 
 /// The windows before, during and after an upgrade. The first and the last stay within a phase, since another phase
 /// has another load. The time in which the run has the servers rewrite their files is in none of them.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a trial has few windows")]
 fn periods(upgrades: &[Upgrade], index: usize, phases: &[Phase], window_s: f64) -> [Range<u64>; 3] {
-    let floor = |at_s: f64| (at_s / window_s).floor() as u64;
-    let ceil = |at_s: f64| (at_s / window_s).ceil() as u64;
-    let phase_at = |at_s: f64| phases.iter().rfind(|phase| phase.start_s <= at_s);
-    let start_s = upgrades[index].start_s();
-    let prepared_s = upgrades[index].calm_until_s();
-    let end_s = upgrades[index].end_s() + RECONNECT_S;
+    let upgrade = &upgrades[index];
+    let prepared_s = upgrade.calm_until_s();
+    let end_s = upgrade.end_s() + RECONNECT_S;
 
-    let earlier_ends = upgrades[..index].iter().map(|earlier| earlier.end_s() + RECONNECT_S);
-    let calm_from_s = earlier_ends.fold(phase_at(prepared_s).map_or(0.0, |phase| phase.start_s), f64::max);
-    let later_starts = upgrades[index + 1..].iter().map(Upgrade::calm_until_s);
-    let calm_until_s = later_starts.fold(phase_at(end_s).map_or(0.0, |phase| phase.end_s), f64::min);
-    [ceil(calm_from_s)..floor(prepared_s), floor(start_s)..ceil(end_s), ceil(end_s)..floor(calm_until_s)]
+    let mut calm_from_s = phase_at(phases, prepared_s).map_or(0.0, |phase| phase.start_s);
+    for earlier in &upgrades[..index] {
+        calm_from_s = calm_from_s.max(earlier.end_s() + RECONNECT_S);
+    }
+    let mut calm_until_s = phase_at(phases, end_s).map_or(0.0, |phase| phase.end_s);
+    for later in &upgrades[index + 1..] {
+        calm_until_s = calm_until_s.min(later.calm_until_s());
+    }
+    [
+        windows_within(calm_from_s..prepared_s, window_s),
+        windows_touching(upgrade.start_s()..end_s, window_s),
+        windows_within(end_s..calm_until_s, window_s),
+    ]
+}
+
+/// The last phase that has begun by `at_s`.
+fn phase_at(phases: &[Phase], at_s: f64) -> Option<&Phase> {
+    phases.iter().rfind(|phase| phase.start_s <= at_s)
+}
+
+/// The windows that lie wholly within a time.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a trial has few windows")]
+fn windows_within(time_s: Range<f64>, window_s: f64) -> Range<u64> {
+    (time_s.start / window_s).ceil() as u64..(time_s.end / window_s).floor() as u64
+}
+
+/// The windows that have any part of a time.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a trial has few windows")]
+fn windows_touching(time_s: Range<f64>, window_s: f64) -> Range<u64> {
+    (time_s.start / window_s).floor() as u64..(time_s.end / window_s).ceil() as u64
 }
 
 fn latency(series: &WindowSeries, [before, during, after]: &[Range<u64>; 3]) -> UpgradeLatency {
@@ -53,13 +74,14 @@ fn latency(series: &WindowSeries, [before, during, after]: &[Range<u64>; 3]) -> 
     }
 }
 
+/// The p95 of some windows together; `None` if they have no message.
 #[expect(clippy::cast_precision_loss, reason = "latencies are far below 2^53 ns")]
 fn p95_us(series: &WindowSeries, windows: &Range<u64>) -> Option<f64> {
     let mut merged = window_histogram();
     for (_, window) in series.iter().filter(|(index, _)| windows.contains(index)) {
         merged.add(&window.latency).ok()?;
     }
-    (!merged.is_empty()).then(|| merged.value_at_quantile(0.95) as f64 / 1e3)
+    if merged.is_empty() { None } else { Some(merged.value_at_quantile(0.95) as f64 / 1e3) }
 }
 
 #[cfg(test)]

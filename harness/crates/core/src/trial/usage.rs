@@ -31,7 +31,6 @@ impl OwnUsage {
 
     /// What was used since `before`, spread over `messages`.
     pub(crate) fn since(&self, before: &Self, messages: u64) -> Usage {
-        let growth = |now: Option<u64>, then: Option<u64>| Some(now?.saturating_sub(then?));
         let usage = Usage {
             cpu_s: Some(self.cpu_s - before.cpu_s),
             cpu_us_per_message: None,
@@ -41,6 +40,11 @@ impl OwnUsage {
         };
         usage.spread_over(messages)
     }
+}
+
+/// By how much a counter has grown; `None` unless both readings exist.
+fn growth(now: Option<u64>, before: Option<u64>) -> Option<u64> {
+    Some(now?.saturating_sub(before?))
 }
 
 /// Lists the figures of this process that the system did not show.

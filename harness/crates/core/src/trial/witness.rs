@@ -38,6 +38,7 @@ pub(crate) fn meets_power_cut(profile: &Profile) -> bool {
     faults_while_read(profile).any(|fault| fault.cuts_power())
 }
 
+/// The faults that come after the first phases in which consumers are absent.
 fn faults_while_read(profile: &Profile) -> impl Iterator<Item = ScheduledFault> {
     let absent = profile.phases.iter().take_while(|phase| phase.consumers == Consumers::Absent);
     let unread: Duration = absent.map(|phase| phase.duration.0).sum();
@@ -53,59 +54,13 @@ pub(crate) fn run_beside(
     events: &mut dyn FnMut(Event),
     load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<Measurement, TrialError>,
 ) -> Result<Measurement, TrialError> {
-    let workload = &spec.profile.workload;
     let has_power_cut = meets_power_cut(&spec.profile);
-    // In a power cut its messages have always counted as the trial's own. That needs a queue of the subject's kind.
+    // In a power cut its messages count as the trial's own. That needs a queue of the subject's kind.
     let is_apart = !has_power_cut || queues[0].backend() != loaded.backend();
     let highest_rate = if has_power_cut { POWER_CUT_RATE_PER_S } else { RATE_PER_S };
     let rate = (MESSAGES_MAX / spec.profile.planned_duration().as_secs().max(1)).clamp(1, highest_rate);
-    let mut own_profile = profile(&spec.profile, rate);
-    let waits = u32::try_from(spec.profile.segments().len() - 1).expect("validated: at most 64 phases");
-    own_profile.phases[0].duration.0 += WAIT_MAX * waits;
-    own_profile.workload.topics = queues.len().try_into().unwrap_or(u16::MAX);
-    let own = TrialConfig {
-        profile: Arc::new(own_profile),
-        shard: Shard::WHOLE,
-        first_topic: spec.first_topic + spec.profile.queues(),
-        user_code: UserCode::default(),
-        load_end: LoadEnd::default(),
-        counters: Arc::default(),
-        ..spec.clone()
-    };
-    let load_end = own.load_end.clone();
-    let stop = stop.child_token();
-    let (begin, orders) = mpsc::channel(1);
-    let (ready, is_ready) = oneshot::channel();
-    let (mut outcome, witness) = std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().name("witness".to_owned());
-        let thread = thread.spawn_scoped(scope, || {
-            let plan = Arc::new(Plan::new(&own.profile, own.seed, own.shard).expect("it needs no files"));
-            let mut ready = Some(ready);
-            let mut on_event = |_| drop(ready.take());
-            run_erased(queues, &plan, &own, &stop, Some(orders), None, &mut on_event)
-        })?;
-        // Its first event comes when its queue is ready. That must be before the load, when the disks are flushed.
-        let _: Result<(), _> = is_ready.blocking_recv();
-        let mut begin = Some(begin);
-        let outcome = load(&mut |event| {
-            if let Event::Started { at_ns, .. } = event
-                && let Some(begin) = begin.take()
-            {
-                // Without further orders, it ends by its own counts.
-                let _ = begin.try_send(Order::Begin { phase: 0, at_ns });
-            }
-            if let Event::Draining { .. } = event
-                && (waits > 0 || spec.profile.has_rolling_fault())
-            {
-                // It goes on for as long as the load does.
-                load_end.announce(EndOrder { last_phase: Duration::ZERO, upgrades: Vec::new() });
-            }
-            events(event);
-        });
-        let outcome = outcome.inspect_err(|_| stop.cancel())?;
-        let witness = thread.join().map_err(|_| TrialError::Panicked("witness".to_owned()))?;
-        Ok::<_, TrialError>((outcome, witness))
-    })?;
+    let own = witness_config(spec, rate, queues.len());
+    let (mut outcome, witness) = run_both(queues, &own, spec, stop, events, load)?;
     let witness = match witness {
         Ok(witness) => witness.trial,
         Err(error) if is_apart => {
@@ -122,28 +77,99 @@ pub(crate) fn run_beside(
         );
         events(Event::Warning { text });
     }
-    if let Some(mut evidence) = witness.evidence.clone() {
-        evidence.messages.iter_mut().for_each(|message| message.witness = true);
-        outcome.trial.add_evidence(evidence);
+    add_findings(&mut outcome.trial, witness, is_apart, &spec.profile);
+    let workload = &spec.profile.workload;
+    let promise = Ledger::promise_to(workload.has_keys(), loaded.promise());
+    outcome.ledger.add_to(&mut outcome.trial, promise, workload.groups);
+    Ok(outcome)
+}
+
+/// The trial of a witness with so many `topics`, beside the trial `of_load`.
+fn witness_config(of_load: &TrialConfig, rate: u64, topics: usize) -> TrialConfig {
+    let mut own_profile = profile(&of_load.profile, rate);
+    let waits = u32::try_from(of_load.profile.segments().len() - 1).expect("validated: at most 64 phases");
+    own_profile.phases[0].duration.0 += WAIT_MAX * waits;
+    own_profile.workload.topics = topics.try_into().unwrap_or(u16::MAX);
+    TrialConfig {
+        profile: Arc::new(own_profile),
+        shard: Shard::WHOLE,
+        first_topic: of_load.first_topic + of_load.profile.queues(),
+        user_code: UserCode::default(),
+        load_end: LoadEnd::default(),
+        counters: Arc::default(),
+        ..of_load.clone()
     }
-    for (holding, of_witness) in outcome.trial.holdings.iter_mut().zip(&witness.holdings) {
+}
+
+/// Runs `load` on this thread, and the witness's trial `own` on another. Both begin to send at the same moment.
+///
+/// Returns the result of the load, and that of the witness, which may have failed alone.
+fn run_both(
+    queues: &[Arc<dyn Topic>],
+    own: &TrialConfig,
+    of_load: &TrialConfig,
+    stop: &CancellationToken,
+    events: &mut dyn FnMut(Event),
+    load: impl FnOnce(&mut dyn FnMut(Event)) -> Result<Measurement, TrialError>,
+) -> Result<(Measurement, Result<Measurement, TrialError>), TrialError> {
+    // A load that waits between segments, or for an upgrade, has no fixed length. The witness then goes on until it is told to end.
+    let is_open_ended = of_load.profile.segments().len() > 1 || of_load.profile.has_rolling_fault();
+    let stop = stop.child_token();
+    let (begin, orders) = mpsc::channel(1);
+    let (ready, is_ready) = oneshot::channel();
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("witness".to_owned());
+        let thread = thread.spawn_scoped(scope, || {
+            let plan = Arc::new(Plan::new(&own.profile, own.seed, own.shard).expect("it needs no files"));
+            let mut ready = Some(ready);
+            run_erased(queues, &plan, own, &stop, Some(orders), None, &mut |_| drop(ready.take()))
+        })?;
+        // Its first event comes when its queue is ready. That must be before the load, when the disks are flushed.
+        let _: Result<(), _> = is_ready.blocking_recv();
+        let mut begin = Some(begin);
+        let outcome = load(&mut |event| {
+            if let Event::Started { at_ns, .. } = event
+                && let Some(begin) = begin.take()
+            {
+                // Without further orders, it ends by its own counts.
+                let _ = begin.try_send(Order::Begin { phase: 0, at_ns });
+            }
+            if is_open_ended && matches!(event, Event::Draining { .. }) {
+                own.load_end.announce(EndOrder { last_phase: Duration::ZERO, upgrades: Vec::new() });
+            }
+            events(event);
+        });
+        if outcome.is_err() {
+            stop.cancel();
+        }
+        let outcome = outcome?;
+        let witness = thread.join().map_err(|_| TrialError::Panicked("witness".to_owned()))?;
+        Ok((outcome, witness))
+    })
+}
+
+/// Adds the evidence, the losses and the verdict of the `witness` to the `trial` of the `load`.
+fn add_findings(trial: &mut Trial, witness: Trial, is_apart: bool, load: &Profile) {
+    if let Some(mut evidence) = witness.evidence.clone() {
+        for message in &mut evidence.messages {
+            message.witness = true;
+        }
+        trial.add_evidence(evidence);
+    }
+    for (holding, of_witness) in trial.holdings.iter_mut().zip(&witness.holdings) {
         if of_witness.is_read_to_end {
             holding.lost_of_witness = of_witness.missing;
         }
     }
     let not_verified = witness.outcome().cause().map(str::to_owned);
-    let before_fault = acknowledged_before_fault(&witness, &spec.profile);
+    let before_fault = acknowledged_before_fault(&witness, load);
     let violation_kinds = witness.violations().iter().map(|violation| violation.kind).collect();
-    outcome.trial.witness =
+    trial.witness =
         Some(Witness { delivery: witness.delivery, not_verified, is_apart, before_fault, violation_kinds });
-    outcome.ledger.add_to(
-        &mut outcome.trial,
-        Ledger::promise_to(workload.has_keys(), loaded.promise()),
-        workload.groups,
-    );
-    Ok(outcome)
 }
 
+/// How many messages the witness had stored at the first fault that can wipe them.
+///
 /// A lower bound: it counts whole windows, and a fault may come later than planned.
 fn acknowledged_before_fault(witness: &Trial, load: &Profile) -> u64 {
     let first = load.timeline().into_iter().filter(|fault| fault.can_wipe()).map(|fault| fault.at.0).min();
@@ -155,6 +181,7 @@ fn acknowledged_before_fault(witness: &Trial, load: &Profile) -> u64 {
         .sum()
 }
 
+/// The profile of a witness: one phase as long as the `load`, with the faults of its servers, and read only afterwards.
 pub(crate) fn profile(load: &Profile, rate: u64) -> Profile {
     let text = format!(
         "name = 'witness'\nworkload.payload = '128B'\n\

@@ -9,13 +9,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::arrival::Arrival;
 use super::clocks::ShardClocks;
-use super::consumer::{ConsumerResult, SharedLedger};
+use super::consumer::ConsumerResult;
 use super::consumer_threads::{ConsumerThread, Setup, Signals};
 use super::jobs::Jobs;
 use super::phase::{Halt, Orders};
 use super::preparation::Preparation;
 use super::producer::{ProducerResult, ProducerThread};
-use super::threads::{self, Connecting};
+use super::threads::{self, Connecting, Turn};
 use super::{SETTLE_DEADLINE, Topic, TrialConfig, TrialError};
 use crate::clock::{self, Nanos};
 use crate::event::{Event, Snapshot, Step};
@@ -37,11 +37,31 @@ pub(super) struct WorkerPool {
     has_faults: bool,
 }
 
-/// `None` while all are 0.
+/// The highest of some threads' latencies; `None` while all are 0.
 #[expect(clippy::cast_precision_loss, reason = "a latency far below 2^53 ns")]
 fn highest_us<'a>(latencies_ns: impl Iterator<Item = &'a AtomicU64>) -> Option<f64> {
-    let highest = latencies_ns.map(|ns| ns.load(Ordering::Relaxed)).max().filter(|ns| *ns > 0);
-    highest.map(|ns| ns as f64 / 1e3)
+    let highest_ns = latencies_ns.map(|ns| ns.load(Ordering::Relaxed)).max().unwrap_or(0);
+    if highest_ns == 0 { None } else { Some(highest_ns as f64 / 1e3) }
+}
+
+/// Deals the producers of this shard to threads, and starts those. Each producer connects at its turn.
+fn start_producers(
+    topics: &[Arc<dyn Topic>],
+    plan: &Arc<Plan>,
+    trial: &TrialConfig,
+    windows: &WindowClock,
+) -> Result<(Vec<ProducerThread>, Vec<Turn>), TrialError> {
+    let producers = trial.profile.workload.all_producers();
+    let thread_count = threads::count(producers.into(), &*topics[0], trial);
+    let mut started = Vec::new();
+    let mut turns = Vec::new();
+    for first in 0..thread_count {
+        let indices: Vec<u16> = (0..producers).skip(first).step_by(thread_count).collect();
+        let (thread, own_turns) = ProducerThread::start(&indices, topics, plan, trial, windows)?;
+        started.push(thread);
+        turns.push(own_turns);
+    }
+    Ok((started, threads::in_rotation(turns)))
 }
 
 impl WorkerPool {
@@ -64,21 +84,20 @@ impl WorkerPool {
         let patience = SETTLE_DEADLINE + topics[0].receivers().start_up();
         let subscribing = Connecting { turns, threads: consumers.len(), what: "subscribe", patience, stop };
         subscribing.run(|| preparation.advance(events)).await?;
-        if let (Some(jobs), Some(dead_letters)) = (&signals.jobs, topics.get(usize::from(workload.topics))) {
+        if let Some(jobs) = &signals.jobs
+            && let Some(dead_letters) = topics.get(usize::from(workload.topics))
+        {
             jobs.connect(&**dead_letters).await?;
         }
 
-        let here = workload.all_producers();
-        let count = threads::count(here.into(), &*topics[0], trial);
-        let (mut producers, mut turns) = (Vec::new(), Vec::new());
-        for first in 0..count {
-            let indices = Vec::from_iter((0..here).skip(first).step_by(count));
-            let (thread, own_turns) = ProducerThread::start(&indices, topics, plan, trial, windows)?;
-            producers.push(thread);
-            turns.push(own_turns);
-        }
-        let (turns, what) = (threads::in_rotation(turns), "connect its publishers");
-        let connecting = Connecting { turns, threads: count, what, patience: SETTLE_DEADLINE, stop };
+        let (producers, turns) = start_producers(topics, plan, trial, windows)?;
+        let connecting = Connecting {
+            turns,
+            threads: producers.len(),
+            what: "connect its publishers",
+            patience: SETTLE_DEADLINE,
+            stop,
+        };
         connecting.run(|| preparation.advance(events)).await?;
         stop_on_error.disarm();
         let has_faults = trial.profile.has_faults();
@@ -89,8 +108,9 @@ impl WorkerPool {
         self.producers.iter().flat_map(|thread| &thread.orders).collect()
     }
 
-    fn sum(&self, of: impl Fn(&ProducerThread) -> &AtomicU64) -> u64 {
-        self.producers.iter().map(|p| Progress::read(of(p))).sum()
+    /// Adds up one counter of every producer thread.
+    fn sum(&self, counter: impl Fn(&ProducerThread) -> &AtomicU64) -> u64 {
+        self.producers.iter().map(|thread| Progress::read(counter(thread))).sum()
     }
 
     /// The trial's current totals; the caller computes the rate.
@@ -111,29 +131,34 @@ impl WorkerPool {
 
     /// What was sent, has not failed, and is not yet received, as a mean of the groups.
     fn backlog(&self) -> i64 {
-        let failed = self.sum(|p| &p.outcomes.progress.failed) + self.unknown();
+        let failed = self.rejected() + self.unknown();
         let owed = self.sent().saturating_sub(failed);
         let received_by_each_group = self.received() / u64::from(self.groups.max(1));
         owed.cast_signed() - received_by_each_group.cast_signed()
     }
 
     pub(super) fn sent(&self) -> u64 {
-        self.sum(|p| &p.sending.progress.done)
+        self.sum(|thread| &thread.sending.progress.done)
     }
 
     pub(super) fn acknowledged(&self) -> u64 {
-        self.sum(|p| &p.outcomes.progress.done)
+        self.sum(|thread| &thread.outcomes.progress.done)
     }
 
     fn unknown(&self) -> u64 {
-        self.sum(|p| &p.outcomes.progress.unknown)
+        self.sum(|thread| &thread.outcomes.progress.unknown)
+    }
+
+    fn rejected(&self) -> u64 {
+        self.sum(|thread| &thread.outcomes.progress.failed)
     }
 
     /// How many messages have an outcome.
     fn settled(&self) -> u64 {
-        self.acknowledged() + self.unknown() + self.sum(|p| &p.outcomes.progress.failed)
+        self.acknowledged() + self.unknown() + self.rejected()
     }
 
+    /// The messages that have arrived, summed over the groups.
     pub(super) fn received(&self) -> u64 {
         let all = self.consumers.iter().flat_map(|thread| thread.received.values());
         all.map(|received| Progress::read(&received.done)).sum()
@@ -142,10 +167,12 @@ impl WorkerPool {
     /// Acknowledged and not yet received, for each group.
     fn backlogs(&self) -> impl Iterator<Item = u64> {
         let acknowledged = self.acknowledged();
-        (0..self.groups).map(move |group| {
-            let of_group = self.consumers.iter().filter_map(|thread| thread.received.get(&group));
-            acknowledged.saturating_sub(of_group.map(|received| Progress::read(&received.done)).sum())
-        })
+        (0..self.groups).map(move |group| acknowledged.saturating_sub(self.received_by(group)))
+    }
+
+    fn received_by(&self, group: u16) -> u64 {
+        let on_each_thread = self.consumers.iter().filter_map(|thread| thread.received.get(&group));
+        on_each_thread.map(|received| Progress::read(&received.done)).sum()
     }
 
     /// Acknowledged and not yet received, over all groups.
@@ -161,21 +188,35 @@ impl WorkerPool {
     /// Whether every group has received every acknowledged message. It compares the ledgers, so a message with an unknown
     /// outcome cannot stand in for a missing one, as it can in [`outstanding`](Self::outstanding).
     pub(super) fn has_received_all_acknowledged(&self) -> bool {
-        let mut received = BTreeMap::<(u16, u16), SeqSet>::new();
-        for ledger in self.consumers.iter().flat_map(|thread| &thread.ledgers).map(SharedLedger::lock) {
+        let received = self.sequences_received();
+        let nothing = SeqSet::default();
+        for thread in &self.producers {
+            let records = thread.outcomes.records.lock();
+            for (&producer, ledger) in thread.members.iter().zip(&records.ledgers) {
+                for group in 0..self.groups {
+                    let of_group = received.get(&(group, producer)).unwrap_or(&nothing);
+                    if ledger.acknowledged().len_without(of_group) > 0 {
+                        return false;
+                    }
+                }
+            }
+        }
+        true
+    }
+
+    /// What the consumers' ledgers have by now, by group and producer.
+    fn sequences_received(&self) -> BTreeMap<(u16, u16), SeqSet> {
+        let mut received = BTreeMap::<_, SeqSet>::new();
+        for ledger in self.consumers.iter().flat_map(|thread| &thread.ledgers) {
+            let ledger = ledger.lock();
             for (producer, seen) in ledger.seen() {
                 received.entry((ledger.group(), producer)).or_default().absorb(seen);
             }
         }
-        let nothing = SeqSet::default();
-        self.producers.iter().all(|thread| {
-            thread.members.iter().zip(&thread.outcomes.records.lock().ledgers).all(|(id, ledger)| {
-                let of_group = |group| received.get(&(group, *id)).unwrap_or(&nothing);
-                (0..self.groups).all(|group| ledger.acknowledged().len_without(of_group(group)) == 0)
-            })
-        })
+        received
     }
 
+    /// What is outstanding by the counts, and how long no message has come.
     pub(super) fn arrival(&self) -> Arrival {
         let quiet_ns = clock::now().saturating_sub(self.signals.last_received.load(Ordering::Relaxed));
         Arrival {
@@ -191,6 +232,7 @@ impl WorkerPool {
         failed > 0 && failed == self.consumers.iter().map(|thread| thread.ledgers.len()).sum::<usize>()
     }
 
+    /// Waits until nothing is outstanding, or no consumer is left.
     pub(super) async fn until_received(&self) {
         while self.outstanding() > 0 && !self.has_no_reader() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -201,7 +243,7 @@ impl WorkerPool {
     pub(super) fn progress_of_waiting_producers(&self) -> Option<[u64; 2]> {
         let settled = self.settled();
         let sent = self.sent();
-        (settled < sent).then_some([sent, settled])
+        if settled < sent { Some([sent, settled]) } else { None }
     }
 
     /// Waits until at most `level` messages are outstanding in each group. Of the first `due()` messages, those without
@@ -215,19 +257,23 @@ impl WorkerPool {
         stop: &CancellationToken,
     ) -> Option<(u64, Nanos)> {
         let begin = std::time::Instant::now();
-        let not_taken = || due().saturating_sub(self.settled());
-        while not_taken() + self.largest_backlog() > level && !stop.is_cancelled() {
+        while self.without_outcome(due()) + self.largest_backlog() > level && !stop.is_cancelled() {
             if self.has_no_reader() {
                 return None;
             }
-            // Waking often would show in the CPU per message of a slow drain, so the pauses are long while the end is
-            // far: a quarter of what is left at the rate so far. If that rate changes, the error is at most 5 %.
-            let left = self.backlogs().map(|backlog| (not_taken() + backlog).saturating_sub(level));
-            let parts = (self.received() - before) / (left.sum::<u64>() + 1);
-            let pause = begin.elapsed() / u32::try_from(4 * parts).unwrap_or(u32::MAX).max(20);
-            tokio::time::sleep(POLL_INTERVAL.max(pause)).await;
+            let received = self.received() - before;
+            let left = self
+                .backlogs()
+                .map(|backlog| (self.without_outcome(due()) + backlog).saturating_sub(level))
+                .sum();
+            tokio::time::sleep(pause_in_drain(begin.elapsed(), received, left)).await;
         }
         Some((self.received() - before, clock::now()))
+    }
+
+    /// How many of the first `due` messages have no outcome yet.
+    fn without_outcome(&self, due: u64) -> u64 {
+        due.saturating_sub(self.settled())
     }
 
     /// Ends all threads and collects what they recorded.
@@ -238,7 +284,9 @@ impl WorkerPool {
         self.halt.trigger();
         self.signals.stop.cancel();
         // Producers finish when their order channel closes.
-        self.producers.iter_mut().for_each(|thread| thread.orders.clear());
+        for thread in &mut self.producers {
+            thread.orders.clear();
+        }
         let mut producers = Vec::new();
         let mut consumers = Vec::new();
         for thread in self.producers {
@@ -252,4 +300,14 @@ impl WorkerPool {
         }
         Ok((producers, consumers))
     }
+}
+
+/// How long to wait before the next look at a drain that has `received` so many messages within `elapsed`, and has so many `left`.
+///
+/// Waking often would show in the CPU per message of a slow drain. So the pause is a quarter of the time that is left at the rate so
+/// far. It is at most a twentieth of the time that has passed, which bounds the error to 5 % if the rate changes.
+fn pause_in_drain(elapsed: Duration, received: u64, left: u64) -> Duration {
+    let received_for_each_left = received / (left + 1);
+    let divisor = u32::try_from(4 * received_for_each_left).unwrap_or(u32::MAX).max(20);
+    (elapsed / divisor).max(POLL_INTERVAL)
 }

@@ -166,7 +166,7 @@ impl Watch {
 
     /// Whether the code's own work or blocking explains why calls of the phase with this index began late. The figures
     /// leave out a trial that the harness limited, so blaming the harness would hide that stall.
-    pub fn has_held_up(&self, index: usize, phase: &Phase) -> bool {
+    pub(crate) fn has_held_up(&self, index: usize, phase: &Phase) -> bool {
         let lag_s = phase.schedule_lag_us.p99 / 1e6;
         let explains = |polls: &Polls| {
             let explains_lag = lag_s > 0.0 && clock::seconds(polls.longest_ns.load(Relaxed)) * 2.0 >= lag_s;

@@ -10,7 +10,7 @@ pub(super) type Value = u32;
 pub(super) struct Values<'h>(HashMap<&'h str, Value>);
 
 impl<'h> Values<'h> {
-    pub(super) fn of(&mut self, text: Option<&'h str>) -> Value {
+    pub(super) fn number_for(&mut self, text: Option<&'h str>) -> Value {
         let Some(text) = text else { return 0 };
         let next = u32::try_from(self.0.len() + 1).unwrap_or(u32::MAX);
         *self.0.entry(text).or_insert(next)

@@ -29,7 +29,7 @@ pub(super) enum Found {
 
 /// `None` if `steps_max` steps do not decide it.
 pub(super) fn search(ops: &[Op], steps_max: u64) -> Option<Found> {
-    let tasks = Task::of(ops);
+    let tasks = Task::for_operations(ops);
     let mut order = Order::new(&tasks);
     let mut seen: HashSet<(u128, Value)> = HashSet::new();
     let mut left = steps_max;
@@ -77,7 +77,7 @@ struct Task {
 
 impl Task {
     /// The tasks for those operations that can affect the result.
-    fn of(ops: &[Op]) -> Vec<Self> {
+    fn for_operations(ops: &[Op]) -> Vec<Self> {
         let mentioned: HashSet<Value> = ops.iter().filter_map(|op| op.effect.mentions()).collect();
         let value = |value| if mentioned.contains(&value) { value } else { UNSEEN };
         let mut revisions: Vec<i64> = ops.iter().filter_map(|op| op.revision).collect();

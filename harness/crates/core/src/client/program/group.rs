@@ -53,8 +53,9 @@ pub(super) struct Scratch {
 
 impl Scratch {
     pub(super) fn new() -> io::Result<Self> {
-        let fits = |dir: &PathBuf| dir.is_absolute() && dir.as_os_str().len() <= TEMP_DIR_BYTES_MAX;
-        let parent = Some(std::env::temp_dir()).filter(fits).unwrap_or_else(|| "/tmp".into());
+        let temp_dir = std::env::temp_dir();
+        let fits = temp_dir.is_absolute() && temp_dir.as_os_str().len() <= TEMP_DIR_BYTES_MAX;
+        let parent = if fits { temp_dir } else { PathBuf::from("/tmp") };
         let path = parent.join(format!("qb-program-{:016x}", rand::random::<u64>()));
         std::fs::DirBuilder::new().mode(0o700).create(&path)?;
         Ok(Self { _guard: Guard::start(r#"command -p rm -rf -- "$1""#, &path)?, path })
@@ -78,7 +79,7 @@ pub(super) struct Group {
 struct Identity(i32, u64);
 
 impl Identity {
-    fn of(process: &Process) -> Self {
+    fn from_process(process: &Process) -> Self {
         Self(process.pid, process.start)
     }
 
@@ -87,7 +88,9 @@ impl Identity {
     }
 
     fn signal(self, signal: Signal) {
-        if let Some(pid) = Pid::from_raw(self.0).filter(|_| self.is_current()) {
+        if let Some(pid) = Pid::from_raw(self.0)
+            && self.is_current()
+        {
             let _ = kill_process(pid, signal);
         }
     }
@@ -99,7 +102,8 @@ impl Group {
         command.process_group(guard.0.id().cast_signed());
         let mark = Mark::put_on(&mut command, rand::random());
         let child = tokio::process::Command::from(command).spawn()?;
-        let root = child.id().and_then(|pid| process::of(pid.cast_signed())).as_ref().map(Identity::of);
+        let root =
+            child.id().and_then(|pid| process::of(pid.cast_signed())).as_ref().map(Identity::from_process);
         Ok((Self { guard, root, detached: Vec::new(), mark: Some(mark) }, child))
     }
 
@@ -111,7 +115,7 @@ impl Group {
         let group = Pid::from_child(&self.guard.0);
         let outside =
             members.iter().filter(|member| getpgid(Pid::from_raw(member.pid)).is_ok_and(|its| its != group));
-        detached.extend(outside.map(Identity::of).filter(|it| !self.detached.contains(it)));
+        detached.extend(outside.map(Identity::from_process).filter(|it| !self.detached.contains(it)));
         if detached != self.detached
             && let Some(pipe) = &mut self.guard.0.stdin
         {
@@ -135,7 +139,9 @@ impl Group {
     pub(super) fn kill(&mut self) -> Vec<Process> {
         // No SIGSTOP first: a server would go on handing jobs to the frozen worker, and more would be lost.
         let members = self.survey();
-        self.detached.iter().for_each(|it| it.signal(Signal::KILL));
+        for process in &self.detached {
+            process.signal(Signal::KILL);
+        }
         let _ = kill_process_group(Pid::from_child(&self.guard.0), Signal::KILL);
         // The search reads every process of the machine, so a kill during the load does without it.
         if let Some(mark) = self.mark.take()
@@ -143,7 +149,7 @@ impl Group {
         {
             let searches = (0..SEARCHES_MAX).map(|_| mark.living_bearers());
             for bearer in searches.take_while(|found| !found.is_empty()).flatten() {
-                Identity::of(&bearer).signal(Signal::KILL);
+                Identity::from_process(&bearer).signal(Signal::KILL);
             }
         }
         members

@@ -24,16 +24,19 @@ impl Logs {
     }
 
     /// All starts of one worker share a log.
-    pub(super) fn of(&self, name: String) -> Arc<Mutex<Log>> {
+    pub(super) fn named(&self, name: String) -> Arc<Mutex<Log>> {
         let path = self.folder.as_ref().map(|folder| folder.join(format!("{name}.log")));
-        let new = || Arc::new(Mutex::new(Log { path, ..Log::default() }));
-        Arc::clone(self.by_name.lock().entry(name).or_insert_with(new))
+        let mut by_name = self.by_name.lock();
+        let log = by_name.entry(name).or_insert_with(|| Arc::new(Mutex::new(Log { path, ..Log::default() })));
+        Arc::clone(log)
     }
 }
 
 impl Drop for Logs {
     fn drop(&mut self) {
-        self.by_name.lock().values().for_each(|log| log.lock().complete());
+        for log in self.by_name.lock().values() {
+            log.lock().complete();
+        }
     }
 }
 
@@ -85,9 +88,9 @@ mod tests {
     fn a_flood_of_output_keeps_its_beginning_and_its_end() {
         let folder = tempfile::tempdir().unwrap();
         let logs = Logs::new(Some(folder.path().join("trial")));
-        logs.of("silent".to_owned());
+        logs.named("silent".to_owned());
         for text in ["first", &"x".repeat(3 * KEPT_BYTES), "last"] {
-            logs.of("worker-1".to_owned()).lock().append(text.as_bytes());
+            logs.named("worker-1".to_owned()).lock().append(text.as_bytes());
         }
         drop(logs);
         let text = fs::read_to_string(folder.path().join("trial/worker-1.log")).unwrap();

@@ -103,7 +103,8 @@ impl Launcher {
             .stderr(writer);
         let output = pipe::Receiver::from_owned_fd(output.into())?;
         let (group, child) = Group::spawn(command)?;
-        let (tail, log) = (Arc::default(), self.logs.of(format!("{role}-{}", index + 1)));
+        let tail = Arc::default();
+        let log = self.logs.named(format!("{role}-{}", index + 1));
         Ok(Process {
             name: format!("{role} {}", index + 1),
             group: self.sampler.watch(group),
@@ -198,7 +199,8 @@ impl Process {
             return Err(format!("opened more than {CONNECTIONS_MAX} connections"));
         }
         self.accepted += 1;
-        let (number, (reader, writer)) = (self.accepted, connection.into_split());
+        let number = self.accepted;
+        let (reader, writer) = connection.into_split();
         let lines = FramedRead::new(reader, LineDecoder).map(move |line| Ok(Heard::Line(number, line?)));
         self.lines.push(lines.chain(stream::iter([Ok(Heard::Closed(number))])).boxed());
         self.writers.insert(number, writer);

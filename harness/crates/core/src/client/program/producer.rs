@@ -173,7 +173,8 @@ impl Publisher for ProgramPublisher {
 
     /// A trial that is stopped does not wait: a job without an answer has an unknown outcome.
     async fn flush(&self, deadline: Duration) -> usize {
-        let (end, outstanding) = (clock::now() + clock::nanos(deadline), &self.outcomes.outstanding);
+        let end = clock::now() + clock::nanos(deadline);
+        let outstanding = &self.outcomes.outstanding;
         while outstanding.load(SeqCst) > 0 && clock::now() < end && !self.failure.stop.is_cancelled() {
             sleep(FLUSH_CHECK).await;
         }
@@ -219,7 +220,8 @@ impl Task {
     async fn serve(&mut self) -> Result<(), String> {
         let mut check = interval(SILENCE_CHECK);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut is_open, mut is_writable) = (true, true);
+        let mut is_open = true;
+        let mut is_writable = true;
         while is_open || !self.unwritten.is_empty() {
             tokio::select! {
                 biased;
@@ -247,10 +249,8 @@ impl Task {
                 let Received::Whole(job) = Envelope::open(&message.payload, self.trial.trial_id) else {
                     unreachable!("the trial has sealed this message");
                 };
-                let (work, body) = (
-                    first_work(&self.trial.profile, self.trial.seed, &job),
-                    &message.payload[envelope::LEN..],
-                );
+                let work = first_work(&self.trial.profile, self.trial.seed, &job);
+                let body = &message.payload[envelope::LEN..];
                 let id = self.sends.write(&job, work, &message.key, body, &mut self.unwritten);
                 self.history.lock().send(id, job, clock::now());
                 self.unanswered.insert((job.producer, job.sequence), token);

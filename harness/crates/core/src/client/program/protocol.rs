@@ -123,8 +123,7 @@ impl SendWriter {
         body: &[u8],
         out: &mut BytesMut,
     ) -> JobId {
-        let is_plain = |text: &&str| text.bytes().all(|byte| byte >= b' ' || byte.is_ascii_whitespace());
-        let body = match str::from_utf8(body).ok().filter(is_plain) {
+        let body = match str::from_utf8(body).ok().filter(|text| is_plain(text)) {
             Some(text) => text,
             None => {
                 self.encoded.clear();
@@ -156,16 +155,16 @@ impl Decoder for LineDecoder {
     type Error = io::Error;
 
     fn decode(&mut self, bytes: &mut BytesMut) -> io::Result<Option<Line>> {
-        let wrong = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
         let Some(end) = bytes.iter().take(LINE_BYTES_MAX).position(|byte| *byte == b'\n') else {
             return match bytes.len() {
                 ..LINE_BYTES_MAX => Ok(None),
-                _ => Err(wrong(format!("wrote a line of more than {} KiB", LINE_BYTES_MAX / 1024))),
+                _ => Err(invalid_line(format!("wrote a line of more than {} KiB", LINE_BYTES_MAX / 1024))),
             };
         };
         let line = serde_json::from_slice(&bytes[..end]).map_err(|error| {
-            let (line, error) = (quoted(&String::from_utf8_lossy(&bytes[..end])), quoted(&error.to_string()));
-            wrong(format!("wrote `{line}`, which is not in the protocol: {error}"))
+            let line = quoted(&String::from_utf8_lossy(&bytes[..end]));
+            let error = quoted(&error.to_string());
+            invalid_line(format!("wrote `{line}`, which is not in the protocol: {error}"))
         })?;
         bytes.advance(end + 1);
         Ok(Some(line))
@@ -180,6 +179,15 @@ impl Decoder for LineDecoder {
 /// The beginning of a program's text, safe to print.
 pub(crate) fn quoted(text: &str) -> String {
     text.chars().take(QUOTED_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+/// Whether a text has no control character but white space.
+fn is_plain(text: &str) -> bool {
+    text.bytes().all(|byte| byte >= b' ' || byte.is_ascii_whitespace())
+}
+
+fn invalid_line(what: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
 #[cfg(test)]

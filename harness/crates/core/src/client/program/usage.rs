@@ -32,7 +32,9 @@ impl Watched {
     }
 
     pub(super) fn terminate(&mut self) {
-        self.group.iter().for_each(Group::terminate);
+        if let Some(group) = &self.group {
+            group.terminate();
+        }
     }
 
     pub(super) fn kill(&mut self) {
@@ -86,18 +88,13 @@ pub(super) struct Sampler {
 
 impl Sampler {
     pub(super) fn start() -> io::Result<Self> {
-        let (samples, (stop, stopped)) = (Arc::<Samples>::default(), mpsc::channel());
+        let samples = Arc::<Samples>::default();
+        let (stop, stopped) = mpsc::channel();
         let shared = Arc::clone(&samples);
-        let work = move || {
-            for turn in (1..).take_while(|_| stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout))
-            {
-                match turn % MEMORY_EVERY {
-                    0 => shared.sample_all(),
-                    _ => drop(shared.sample_cpu()),
-                }
-            }
-        };
-        let thread = crate::runtime::spawn_thread("program-usage".to_owned(), Box::new(work))?;
+        let thread = crate::runtime::spawn_thread(
+            "program-usage".to_owned(),
+            Box::new(move || sample_until(&stopped, &shared)),
+        )?;
         Ok(Self { samples, stop, thread: Some(thread) })
     }
 
@@ -127,7 +124,23 @@ impl Sampler {
 impl Drop for Sampler {
     fn drop(&mut self) {
         let _ = self.stop.send(());
-        let _ = self.thread.take().map(JoinHandle::join);
-        self.samples.groups.lock().iter().for_each(|group| group.lock().kill());
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+        for group in self.samples.groups.lock().iter() {
+            group.lock().kill();
+        }
+    }
+}
+
+/// Samples the CPU time regularly, and now and then the memory too, until `stopped` gets a message.
+fn sample_until(stopped: &mpsc::Receiver<()>, samples: &Samples) {
+    let mut turn = 0;
+    while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        turn += 1;
+        match turn % MEMORY_EVERY {
+            0 => samples.sample_all(),
+            _ => drop(samples.sample_cpu()),
+        }
     }
 }

@@ -38,8 +38,10 @@ impl Ids {
     /// The place of a number among those of this shard; `None` for another shard's.
     pub(crate) fn own_place(self, number: u64) -> Option<u64> {
         let here = self.producers / u64::from(self.shard.of);
-        let (sequence, producer) = (number / self.producers, number % self.producers);
-        (producer / here == u64::from(self.shard.index)).then_some(sequence * here + producer % here)
+        let sequence = number / self.producers;
+        let producer = number % self.producers;
+        let is_ours = producer / here == u64::from(self.shard.index);
+        if is_ours { Some(sequence * here + producer % here) } else { None }
     }
 
     /// The numbers of all shards are below this one, if this shard's are below `end`.
@@ -77,7 +79,11 @@ impl Ids {
         let of_uuids =
             hyphenated.chain(simple).filter_map(|text| id_of_uuid(Uuid::try_parse_ascii(text).ok()?));
         let numbers = ids.chain(of_uuids).filter_map(|id| id.checked_sub(self.first));
-        numbers.filter(|number| *number < end).for_each(visit);
+        for number in numbers {
+            if number < end {
+                visit(number);
+            }
+        }
     }
 
     /// The same for a field, with all that is nested in it.
@@ -88,7 +94,11 @@ impl Ids {
             Value::Number(number) => {
                 self.find_all(format!("{:.0}", number.as_f64().unwrap_or_default()).as_bytes(), end, visit);
             }
-            Value::Array(items) => items.iter().for_each(|item| self.find_in_json(item, end, visit)),
+            Value::Array(items) => {
+                for item in items {
+                    self.find_in_json(item, end, visit);
+                }
+            }
             Value::Object(fields) => {
                 for (name, inner) in fields {
                     self.find_all(name.as_bytes(), end, visit);

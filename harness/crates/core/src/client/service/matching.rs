@@ -71,11 +71,16 @@ impl Matcher<'_> {
         let mut add = |number, item: Option<Item<'_>>| {
             found.push(Match { number, fit: self.fit(&result, item) });
         };
-        let mut search = |text: &[u8]| self.ids.find_all(text, end, &mut |number| add(number, None));
         match self.place {
-            IdPlace::Key => search(&result.message.key),
-            IdPlace::Header(name) => result.headers(name).for_each(search),
-            IdPlace::Body(path) if path.is_empty() => search(&result.message.payload),
+            IdPlace::Key => self.ids.find_all(&result.message.key, end, &mut |number| add(number, None)),
+            IdPlace::Header(name) => {
+                for value in result.headers(name) {
+                    self.ids.find_all(value, end, &mut |number| add(number, None));
+                }
+            }
+            IdPlace::Body(path) if path.is_empty() => {
+                self.ids.find_all(&result.message.payload, end, &mut |number| add(number, None))
+            }
             IdPlace::Body(path) if let Some(body) = result.body() => {
                 self.find_in_body(body, path, end, &mut add)
             }
@@ -134,23 +139,29 @@ impl Matcher<'_> {
         own
     }
 
-    /// Returns whether it has taken out any.
+    /// Whether the id of the message with this `number` is anywhere in `item`.
+    fn names(self, item: &Value, number: u64) -> bool {
+        let mut is_named = false;
+        self.ids.find_in_json(item, number + 1, &mut |found| is_named |= found == number);
+        is_named
+    }
+
+    /// Takes the items of other messages out of each list that has one of this message. Returns whether it has taken out any.
     fn keep_own_items(self, value: &mut Value, number: u64) -> bool {
-        let is_own = |item: &Value| {
-            let mut is_own = false;
-            self.ids.find_in_json(item, number + 1, &mut |found| is_own |= found == number);
-            is_own
-        };
         let mut has_changed = false;
         match value {
-            Value::Array(items) if items.iter().any(is_own) => {
+            Value::Array(items) if items.iter().any(|item| self.names(item, number)) => {
                 let before = items.len();
-                items.retain(is_own);
+                items.retain(|item| self.names(item, number));
                 has_changed = items.len() < before;
-                items.iter_mut().for_each(|item| has_changed |= self.keep_own_items(item, number));
+                for item in items {
+                    has_changed |= self.keep_own_items(item, number);
+                }
             }
             Value::Object(fields) => {
-                fields.values_mut().for_each(|inner| has_changed |= self.keep_own_items(inner, number));
+                for inner in fields.values_mut() {
+                    has_changed |= self.keep_own_items(inner, number);
+                }
             }
             _ => {}
         }
@@ -208,22 +219,27 @@ impl Matcher<'_> {
 
 /// Where a message has one of our ids. All numbers so far are below `end`.
 pub(crate) fn locate(ids: Ids, message: &Message, end: u64) -> Option<IdPlace> {
-    let has_id = |text: &[u8]| {
-        let mut has_id = false;
-        ids.find_all(text, end, &mut |_| has_id = true);
-        has_id
-    };
-    if has_id(&message.payload)
+    let is_in_body = has_id(ids, &message.payload, end);
+    if is_in_body
         && let Some((_, body)) = json_in(&message.payload)
         && let Some(path) = path_within(ids, &body, end).filter(|path| !path.is_empty())
     {
         return Some(IdPlace::Body(path));
     }
-    if let Some((name, _)) = message.headers.iter().find(|(_, value)| has_id(value)) {
+    if let Some((name, _)) = message.headers.iter().find(|(_, value)| has_id(ids, value, end)) {
         return Some(IdPlace::Header(String::from_utf8_lossy(name).into_owned()));
     }
-    let of_key = has_id(&message.key).then_some(IdPlace::Key);
-    of_key.or_else(|| has_id(&message.payload).then_some(IdPlace::Body(Vec::new())))
+    if has_id(ids, &message.key, end) {
+        return Some(IdPlace::Key);
+    }
+    if is_in_body { Some(IdPlace::Body(Vec::new())) } else { None }
+}
+
+/// Whether `text` has the id of a message whose number is below `end`.
+fn has_id(ids: Ids, text: &[u8], end: u64) -> bool {
+    let mut has_id = false;
+    ids.find_all(text, end, &mut |_| has_id = true);
+    has_id
 }
 
 /// It names no index, so that it fits every item of a batch.

@@ -117,7 +117,10 @@ impl Groups {
     /// Notes the neighbours. A result may come late from one that takes retries, so its group is watched too.
     async fn look_around(&mut self, config: &ServiceConfig, broker: &QueueConfig) {
         self.neighbours = self.unnamed_neighbours(config).await.unwrap_or_default();
-        for Neighbour { name, group, .. } in self.neighbours.iter().filter(|_| config.results.is_some()) {
+        if config.results.is_none() {
+            return;
+        }
+        for Neighbour { name, group, .. } in &self.neighbours {
             if let Some(group) = group
                 && let Ok(group) =
                     service::watch(broker, &destination(config, name, Role::Stage), group).await
@@ -132,18 +135,10 @@ impl Groups {
         }
     }
 
+    /// The queues beside the watched one that the user has neither named nor ruled out.
     async fn unnamed_neighbours(&mut self, config: &ServiceConfig) -> Result<Vec<Neighbour>, QueueError> {
-        let is_named = |name: &str| {
-            let stages = config.stages().map(|stage| stage.name.as_str());
-            let mut named = stages.chain(config.dead_letters()).chain(config.results.as_deref());
-            named.any(|pattern| service::matches(pattern, name))
-        };
-        let is_ruled_out = |detour| match detour {
-            Detour::Retries => config.then == [Then::Nothing],
-            Detour::DeadLetters => config.dead_letters.is_some() && config.dead_letters().is_none(),
-        };
         let mut all = self.main.neighbours().await?;
-        all.retain(|one| !is_named(&one.name) && !is_ruled_out(one.detour));
+        all.retain(|one| !has_user_named(config, &one.name) && !is_ruled_out(config, one.detour));
         Ok(all)
     }
 
@@ -186,7 +181,9 @@ impl Groups {
                 // What it hands on to itself is no message of others.
                 state.added = None;
             }
-            if let Some(gap) = own.gap.filter(|_| is_named) {
+            if let Some(gap) = own.gap
+                && is_named
+            {
                 state.gap.get_or_insert(Gap { cause: format!("in `{name}`, {}", gap.cause), ..gap });
             }
             let partitions = own.other_partitions.into_iter();
@@ -195,5 +192,20 @@ impl Groups {
                 .extend(partitions.map(|one| OtherPartition { relation: *relation, ..one }));
         }
         Ok(state)
+    }
+}
+
+/// Whether a queue is one of the stages, or that of the dead letters or of the results.
+fn has_user_named(config: &ServiceConfig, name: &str) -> bool {
+    let stages = config.stages().map(|stage| stage.name.as_str());
+    let mut patterns = stages.chain(config.dead_letters()).chain(config.results.as_deref());
+    patterns.any(|pattern| service::matches(pattern, name))
+}
+
+/// Whether the user has said that the service has no such detour.
+fn is_ruled_out(config: &ServiceConfig, detour: Detour) -> bool {
+    match detour {
+        Detour::Retries => config.then == [Then::Nothing],
+        Detour::DeadLetters => config.dead_letters.is_some() && config.dead_letters().is_none(),
     }
 }

@@ -27,8 +27,8 @@ impl Senders {
         Self { ids, home: locate(ids, first, 1).filter(|place| !names_the_message(place)) }
     }
 
-    /// The numbers of all messages so far are below `end`.
-    pub(crate) fn of(&self, message: &Message, end: u64) -> Sender {
+    /// Who sent `message`, by the ids in it. The numbers of all messages so far are below `end`.
+    pub(crate) fn sender_of(&self, message: &Message, end: u64) -> Sender {
         let mut numbers = Vec::new();
         let values = message.headers.iter().map(|(_, value)| value);
         for part in values.chain([&message.key, &message.payload]) {
@@ -70,7 +70,7 @@ mod tests {
     fn a_message_is_of_others_only_if_it_has_another_id_in_the_place_of_ours() {
         let ids = Ids::starting_at(1_234_567_890_123_450, 2);
         let senders = Senders::new(ids, &Message::new(r#"{"order":{"id":"1234567890123450"}}"#));
-        let of = |body: &'static str| senders.of(&Message::new(body), 10);
+        let of = |body: &'static str| senders.sender_of(&Message::new(body), 10);
         assert_eq!(of(r#"{"failed":"{\"id\":1234567890123457}"}"#), Sender::Us(vec![(1, 3)]));
         assert_eq!(of(r#"{"order":{"id":"A-17"}}"#), Sender::Other);
         assert_eq!(of(r#"{"error":"timeout"}"#), Sender::Unknown);
@@ -79,7 +79,10 @@ mod tests {
         // A service gives its own event a new id.
         for field in ["id", "eventId", "message_id"] {
             let with = |id: &str| Message::new(format!(r#"{{"{field}":"{id}"}}"#));
-            assert_eq!(Senders::new(ids, &with("1234567890123450")).of(&with("A-17"), 10), Sender::Unknown);
+            assert_eq!(
+                Senders::new(ids, &with("1234567890123450")).sender_of(&with("A-17"), 10),
+                Sender::Unknown
+            );
         }
     }
 }

@@ -92,11 +92,7 @@ fn mask_fields(value: &mut Value) -> bool {
     match value {
         Value::Object(fields) => {
             // Headers are often a list of `{"name": …, "value": …}`.
-            let names_one = |(name, inner): (&String, &Value)| {
-                ["name", "key"].contains(&name.to_lowercase().as_str())
-                    && inner.as_str().is_some_and(is_credential)
-            };
-            let is_pair = fields.iter().any(names_one);
+            let is_pair = fields.iter().any(|(name, inner)| names_a_credential(name, inner));
             for (name, inner) in fields {
                 if is_credential(name) || is_pair && name.to_lowercase().starts_with("value") {
                     *inner = MASK.into();
@@ -109,7 +105,11 @@ fn mask_fields(value: &mut Value) -> bool {
             pair[1] = MASK.into();
             has_masked = true;
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| has_masked |= mask_fields(item)),
+        Value::Array(items) => {
+            for item in items {
+                has_masked |= mask_fields(item);
+            }
+        }
         _ => {}
     }
     has_masked
@@ -127,6 +127,11 @@ fn text(bytes: &[u8]) -> String {
         Some((end, _)) => format!("{}… ({} bytes)", &whole[..end], bytes.len()),
         None => whole,
     }
+}
+
+/// Whether a field is the name in a pair of name and value, and that name is a credential's.
+fn names_a_credential(field: &str, value: &Value) -> bool {
+    ["name", "key"].contains(&field.to_lowercase().as_str()) && value.as_str().is_some_and(is_credential)
 }
 
 #[cfg(test)]

@@ -94,10 +94,14 @@ impl UnderWay {
 
     /// A message with an unknown outcome may still have a result. Its place in the group's queue is not known.
     pub(crate) fn settle(&self, sent: Sent, outcome: Outcome, place: Option<Place>) {
-        if let Some(passing) = self.passing.as_ref().filter(|_| outcome == Outcome::Acknowledged) {
+        if let Some(passing) = &self.passing
+            && outcome == Outcome::Acknowledged
+        {
             passing.lock().add(sent, place);
         }
-        if let Some(awaited) = self.awaited.as_ref().filter(|_| matches!(outcome, Outcome::Rejected(_))) {
+        if let Some(awaited) = &self.awaited
+            && matches!(outcome, Outcome::Rejected(_))
+        {
             awaited.lock().remove(&self.ids.number(sent));
         }
     }

@@ -122,3 +122,22 @@ fn one_group_of_one_topic_is_found_although_neither_stands_out() {
     let named = found.iter().flat_map(Breakdown::outliers).map(|part| (part.topic, part.group));
     assert_eq!(Vec::from_iter(named), [(Some(2), Some(2))]);
 }
+
+/// The rule compares chances as small as 1e-8, so the tail must keep its digits there.
+#[test]
+fn the_chance_of_slow_slices_is_the_sum_of_the_binomial_terms() {
+    for tries in 1..=20 {
+        for each in [0.002_f64, 0.02, 0.1, 0.5, 0.9, 1.0] {
+            let mut sum = 0.0;
+            for hits in (0..=tries).rev() {
+                let ways: f64 = (0..hits).map(|taken| (tries - taken) as f64 / (taken + 1) as f64).product();
+                sum += ways * each.powf(hits as f64) * (1.0 - each).powf((tries - hits) as f64);
+                let chance = chance_of_at_least(hits, tries, each);
+                assert!(
+                    (chance / sum - 1.0).abs() < 1e-9,
+                    "{hits} of {tries} at {each}: {chance}, not {sum}"
+                );
+            }
+        }
+    }
+}

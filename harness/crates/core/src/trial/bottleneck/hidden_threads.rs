@@ -23,10 +23,10 @@ pub(crate) struct HiddenThreads {
 
 impl HiddenThreads {
     /// `None` if the system lists every thread, or if their work is that of an embedded queue.
-    pub(crate) fn of_trial(spec: &TrialConfig) -> Option<Self> {
+    pub(crate) fn in_trial(spec: &TrialConfig) -> Option<Self> {
         // The portable side does not list the threads that a client library starts.
         let hides_some = !spec.embedded && (IS_PORTABLE || cpu::threads().is_none());
-        hides_some.then(Self::now)
+        if hides_some { Some(Self::now()) } else { None }
     }
 
     fn now() -> Self {
@@ -44,15 +44,19 @@ impl HiddenThreads {
     }
 
     fn suspected_until(&self, end: &Self) -> Option<Bottleneck> {
-        let used = |(id, cpu): (&u64, &Duration)| {
-            cpu.saturating_sub(self.of_listed.get(id).copied().unwrap_or_default())
-        };
-        let of_listed: Duration = end.of_listed.iter().map(used).sum();
+        let mut of_listed = Duration::ZERO;
+        for (id, cpu) in &end.of_listed {
+            let before = self.of_listed.get(id).copied().unwrap_or_default();
+            of_listed += cpu.saturating_sub(before);
+        }
         let of_hidden = end.of_process.saturating_sub(self.of_process).saturating_sub(of_listed);
         let length_s = clock::seconds(end.at.saturating_sub(self.at));
         let cores = of_hidden.as_secs_f64() / length_s;
-        (length_s >= PHASE_MIN_S && cores >= BUSY_SHARE)
-            .then(|| Bottleneck::Unwatched { cores: (cores * 100.0).round() / 100.0 })
+        if length_s >= PHASE_MIN_S && cores >= BUSY_SHARE {
+            Some(Bottleneck::Unwatched { cores: (cores * 100.0).round() / 100.0 })
+        } else {
+            None
+        }
     }
 }
 

@@ -50,9 +50,12 @@ impl IdleTime {
     /// The part of `stay` from the first moment in it at which a consumer was idle.
     pub(super) fn needless_part(&self, stay: Range<Nanos>) -> Nanos {
         let next = self.periods.get(self.periods.partition_point(|period| period.end <= stay.start));
-        let ongoing = (self.waiting > 0 && stay.end > self.since + AT_ONCE_NS).then_some(self.since);
-        let first = next.map(|period| period.start).or(ongoing);
-        first.map_or(0, |first| stay.end.saturating_sub(first.max(stay.start)))
+        let first_idle = match next {
+            Some(period) => period.start,
+            None if self.waiting > 0 && stay.end > self.since + AT_ONCE_NS => self.since,
+            None => return 0,
+        };
+        stay.end.saturating_sub(first_idle.max(stay.start))
     }
 }
 

@@ -10,16 +10,21 @@ use crate::clock::Nanos;
 pub(super) struct Ongoing(BinaryHeap<Reverse<Nanos>>);
 
 impl Ongoing {
+    /// Notes a span that begins `now`.
     pub(super) fn add(&mut self, now: Nanos, length: std::time::Duration) {
         self.0.push(Reverse(now + crate::clock::nanos(length)));
-        self.count(now);
+        self.forget_ended(now);
     }
 
-    /// Also forgets those that have ended.
+    /// How many have not ended by `now`.
     pub(super) fn count(&mut self, now: Nanos) -> u64 {
-        while self.0.peek().is_some_and(|end| end.0 <= now) {
+        self.forget_ended(now);
+        self.0.len() as u64
+    }
+
+    fn forget_ended(&mut self, now: Nanos) {
+        while self.0.peek().is_some_and(|Reverse(end)| *end <= now) {
             self.0.pop();
         }
-        self.0.len() as u64
     }
 }

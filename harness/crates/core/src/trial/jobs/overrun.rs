@@ -17,6 +17,7 @@ impl Overrun {
         Self { owed: 0, most: OWED_MAX * u64::from(workers) }
     }
 
+    /// Notes that a worker was woken so `late`.
     pub(super) fn add(&mut self, late: Nanos) {
         self.owed = self.most.min(self.owed + late);
     }
@@ -24,7 +25,8 @@ impl Overrun {
     /// The time to spend on a message that has `waited`. Only a message of a backlog gets less than `work`, so that
     /// this never hides the latency of a queue that keeps up.
     pub(super) fn shorten(&mut self, work: Nanos, waited: Nanos) -> Nanos {
-        let saved = if waited / 10 >= work { self.owed.min(work / 2) } else { 0 };
+        let is_of_backlog = waited / 10 >= work;
+        let saved = if is_of_backlog { self.owed.min(work / 2) } else { 0 };
         self.owed -= saved;
         work - saved
     }

@@ -17,27 +17,41 @@ const AFTERMATH: Duration = Duration::from_secs(60);
 /// The restarts that a fault allows one worker, beyond one for each second that it lasts.
 const SPARE: u64 = 30;
 
-/// For each fault of a server: when it explains an exit, and how many restarts it still allows one worker.
-pub(super) struct Restarts(Vec<(Range<Duration>, u64)>);
+/// The restarts that one worker has left.
+pub(super) struct Restarts(Vec<Allowance>);
+
+/// What one fault of a server allows.
+struct Allowance {
+    /// The time of the load in which it explains an exit.
+    time: Range<Duration>,
+    restarts_left: u64,
+}
 
 impl Restarts {
     pub(super) fn new(faults: &[ScheduledFault]) -> Self {
-        let allowance = |fault: &ScheduledFault| {
-            let length = fault.duration.map_or(Duration::ZERO, |it| it.0);
-            (fault.at.0..fault.at.0 + length + AFTERMATH, length.as_secs() + SPARE)
-        };
-        Self(faults.iter().filter(|fault| !fault.hits_client()).map(allowance).collect())
+        let mut allowances = Vec::new();
+        for fault in faults.iter().filter(|fault| !fault.hits_client()) {
+            let length = fault.duration.map_or(Duration::ZERO, |span| span.0);
+            allowances.push(Allowance {
+                time: fault.at.0..fault.at.0 + length + AFTERMATH,
+                restarts_left: length.as_secs() + SPARE,
+            });
+        }
+        Self(allowances)
     }
 
     /// Takes a restart for an exit at this time of the load, and returns how much longer the fault is to last. An error
     /// says what the worker did.
     pub(super) fn take(&mut self, at: Duration) -> Result<Duration, &'static str> {
-        let mut faults = self.0.iter_mut().filter(|(time, _)| time.contains(&at)).peekable();
-        faults.peek().ok_or("ended during the trial")?;
-        let (time, left) =
-            faults.find(|(_, left)| *left > 0).ok_or("kept ending after a fault of its server")?;
-        *left -= 1;
-        Ok(time.end.saturating_sub(AFTERMATH + at))
+        let mut is_explained = false;
+        for allowance in self.0.iter_mut().filter(|allowance| allowance.time.contains(&at)) {
+            is_explained = true;
+            if allowance.restarts_left > 0 {
+                allowance.restarts_left -= 1;
+                return Ok(allowance.time.end.saturating_sub(AFTERMATH + at));
+            }
+        }
+        Err(if is_explained { "kept ending after a fault of its server" } else { "ended during the trial" })
     }
 }
 

@@ -71,6 +71,7 @@ struct Stream {
     newest: HashMap<u32, u64>,
 }
 
+/// What all consumers did with the messages of one phase.
 pub(super) struct PhaseTally {
     pub(super) figures: ConsumerFigures,
     /// By consumer: the time that its workers were busy during the phase.
@@ -84,22 +85,50 @@ pub(super) struct PhaseTally {
 }
 
 impl PhaseTally {
+    /// An empty tally for so many `consumers` in all, in groups of `group_size`.
+    fn new(
+        settings: &Consumer,
+        consumers: usize,
+        group_size: usize,
+        trial: &TrialConfig,
+        is_measured: bool,
+    ) -> Self {
+        // A shard does not see when the others finish a key's messages.
+        let counts_order = trial.profile.workload.has_keys() && trial.shard.of == 1;
+        let can_hold_back = group_size > 1 && settings.prefetch() > settings.concurrency;
+        Self {
+            figures: ConsumerFigures {
+                done_by_consumer: vec![0; consumers],
+                done_out_of_order: if counts_order { Some(0) } else { None },
+                early: if settings.delay.0.is_zero() { None } else { Some(0) },
+                ..ConsumerFigures::default()
+            },
+            busy_s: vec![0.0; consumers],
+            most_held: 0,
+            waiting: new_histogram(),
+            until_done: if can_hold_back { Some([new_histogram(), new_histogram()]) } else { None },
+            is_measured,
+        }
+    }
     pub(super) fn figures(&self) -> ConsumerFigures {
         ConsumerFigures { waiting_us: Latency::from_nanoseconds(&self.waiting), ..self.figures.clone() }
     }
 
-    /// See [`OwnWaits::prefetch_us`](queuebench_model::OwnWaits::prefetch_us).
+    /// How much the time in a prefetch adds to the p50, the p95 and the p99. See
+    /// [`OwnWaits::prefetch_us`](queuebench_model::OwnWaits::prefetch_us).
     pub(super) fn prefetch_waits_us(&self) -> [f64; 3] {
         let Some(both) = &self.until_done else { return [0.0; 3] };
         let [with, without] = both.each_ref().map(Latency::from_nanoseconds);
         [with.p50 - without.p50, with.p95 - without.p95, with.p99 - without.p99]
     }
 
+    /// Each wait for a worker that occurred, and how often, so that those of several shards can be merged.
     pub(super) fn waiting_counts(&self) -> Vec<(u64, u64)> {
         self.waiting.iter_recorded().map(|step| (step.value_iterated_to(), step.count_at_value())).collect()
     }
 }
 
+/// A time of the plan that an event of the consumers begins, such as one of them leaving.
 struct Period {
     what: String,
     time: Range<Duration>,
@@ -107,6 +136,13 @@ struct Period {
     longest_pause: Nanos,
 }
 
+impl Period {
+    fn new(what: String, time: Range<Duration>) -> Self {
+        Self { what, time, until_done: new_histogram(), longest_pause: 0 }
+    }
+}
+
+/// The state of every job of a shard, and the counts of each phase.
 pub(super) struct Tally {
     pub(super) plan_clock: PlanClock,
     pub(super) phases: Vec<PhaseTally>,
@@ -141,24 +177,18 @@ impl Tally {
     ) -> Self {
         let workload = &trial.profile.workload;
         let consumers = group_size * usize::from(workload.topics) * usize::from(workload.groups);
-        let phases = trial.profile.phases.iter().map(|phase| PhaseTally {
-            figures: ConsumerFigures {
-                done_by_consumer: vec![0; consumers],
-                // A shard does not see when the others finish a key's messages.
-                done_out_of_order: (workload.has_keys() && trial.shard.of == 1).then_some(0),
-                early: (!settings.delay.0.is_zero()).then_some(0),
-                ..ConsumerFigures::default()
-            },
-            busy_s: vec![0.0; consumers],
-            most_held: 0,
-            waiting: new_histogram(),
-            until_done: (group_size > 1 && settings.prefetch() > settings.concurrency)
-                .then(|| [new_histogram(), new_histogram()]),
-            is_measured: phase.measured,
-        });
-        let before = settings.events.first().map(|first| ("at first".to_owned(), Duration::ZERO..first.at.0));
-        let periods =
-            before.into_iter().chain(settings.events.iter().map(ToString::to_string).zip(settings.periods()));
+        let phases = trial
+            .profile
+            .phases
+            .iter()
+            .map(|phase| PhaseTally::new(settings, consumers, group_size, trial, phase.measured));
+        let mut periods = Vec::new();
+        if let Some(first) = settings.events.first() {
+            periods.push(Period::new("at first".to_owned(), Duration::ZERO..first.at.0));
+        }
+        for (event, time) in settings.events.iter().zip(settings.periods()) {
+            periods.push(Period::new(event.to_string(), time));
+        }
         Self {
             plan_clock: PlanClock::new(&trial.profile),
             phases: phases.collect(),
@@ -168,9 +198,7 @@ impl Tally {
             seed: trial.seed,
             is_key: plan.keys.iter().map(|key| !key.is_empty()).collect(),
             streams: HashMap::new(),
-            periods: periods
-                .map(|(what, time)| Period { what, time, until_done: new_histogram(), longest_pause: 0 })
-                .collect(),
+            periods,
             last_delivery: 0,
             idle_since: None,
             in_work: 0,
@@ -187,11 +215,13 @@ impl Tally {
         self.retrying_at_start = self.retrying(now);
     }
 
+    /// Notes by how many the jobs that are being retried have grown in `phase`.
     pub(super) fn end_phase(&mut self, phase: usize, now: Nanos) {
         self.idle_since = Some(now);
         self.phases[phase].figures.retrying = self.retrying(now).saturating_sub(self.retrying_at_start);
     }
 
+    /// The jobs that are in a backoff, or in an attempt after their first.
     fn retrying(&mut self, now: Nanos) -> u64 {
         self.backoffs.count(now) + self.further_attempts.count(now)
     }
@@ -199,10 +229,10 @@ impl Tally {
     /// The jobs that wait for a retry after at least so many deliveries.
     pub(super) fn unfinished_after(&self, deliveries: u32) -> u64 {
         let failures = self.streams.values().flat_map(|stream| stream.failures.values());
-        failures.filter(|it| it.deliveries >= deliveries).count() as u64
+        failures.filter(|failures| failures.deliveries >= deliveries).count() as u64
     }
 
-    /// Returns whether this is the message's first delivery in its group, and how long the work takes.
+    /// Begins an attempt. Returns whether this is the message's first delivery in its group, and how long the work takes.
     pub(super) fn begin(&mut self, attempt: &Attempt) -> (bool, Duration) {
         let Attempt { message, began, .. } = *attempt;
         let stream = self.streams.entry((attempt.group, message.producer)).or_default();
@@ -215,17 +245,7 @@ impl Tally {
         let phase = &mut self.phases[usize::from(message.phase)];
         phase.most_held = phase.most_held.max(self.in_work + self.backoffs.count(began));
         if is_first {
-            let available = message.due + clock::nanos(self.settings.delay.0);
-            phase.waiting.saturating_record(began.saturating_sub(available).max(1));
-            if let Some(early) = &mut phase.figures.early {
-                *early += u64::from(began < available);
-            }
-            // Time in which no message waited is no pause. Nor is the time after the load in which the server only waits
-            // for the consumer that had a message first.
-            let until = self.idle_since.filter(|_| attempt.deliveries > 1).unwrap_or(began);
-            let pause = until.saturating_sub(self.last_delivery.max(available));
-            self.periods_of(&message)
-                .for_each(|period| period.longest_pause = period.longest_pause.max(pause));
+            self.note_first_attempt(attempt);
         }
         self.last_delivery = self.last_delivery.max(began);
         let work = work(&self.settings, self.seed, &message, number);
@@ -235,16 +255,41 @@ impl Tally {
         (is_first, work)
     }
 
+    /// Records how long a message waited for its first attempt, and the pause in deliveries that it ends.
+    fn note_first_attempt(&mut self, attempt: &Attempt) {
+        let Attempt { message, began, .. } = *attempt;
+        let available = message.due + clock::nanos(self.settings.delay.0);
+        let phase = &mut self.phases[usize::from(message.phase)];
+        phase.waiting.saturating_record(began.saturating_sub(available).max(1));
+        if let Some(early) = &mut phase.figures.early {
+            *early += u64::from(began < available);
+        }
+        // Time in which no message waited is no pause. Nor is the time after the load in which the server only waits
+        // for the consumer that had a message first.
+        let pause_start = self.last_delivery.max(available);
+        let pause_end = match self.idle_since {
+            Some(load_end) if attempt.deliveries > 1 => load_end,
+            _ => began,
+        };
+        let pause = pause_end.saturating_sub(pause_start);
+        for period in self.periods_of(&message) {
+            period.longest_pause = period.longest_pause.max(pause);
+        }
+    }
+
     /// 1 for a message's first attempt, and one more for each that has failed.
-    pub(super) fn number_of(&self, Attempt { message, group, .. }: &Attempt) -> u32 {
-        let stream = self.streams.get(&(*group, message.producer));
-        stream.and_then(|it| it.failures.get(&message.sequence)).map_or(0, |it| it.attempts) + 1
+    pub(super) fn number_of(&self, attempt: &Attempt) -> u32 {
+        let stream = self.streams.get(&(attempt.group, attempt.message.producer));
+        match stream.and_then(|stream| stream.failures.get(&attempt.message.sequence)) {
+            Some(failures) => failures.attempts + 1,
+            None => 1,
+        }
     }
 
     /// Ends an attempt whose work was to end at `planned`.
     pub(super) fn end(&mut self, attempt: &Attempt, planned: Nanos, now: Nanos) -> Ending {
-        let (message, ending) = (&attempt.message, self.decide(attempt));
-        let figures = &mut self.phases[usize::from(message.phase)].figures;
+        let ending = self.decide(attempt);
+        let figures = &mut self.phases[usize::from(attempt.message.phase)].figures;
         figures.deliveries += 1;
         if !attempt.is_cleared {
             self.in_work -= 1;
@@ -260,28 +305,36 @@ impl Tally {
             Ending::Duplicate | Ending::DeadLetterAgain => figures.duplicates += 1,
             // It counts when it is read back.
             Ending::DeadLetter => {}
-            Ending::Done => {
-                figures.done += 1;
-                figures.done_by_consumer[attempt.consumer] += 1;
-                if let (Some(count), Some(true)) =
-                    (&mut figures.done_out_of_order, self.is_key.get(message.key as usize))
-                {
-                    let stream = self.streams.entry((attempt.group, message.producer)).or_default();
-                    let newest = stream.newest.entry(message.key).or_default();
-                    *count += u64::from(message.sequence < *newest);
-                    *newest = message.sequence.max(*newest);
-                }
-                let until_done = now.saturating_sub(message.due).max(1);
-                if let Some([with, without]) = &mut self.phases[usize::from(message.phase)].until_done {
-                    with.saturating_record(until_done);
-                    without.saturating_record(until_done.saturating_sub(attempt.held).max(1));
-                }
-                self.periods_of(message).for_each(|period| period.until_done.saturating_record(until_done));
-            }
+            Ending::Done => self.note_done(attempt, now),
         }
         ending
     }
 
+    /// Counts a job that is done at `now`, checks its order within its key, and records its time.
+    fn note_done(&mut self, attempt: &Attempt, now: Nanos) {
+        let message = &attempt.message;
+        let phase = &mut self.phases[usize::from(message.phase)];
+        phase.figures.done += 1;
+        phase.figures.done_by_consumer[attempt.consumer] += 1;
+        if let Some(out_of_order) = &mut phase.figures.done_out_of_order
+            && self.is_key.get(message.key as usize) == Some(&true)
+        {
+            let stream = self.streams.entry((attempt.group, message.producer)).or_default();
+            let newest = stream.newest.entry(message.key).or_default();
+            *out_of_order += u64::from(message.sequence < *newest);
+            *newest = message.sequence.max(*newest);
+        }
+        let until_done = now.saturating_sub(message.due).max(1);
+        if let Some([with_holding, without_holding]) = &mut phase.until_done {
+            with_holding.saturating_record(until_done);
+            without_holding.saturating_record(until_done.saturating_sub(attempt.held).max(1));
+        }
+        for period in self.periods_of(message) {
+            period.until_done.saturating_record(until_done);
+        }
+    }
+
+    /// Decides how an attempt ends, and notes that for its message. Simulated failures are drawn from the seed.
     fn decide(&mut self, attempt: &Attempt) -> Ending {
         let message = &attempt.message;
         let stream = self.streams.entry((attempt.group, message.producer)).or_default();
@@ -293,24 +346,24 @@ impl Tally {
             };
         }
         let before = stream.failures.remove(&message.sequence).unwrap_or_default();
-        let (number, deliveries) =
-            (before.attempts + 1, attempt.deliveries.max(before.deliveries.saturating_add(1)));
+        let number = before.attempts + 1;
+        let deliveries = attempt.deliveries.max(before.deliveries.saturating_add(1));
         let fails = attempt.has_failed
             || draw(self.seed, message, 0, Draw::Failure) < self.settings.always_fail.get()
             || draw(self.seed, message, number, Draw::Failure) < self.settings.fail.get();
-        let ending = match fails {
-            _ if attempt.is_cleared => Ending::Cleared,
-            false => Ending::Done,
-            true if number >= self.settings.max_attempts => Ending::DeadLetter,
+        let ending = if attempt.is_cleared {
+            Ending::Cleared
+        } else if !fails {
+            Ending::Done
+        } else if number >= self.settings.max_attempts {
+            Ending::DeadLetter
+        } else if self.delivery_limit.is_some_and(|limit| deliveries >= limit.most) {
             // The server would drop it, so a careful worker does not ask for a retry.
-            true if self.delivery_limit.is_some_and(|limit| deliveries >= limit.most) => {
-                self.early_dead_letters += 1;
-                Ending::DeadLetter
-            }
-            true => {
-                stream.failures.insert(message.sequence, Failures { attempts: number, deliveries });
-                return Ending::Retry;
-            }
+            self.early_dead_letters += 1;
+            Ending::DeadLetter
+        } else {
+            stream.failures.insert(message.sequence, Failures { attempts: number, deliveries });
+            return Ending::Retry;
         };
         if ending == Ending::DeadLetter {
             stream.dead.insert(message.sequence);
@@ -331,14 +384,22 @@ impl Tally {
         self.periods.iter_mut().filter(move |period| is_measured && period.time.contains(&due))
     }
 
+    /// The periods as the record has them.
     pub(super) fn periods(&self) -> Vec<ConsumerPeriod> {
-        let since_origin = |planned| Some(self.plan_clock.time_of(planned)? - self.plan_clock.origin()?);
-        let recorded = |period: &Period| ConsumerPeriod {
+        let recorded = self.periods.iter().map(|period| ConsumerPeriod {
             what: period.what.clone(),
-            start_s: since_origin(period.time.start).map_or(period.time.start.as_secs_f64(), clock::seconds),
+            start_s: self.seconds_since_origin(period.time.start),
             end_to_end_us: Latency::from_nanoseconds(&period.until_done),
             longest_pause_us: clock::seconds(period.longest_pause) * 1e6,
-        };
-        self.periods.iter().map(recorded).collect()
+        });
+        recorded.collect()
+    }
+
+    /// When a time of the plan came, which is later if the load waited between segments. If it never came, the planned time.
+    fn seconds_since_origin(&self, planned: Duration) -> f64 {
+        match (self.plan_clock.time_of(planned), self.plan_clock.origin()) {
+            (Some(at), Some(origin)) => clock::seconds(at - origin),
+            _ => planned.as_secs_f64(),
+        }
     }
 }

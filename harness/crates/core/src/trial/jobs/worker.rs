@@ -41,6 +41,7 @@ type Handled = (Attempt, Result<(), String>, Box<dyn Job>);
 /// An attempt, the end of its work by the profile, and its delivery.
 type InWork = (Attempt, Nanos, Box<dyn Job>);
 
+/// One consumer with its workers.
 struct Workers<'a> {
     jobs: &'a Jobs,
     member: &'a Member,
@@ -73,6 +74,7 @@ struct Workers<'a> {
     recent_starts: VecDeque<Nanos>,
 }
 
+/// The life of a working consumer, until the trial stops it. An error of the queue ends only this consumer.
 pub(in crate::trial) async fn run(
     topic: &dyn Topic,
     jobs: &Jobs,
@@ -80,9 +82,10 @@ pub(in crate::trial) async fn run(
 ) -> Result<Consumed, TrialError> {
     let ConsumerTask { trial, spec, received, ready } = task;
     let failed = spec.failed.clone();
-    let (stop, index) = (spec.stop.clone(), usize::from(spec.index));
-    let number =
-        usize::from(spec.topic * trial.profile.workload.groups + spec.group) * jobs.members.len() + index;
+    let stop = spec.stop.clone();
+    let index = usize::from(spec.index);
+    let group_number = usize::from(spec.topic * trial.profile.workload.groups + spec.group);
+    let number = group_number * jobs.members.len() + index;
     let mut workers = Workers {
         jobs,
         member: &jobs.members[index],
@@ -104,18 +107,8 @@ pub(in crate::trial) async fn run(
         last_idle: 0,
         recent_starts: VecDeque::new(),
     };
-    let consuming = async {
-        let source = workers.subscribe(topic, ready).await?;
-        let may_resubscribe = jobs.abilities.gains_by_resubscribing;
-        workers.consume(topic, source, may_resubscribe).await?;
-        if may_resubscribe && workers.clears_slowly {
-            let options =
-                subscription(trial.trial_id, trial.first_topic + workers.spec.topic, workers.spec.group);
-            workers.consume(topic, topic.subscribe(options).await?, false).await?;
-        }
-        Ok::<_, TrialError>(())
-    };
-    let consuming = async { consuming.await.or_else(|error| failed.note(error)) };
+    let consuming = async { workers.work(topic, ready).await.or_else(|error| failed.note(error)) };
+    // The first consumer holds them for the whole trial.
     let transactions = async { if number == 0 { jobs.run_long_transactions(topic).await } else { Ok(()) } };
     let (consumed, held) =
         tokio::join!(stop.run_until_cancelled(Box::pin(consuming)), stop.run_until_cancelled(transactions));
@@ -129,11 +122,26 @@ pub(in crate::trial) async fn run(
 }
 
 impl<'a> Workers<'a> {
-    fn options(&self) -> SubscribeOptions {
-        SubscribeOptions {
-            prefetch: self.jobs.settings.prefetch() as usize,
-            ..subscription(self.trial.trial_id, self.trial.first_topic + self.spec.topic, self.spec.group)
+    /// Subscribes, and works until the consumer has left or the queue is closed.
+    async fn work(&mut self, topic: &dyn Topic, ready: ReplySender) -> Result<(), TrialError> {
+        let source = self.subscribe(topic, ready).await?;
+        let may_resubscribe = self.jobs.abilities.gains_by_resubscribing;
+        self.consume(topic, source, may_resubscribe).await?;
+        if may_resubscribe && self.clears_slowly {
+            let source = topic.subscribe(self.default_options()).await?;
+            self.consume(topic, source, false).await?;
         }
+        Ok(())
+    }
+
+    /// Its group's subscription, with the large prefetch of a consumer that does no work.
+    fn default_options(&self) -> SubscribeOptions {
+        subscription(self.trial.trial_id, self.trial.first_topic + self.spec.topic, self.spec.group)
+    }
+
+    /// Its group's subscription, with the prefetch of the profile.
+    fn options(&self) -> SubscribeOptions {
+        SubscribeOptions { prefetch: self.jobs.settings.prefetch() as usize, ..self.default_options() }
     }
 
     /// Subscribes when it is this consumer's time. One that comes later reports on `ready` at once.
@@ -142,23 +150,27 @@ impl<'a> Workers<'a> {
         topic: &dyn Topic,
         ready: ReplySender,
     ) -> Result<Box<dyn Source>, QueueError> {
-        let (options, spec) = (self.options(), &mut self.spec);
-        let subscribe = || topic.subscribe(options.clone());
+        let options = self.options();
         if let Some(time) = self.member.joins {
             let _ = ready.send(Ok(()));
             self.jobs.plan_clock.until(time).await;
-        } else if spec.absent {
-            let _ = ready.send(topic.declare_group(&options.group).await.map_err(Into::into));
-            let _ = spec.paused.wait_for(|paused| !paused).await;
+        } else if self.spec.absent {
+            let declared = topic.declare_group(&options.group).await;
+            let _ = ready.send(declared.map_err(Into::into));
+            let _ = self.spec.paused.wait_for(|paused| !paused).await;
         } else {
-            let subscribed = subscribe().await;
-            let _ = ready.send(subscribed.as_ref().map(|_| ()).map_err(|error| error.clone().into()));
+            let subscribed = topic.subscribe(options).await;
+            let _ = ready.send(match &subscribed {
+                Ok(_) => Ok(()),
+                Err(error) => Err(error.clone().into()),
+            });
             return subscribed;
         }
-        if !self.trial.profile.has_faults() {
-            subscribe().await
+        if self.trial.profile.has_faults() {
+            // A fault may have taken the server away meanwhile.
+            self.spec.resubscriber.subscribe(|| topic.subscribe(options.clone())).await
         } else {
-            spec.resubscriber.subscribe(subscribe).await
+            topic.subscribe(options).await
         }
     }
 
@@ -173,37 +185,42 @@ impl<'a> Workers<'a> {
         let plan_clock = &self.jobs.plan_clock;
         plan_clock.until_begun().await;
         self.can_hold_back = self.jobs.can_hold_back(topic);
-        let (mut idle_source, mut fetching) = (Some(source), Fuse::terminated());
+        // The subscriber is in one of three places: idle, in a pending fetch, or being made anew.
+        let mut idle_source = Some(source);
+        let mut fetching = Fuse::terminated();
         let mut subscribing = Fuse::<LocalBoxFuture<'_, Result<_, QueueError>>>::terminated();
         loop {
             // With messages always there and no work, nothing below would let the client's tasks run.
             tokio::task::coop::consume_budget().await;
             let now = clock::now();
             self.end_work(now);
-            // It is known once its segment has begun. Each phase sets `paused`, which wakes this loop.
-            let leaves = self.member.leaves.and_then(|time| plan_clock.time_of(time));
-            let hangs_up = leaves.map(|at| at + clock::nanos(LAST_FETCH));
-            let has_passed = |time: Option<Nanos>| time.is_some_and(|time| time <= now);
+            // The time at which it leaves is known once that segment has begun. Each phase sets `paused`, which wakes this loop.
+            let leaves_at = self.member.leaves.and_then(|time| plan_clock.time_of(time));
+            let hangs_up_at = leaves_at.map(|at| at + clock::nanos(LAST_FETCH));
             let in_work = self.working.len() + self.handling.len();
             let busy = in_work + self.answering.len();
             let free = (self.jobs.settings.concurrency as usize).saturating_sub(busy);
-            if has_passed(leaves) || may_resubscribe && self.clears_slowly {
-                if busy == 0 && (fetching.is_terminated() || has_passed(hangs_up)) {
+
+            let is_ending = has_passed(leaves_at, now) || (may_resubscribe && self.clears_slowly);
+            if is_ending {
+                if busy == 0 && (fetching.is_terminated() || has_passed(hangs_up_at, now)) {
                     self.set_idle(false, now);
                     return Ok(());
                 }
-            } else if let Some(source) = idle_source.take_if(|_| free > 0) {
+            } else if free > 0
+                && let Some(source) = idle_source.take()
+            {
                 fetching = source.fetch(free).fuse();
             }
-            let wake = self.working.keys().next().map(|(end, _)| *end).or(hangs_up.filter(|_| busy == 0));
             let is_paused = *self.spec.paused.borrow_and_update();
             self.set_idle(!is_paused && !fetching.is_terminated(), now);
             let phase = self.jobs.current_phase();
-            let next_sign = (!self.handling.is_empty()).then(|| now + clock::nanos(SIGN_OF_WORK));
-            if let Some(until) = next_sign {
-                self.spec.last_received.fetch_max(until, Relaxed);
-            }
-            let wake = wake.or(next_sign);
+            let next_sign = self.show_handler_at_work(now);
+            let wake = match self.working.first_key_value() {
+                Some(((end_of_work, _), _)) => Some(*end_of_work),
+                None if busy == 0 => hangs_up_at,
+                None => next_sign,
+            };
             tokio::select! {
                 biased;
                 Some(answered) = self.answering.next() => self.failed_acks += u64::from(answered.is_err()),
@@ -213,15 +230,16 @@ impl<'a> Workers<'a> {
                     idle_source = Some(source);
                     self.set_idle(false, clock::now());
                     match fetched {
-                        Ok(batch) => batch.into_iter().for_each(|job| self.begin_work(job)),
+                        Ok(batch) => {
+                            for job in batch {
+                                self.begin_work(job);
+                            }
+                        }
                         Err(SubscribeError::Closed) => return Ok(()),
                         // The jobs in work go on meanwhile, so they are not lost if the queue is gone.
                         Err(error) if self.spec.resubscriber.forgives(&error) => {
-                            let (resubscriber, options) = (self.spec.resubscriber.clone(), self.options());
                             idle_source = None;
-                            subscribing = async move { resubscriber.subscribe(|| topic.subscribe(options.clone())).await }
-                                .boxed_local()
-                                .fuse();
+                            subscribing = self.subscribe_again(topic).fuse();
                         }
                         Err(error) => {
                             let ConsumerSpec { group, index: consumer, .. } = self.spec;
@@ -232,18 +250,46 @@ impl<'a> Workers<'a> {
                 source = &mut subscribing => idle_source = Some(source?),
                 woken = timer.until(wake.unwrap_or(now), || false), if wake.is_some() => { woken?; }
             }
-            if let Some(phase) = phase.filter(|_| in_work > 0) {
+            if let Some(phase) = phase
+                && in_work > 0
+            {
                 self.jobs.tally.lock().phases[phase].busy_s[self.number] +=
                     in_work as f64 * clock::seconds(clock::now() - now);
             }
         }
     }
 
+    /// Keeps the drain from taking a busy handler for silence. Returns when to do that again; `None` if no handler is busy.
+    fn show_handler_at_work(&self, now: Nanos) -> Option<Nanos> {
+        if self.handling.is_empty() {
+            return None;
+        }
+        let until = now + clock::nanos(SIGN_OF_WORK);
+        self.spec.last_received.fetch_max(until, Relaxed);
+        Some(until)
+    }
+
+    /// A new subscription after a fault. The future does not borrow the workers, which go on meanwhile.
+    fn subscribe_again<'t>(
+        &self,
+        topic: &'t dyn Topic,
+    ) -> LocalBoxFuture<'t, Result<Box<dyn Source>, QueueError>> {
+        let resubscriber = self.spec.resubscriber.clone();
+        let options = self.options();
+        Box::pin(async move { resubscriber.subscribe(|| topic.subscribe(options.clone())).await })
+    }
+
+    /// Its group's place among those of all topics.
+    fn group_number(&self) -> usize {
+        self.number / self.jobs.members.len()
+    }
+
+    /// Tells its group whether this consumer has a free worker that waits for a message.
     fn set_idle(&mut self, is_idle: bool, now: Nanos) {
         if !self.can_hold_back || is_idle == self.idle_since.is_some() {
             return;
         }
-        let group = &mut self.jobs.tally.lock().idle[self.number / self.jobs.members.len()];
+        let group = &mut self.jobs.tally.lock().idle[self.group_number()];
         match self.idle_since.take() {
             None => {
                 self.idle_since = Some(now);
@@ -258,27 +304,38 @@ impl<'a> Workers<'a> {
         }
     }
 
-    /// See [`Attempt::held`]. It counts only behind a job that ended, since a consumer with a free worker holds nothing back.
+    /// How long a message that begins at `now` stayed in this consumer's prefetch, once another consumer had a free worker.
+    ///
+    /// It counts only behind a job that ended, since a consumer with a free worker holds nothing back.
     fn held(&mut self, message: &Envelope, now: Nanos) -> Nanos {
-        let Some((freed, _)) = self.busy_until.filter(|_| self.can_hold_back) else { return 0 };
+        if !self.can_hold_back {
+            return 0;
+        }
+        let Some((freed, _)) = self.busy_until else { return 0 };
         let available = message.due + clock::nanos(self.jobs.settings.delay.0);
-        let from = available.max(self.last_idle).max(self.recent_starts.front().copied().unwrap_or(0));
+        let had_room_at = self.recent_starts.front().copied().unwrap_or(0);
+        let fetched_at_earliest = available.max(self.last_idle).max(had_room_at);
         if self.recent_starts.len() >= self.jobs.settings.prefetch() as usize {
             self.recent_starts.pop_front();
         }
         self.recent_starts.push_back(now);
-        self.jobs.tally.lock().idle[self.number / self.jobs.members.len()].needless_part(from..freed)
+        self.jobs.tally.lock().idle[self.group_number()].needless_part(fetched_at_earliest..freed)
     }
 
+    /// Gives a delivery to a free worker. One that is not an intact message of this trial is only acknowledged.
     fn begin_work(&mut self, job: Box<dyn Job>) {
-        let Some(mut message) = self.open(&*job) else { return self.answering.push(job.ack()) };
+        let Some(mut message) = self.open(&*job) else {
+            self.answering.push(job.ack());
+            return;
+        };
         if let Some(clock) = &self.spec.clock {
             message.due = clock.due(&message);
         }
-        let (began, is_cleared) = (clock::now(), self.jobs.clears(message.phase.into()));
+        let began = clock::now();
+        let is_cleared = self.jobs.clears(message.phase.into());
         if is_cleared && self.jobs.only_clears() {
-            self.clears_slowly =
-                began - *self.clears_since.get_or_insert(began) > clock::nanos(SLOW_CLEARING);
+            let clears_since = *self.clears_since.get_or_insert(began);
+            self.clears_slowly = began - clears_since > clock::nanos(SLOW_CLEARING);
         }
         let deliveries = job.deliveries().unwrap_or_else(|| 1 + u32::from(job.redelivered()));
         let attempt = Attempt {
@@ -296,9 +353,15 @@ impl<'a> Workers<'a> {
             self.spec.ledger.lock().check_order(&message, job.redelivered());
             self.note_delivery(&message, job.partition(), began);
         }
-        if let Some(handler) = self.jobs.handler.as_ref().filter(|_| !is_cleared) {
-            return self.begin_handling(handler, attempt, job);
+        match &self.jobs.handler {
+            Some(handler) if !is_cleared => self.begin_handling(handler, attempt, job),
+            _ => self.begin_simulated_work(attempt, work, job),
         }
+    }
+
+    /// Keeps a worker busy for the `work` that the profile gives this attempt.
+    fn begin_simulated_work(&mut self, attempt: Attempt, work: Duration, job: Box<dyn Job>) {
+        let Attempt { message, began, .. } = attempt;
         let slowdown = self.member.slowdown(self.jobs.plan_clock.planned_at(began));
         let work = clock::nanos(work.mul_f64(slowdown));
         let waited = began.saturating_sub(message.due + clock::nanos(self.jobs.settings.delay.0));
@@ -314,10 +377,11 @@ impl<'a> Workers<'a> {
     fn note_delivery(&mut self, message: &Envelope, partition: Option<u32>, now: Nanos) {
         self.spec.recorder.lock().take(message.phase.into(), message.due, now);
         let Some(route) = &self.spec.route else { return };
-        // Without a fault, nothing but a long job of another partition explains that wait.
-        let is_excuse = |of_job| of_job == partition || !self.trial.profile.has_faults();
-        let busy_until =
-            self.busy_until.filter(|(_, of_job)| is_excuse(*of_job)).map_or(0, |(until, _)| until);
+        let busy_until = match self.busy_until {
+            // With faults, a wait behind a job of another partition may be that partition's outage. Without, only the job explains it.
+            Some((until, of_job)) if of_job == partition || !self.trial.profile.has_faults() => until,
+            _ => 0,
+        };
         route.serve(partition, message.due.max(busy_until), now);
     }
 
@@ -350,6 +414,7 @@ impl<'a> Workers<'a> {
         None
     }
 
+    /// Calls the user's handler for an attempt.
     fn begin_handling(&mut self, handler: &'a Handler, attempt: Attempt, job: Box<dyn Job>) {
         let origin =
             self.trial.user_code.messages.as_ref().and_then(|messages| messages.origin(&attempt.message));
@@ -362,15 +427,16 @@ impl<'a> Workers<'a> {
         self.handling.push(Box::pin(async move { (attempt, call.await, job) }));
     }
 
-    fn end_handling(&mut self, (attempt, result, job): Handled) {
-        let (jobs, now) = (self.jobs, clock::now());
-        let (number, mut ending) = {
-            let mut tally = jobs.tally.lock();
-            (
-                tally.number_of(&attempt),
-                tally.end(&Attempt { has_failed: result.is_err(), ..attempt }, now, now),
-            )
-        };
+    /// Ends an attempt for which the handler has returned. An error that can become neither a retry nor a dead letter fails the run.
+    fn end_handling(&mut self, handled: Handled) {
+        let (attempt, result, job) = handled;
+        let jobs = self.jobs;
+        let now = clock::now();
+        let mut tally = jobs.tally.lock();
+        let number = tally.number_of(&attempt);
+        let mut ending = tally.end(&Attempt { has_failed: result.is_err(), ..attempt }, now, now);
+        drop(tally);
+
         let why_last = match ending {
             Ending::DeadLetter if jobs.handler.as_ref().is_some_and(Handler::allows_dead_letters) => None,
             Ending::DeadLetter => Some(format!("in attempt {number}, its last")),
@@ -379,7 +445,10 @@ impl<'a> Workers<'a> {
             }
             _ => None,
         };
-        if let (Err(error), Some(why), Some(handler)) = (result, why_last, &jobs.handler) {
+        if let Err(error) = result
+            && let Some(why) = why_last
+            && let Some(handler) = &jobs.handler
+        {
             handler.fail(&format!("failed a job {why}: {error}"));
             // The trial is void now, and may have no queue for dead letters.
             ending = Ending::Cleared;
@@ -387,6 +456,7 @@ impl<'a> Workers<'a> {
         self.answer(attempt.message, ending, job, now);
     }
 
+    /// Ends the simulated work that is over by `now`.
     fn end_work(&mut self, now: Nanos) {
         while let Some(first) = self.working.first_entry().filter(|first| first.key().0 <= now) {
             let ((end, _), (attempt, planned, job)) = first.remove_entry();
@@ -398,10 +468,12 @@ impl<'a> Workers<'a> {
 
     /// Records how an attempt ended, and tells the queue.
     fn answer(&mut self, message: Envelope, ending: Ending, job: Box<dyn Job>, now: Nanos) {
-        if self.working.len() + self.handling.len() + 1 >= self.jobs.settings.concurrency as usize {
+        let in_work_with_this = self.working.len() + self.handling.len() + 1;
+        if in_work_with_this >= self.jobs.settings.concurrency as usize {
             self.busy_until = Some((now, job.partition()));
         }
-        let (jobs, spec) = (self.jobs, &mut self.spec);
+        let jobs = self.jobs;
+        let spec = &self.spec;
         if matches!(ending, Ending::Duplicate | Ending::DeadLetterAgain) {
             spec.ledger.lock().duplicate(&message);
         }
@@ -414,7 +486,7 @@ impl<'a> Workers<'a> {
         if let Some(what) = unusual {
             spec.ledger.lock().trail.note(&message, what, now, job.position());
         }
-        self.answering.push(match ending {
+        let answering = match ending {
             Ending::Done | Ending::Cleared => {
                 if ending == Ending::Done {
                     spec.record_done(&message, now);
@@ -438,6 +510,11 @@ impl<'a> Workers<'a> {
                 jobs.dead_letter(job.message()).await;
                 job.ack().await
             }),
-        });
+        };
+        self.answering.push(answering);
     }
+}
+
+fn has_passed(time: Option<Nanos>, now: Nanos) -> bool {
+    time.is_some_and(|time| time <= now)
 }

@@ -11,7 +11,7 @@ use super::Records;
 use super::reading::read_all;
 use crate::client::service::{Sender, Service, unread_stage};
 
-/// Ends with `stop`. `index` is that of a named stage.
+/// Counts whose messages reach the named stage at `index`, until `stop`.
 pub(super) async fn read_stage(
     service: &Service,
     index: usize,
@@ -27,7 +27,7 @@ pub(super) async fn read_stage(
     read_all(&mut *source, stop, |arrival| {
         let mut places = arrival.places.into_iter();
         for message in arrival.messages {
-            let sender = senders.of(&message, under_way.numbers_end());
+            let sender = senders.sender_of(&message, under_way.numbers_end());
             match &sender {
                 Sender::Us(messages) => {
                     figures.ours += messages.len() as u64;
@@ -44,9 +44,12 @@ pub(super) async fn read_stage(
             }
         }
         if let Some(error) = arrival.error
-            && !std::mem::replace(&mut figures.is_unread, true)
+            && !figures.is_unread
         {
-            under_way.passing().iter_mut().for_each(|passing| passing.way.lose_trace(index));
+            figures.is_unread = true;
+            if let Some(mut passing) = under_way.passing() {
+                passing.way.lose_trace(index);
+            }
             notices.warn(unread_stage(name, error));
         }
         ControlFlow::Continue(())
@@ -62,7 +65,7 @@ pub(super) async fn read_stage(
     }
 }
 
-/// Ends with `stop`.
+/// Notes which of our messages become dead letters, until `stop`.
 pub(super) async fn read_dead_letters(
     service: &Service,
     mut source: Box<dyn Results>,
@@ -77,7 +80,7 @@ pub(super) async fn read_dead_letters(
     let mut unseen = None;
     let gap = read_all(&mut *source, stop, |arrival| {
         for message in arrival.messages {
-            match senders.of(&message, under_way.numbers_end()) {
+            match senders.sender_of(&message, under_way.numbers_end()) {
                 Sender::Us(messages) => {
                     keeps_ids = true;
                     for (producer, sequence) in messages {
@@ -89,7 +92,9 @@ pub(super) async fn read_dead_letters(
                 Sender::Unknown => figures.unidentified += 1,
             }
         }
-        unseen = unseen.take().or(arrival.error.map(ToString::to_string));
+        if unseen.is_none() {
+            unseen = arrival.error.map(ToString::to_string);
+        }
         ControlFlow::Continue(())
     })
     .await;
@@ -115,7 +120,9 @@ pub(super) async fn read_dead_letters(
     let mut records = records.borrow_mut();
     figures.ours = records.failed.len() as u64;
     // Results show by themselves which messages are done.
-    if let Some(cause) = doubt.filter(|_| config.results.is_none()) {
+    if let Some(cause) = doubt
+        && config.results.is_none()
+    {
         records.seen.gaps.push(Gap { cause, explains_missing: false });
     }
     records.seen.figures.dead_letters = Some(figures);

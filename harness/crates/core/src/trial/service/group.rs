@@ -24,7 +24,7 @@ const NO_MEMBER_NS: Nanos = 2_000_000_000;
 const STANDSTILL_NS: Nanos = 3_000_000_000;
 const PARTITIONS_NAMED_MAX: usize = 5;
 
-/// Ends with `stop`.
+/// Polls the service's group until `stop`, and records the messages that it passes. `first` is its state before the load.
 pub(super) async fn watch(
     service: &Service,
     mut groups: Groups,
@@ -57,8 +57,11 @@ pub(super) async fn watch(
             }
             let trouble = match answer {
                 Ok(state) => watcher.take(poll, &state, &mut records.borrow_mut(), now),
-                Err(_) if std::mem::replace(&mut has_failed, true) => None,
-                Err(error) => Some(format!("could not be seen for a while: {error}")),
+                Err(_) if has_failed => None,
+                Err(error) => {
+                    has_failed = true;
+                    Some(format!("could not be seen for a while: {error}"))
+                }
             };
             if let Some(words) = trouble {
                 service.notices.warn(format!("the group `{name}` {words}"));
@@ -77,12 +80,12 @@ pub(super) async fn watch(
     }
     watcher.finish(seen, &grown, ended);
     // A group that we no longer see may well move.
-    if let Some(group) = seen.figures.group.as_mut().filter(|_| is_unseen) {
+    if is_unseen && let Some(group) = &mut seen.figures.group {
         group.still_partitions.clear();
     }
 }
 
-/// With the flag that would follow it.
+/// A queue beside the one that is watched, with the flag that would follow it.
 fn unfollowed(neighbour: &Neighbour, own_group: Option<&String>) -> Unfollowed {
     let Neighbour { name, detour, group, .. } = neighbour;
     let flag = match (detour, group) {
@@ -100,6 +103,8 @@ struct Pauses {
 }
 
 impl Pauses {
+    /// The pause after an answer that took `answer_ns`, which goes by the faster of the last two.
+    ///
     /// One slow answer ends an outage. The lag is largest just then, so the next poll must not wait.
     fn after(&mut self, answer_ns: Nanos) -> Duration {
         let before_ns = std::mem::replace(&mut self.last_answer_ns, answer_ns);
@@ -134,7 +139,7 @@ impl<'a> Watcher<'a> {
         }
     }
 
-    /// Returns what to say of the group, once for each kind of trouble.
+    /// Records the answer to a poll. Returns what to say of the group, once for each kind of trouble.
     pub(in crate::trial) fn take(
         &mut self,
         poll: Poll,
@@ -148,10 +153,11 @@ impl<'a> Watcher<'a> {
         let words = self.movement.note(state, !passed.is_empty(), waiting, now);
         let surplus = state.added.map(|added| added.saturating_sub(self.under_way.sent()));
         let is_unclear = state.adds_redeliveries && surplus > Some(0);
-        self.movement.figures.of_others = surplus.filter(|_| !is_unclear);
-        self.movement.figures.further_deliveries = surplus.filter(|_| is_unclear);
+        self.movement.figures.of_others = if is_unclear { None } else { surplus };
+        self.movement.figures.further_deliveries = if is_unclear { surplus } else { None };
         // A broker moves a group beyond the messages that it removes.
-        let removed = state.deliveries.is_some_and(|count| count < self.passed_count).then(Gap::removed);
+        let has_skipped = state.deliveries.is_some_and(|count| count < self.passed_count);
+        let removed = if has_skipped { Some(Gap::removed()) } else { None };
         if self.under_way.ids.shard.of > 1 {
             self.movement.figures.deliveries = state.deliveries;
         }
@@ -166,7 +172,7 @@ impl<'a> Watcher<'a> {
         words
     }
 
-    /// `grown` has the neighbours that got messages.
+    /// Adds the group's figures and gaps to `seen`. `grown` has the neighbours that got messages.
     pub(in crate::trial) fn finish(self, seen: &mut Seen, grown: &[Neighbour], now: Nanos) {
         let Movement { mut figures, standstill_ns, before: last, .. } = self.movement;
         figures.not_passed = self.under_way.not_passed();
@@ -224,7 +230,8 @@ impl Movement {
         }
     }
 
-    /// `not_passed` counts our own messages.
+    /// Notes the state of the group. Returns a warning when it first has no member, or first stands still. `not_passed` counts our own
+    /// messages.
     fn note(&mut self, state: &GroupState, has_passed: bool, not_passed: u64, now: Nanos) -> Option<String> {
         // It may still work on the messages of others.
         let has_less_lag = state.lag.zip(self.before.lag).is_some_and(|(lag, before)| lag < before)
@@ -255,10 +262,11 @@ impl Movement {
             figures.had_no_member = true;
             return Some("has no member".to_owned());
         }
-        (now - self.moved_at >= self.standstill_ns && !was_said).then(|| {
-            let seconds = clock::seconds(self.standstill_ns);
-            format!("has not moved for {seconds:.0} s, with a lag of {lag}; it may only commit seldom")
-        })
+        if was_said || now - self.moved_at < self.standstill_ns {
+            return None;
+        }
+        let seconds = clock::seconds(self.standstill_ns);
+        Some(format!("has not moved for {seconds:.0} s, with a lag of {lag}; it may only commit seldom"))
     }
 }
 

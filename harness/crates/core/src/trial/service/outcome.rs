@@ -12,6 +12,7 @@ use crate::plan::Shard;
 use crate::profile::Profile;
 
 impl Seen {
+    /// Adds the service's figures to `trial`, with the reason if it is not verified, and the time that it needed to catch up.
     pub(in crate::trial) fn add_to(
         mut self,
         trial: &mut Trial,
@@ -41,7 +42,9 @@ impl Seen {
             trial.add_fact(Fact::Unproven(cause));
         }
         let mut has_stopped = false;
-        if let Some(results) = self.figures.results.as_mut().filter(|_| trial.delivery.lost > 0) {
+        if trial.delivery.lost > 0
+            && let Some(results) = &mut self.figures.results
+        {
             results.missing_at_end = under_way.missing_at_end();
             has_stopped = results.missing_at_end > 0;
         }
@@ -54,10 +57,12 @@ impl Seen {
         trial.take_service(self.figures);
     }
 
+    /// How many of our messages the group had not passed at the end.
     fn not_passed(&self) -> u64 {
         self.figures.group.as_ref().map_or(0, |group| group.not_passed)
     }
 
+    /// What keeps the trial from proving that the service is done with every message, if anything does.
     fn why_not_verified(
         &self,
         trial: &Trial,
@@ -88,22 +93,23 @@ impl Seen {
         }
     }
 
-    /// `load` has the first and the last due time.
+    /// Notes how long after the load the service was done, or estimates that if it was still at work. `start` and `end` are the first and
+    /// the last due time.
     fn add_catch_up(&mut self, trial: &Trial, [start, end]: [Nanos; 2], timeout: Duration) {
         if self.done == 0 {
             return;
         }
-        let after_load_s = |at: Nanos| clock::seconds(at.saturating_sub(end));
+        let last_done_s = clock::seconds(self.last_done.saturating_sub(end));
         let is_at_work = self.ended.saturating_sub(self.last_done) < 2 * clock::nanos(timeout);
         if !trial.lacks_messages() && self.not_passed() == 0 {
-            self.figures.catch_up_s = Some(after_load_s(self.last_done));
+            self.figures.catch_up_s = Some(last_done_s);
         } else if is_at_work {
             #[expect(clippy::cast_precision_loss, reason = "counts of messages")]
             let left_per_done = trial.not_received as f64 / self.done as f64;
             let worked_s = clock::seconds(self.last_done.saturating_sub(start));
-            let estimate_s = after_load_s(self.last_done) + left_per_done * worked_s;
+            let estimate_s = last_done_s + left_per_done * worked_s;
             // It has lost its pace if it should have been done by now.
-            if estimate_s > after_load_s(self.ended) {
+            if estimate_s > clock::seconds(self.ended.saturating_sub(end)) {
                 self.figures.estimated_catch_up_s = Some(estimate_s);
             }
         }

@@ -24,7 +24,7 @@ pub(super) struct Arrival<'a> {
     pub(super) error: Option<&'a QueueError>,
 }
 
-/// Ends with `stop`, or when `take` breaks. Returns what the broker's own counts show at the end.
+/// Hands each batch to `take`. Ends with `stop`, or when `take` breaks. Returns what the broker's own counts show at the end.
 pub(super) async fn read_all(
     source: &mut dyn Results,
     stop: &CancellationToken,
@@ -33,9 +33,9 @@ pub(super) async fn read_all(
     let mut batch = Vec::new();
     while let Some(received) = stop.run_until_cancelled(source.receive(&mut batch)).await {
         let error = received.as_ref().err();
-        if take(Arrival { messages: batch.drain(..), places: source.take_places(), at: clock::now(), error })
-            .is_break()
-        {
+        let arrival =
+            Arrival { messages: batch.drain(..), places: source.take_places(), at: clock::now(), error };
+        if take(arrival).is_break() {
             break;
         }
         if error.is_some() {

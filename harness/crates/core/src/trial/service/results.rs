@@ -55,7 +55,7 @@ pub(in crate::trial) struct Reader<'a> {
     found: Vec<Match>,
 }
 
-/// Ends with `stop`, or ends the trial if results come and none matches.
+/// Matches the service's results with our messages. Ends with `stop`, or ends the trial if results come and none matches.
 pub(super) async fn read(
     service: &Service,
     mut results: Box<dyn Results>,
@@ -65,7 +65,9 @@ pub(super) async fn read(
     let Some(mut reader) = Reader::new(&service.config, &service.under_way) else { return };
     let mut unseen = None;
     let gap = read_all(&mut *results, stop, |Arrival { messages, at, error, .. }| {
-        messages.for_each(|result| reader.take(&result, &mut records.borrow_mut(), at));
+        for result in messages {
+            reader.take(&result, &mut records.borrow_mut(), at);
+        }
         if let Some(error) = error {
             records.borrow().recorder.lock().windows.clock().note_unseen(at, at + clock::nanos(RETRY_PAUSE));
             if unseen.replace(Gap::unseen(error)).is_none() {
@@ -95,7 +97,7 @@ impl<'a> Reader<'a> {
             has_matched: false,
             unmatched: None,
             unmatched_count: 0,
-            repeats: (!is_done_stated).then(Repeats::default),
+            repeats: if is_done_stated { None } else { Some(Repeats::default()) },
             unexpected: BTreeMap::new(),
             unreadable: None,
             typical: Typical::default(),
@@ -103,11 +105,13 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Finds the messages whose ids a result has, and counts it for those of this shard.
     pub(in crate::trial) fn take(&mut self, result: &Message, records: &mut Records, now: Nanos) {
-        let (ids, end) = (self.under_way.ids, self.under_way.numbers_end());
+        let ids = self.under_way.ids;
+        let end = self.under_way.numbers_end();
         self.matcher.find(result, ids.end_of_all(end), &mut self.found);
         let is_unreadable = self.found.iter().any(|one| one.fit == Fit::Unreadable);
-        if self.found.is_empty() || is_unreadable && self.matcher.cannot_reach_id(result) {
+        if self.found.is_empty() || (is_unreadable && self.matcher.cannot_reach_id(result)) {
             let is_shown_already = self.unmatched.as_ref().is_some_and(|known| known.misplaced.is_some());
             if !self.has_matched && !is_shown_already && end > 0 {
                 let misplaced = locate(ids, result, end).map(|place| (place, now));
@@ -130,6 +134,11 @@ impl<'a> Reader<'a> {
             let until = repeats.decided_at(clock::nanos(self.config.timeout.0));
             self.under_way.await_further_results(until.unwrap_or(0));
         }
+        self.count_for_found(result, records, now);
+    }
+
+    /// Counts a result for each message in `found`. The last result that a message needs finishes it.
+    fn count_for_found(&mut self, result: &Message, records: &mut Records, now: Nanos) {
         let needed = self.config.results_per_message.map_or(1, NonZeroU32::get);
         for &one in &self.found {
             match self.under_way.count_result(one, needed, now) {
@@ -164,6 +173,8 @@ impl<'a> Reader<'a> {
         records.ledger.lock().receive(producer, 0, sequence, || false);
     }
 
+    /// Adds the figures and gaps of the results to `records`.
+    ///
     /// `copies` are those that the broker itself made of our messages, and `sent` is one of those messages.
     pub(in crate::trial) fn finish(self, copies: u64, sent: &Message, records: &mut Records) {
         for number in self.repeats.iter().flat_map(Repeats::late_repeats) {
@@ -178,9 +189,11 @@ impl<'a> Reader<'a> {
                 format!("`{results}` had only the broker's own copies of the run's messages, and no result");
             seen.gaps.push(Gap { cause, explains_missing: true });
         }
-        let shown = |result| show(&without_credentials_of(sent, result)).join("; ");
+
         let unreadable = self.under_way.count_awaited(|one| one.had_unreadable && !one.had_unexpected);
-        if let Some(result) = self.unreadable.filter(|_| unreadable > 0) {
+        if unreadable > 0
+            && let Some(result) = self.unreadable
+        {
             let cause = format!(
                 "the results of {unreadable} messages have no JSON, so their fields cannot be checked; name a header, or \
                  use `--match body` and `--expect body=TEXT`. One has these places: {}",
@@ -192,9 +205,9 @@ impl<'a> Reader<'a> {
             self.typical.into_result().map(|(number, result)| self.matcher.without_others(number, &result));
         seen.figures.results = Some(ResultFigures {
             copies,
-            typical_example: typical.map(shown),
+            typical_example: typical.map(|result| shown(sent, result)),
             unexpected: self.under_way.count_awaited(|one| one.had_unexpected),
-            unexpected_example: example.map(shown),
+            unexpected_example: example.map(|result| shown(sent, result)),
             incomplete: self.under_way.count_awaited(|one| one.results > 0 && !one.had_unexpected),
             differing: self.repeats.as_ref().map_or(0, |repeats| repeats.differing as u64),
             is_ambiguous: self.repeats.is_some_and(|repeats| repeats.are_usual()),
@@ -210,6 +223,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Whether results have come for so long without a match that none will match.
     fn is_hopeless(&self, now: Nanos) -> bool {
         let Some(unmatched) = &self.unmatched else { return false };
         if let Some((_, since)) = unmatched.misplaced {
@@ -238,4 +252,9 @@ impl<'a> Reader<'a> {
             self.unmatched_count, self.matcher.place
         ))
     }
+}
+
+/// A result on one line, without the credentials that `sent` had.
+fn shown(sent: &Message, result: Message) -> String {
+    show(&without_credentials_of(sent, result)).join("; ")
 }

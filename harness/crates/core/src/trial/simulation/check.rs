@@ -35,10 +35,10 @@ pub(super) struct Checked {
 }
 
 pub(super) fn run(case: &Case) -> Checked {
-    let load = Load::of(case);
+    let load = Load::for_case(case);
     let messages = queue::play(case, &load.dues(case));
     let run = load.run(case, &messages);
-    let truth = Truth::of(case, &messages);
+    let truth = Truth::from_messages(case, &messages);
     let mut check = Check { case, messages: &messages, truth, run: &run, checked: Checked::default() };
     let record = run.encode();
     let conclusion = serde_json::to_value(Conclusion::of(&Run::decode(&record))).unwrap();

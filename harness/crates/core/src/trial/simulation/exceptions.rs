@@ -112,7 +112,7 @@ fn steady(time: Range<f64>) -> Phase {
 
 /// That of the first phase.
 fn load_verdict(case: &Case) -> LoadVerdict {
-    let load = Load::of(case);
+    let load = Load::for_case(case);
     load.run(case, &queue::play(case, &load.dues(case))).subjects[0].trials[0].phases[0].load_verdict
 }
 

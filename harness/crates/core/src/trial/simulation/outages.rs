@@ -47,7 +47,7 @@ fn check_queue(seed: u64) -> Checked {
     }
     case.begins_unread = is_queue && case.phases.len() > 1 && random.random_bool(0.15);
     case.in_flight = random.random_bool(0.2).then_some(32);
-    let load = Load::of(&case);
+    let load = Load::for_case(&case);
 
     let start_s = random.random_range(0.05..0.7) * case.end_s();
     let time = start_s..f64::min(start_s + random.random_range(1.0..6.0), case.end_s() - 0.1);
@@ -119,7 +119,7 @@ struct Tally {
 }
 
 impl Tally {
-    fn of(seeds: Range<u64>, check: fn(u64) -> Checked) -> Self {
+    fn from_seeds(seeds: Range<u64>, check: fn(u64) -> Checked) -> Self {
         let mut tally = Self::default();
         for seed in seeds {
             tally.add(seed, check(seed));
@@ -185,22 +185,22 @@ impl fmt::Display for Tally {
 
 #[test]
 fn outages_of_queues_are_found_and_none_is_invented() {
-    Tally::of(chosen_seeds(QUEUE_SEEDS), check_queue).assert_few_mistakes();
+    Tally::from_seeds(chosen_seeds(QUEUE_SEEDS), check_queue).assert_few_mistakes();
 }
 
 #[test]
 fn outages_of_services_are_found_and_none_is_invented() {
-    Tally::of(chosen_seeds(SERVICE_SEEDS), service::outages::check).assert_few_mistakes();
+    Tally::from_seeds(chosen_seeds(SERVICE_SEEDS), service::outages::check).assert_few_mistakes();
 }
 
 #[test]
 #[ignore = "needs minutes"]
 fn long_check_the_same_holds_for_further_outages() {
-    Tally::of(FURTHER_SEEDS, check_queue).assert_few_mistakes();
+    Tally::from_seeds(FURTHER_SEEDS, check_queue).assert_few_mistakes();
 }
 
 #[test]
 #[ignore = "needs minutes"]
 fn long_check_the_same_holds_for_further_deployments() {
-    Tally::of(FURTHER_SEEDS, service::outages::check).assert_few_mistakes();
+    Tally::from_seeds(FURTHER_SEEDS, service::outages::check).assert_few_mistakes();
 }

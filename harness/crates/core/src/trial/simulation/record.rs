@@ -28,7 +28,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    pub(super) fn of(case: &Case) -> Self {
+    pub(super) fn for_case(case: &Case) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut spec = crate::trial::tests::spec(&case.profile(folder.path()));
         spec.seed = case.seed;

@@ -29,7 +29,7 @@ pub(super) struct Truth<'c> {
 }
 
 impl<'c> Truth<'c> {
-    pub(super) fn of(case: &'c Case, messages: &'c [Message]) -> Self {
+    pub(super) fn from_messages(case: &'c Case, messages: &'c [Message]) -> Self {
         let dues = Vec::from_iter(messages.iter().map(|message| (message.phase, message.due)));
         let taken = |served: Served| if case.subject == Subject::Jobs { served.begun } else { served.done };
         Self {

@@ -50,7 +50,7 @@ struct Marks(VecDeque<Mark>);
 
 impl Marks {
     /// The latest one that covers an offset.
-    fn of(&self, offset: u128) -> Mark {
+    fn covering(&self, offset: u128) -> Mark {
         let later = self.0.partition_point(|mark| mark.offset <= offset);
         later.checked_sub(1).map(|last| self.0[last]).unwrap_or_default()
     }
@@ -147,18 +147,18 @@ impl Partition {
         if sight != Sight::Acknowledgements || !is_step {
             return None;
         }
-        let dues = || done.iter().map(|(_, waiting)| waiting.message.due);
-        let first_due = dues().min()?;
-        let at = self.before_move_at.min(now.saturating_sub(dues().max()? - first_due));
+        let first_due = done.iter().map(|(_, waiting)| waiting.message.due).min()?;
+        let last_due = done.iter().map(|(_, waiting)| waiting.message.due).max()?;
+        let at = self.before_move_at.min(now.saturating_sub(last_due - first_due));
         Some(Mark { offset: 0, at, wait_ns: at.saturating_sub(first_due) })
     }
 
     fn passed(&self, offset: u128, waiting: &Waiting, step: Option<Mark>, now: Nanos) -> Passed {
         let Waiting { message, pending_at } = *waiting;
-        let mut known = self.positions.of(offset);
+        let mut known = self.positions.covering(offset);
         let mut unfinished_at = known.at.max(pending_at);
         if let Some(step) = step {
-            let delivery = self.deliveries.of(offset);
+            let delivery = self.deliveries.covering(offset);
             unfinished_at = unfinished_at.min(step.at).max(delivery.at);
             known = step;
         }
@@ -174,6 +174,6 @@ impl Partition {
     /// The last time at which the group is known not to have finished all that waits; `None` if nothing does.
     pub(super) fn unfinished_at(&self) -> Option<Nanos> {
         let newest = self.waiting.keys().next_back()?;
-        Some(self.moved_at.max(self.deliveries.of(*newest).at))
+        Some(self.moved_at.max(self.deliveries.covering(*newest).at))
     }
 }

@@ -108,7 +108,9 @@ impl Stages {
         is_followed: impl Fn(&OtherPartition) -> bool,
         now: Nanos,
     ) {
-        self.partitions.values_mut().for_each(|at| at.has_just_moved = false);
+        for partition in self.partitions.values_mut() {
+            partition.has_just_moved = false;
+        }
         for other in state {
             let &OtherPartition { relation, ref topic, partition, passed, end, .. } = other;
             let is_followed = other.has_grown() && is_followed(other);

@@ -30,6 +30,7 @@ struct FirstResult {
 }
 
 impl Repeats {
+    /// Notes a result for the messages with these `numbers`, and whether it differs from the first that each had.
     pub(super) fn note(&mut self, numbers: impl Iterator<Item = u64>, result: &Message, now: Nanos) {
         let mut of_result = None;
         for number in numbers.filter(|number| *number < MESSAGES_MAX) {
@@ -59,9 +60,16 @@ impl Repeats {
     }
 
     /// The message of each result that has turned out to be a repeat after all.
-    pub(super) fn late_repeats(&self) -> impl Iterator<Item = u64> {
-        let unusual = (!self.are_usual()).then_some(&self.first_results);
-        unusual.into_iter().flatten().flat_map(|(number, first)| (0..first.further).map(|_| *number))
+    pub(super) fn late_repeats(&self) -> Vec<u64> {
+        let mut numbers = Vec::new();
+        if !self.are_usual() {
+            for (&number, first) in &self.first_results {
+                for _ in 0..first.further {
+                    numbers.push(number);
+                }
+            }
+        }
+        numbers
     }
 
     /// Whether most messages had differing results.
@@ -69,10 +77,13 @@ impl Repeats {
         self.differing * 2 > self.first_results.len()
     }
 
-    /// While that is open, the time by which the other results should have come. It is at most `timeout_ns` away.
+    /// While it is open whether differing results are usual: the time by which the other results should have come.
+    /// It is at most `timeout_ns` away.
     pub(super) fn decided_at(&self, timeout_ns: Nanos) -> Option<Nanos> {
-        (self.differing > 0 && !self.are_usual())
-            .then(|| self.last_first_at + self.longest_ns.min(timeout_ns))
+        if self.differing == 0 || self.are_usual() {
+            return None;
+        }
+        Some(self.last_first_at + self.longest_ns.min(timeout_ns))
     }
 }
 

@@ -17,6 +17,7 @@ pub(super) struct Typical {
 }
 
 impl Typical {
+    /// Lets a result vote for its shape. A later one stands for all that were skipped before it.
     pub(super) fn note(&mut self, number: u64, result: &Message) {
         self.count += 1;
         let weight = match self.count {
@@ -35,7 +36,7 @@ impl Typical {
         }
     }
 
-    /// With the number of its message.
+    /// The result that has won, with the number of its message.
     pub(super) fn into_result(self) -> Option<(u64, Message)> {
         self.candidate.map(|(number, result, _)| (number, result))
     }
