@@ -225,7 +225,7 @@ async fn serve(shared: Arc<Shared>, number: u32, mut stream: OwnedReadHalf) {
             let reason = if overdue { UnknownReason::TimedOut } else { UnknownReason::Disconnected };
             // A request with no bytes written can safely go out on the next connection.
             let is_out = overdue || state.written > 0;
-            state.waiting.take_if(|_| is_out).map(|waiting| (waiting, reason))
+            if is_out { state.waiting.take().map(|waiting| (waiting, reason)) } else { None }
         };
         if let Err(error) = ended {
             tracing::debug!(%error, "connection to the gateway");
@@ -244,7 +244,7 @@ async fn serve(shared: Arc<Shared>, number: u32, mut stream: OwnedReadHalf) {
             let overdue = {
                 let mut state = connection.state.lock();
                 let is_overdue = std::mem::take(&mut state.overdue);
-                state.waiting.take_if(|_| is_overdue)
+                if is_overdue { state.waiting.take() } else { None }
             };
             if let Some(waiting) = overdue {
                 shared.settle(number, &waiting, Outcome::Rejected(RejectReason::NotSent));
@@ -282,25 +282,25 @@ async fn read_responses(shared: &Shared, number: u32, mut stream: OwnedReadHalf)
             state.waiting.take()
         };
         let waiting = waiting.ok_or_else(|| io::Error::other("a response without a request"))?;
-        let meant = GatewayResponse { status: answer.status, refused: answer.refused, body: answer.body };
+        let head = answer.head;
+        let meant = GatewayResponse { status: head.status, refused: head.refused, body: answer.body };
         let outcome = gateway_api::outcome(meant, waiting.hash, &shared.parts.ids);
         if let Outcome::Rejected(reason) = outcome {
             let body = String::from_utf8_lossy(answer.body);
-            let words = format_args!("the gateway answered {}: {body}", answer.status);
+            let words = format_args!("the gateway answered {}: {body}", head.status);
             shared.parts.counters.rejections.lock().note_rejection(reason, &words);
         }
-        let (length, close) = (answer.length, answer.close);
-        if length != buffer.len() {
+        if answer.length() != buffer.len() {
             shared.settle(number, &waiting, outcome);
             return Err(io::Error::other("more than one response to one request"));
         }
         buffer.clear();
-        if close {
+        if head.close {
             // The server is closing the connection, so the next request must not be written to it.
             connection.state.lock().stream = None;
         }
         shared.settle(number, &waiting, outcome);
-        if close {
+        if head.close {
             return Ok(());
         }
     }

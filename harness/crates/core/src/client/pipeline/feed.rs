@@ -11,6 +11,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf as _, BytesMut};
+use hyper::StatusCode;
 use queuebench_queue::message::{Message, MessageId};
 use queuebench_queue::{AckError, Delivery, SubscribeError, Subscriber};
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWriteExt as _, ReadBuf};
@@ -141,19 +142,20 @@ impl Feed {
         );
         stream.write_all(request.as_bytes()).await?;
         let mut buffer = BytesMut::with_capacity(READ_BYTES);
-        let end = loop {
-            if let Some(at) = buffer.windows(4).position(|window| window == b"\r\n\r\n") {
-                break at + 4;
+        let head = loop {
+            let parsed = response::parse_head(&buffer);
+            if let Some(head) = parsed.map_err(|error| io::Error::other(format!("{address}: {error}")))? {
+                break head;
             }
             if stream.read_buf(&mut buffer).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         };
-        if !buffer.starts_with(b"HTTP/1.1 101 ") {
+        if head.status != StatusCode::SWITCHING_PROTOCOLS.as_u16() {
             let line = buffer[..].split(|byte| *byte == b'\r').next().unwrap_or_default();
             return Err(io::Error::other(format!("{address}: {}", String::from_utf8_lossy(line))));
         }
-        buffer.advance(end);
+        buffer.advance(head.length);
         Ok(Self { stream, buffer })
     }
 
