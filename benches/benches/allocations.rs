@@ -77,7 +77,8 @@ async fn show(what: &str, message: impl Fn() -> Message) -> Result<(), Box<dyn s
             subscriber.recv().await?.ack().await?;
         }
     }
-    let each = |counter: &AtomicU64| counter.load(Ordering::Relaxed) / MESSAGES;
-    println!("{what}: {} allocations and {} bytes a message", each(&CALLS), each(&BYTES));
+    let calls = CALLS.load(Ordering::Relaxed) / MESSAGES;
+    let bytes = BYTES.load(Ordering::Relaxed) / MESSAGES;
+    println!("{what}: {calls} allocations and {bytes} bytes a message");
     Ok(())
 }

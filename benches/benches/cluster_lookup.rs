@@ -18,8 +18,8 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use queuebench_benches::RESAMPLES;
 use queuebench_cluster::{Assignment, Node, Topology, TopologyCell};
 
-fn topology(version: u64, partitions: u32) -> Topology {
-    let node = |number: u32| Node {
+fn node(number: u32) -> Node {
+    Node {
         id: format!("node-{number}").parse().expect("a plain id"),
         ip: format!("10.0.0.{number}:8080"),
         port: 0,
@@ -27,7 +27,10 @@ fn topology(version: u64, partitions: u32) -> Topology {
         status: "active".to_owned(),
         services: BTreeMap::new(),
         advertise_addr: None,
-    };
+    }
+}
+
+fn topology(version: u64, partitions: u32) -> Topology {
     let nodes: Vec<_> = (1..=7).map(|number| Arc::new(node(number))).collect();
     let ids: Vec<_> = nodes.iter().map(|node| node.id.clone()).collect();
     Topology::new(version, nodes, Assignment::compute(partitions, 3, &ids).map(Arc::new))

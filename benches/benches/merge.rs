@@ -35,7 +35,8 @@ fn main() -> Result {
 }
 
 fn table() -> Result {
-    let (folder, program) = (Path::new(env!("CARGO_TARGET_TMPDIR")).join("merge"), std::env::current_exe()?);
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("merge");
+    let program = std::env::current_exe()?;
     assert!(Command::new(&program).arg("--sample").arg(&folder).stdout(Stdio::null()).status()?.success());
     println!("shards  messages  files, MB  seconds  ms a shard  peak memory, MB");
     for of in [8, 16, 32, 64] {
@@ -54,15 +55,19 @@ fn sample(folder: &Path) -> Result {
 
 /// Writes a copy of the result in `sample` with the ledger of `shard`, and returns its folder.
 fn generate(sample: &Path, shard: Shard) -> Result<PathBuf> {
-    let (all, mut ledger) = (shard.of * CLIENTS, Ledger::default());
+    let all = shard.of * CLIENTS;
+    let mut ledger = Ledger::default();
     for client in shard.index * CLIENTS..(shard.index + 1) * CLIENTS {
         let mut producer = ProducerLedger::default();
         producer.set_attempted(MESSAGES_PER_PRODUCER);
-        (0..MESSAGES_PER_PRODUCER).for_each(|sequence| producer.acknowledge(sequence));
+        for sequence in 0..MESSAGES_PER_PRODUCER {
+            producer.acknowledge(sequence);
+        }
         ledger.producers.insert(client, producer);
 
         // Each round of `all` messages is dealt to the consumers, beginning at a random one.
-        let (mut consumer, round) = (ConsumerLedger::new(0, all, 1), u64::from(all));
+        let mut consumer = ConsumerLedger::new(0, all, 1);
+        let round = u64::from(all);
         for sender in 0..all {
             for first in (0..MESSAGES_PER_PRODUCER).step_by(all.into()) {
                 let sequence = first + (mix(sender.into(), first) % round + u64::from(client)) % round;
@@ -74,7 +79,8 @@ fn generate(sample: &Path, shard: Shard) -> Result<PathBuf> {
         ledger.consumers.push(consumer);
     }
     let (mut result, histograms) = shard::read(sample)?;
-    (result.shard, result.record.ledger) = (shard, ledger);
+    result.shard = shard;
+    result.record.ledger = ledger;
     let folder = sample.join(shard.index.to_string());
     shard::write(&folder, &result, &histograms)?;
     Ok(folder)
@@ -83,14 +89,19 @@ fn generate(sample: &Path, shard: Shard) -> Result<PathBuf> {
 fn measure(folders: &[PathBuf]) -> Result {
     let begun = Instant::now();
     let delivery = queuebench::internal::merge::merge(folders)?.0.record.trial.delivery;
-    let (seconds, shards) = (begun.elapsed().as_secs_f64(), folders.len() as u64);
+    let seconds = begun.elapsed().as_secs_f64();
+    let shards = folders.len() as u64;
     let messages = shards * u64::from(CLIENTS) * MESSAGES_PER_PRODUCER;
     assert_eq!((delivery.received, delivery.lost, delivery.duplicated), (messages, 0, 0));
 
-    let size = |folder: &PathBuf| Ok(folder.join(shard::RECORD_FILE).metadata()?.len());
-    let files_mb = folders.iter().map(size).sum::<Result<u64>>()? / 1_000_000;
+    let mut file_bytes = 0;
+    for folder in folders {
+        file_bytes += folder.join(shard::RECORD_FILE).metadata()?.len();
+    }
+    let files_mb = file_bytes / 1_000_000;
     let peak_bytes = queuebench_os::process::own_peak_bytes().ok_or("the peak of memory is unknown")?;
-    let (each_ms, peak_mb) = (seconds * 1e3 / shards as f64, peak_bytes / 1_000_000);
+    let each_ms = seconds * 1e3 / shards as f64;
+    let peak_mb = peak_bytes / 1_000_000;
     println!("{shards:6}  {messages:8}  {files_mb:9}  {seconds:7.2}  {each_ms:10.0}  {peak_mb:15}");
     Ok(())
 }

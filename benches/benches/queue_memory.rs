@@ -94,11 +94,15 @@ fn pair(c: &mut Criterion) {
     group.finish();
 }
 
+/// Reads every word of the item.
+fn read(item: &Item) -> u64 {
+    item.iter().fold(0, |sum, word| sum ^ word)
+}
+
 /// Writes and reads every word of the item, and hides nothing from the compiler.
 fn in_one_loop(c: &mut Criterion) {
     let mut group = c.benchmark_group("queue::memory/in_one_loop");
     group.throughput(Throughput::Elements(1));
-    let read = |item: &Item| item.iter().fold(0, |sum, word| sum ^ word);
 
     let (sender, receiver) = kanal::bounded::<Item>(CAPACITY);
     let mut number = 0;

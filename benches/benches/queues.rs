@@ -49,29 +49,30 @@ struct Subject {
     servers: Vec<Running>,
 }
 
+/// The settings of a temporary queue. `None` if there is no such backend.
+fn fresh_config(backend: &str, address: &str) -> Option<QueueConfig> {
+    let spec = QueueSpec::new("bench", address);
+    QueueConfig::fresh(backend, &QueueSpec { in_flight: BATCH, durability: Durability::ProcessCrash, ..spec })
+}
+
 impl Subject {
     async fn start(backend: &str) -> Result<Self> {
-        let (kind, mut servers) = (backend.parse::<Backend>()?, Vec::new());
+        let kind: Backend = backend.parse()?;
+        let mut servers = Vec::new();
         for &server in kind.servers() {
             servers.push(
                 start(server, StartOptions { external: None, ..StartOptions::from_env(server) }).await?,
             );
         }
-        let fresh = |backend, address| {
-            let spec = QueueSpec::new("bench", address);
-            QueueConfig::fresh(
-                backend,
-                &QueueSpec { in_flight: BATCH, durability: Durability::ProcessCrash, ..spec },
-            )
-        };
         let config = if kind == Backend::Composite {
-            let children = servers.iter().filter_map(|it| fresh(it.backend().name(), it.address())).collect();
+            let children =
+                servers.iter().filter_map(|it| fresh_config(it.backend().name(), it.address())).collect();
             QueueConfig::Composite(CompositeConfig {
                 max_in_flight: BATCH.try_into()?,
                 ..CompositeConfig::new(children)
             })
         } else {
-            fresh(backend, servers.first().map_or("", Running::address)).ok_or("no such backend")?
+            fresh_config(backend, servers.first().map_or("", Running::address)).ok_or("no such backend")?
         };
         let queue = config.open().await?;
         let options = SubscribeOptions {
@@ -89,7 +90,8 @@ impl Subject {
 
     /// Publishes `count` messages of 256 B until all are acknowledged, then consumes and acknowledges them.
     async fn cycle(&mut self, count: usize) -> Result<[Duration; 2]> {
-        let (mut sent, mut deliveries) = (Vec::with_capacity(count), Vec::with_capacity(count.min(PREFETCH)));
+        let mut sent = Vec::with_capacity(count);
+        let mut deliveries = Vec::with_capacity(count.min(PREFETCH));
         let begin = Instant::now();
         for _ in 0..count {
             sent.push(self.producer.publish(Message::new(Bytes::from_static(&[7; 256]))).await?);
@@ -97,7 +99,8 @@ impl Subject {
         for outcome in sent {
             assert_eq!(outcome.await, Outcome::Acknowledged);
         }
-        let (published, mut left) = (Instant::now(), count);
+        let published = Instant::now();
+        let mut left = count;
         while left > 0 {
             left -= self.subscriber.recv_batch(left.min(PREFETCH), &mut deliveries).await?;
             for delivery in deliveries.drain(..) {

@@ -115,7 +115,9 @@ fn append(c: &mut Criterion) {
         bare.sync().expect("a disk that works");
         // Add an entry's header and encoding overhead, so that both write the same number of bytes.
         let bytes = vec![7; usize::try_from(batch).expect("a small batch") * (VALUE_BYTES + 50)];
-        let (mut at, mut by_log, mut by_hand) = (0, Duration::ZERO, Duration::ZERO);
+        let mut at = 0;
+        let mut by_log = Duration::ZERO;
+        let mut by_hand = Duration::ZERO;
         group.throughput(Throughput::Elements(batch));
         group.bench_function(BenchmarkId::from_parameter(batch), |b| {
             b.iter_custom(|rounds| {

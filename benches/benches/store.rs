@@ -39,17 +39,21 @@ fn run() -> Result<()> {
         Criterion::default().nresamples(RESAMPLES).sample_size(20).warm_up_time(Duration::from_secs(1));
     let mut criterion = criterion.measurement_time(Duration::from_secs(3)).configure_from_args();
     let is_needed = ["store/put", "store/get"].iter().any(|name| Flags::read().runs(name));
-    let store = is_needed.then(|| runtime.block_on(start())).transpose()?;
-    let client = || &store.as_ref().expect("criterion has the same filter").1;
+    let store = if is_needed { Some(runtime.block_on(start())?) } else { None };
+    let client = store.as_ref().map(|(_, client)| client);
 
     let mut group = criterion.benchmark_group("store");
     group.sampling_mode(SamplingMode::Flat).throughput(Throughput::Elements(1));
     group.bench_function("put", |bencher| {
-        bencher.iter(|| runtime.block_on(client().put(KEY, VALUE.clone())).expect("the store takes a put"));
+        let client = client.expect("criterion has the same filter");
+        bencher.iter(|| runtime.block_on(client.put(KEY, VALUE.clone())).expect("the store takes a put"));
     });
     group.bench_function("get", |bencher| {
-        let get = || runtime.block_on(client().get(KEY, false)).expect("the store answers");
-        bencher.iter(|| get().expect("the key exists"));
+        let client = client.expect("criterion has the same filter");
+        bencher.iter(|| {
+            let found = runtime.block_on(client.get(KEY, false)).expect("the store answers");
+            found.expect("the key exists")
+        });
     });
     group.finish();
     if let Some((cluster, _)) = store {

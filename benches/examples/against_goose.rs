@@ -21,6 +21,7 @@ use axum::routing::get;
 use goose::GooseAttack;
 use goose::config::GooseConfiguration;
 use goose::goose::{GooseUser, Scenario, Transaction, TransactionResult};
+use goose::metrics::GooseRequestMetricTimingData;
 use goose::transaction;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -58,7 +59,7 @@ async fn main() -> Result<()> {
             let url = format!("http://127.0.0.1:{}/", port.parse::<u16>()?);
             let figures = match *generator {
                 "queuebench" => ours(&url, seconds.parse()?).await?,
-                mitigation => Box::pin(of_goose(&url, seconds.parse()?, mitigation)).await?,
+                mitigation => Box::pin(run_goose(&url, seconds.parse()?, mitigation)).await?,
             };
             println!("{}", serde_json::to_string(&figures)?);
             Ok(())
@@ -79,35 +80,39 @@ async fn compare(seconds: u16, rounds: u8) -> Result<()> {
     println!("| generator | requests | p95, ms | p99, ms | CPU µs a request |\n|---|--:|--:|--:|--:|");
     println!("| arithmetic | | 150 | 190 | |");
     for (generator, figures) in GENERATORS.into_iter().zip(&all) {
-        let median = |figure: fn(&Figures) -> f64| {
-            let mut values: Vec<f64> = figures.iter().map(figure).collect();
-            values.sort_by(f64::total_cmp);
-            values[values.len() / 2]
-        };
         let prefix = if generator == GENERATORS[0] { "" } else { "goose, mitigation " };
         println!(
             "| {prefix}{generator} | {:.0} | {:.1} | {:.1} | {:.0} |",
-            median(|figures| figures.requests),
-            median(|figures| figures.p95_ms),
-            median(|figures| figures.p99_ms),
-            median(|figures| figures.cpu_us_per_request),
+            median(figures, |round| round.requests),
+            median(figures, |round| round.p95_ms),
+            median(figures, |round| round.p99_ms),
+            median(figures, |round| round.cpu_us_per_request),
         );
     }
     Ok(())
 }
 
+fn median(rounds: &[Figures], figure: fn(&Figures) -> f64) -> f64 {
+    let mut values: Vec<f64> = rounds.iter().map(figure).collect();
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
+/// Returns at once, unless this is the first part of a second since `began`.
+async fn wait_for_end_of_stall(began: Instant) {
+    let into_second = Duration::new(0, began.elapsed().subsec_nanos());
+    if let Some(rest) = STALL.checked_sub(into_second) {
+        sleep(rest).await;
+    }
+}
+
 /// Serves on loopback until the program ends, and returns the port.
 async fn serve() -> Result<u16> {
     let began = Instant::now();
-    let answer = move || async move {
-        let into_second = Duration::new(0, began.elapsed().subsec_nanos());
-        if let Some(rest) = STALL.checked_sub(into_second) {
-            sleep(rest).await;
-        }
-    };
+    let router = Router::new().route("/", get(move || wait_for_end_of_stall(began)));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();
-    tokio::spawn(axum::serve(listener, Router::new().route("/", get(answer))).into_future());
+    tokio::spawn(axum::serve(listener, router).into_future());
     Ok(port)
 }
 
@@ -123,23 +128,22 @@ async fn generate(generator: &str, port: u16, seconds: u16) -> Result<Figures> {
 async fn ours(url: &str, seconds: u16) -> Result<Figures> {
     let client = Client::builder(TokioExecutor::new()).build_http::<Body>();
     let uri: axum::http::Uri = url.parse()?;
-    let request = move |_| {
+    let test = LoadTest::new("against-goose").operation("hyper", move |_| {
         let response = client.get(uri.clone());
         async move {
             let status = response.await?.status();
             ensure!(status.is_success(), "{status}");
             Ok(())
         }
-    };
-    let test = LoadTest::new("against-goose").operation("hyper", request);
+    });
     let report = test.rate(RATE).duration(format!("{seconds}s")).trials(1).run().await?;
     ensure!(report.passed(), "{report}");
     let subject = &report.subjects()[0];
     let (p95, p99) = subject.p95.zip(subject.p99).context("nothing was measured")?;
-    Figures::of(subject.acknowledged, p95, p99)
+    Figures::with_cpu_so_far(subject.acknowledged, p95, p99)
 }
 
-async fn of_goose(url: &str, seconds: u16, mitigation: &str) -> Result<Figures> {
+async fn run_goose(url: &str, seconds: u16, mitigation: &str) -> Result<Figures> {
     let plan = format!("{USERS},1;{USERS},{seconds};0,0");
     let configuration = GooseConfiguration::parse_args_default(&[
         "--host",
@@ -163,15 +167,22 @@ async fn of_goose(url: &str, seconds: u16, mitigation: &str) -> Result<Figures> 
     let request = metrics.requests.values().next().context("goose made no request")?;
     ensure!(request.fail_count == 0, "{} requests failed", request.fail_count);
     let times = request.coordinated_omission_data.as_ref().unwrap_or(&request.raw_data);
-    let percentile = |percent: usize| {
-        let mut counted = 0;
-        let bucket = times.times_us.iter().find(|(_, count)| {
-            counted += **count;
-            counted * 100 >= times.counter * percent
-        });
-        Duration::from_micros(bucket.map_or(0, |(us, _)| *us))
-    };
-    Figures::of(request.raw_data.counter.try_into()?, percentile(95), percentile(99))
+    Figures::with_cpu_so_far(
+        request.raw_data.counter.try_into()?,
+        percentile(times, 95),
+        percentile(times, 99),
+    )
+}
+
+fn percentile(times: &GooseRequestMetricTimingData, percent: usize) -> Duration {
+    let mut counted = 0;
+    for (time_us, count) in &times.times_us {
+        counted += count;
+        if counted * 100 >= times.counter * percent {
+            return Duration::from_micros(*time_us);
+        }
+    }
+    Duration::ZERO
 }
 
 async fn ask(user: &mut GooseUser) -> TransactionResult {
@@ -179,8 +190,8 @@ async fn ask(user: &mut GooseUser) -> TransactionResult {
 }
 
 impl Figures {
-    /// With the CPU time of this process so far.
-    fn of(requests: u64, p95: Duration, p99: Duration) -> Result<Self> {
+    /// Adds the CPU time of this whole process.
+    fn with_cpu_so_far(requests: u64, p95: Duration, p99: Duration) -> Result<Self> {
         let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime))?;
         let requests = f64::from(u32::try_from(requests)?);
         Ok(Self {

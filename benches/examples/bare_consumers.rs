@@ -32,7 +32,8 @@ impl Redis {
 
     /// The strings of one reply, none of which has a line break.
     async fn reply(&mut self) -> Result<Vec<String>> {
-        let (mut strings, mut lines_left) = (Vec::new(), 1);
+        let mut strings = Vec::new();
+        let mut lines_left = 1;
         while lines_left > 0 {
             let mut line = String::new();
             ensure!(self.0.read_line(&mut line).await? > 0 && !line.starts_with('-'), "Redis says: {line}");
@@ -62,7 +63,8 @@ async fn consume(
     let read = format!("XREADGROUP GROUP {group} {name} COUNT 1000 BLOCK 0 STREAMS {STREAM} >");
     redis.send(&read).await?;
     loop {
-        let (reply, now) = (redis.reply().await?, start.elapsed().as_micros());
+        let reply = redis.reply().await?;
+        let now = start.elapsed().as_micros();
         let mut ack = format!("XACK {STREAM} {group}");
         for entry in reply[1..].chunks(3) {
             latencies.borrow_mut().push(now - entry[1].parse::<u128>()?);
@@ -73,7 +75,8 @@ async fn consume(
 }
 
 async fn measure(address: &str, [groups, consumers, rate, seconds]: [u32; 4]) -> Result<u128> {
-    let (start, latencies) = (Instant::now(), Rc::new(RefCell::new(Vec::new())));
+    let start = Instant::now();
+    let latencies = Rc::new(RefCell::new(Vec::new()));
     let mut producer = Redis::connect(address).await?;
     producer.call(&format!("DEL {STREAM}")).await?;
     for group in 0..groups {
@@ -83,7 +86,8 @@ async fn measure(address: &str, [groups, consumers, rate, seconds]: [u32; 4]) ->
         }
     }
     tokio::time::sleep(Duration::from_millis(200)).await;
-    let (mut due, payload) = (tokio::time::interval(Duration::from_secs(1) / rate), "x".repeat(256));
+    let mut due = tokio::time::interval(Duration::from_secs(1) / rate);
+    let payload = "x".repeat(256);
     for _ in 0..rate * seconds {
         due.tick().await;
         producer.call(&format!("XADD {STREAM} * {} {payload}", start.elapsed().as_micros())).await?;

@@ -36,7 +36,8 @@ fn main() {
     }
     for (name, mut rates) in QUEUES.iter().zip(rates) {
         rates.sort_by(f64::total_cmp);
-        let (low, high) = (rates[0], rates[PROCESSES - 1]);
+        let low = rates[0];
+        let high = rates[PROCESSES - 1];
         println!("{name:12} {:8.2} {low:8.2} {high:8.2}", rates[PROCESSES / 2]);
     }
 }
@@ -93,6 +94,13 @@ fn memory(acknowledge: Acknowledge) -> f64 {
     )
 }
 
+/// Sends or receives one thread's share of the messages.
+fn repeat_for_one_thread(mut step: impl FnMut() -> bool) {
+    for _ in 0..MESSAGES / THREADS {
+        assert!(step(), "it is open");
+    }
+}
+
 fn pass<S, R>(mut sender: impl FnMut() -> S, mut receiver: impl FnMut() -> R) -> f64
 where
     S: FnMut() -> bool + Send,
@@ -101,10 +109,10 @@ where
     let started = Instant::now();
     std::thread::scope(|scope| {
         for _ in 0..THREADS {
-            let mut send = sender();
-            scope.spawn(move || (0..MESSAGES / THREADS).for_each(|_| assert!(send(), "it is open")));
-            let mut receive = receiver();
-            scope.spawn(move || (0..MESSAGES / THREADS).for_each(|_| assert!(receive(), "it is open")));
+            let send = sender();
+            scope.spawn(move || repeat_for_one_thread(send));
+            let receive = receiver();
+            scope.spawn(move || repeat_for_one_thread(receive));
         }
     });
     MESSAGES as f64 / started.elapsed().as_secs_f64() / 1e6

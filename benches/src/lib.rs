@@ -30,5 +30,9 @@ pub fn print_page() {
     let home =
         std::env::var_os("CRITERION_HOME").map_or_else(|| target_folder().join("criterion"), PathBuf::from);
     pages.push(home.join("report/index.html"));
-    pages.iter().filter(|page| page.is_file()).for_each(|page| println!("report: {}", page.display()));
+    for page in pages {
+        if page.is_file() {
+            println!("report: {}", page.display());
+        }
+    }
 }

@@ -32,11 +32,10 @@ impl Bench {
             let ours = self.ours(C::NAME, &load)?;
             // A longer backlog drains more slowly, so the tool gets as long a one as we had.
             let messages = ours.messages.next_multiple_of(BATCH);
-            let ns_a_message = |seconds: f64| seconds * 1e9 / f64::from(messages);
             let before_s = children_cpu_s()?;
             let [published, drained] =
                 theirs(self, size, messages)?.map(|seconds| f64::from(messages) / seconds);
-            let tool_ns = ns_a_message(children_cpu_s()? - before_s);
+            let tool_ns = ns_a_message(children_cpu_s()? - before_s, messages);
             publish.push(ours.publish_per_s, published);
             drain.push(ours.drain_per_s, drained);
             cpu.push(ours.cpu_us_per_message * 1e3, tool_ns);
@@ -46,7 +45,7 @@ impl Bench {
                 size,
                 [messages / BATCH, BATCH].map(|it| it as usize),
             )?;
-            client.push(ns_a_message(own_cpu_s()? - before_s), tool_ns);
+            client.push(ns_a_message(own_cpu_s()? - before_s, messages), tool_ns);
         }
         publish.print("publish, /s");
         drain.print("drain, /s");
@@ -57,8 +56,7 @@ impl Bench {
 
     pub(super) fn redis(&self, size: usize, messages: u32) -> Times {
         let url = format!("redis://{}", self.address);
-        let run = |program, words: &str| timed(tool(program).args(["-u", &url]).args(words.split(' ')));
-        run("redis-cli", "XGROUP CREATE against g 0 MKSTREAM")?;
+        redis_tool("redis-cli", &url, "XGROUP CREATE against g 0 MKSTREAM")?;
         let add = format!(
             "-q -c 1 -P {BATCH} -n {messages} XADD against {EPOCH_MS}-* payload {}",
             "x".repeat(size)
@@ -66,42 +64,33 @@ impl Bench {
         let read =
             format!("-q -c 1 -n {} XREADGROUP GROUP g c COUNT {BATCH} STREAMS against >", messages / BATCH);
         let acks = self.scratch.join("acks");
-        let ack = |first| {
-            (first..first + BATCH).fold(
-                format!("*{}\r\n$4\r\nXACK\r\n$7\r\nagainst\r\n$1\r\ng\r\n", BATCH + 3),
-                |command, number| {
-                    let id = format!("{EPOCH_MS}-{number}");
-                    command + &format!("${}\r\n{id}\r\n", id.len())
-                },
-            )
-        };
-        std::fs::write(&acks, (0..messages).step_by(BATCH as usize).map(ack).collect::<String>())?;
-        let mut times = [run("redis-benchmark", &add)?, run("redis-benchmark", &read)?];
-        times[1] += timed(tool("redis-cli").args(["-u", &url, "--pipe"]).stdin(std::fs::File::open(acks)?))?;
-        run("redis-cli", "DEL against").map(|_| times)
+        std::fs::write(&acks, (0..messages).step_by(BATCH as usize).map(xack_command).collect::<String>())?;
+        let published = redis_tool("redis-benchmark", &url, &add)?;
+        let received = redis_tool("redis-benchmark", &url, &read)?;
+        let acknowledged =
+            timed(tool("redis-cli").args(["-u", &url, "--pipe"]).stdin(std::fs::File::open(acks)?))?;
+        redis_tool("redis-cli", &url, "DEL against")?;
+        Ok([published, received + acknowledged])
     }
 
     /// PerfTest's own rates leave out the start of Java; its CPU time includes it.
     pub(super) fn rabbitmq(&self, size: usize, messages: u32) -> Times {
-        let seconds = |words: String, rate: &str| {
-            let shared = format!(
-                "com.rabbitmq.perf.PerfTest --uri amqp://{} --queue against --quorum-queue",
-                self.address
-            );
-            let printed = output_of(tool("java").args(format!("{shared} {words}").split(' ')))?;
-            let after = printed.split(rate).nth(1).and_then(|tail| tail.split_whitespace().next());
-            Ok::<_, BoxError>(f64::from(messages) / after.ok_or("PerfTest printed no rate")?.parse::<f64>()?)
-        };
-        Ok([
-            seconds(
-                format!("--consumers 0 --confirm {BATCH} --size {size} --pmessages {messages}"),
-                "sending rate avg:",
-            )?,
-            seconds(
-                format!("--producers 0 --qos 4096 --multi-ack-every {BATCH} --cmessages {messages}"),
-                "receiving rate avg:",
-            )?,
-        ])
+        let publish = format!("--consumers 0 --confirm {BATCH} --size {size} --pmessages {messages}");
+        let drain = format!("--producers 0 --qos 4096 --multi-ack-every {BATCH} --cmessages {messages}");
+        let published_per_s = self.perf_test_rate(&publish, "sending rate avg:")?;
+        let drained_per_s = self.perf_test_rate(&drain, "receiving rate avg:")?;
+        Ok([f64::from(messages) / published_per_s, f64::from(messages) / drained_per_s])
+    }
+
+    /// Runs PerfTest, and returns the number that it prints after `label`.
+    fn perf_test_rate(&self, words: &str, label: &str) -> Result<f64, BoxError> {
+        let shared = format!(
+            "com.rabbitmq.perf.PerfTest --uri amqp://{} --queue against --quorum-queue",
+            self.address
+        );
+        let printed = output_of(tool("java").args(format!("{shared} {words}").split(' ')))?;
+        let after = printed.split(label).nth(1).and_then(|tail| tail.split_whitespace().next());
+        Ok(after.ok_or("PerfTest printed no rate")?.parse()?)
     }
 
     pub(super) fn rabbitmq_go(&self, size: usize, messages: u32) -> Times {
@@ -113,40 +102,77 @@ impl Bench {
 
     pub(super) fn postgres(&self, size: usize, messages: u32) -> Times {
         let url = format!("postgres://postgres@{}/postgres", self.address);
-        let sql = |statement: &str| timed(tool("psql").args([&url, "-c", statement]));
-        let array = |name: &str, item: &str| format!("-D{name}={{{}}}", vec![item; BATCH as usize].join(","));
-        let bench = |script: &str| {
-            let file = self.scratch.join("script.sql");
-            std::fs::write(&file, script)?;
-            let variables =
-                [array("payloads", &"x".repeat(size)), array("empty", "\"\""), format!("-Dbatch={BATCH}")];
-            timed(
-                tool("pgbench")
-                    .env("PGOPTIONS", "-c enable_seqscan=off -c enable_bitmapscan=off")
-                    .args(["-n", "-Mprepared", &format!("-t{}", messages / BATCH), "-f"])
-                    .arg(file)
-                    .args(variables)
-                    .arg(&url),
-            )
-        };
-        sql("CREATE TABLE against (seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, \
+        psql(
+            &url,
+            "CREATE TABLE against (seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, \
              taken_until timestamptz NOT NULL DEFAULT '-infinity', attempts integer NOT NULL DEFAULT 0, \
              done boolean NOT NULL DEFAULT false, \
              key bytea NOT NULL, id text NOT NULL, headers bytea NOT NULL, payload bytea NOT NULL) \
-             WITH (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0)")?;
-        let published = bench(
+             WITH (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0)",
+        )?;
+        let published = self.pgbench(
+&url, size, messages,
             "WITH added AS (INSERT INTO against (payload, key, id, headers) \
              SELECT * FROM unnest(:payloads ::bytea[], :empty ::bytea[], :empty ::text[], :empty ::bytea[]) RETURNING 1) \
              SELECT pg_notify('against', '') FROM added LIMIT 1;",
         )?;
-        let drained = bench(
+        let drained = self.pgbench(
+&url, size, messages,
             "UPDATE against SET taken_until = clock_timestamp() + interval '30 s', attempts = attempts + 1 \
              WHERE seq = ANY (ARRAY(SELECT seq FROM against WHERE NOT done AND taken_until < clock_timestamp() \
              ORDER BY seq LIMIT :batch FOR UPDATE SKIP LOCKED)) RETURNING seq, attempts, key, id, headers, payload \\aset\n\
              DELETE FROM against WHERE seq = ANY (ARRAY(SELECT generate_series(:seq ::bigint - :batch + 1, :seq)));",
         )?;
-        sql("DROP TABLE against").map(|_| [published, drained])
+        psql(&url, "DROP TABLE against")?;
+        Ok([published, drained])
     }
+
+    /// The seconds that `script` takes for all messages. Each run of it handles one batch.
+    fn pgbench(&self, url: &str, size: usize, messages: u32, script: &str) -> Result<f64, BoxError> {
+        let file = self.scratch.join("script.sql");
+        std::fs::write(&file, script)?;
+        let variables = [
+            array_variable("payloads", &"x".repeat(size)),
+            array_variable("empty", "\"\""),
+            format!("-Dbatch={BATCH}"),
+        ];
+        timed(
+            tool("pgbench")
+                .env("PGOPTIONS", "-c enable_seqscan=off -c enable_bitmapscan=off")
+                .args(["-n", "-Mprepared", &format!("-t{}", messages / BATCH), "-f"])
+                .arg(file)
+                .args(variables)
+                .arg(url),
+        )
+    }
+}
+
+fn ns_a_message(seconds: f64, messages: u32) -> f64 {
+    seconds * 1e9 / f64::from(messages)
+}
+
+/// The seconds that one of Redis's programs takes.
+fn redis_tool(program: &str, url: &str, words: &str) -> Result<f64, BoxError> {
+    timed(tool(program).args(["-u", url]).args(words.split(' ')))
+}
+
+/// The encoded command that acknowledges the batch which begins with message `first`.
+fn xack_command(first: u32) -> String {
+    let mut command = format!("*{}\r\n$4\r\nXACK\r\n$7\r\nagainst\r\n$1\r\ng\r\n", BATCH + 3);
+    for number in first..first + BATCH {
+        let id = format!("{EPOCH_MS}-{number}");
+        command += &format!("${}\r\n{id}\r\n", id.len());
+    }
+    command
+}
+
+fn psql(url: &str, statement: &str) -> Result<(), BoxError> {
+    output_of(tool("psql").args([url, "-c", statement])).map(drop)
+}
+
+/// The argument that gives pgbench an array with `item` for each message of a batch.
+fn array_variable(name: &str, item: &str) -> String {
+    format!("-D{name}={{{}}}", vec![item; BATCH as usize].join(","))
 }
 
 fn timed(command: &mut std::process::Command) -> Result<f64, BoxError> {

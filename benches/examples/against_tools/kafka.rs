@@ -31,7 +31,9 @@ impl Bench {
             }
             self.kafka_topic(&topic, "--delete")?;
             if round < WARM_UP_ROUNDS {
-                [&mut large, &mut default, &mut consume].into_iter().for_each(|row| row.0.clear());
+                for row in [&mut large, &mut default, &mut consume] {
+                    row.0.clear();
+                }
             }
         }
         large.print(&format!("publish {size} B, batch 1 MiB, /s"));

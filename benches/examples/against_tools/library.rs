@@ -53,7 +53,8 @@ async fn load(queue: &impl Queue, size: usize, batches: usize, batch: usize) -> 
         SubscribeOptions { group: GROUP.into(), prefetch: batch, acknowledge: Acknowledge::Explicit };
     let mut subscriber = queue.subscriber(options).await?;
     // A message that was not stored leaves this loop waiting, so the deadline fails the round.
-    let (mut left, mut deliveries) = (batches * batch, Vec::new());
+    let mut left = batches * batch;
+    let mut deliveries = Vec::new();
     while left > 0 {
         left = left.saturating_sub(subscriber.recv_batch(batch, &mut deliveries).await?);
         if Delivery::ack_all(&mut deliveries).await > 0 {

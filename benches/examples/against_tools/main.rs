@@ -35,8 +35,8 @@ fn main() -> Result<(), BoxError> {
     let mut arguments = std::env::args().skip(1);
     let case = arguments.next().ok_or(usage)?;
     let address = arguments.next().ok_or(usage)?;
-    let mut number = |default| arguments.next().map_or(Ok(default), |text| text.parse().map_err(|_| usage));
-    let (rounds, size) = (number(5)?, number(100)?);
+    let rounds = number_or(arguments.next(), 5).ok_or(usage)?;
+    let size = number_or(arguments.next(), 100).ok_or(usage)?;
     let bench = Bench { address, rounds, scratch: scratch()? };
     println!("{:<34} {:>12} {:>12} {:>6}  rounds (ours/tool)", "medians", "ours", "tool", "ratio");
     let result = match case.as_str() {
@@ -53,6 +53,14 @@ fn main() -> Result<(), BoxError> {
     };
     std::fs::remove_dir_all(&bench.scratch)?;
     result
+}
+
+/// `None` if the argument is there and no number.
+fn number_or(argument: Option<String>, default: usize) -> Option<usize> {
+    match argument {
+        Some(text) => text.parse().ok(),
+        None => Some(default),
+    }
 }
 
 fn scratch() -> Result<PathBuf, BoxError> {
@@ -97,14 +105,15 @@ impl Bench {
     /// The figures of a [`profile`].
     fn ours(&self, system: &str, profile: &str) -> Result<Ours, BoxError> {
         let trial = self.trial(system, profile)?;
-        let phase = |name: &str| trial.phases.iter().find(|phase| phase.name == name);
-        let publish = phase("publish").ok_or("no phase `publish`")?;
+        let publish =
+            trial.phases.iter().find(|phase| phase.name == "publish").ok_or("no phase `publish`")?;
+        let single = trial.phases.iter().find(|phase| phase.name == "single").ok_or("no phase `single`")?;
         Ok(Ours {
             messages: trial.delivery.acknowledged.try_into()?,
             publish_per_s: publish.achieved_per_s,
             cpu_us_per_message: trial.resources.harness.cpu_us_per_message,
             drain_per_s: trial.backlog.as_ref().ok_or("no backlog")?.drain_per_s,
-            one_at_a_time_p90_us: phase("single").ok_or("no phase `single`")?.service_us.p90,
+            one_at_a_time_p90_us: single.service_us.p90,
         })
     }
 }
@@ -170,12 +179,11 @@ fn tool(program: &str) -> Command {
 /// What a program printed, if it succeeded.
 fn output_of(command: &mut Command) -> Result<String, BoxError> {
     let output = command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
-        let printed = text(&output.stdout) + &text(&output.stderr);
         return Err(format!("{command:?}: {}\n{printed}", output.status).into());
     }
-    Ok(text(&output.stdout) + &text(&output.stderr))
+    Ok(printed.into_owned())
 }
 
 fn own_cpu_s() -> Result<f64, BoxError> {
@@ -196,14 +204,17 @@ impl Row {
         self.0.push([ours, tool]);
     }
 
+    fn median(&self, value: fn(&[f64; 2]) -> f64) -> f64 {
+        median(self.0.iter().map(value).collect())
+    }
+
     fn print(&self, what: &str) {
-        let median_of = |value: fn(&[f64; 2]) -> f64| median(self.0.iter().map(value).collect());
         let rounds: Vec<String> = self.0.iter().map(|[ours, tool]| format!("{ours:.0}/{tool:.0}")).collect();
         println!(
             "{what:<34} {:>12.0} {:>12.0} {:>6.2}  {}",
-            median_of(|pair| pair[0]),
-            median_of(|pair| pair[1]),
-            median_of(|pair| pair[0] / pair[1]),
+            self.median(|[ours, _]| *ours),
+            self.median(|[_, tool]| *tool),
+            self.median(|[ours, tool]| ours / tool),
             rounds.join(" ")
         );
     }

@@ -23,15 +23,18 @@ impl Bench {
     /// Publishes to a stream without consumers, then drains it.
     pub(super) fn nats(&self, size: usize) -> Result<(), BoxError> {
         let [mut publish, mut with_ids, mut consume, mut sync] = [(); 4].map(|()| Row::default());
-        let rate_of = |words: &str| nats_rate(&self.nats_bench(words, MESSAGES, size)?);
         for _ in 0..self.rounds {
             let plain = self.ours("nats", &nats_profile(size, "none"))?;
             let named = self.ours("nats", &nats_profile(size, "unique"))?;
             self.fresh_stream()?;
-            publish.push(plain.publish_per_s, rate_of("pub async against --batch 500")?);
-            consume.push(plain.drain_per_s, rate_of("consume --batch 500 --acks explicit")?);
+            publish.push(plain.publish_per_s, self.nats_bench_rate("pub async against --batch 500", size)?);
+            consume
+                .push(plain.drain_per_s, self.nats_bench_rate("consume --batch 500 --acks explicit", size)?);
             self.fresh_stream()?;
-            with_ids.push(named.publish_per_s, rate_of("pub async against --batch 500 --dedup")?);
+            with_ids.push(
+                named.publish_per_s,
+                self.nats_bench_rate("pub async against --batch 500 --dedup", size)?,
+            );
             self.fresh_stream()?;
             let single = self.nats_bench("pub sync against", 10_000, size)?;
             sync.push(plain.one_at_a_time_p90_us, nats_p90_us(&single)?);
@@ -57,8 +60,7 @@ impl Bench {
                 });
                 // The tool gives no sign when its consumers are ready.
                 std::thread::sleep(Duration::from_millis(500));
-                let published =
-                    nats_rate(&self.nats_bench("pub async against --batch 500", MESSAGES, size)?)?;
+                let published = self.nats_bench_rate("pub async against --batch 500", size)?;
                 let end = Instant::now();
                 consumers.join().map_err(|_| "the consumers' thread panicked")??;
                 Ok::<_, BoxError>(f64::from(MESSAGES) / published + end.elapsed().as_secs_f64())
@@ -86,6 +88,10 @@ impl Bench {
         self.nats_tool(&format!(
             "bench js {words} --stream AGAINST --msgs {messages} --size {size} --no-progress"
         ))
+    }
+
+    fn nats_bench_rate(&self, words: &str, size: usize) -> Result<f64, BoxError> {
+        nats_rate(&self.nats_bench(words, MESSAGES, size)?)
     }
 
     pub(super) fn nats_tool(&self, words: &str) -> Result<String, BoxError> {

@@ -11,6 +11,13 @@ const NATS_PER_S: u32 = 20_000;
 /// How long we publish, and a tool's short run. Its long one takes twice as long.
 const SECONDS: u32 = 5;
 
+/// The CPU time that `tool` takes to publish so many messages.
+fn tool_cpu_s(tool: &impl Fn(u32) -> Result<String, BoxError>, messages: u32) -> Result<f64, BoxError> {
+    let before_s = children_cpu_s()?;
+    tool(messages)?;
+    Ok(children_cpu_s()? - before_s)
+}
+
 impl Bench {
     pub(super) fn kafka_paced(&self, size: usize) -> Result<(), BoxError> {
         let topic = format!("against-tools-paced-{}", std::process::id());
@@ -48,17 +55,13 @@ impl Bench {
                       {{ name = 'drain', model = 'open', rate = '10/s', duration = '1s' }}]"
         );
         let messages = per_s * SECONDS;
-        let cpu_s = |messages| {
-            let before_s = children_cpu_s()?;
-            tool(messages)?;
-            Ok::<_, BoxError>(children_cpu_s()? - before_s)
-        };
         let mut cpu = Row::default();
         for _ in 0..self.rounds {
             let ours = self.trial(system, &profile)?;
             let ours_us = ours.phases.first().and_then(|phase| phase.extra.get("harness_cpu_us")?.as_f64());
-            let tool_s = cpu_s(2 * messages)? - cpu_s(messages)?;
-            let [ours_ns, tool_ns] = [ours_us.ok_or("no CPU time")? * 1e3, tool_s * 1e9];
+            let tool_s = tool_cpu_s(&tool, 2 * messages)? - tool_cpu_s(&tool, messages)?;
+            let ours_ns = ours_us.ok_or("no CPU time")? * 1e3;
+            let tool_ns = tool_s * 1e9;
             cpu.push(ours_ns / f64::from(messages), tool_ns / f64::from(messages));
         }
         cpu.print(&format!("CPU at {per_s}/s, ns a message"));

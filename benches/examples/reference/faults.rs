@@ -51,17 +51,22 @@ pub(crate) fn measure(server: SocketAddr) -> Result<Vec<FaultCost>> {
     let queue = Arc::new(runtime.block_on(Driven::<Reference>::connect(Reference::at(server)))?);
     let mut trial = trial::run(&queue, &plan, &spec, &Default::default(), &mut |_| {})?.trial;
 
-    let fault = |step: &Step| Fault {
-        kind: "pause".to_owned(),
-        target: spec.subject.clone(),
-        start_s: step.period().start.as_secs_f64(),
-        end_s: Some(step.period().end.as_secs_f64()),
-    };
-    trial.faults = faults().map(fault).collect();
+    trial.faults = faults()
+        .map(|step| Fault {
+            kind: "pause".to_owned(),
+            target: spec.subject.clone(),
+            start_s: step.period().start.as_secs_f64(),
+            end_s: Some(step.period().end.as_secs_f64()),
+        })
+        .collect();
     trial.edit(measure_faults);
     let costs = trial.decode().fault_costs;
     ensure!(costs.len() == faults().count(), "the load ended before the script");
     Ok(costs)
+}
+
+fn cell_in_ms(ours_s: Option<f64>, truth_s: f64) -> String {
+    format!("{:.0} ({:.0})", ours_s.unwrap_or(f64::NAN) * 1e3, truth_s * 1e3)
 }
 
 /// Each cell has our figure, and the truth in brackets.
@@ -91,18 +96,15 @@ pub(crate) fn print_table(costs: &[FaultCost]) {
         };
         let sides = cost.publishing.into_iter().chain(cost.delivering);
         let worst = sides.max_by(|a, b| a.length_s.total_cmp(&b.length_s)).unwrap_or_default();
-        let cell = |ours_s: Option<f64>, truth_s: f64| {
-            format!("{:.0} ({:.0})", ours_s.unwrap_or(f64::NAN) * 1e3, truth_s * 1e3)
-        };
         println!(
             "| {what} for {:.0} ms{after} | {} | {:.0} ({:.0}) | {} ({hit:.0}) | {} | {} |",
             length_s * 1e3,
-            cell(Some(cost.outage_s()), outage_s),
+            cell_in_ms(Some(cost.outage_s()), outage_s),
             worst.load_share * 100.0,
             share * 100.0,
             cost.hit.total(),
-            cell(cost.longest_delay_s, delay_s),
-            cell(cost.recovered_at_s.map(|at_s| at_s - period.start.as_secs_f64()), recovery_s),
+            cell_in_ms(cost.longest_delay_s, delay_s),
+            cell_in_ms(cost.recovered_at_s.map(|at_s| at_s - period.start.as_secs_f64()), recovery_s),
         );
     }
 }
