@@ -2,13 +2,13 @@
 //!
 //! This crate defines them itself, so that an openraft upgrade cannot change what is stored or sent. Their fields
 //! and names are part of format 1 of the log, of snapshots and of the peer protocol, and are fixed within that format.
-//! Older releases must be able to ignore any new field.
+//! A member of the previous release must be able to ignore any new field.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, de::Error as _};
 
@@ -94,7 +94,7 @@ pub(crate) struct SnapshotMetaRepr {
 pub(crate) struct VoteRequestRepr {
     vote: VoteRepr,
     last_log_id: Option<LogIdRepr>,
-    #[serde(default)]
+    /// Whether the leader has told the candidate to take over. Voters then do not wait for that leader's lease to end.
     leadership_transfer: bool,
 }
 
@@ -105,12 +105,11 @@ pub(crate) struct VoteResponseRepr {
     last_log_id: Option<LogIdRepr>,
 }
 
-#[derive(Serialize, Deserialize)]
-pub(crate) enum AppendAnswerRepr {
-    Success,
-    PartialSuccess(Option<LogIdRepr>),
+/// Why a peer refuses the request in a heartbeat's frame. The sender knows which entry a conflict is about.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum HeartbeatRefusal {
     Conflict,
-    HigherVote(VoteRepr),
+    HigherVote(#[serde(with = "crate::json_repr")] Vote),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -238,14 +237,26 @@ impl JsonRepr for VoteRequest<Types> {
         VoteRequestRepr {
             vote: self.vote.repr(),
             last_log_id: self.last_log_id.repr(),
-            leadership_transfer: self.leadership_transfer,
+            leadership_transfer: self.leadership_transfer_from.is_some(),
         }
     }
 
     fn from_repr(repr: VoteRequestRepr) -> Result<Self, String> {
-        let request = Self::new(Vote::from_repr(repr.vote)?, Option::from_repr(repr.last_log_id)?);
-        Ok(Self { leadership_transfer: repr.leadership_transfer, ..request })
+        let mut request = Self::new(Vote::from_repr(repr.vote)?, Option::from_repr(repr.last_log_id)?);
+        if repr.leadership_transfer {
+            request.leadership_transfer_from = request.last_log_id.map(transferring_leader);
+        }
+        Ok(request)
     }
+}
+
+/// The vote of the leader that has told a candidate to take over, given the candidate's last entry.
+///
+/// The message has only a flag, but a voter may end the lease of that one leader alone: a delayed request must not depose a
+/// later leader, which serves reads under its own lease. A leader begins its term with an entry, and its successor
+/// stands only once it has the leader's whole log. So the successor's last entry is always one of that leader.
+fn transferring_leader(last_log_id: LogId) -> Vote {
+    Vote { leader_id: last_log_id.leader_id, committed: true }
 }
 
 impl JsonRepr for VoteResponse<Types> {
@@ -264,41 +275,22 @@ impl JsonRepr for VoteResponse<Types> {
     }
 }
 
-impl JsonRepr for AppendEntriesResponse<Types> {
-    type Repr = AppendAnswerRepr;
-
-    fn repr(&self) -> AppendAnswerRepr {
-        match self {
-            Self::Success => AppendAnswerRepr::Success,
-            Self::PartialSuccess(last) => AppendAnswerRepr::PartialSuccess(last.repr()),
-            Self::Conflict => AppendAnswerRepr::Conflict,
-            Self::HigherVote(vote) => AppendAnswerRepr::HigherVote(vote.repr()),
-        }
-    }
-
-    fn from_repr(repr: AppendAnswerRepr) -> Result<Self, String> {
-        Ok(match repr {
-            AppendAnswerRepr::Success => Self::Success,
-            AppendAnswerRepr::PartialSuccess(last) => Self::PartialSuccess(Option::from_repr(last)?),
-            AppendAnswerRepr::Conflict => Self::Conflict,
-            AppendAnswerRepr::HigherVote(vote) => Self::HigherVote(Vote::from_repr(vote)?),
-        })
-    }
-}
-
-impl JsonRepr for StreamAppendError<Types> {
+/// openraft's hint about a conflict is not sent. Without it, the leader finds the end of the peer's log by bisection.
+impl JsonRepr for AppendError<Types> {
     type Repr = AppendErrorRepr;
 
     fn repr(&self) -> AppendErrorRepr {
         match self {
-            Self::Conflict(log_id) => AppendErrorRepr::Conflict(log_id.repr()),
+            Self::Conflict { log_id, hint: _ } => AppendErrorRepr::Conflict(log_id.repr()),
             Self::HigherVote(vote) => AppendErrorRepr::HigherVote(vote.repr()),
         }
     }
 
     fn from_repr(repr: AppendErrorRepr) -> Result<Self, String> {
         Ok(match repr {
-            AppendErrorRepr::Conflict(log_id) => Self::Conflict(LogId::from_repr(log_id)?),
+            AppendErrorRepr::Conflict(log_id) => {
+                Self::Conflict { log_id: LogId::from_repr(log_id)?, hint: None }
+            }
             AppendErrorRepr::HigherVote(vote) => Self::HigherVote(Vote::from_repr(vote)?),
         })
     }
@@ -381,7 +373,7 @@ mod tests {
         assert_eq!(from_json::<T>(json.as_bytes()).unwrap(), *value);
     }
 
-    /// Compares exact bytes, because members of the first release read and write the same JSON.
+    /// Compares exact bytes, because members of the previous release read and write the same JSON.
     #[test]
     fn format_1_stays_as_it_is() {
         let log_id = LogId { leader_id: LeaderId { term: 3, node_id: 7 }, index: 9 };
@@ -416,12 +408,28 @@ mod tests {
             &VoteResponse::<Types>::new(vote, None, true),
             &format!(r#"{{"vote":{vote_json},"vote_granted":true,"last_log_id":null}}"#),
         );
-        is_written(&AppendEntriesResponse::<Types>::Conflict, r#""Conflict""#);
         is_written(
-            &AppendEntriesResponse::<Types>::HigherVote(vote),
-            &format!(r#"{{"HigherVote":{vote_json}}}"#),
+            &VoteRequest::<Types> {
+                vote: Vote::new(4, 8),
+                last_log_id: Some(log_id),
+                leadership_transfer_from: Some(vote),
+            },
+            &format!(
+                r#"{{"vote":{{"leader_id":{{"term":4,"node_id":8}},"committed":false}},"last_log_id":{id},"leadership_transfer":true}}"#
+            ),
         );
-        is_written(&StreamAppendError::<Types>::Conflict(log_id), &format!(r#"{{"Conflict":{id}}}"#));
+        for (refusal, json) in [
+            (HeartbeatRefusal::Conflict, r#""Conflict""#.to_owned()),
+            (HeartbeatRefusal::HigherVote(vote), format!(r#"{{"HigherVote":{vote_json}}}"#)),
+        ] {
+            assert_eq!(serde_json::to_string(&refusal).unwrap(), json);
+            assert_eq!(serde_json::from_str::<HeartbeatRefusal>(&json).unwrap(), refusal);
+        }
+        is_written(&AppendError::<Types>::HigherVote(vote), &format!(r#"{{"HigherVote":{vote_json}}}"#));
+        is_written(
+            &AppendError::<Types>::Conflict { log_id, hint: None },
+            &format!(r#"{{"Conflict":{id}}}"#),
+        );
         is_written(&SnapshotResponse::<Types>::new(vote), &format!(r#"{{"vote":{vote_json}}}"#));
         is_written(
             &TransferLeaderRequest::<Types>::new(vote, 4, Some(log_id)),

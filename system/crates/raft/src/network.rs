@@ -26,10 +26,10 @@ use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt as _, future::BoxF
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::{RPCOption, stream_append_sequential},
+    network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
@@ -38,13 +38,14 @@ use parking_lot::Mutex;
 use super::{
     codec,
     identity::Identity,
-    json_repr::{self, JsonRepr},
+    json_repr::{self, HeartbeatRefusal, JsonRepr},
     snapshot::SnapshotFile,
     timing::Timing,
-    types::{NodeId, Peer, Types, Vote},
+    types::{LogId, NodeId, Peer, Types, Vote},
 };
 use appends::Appends;
 use commit_notify::CommitNotify;
+use connector::within;
 use heartbeats::Heartbeats;
 use laggards::Laggards;
 use link::PeerLink;
@@ -236,30 +237,29 @@ impl RaftNetworkV2<Types> for PeerClient {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         if self.network.are_heartbeats_paused.load(Ordering::Relaxed) {
             return Err(unreachable(
                 &std::io::Error::other("this leader has no majority, and pauses").into(),
             )
             .into());
         }
-        self.heartbeats.send(&rpc, option.soft_ttl()).await.map_err(|e| unreachable(&e).into())
+        // openraft sends the next heartbeat only after this call has returned.
+        let answer = within(option.hard_ttl(), self.heartbeats.send(&rpc, option.soft_ttl())).await;
+        answer.flatten().map_err(|error| unreachable(&error).into())
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
             let mut input = input.fuse();
-            // After an error, openraft pauses before it yields the first request.
+            // openraft holds the first request back while this leader has no majority.
             let first = tokio::select! {
                 biased;
                 first = input.next() => first,
@@ -269,7 +269,8 @@ impl RaftNetworkV2<Types> for PeerClient {
             let second = input.next().now_or_never();
             if first.entries.is_empty() && matches!(second, Some(None)) {
                 // A heartbeat, or a confirmation for reads.
-                return stream_append_sequential(self, futures_util::stream::iter([first]), option).await;
+                let answer = self.append_entries(first, option).await;
+                return Ok(futures_util::stream::iter([answer]).boxed());
             }
             let term = first.vote.leader_id.term;
             let begun = [Some(first), second.flatten()].into_iter().flatten();
@@ -325,18 +326,45 @@ impl RaftNetworkV2<Types> for PeerClient {
 }
 
 /// Success is by far the most frequent answer: it is empty.
-pub(crate) fn encode_heartbeat_answer(answer: &AppendEntriesResponse<Types>) -> Result<Bytes, WireError> {
-    match answer {
-        AppendEntriesResponse::Success => Ok(Bytes::new()),
-        answer => Ok(json_repr::to_json(answer)?.into()),
+pub(crate) fn encode_heartbeat_answer(answer: &AppendResult<Types>) -> Result<Bytes, WireError> {
+    let refusal = match answer {
+        Ok(_) => return Ok(Bytes::new()),
+        Err(AppendError::Conflict { .. }) => HeartbeatRefusal::Conflict,
+        Err(AppendError::HigherVote(vote)) => HeartbeatRefusal::HigherVote(*vote),
+    };
+    Ok(serde_json::to_vec(&refusal)?.into())
+}
+
+/// The entries of a request, which the answer in a heartbeat's frame does not repeat.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct EntryRange {
+    /// The entry before the first one that is sent.
+    previous: Option<LogId>,
+    /// The last entry that is sent, or `previous` if there is none.
+    last: Option<LogId>,
+}
+
+impl EntryRange {
+    fn in_request(request: &AppendEntriesRequest<Types>) -> Self {
+        let last = request.entries.last().map(|entry| entry.log_id);
+        Self { previous: request.prev_log_id, last: last.or(request.prev_log_id) }
     }
 }
 
-fn decode_heartbeat_answer(payload: &Bytes) -> Result<AppendEntriesResponse<Types>, WireError> {
-    if payload.is_empty() { Ok(AppendEntriesResponse::Success) } else { Ok(json_repr::from_json(payload)?) }
+fn decode_heartbeat_answer(payload: &Bytes, sent: EntryRange) -> Result<AppendResult<Types>, WireError> {
+    if payload.is_empty() {
+        return Ok(Ok(sent.last));
+    }
+    match serde_json::from_slice(payload)? {
+        HeartbeatRefusal::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
+        HeartbeatRefusal::Conflict => match sent.previous {
+            Some(log_id) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            None => Err(WireError::Refused("a conflict before the first entry".into())),
+        },
+    }
 }
 
-pub(crate) fn encode_append_answer(answer: &StreamAppendResult<Types>) -> Result<Vec<u8>, WireError> {
+pub(crate) fn encode_append_answer(answer: &AppendResult<Types>) -> Result<Vec<u8>, WireError> {
     let mut out = Vec::with_capacity(32);
     match answer {
         Ok(matched) => {
@@ -351,7 +379,7 @@ pub(crate) fn encode_append_answer(answer: &StreamAppendResult<Types>) -> Result
     Ok(out)
 }
 
-fn decode_append_answer(mut payload: Bytes) -> Result<StreamAppendResult<Types>, WireError> {
+fn decode_append_answer(mut payload: Bytes) -> Result<AppendResult<Types>, WireError> {
     if !payload.has_remaining() {
         return Err(WireError::Closed);
     }

@@ -51,7 +51,9 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = openraft::impls::Vote<LeaderId>;
-    type Payload = openraft::EntryPayload<Command, NodeId, Peer>;
+    type Membership = openraft::Membership<NodeId, Peer>;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Peer>;
+    type Payload = openraft::EntryPayload<Command, Self::Membership>;
     type Entry = alias::DefaultEntryOf<Self>;
     type AsyncRuntime = TokioRuntime;
     type Responder<T>
@@ -70,7 +72,7 @@ pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, NodeId>
 pub(crate) type LogId = alias::LogIdOf<Types>;
 pub(crate) type Vote = alias::VoteOf<Types>;
 pub(crate) type Entry = alias::EntryOf<Types>;
-pub(crate) type Payload = openraft::EntryPayload<Command, NodeId, Peer>;
-pub(crate) type Membership = openraft::Membership<NodeId, Peer>;
+pub(crate) type Payload = alias::PayloadOf<Types>;
+pub(crate) type Membership = alias::MembershipOf<Types>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;

@@ -7,12 +7,12 @@
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream::BoxStream};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    Links, Network,
+    EntryRange, Links, Network,
     commit_notify::CommitNotify,
     decode_append_answer, decode_heartbeat_answer, overlap,
     quorum_acks::BootInstant,
@@ -30,7 +30,7 @@ pub(super) type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
 
 /// A peer's answer to entries.
 pub(super) struct Answer {
-    pub(super) result: StreamAppendResult<Types>,
+    pub(super) result: AppendResult<Types>,
     /// When the request was sent.
     sent: BootInstant,
     promise: Duration,
@@ -56,10 +56,10 @@ impl<'a> Appends<'a> {
     pub(super) fn send(
         self,
         requests: Requests,
-    ) -> impl Stream<Item = Result<StreamAppendResult<Types>, WireError>> + 'a {
+    ) -> impl Stream<Item = Result<AppendResult<Types>, WireError>> + 'a {
         futures_util::stream::try_unfold((self, Stage::First(requests)), async |(this, stage)| {
             let Some((answer, stage)) = this.next(stage).await? else { return Ok(None) };
-            if !matches!(answer.result, Err(StreamAppendError::HigherVote(_))) {
+            if !matches!(answer.result, Err(AppendError::HigherVote(_))) {
                 this.network.quorum_acks.note(this.target, this.term, answer.sent, answer.promise);
             }
             Ok(Some((answer.result, (this, stage))))
@@ -102,8 +102,7 @@ impl<'a> Appends<'a> {
         codec::put_append(&mut frame, &request).map_err(io::Error::from)?;
         let sent = BootInstant::now();
         let reply = self.links.data.transfer(FrameKind::Heartbeat, frame.into(), self.silence()).await?;
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        let result = decode_heartbeat_answer(&reply.payload)?.into_stream_result(request.prev_log_id, last);
+        let result = decode_heartbeat_answer(&reply.payload, EntryRange::in_request(&request))?;
         Ok(Answer { result, sent, promise: reply.promise })
     }
 
@@ -193,18 +192,24 @@ impl AppendResponses {
         self.reader.flow.time_left(bytes, waiting_since.max(sent).elapsed(), self.silence)
     }
 
+    /// Whether the requests have ended, and each has its answer.
+    fn is_complete(&self) -> bool {
+        self.sender.is_finished() && self.sent.lock().is_empty()
+    }
+
     async fn next(&mut self) -> Result<Option<Answer>, WireError> {
         let began = BootInstant::now();
         loop {
             let left = self.time_left(began);
             let frame = match tokio::time::timeout(left, self.reader.next()).await {
                 Ok(frame) => frame?,
+                // openraft reads a stream to its end, and a peer that is cut off never closes the connection.
+                Err(_) if self.is_complete() => return Ok(None),
                 Err(_) if self.time_left(began).is_zero() => return Err(WireError::Silent),
                 Err(_) => continue,
             };
             let Some(frame) = frame else {
-                let all = self.sender.is_finished() && self.sent.lock().is_empty();
-                return if all { Ok(None) } else { Err(WireError::Closed) };
+                return if self.is_complete() { Ok(None) } else { Err(WireError::Closed) };
             };
             let sent = self.sent.lock().pop_front();
             let (sent, _) = sent.ok_or_else(|| WireError::Refused("an answer to nothing".into()))?;

@@ -1,10 +1,14 @@
 //! The entry point of the fuzz target `peer_frames`.
 
 use futures_util::FutureExt as _;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use super::wire::{Connection, FrameKind, Greeting, Hello};
-use crate::{codec, json_repr::from_json, types::Types};
+use crate::{
+    codec,
+    json_repr::{HeartbeatRefusal, from_json},
+    types::Types,
+};
 
 /// Cuts `input` into frames and decodes each by its kind.
 pub fn receive(input: &[u8]) {
@@ -18,7 +22,7 @@ pub fn receive(input: &[u8]) {
             FrameKind::Transfer => from_json::<TransferLeaderRequest<Types>>(&payload).is_ok(),
             FrameKind::Answer => {
                 from_json::<VoteResponse<Types>>(&payload).is_ok()
-                    || from_json::<AppendEntriesResponse<Types>>(&payload).is_ok()
+                    || serde_json::from_slice::<HeartbeatRefusal>(&payload).is_ok()
                     || super::decode_append_answer(payload).is_ok()
             }
             _ => codec::get_entry(payload).is_ok(),

@@ -4,8 +4,8 @@
 //! a majority answers requests sent after a read began, no other leader was elected before the read. So the send time
 //! of the *request* counts, and each response must be matched to exactly one request.
 //!
-//! openraft also tracks these times, but (as of 0.10.0-alpha.37) matches a response to a request by its last log id. A
-//! late response then counts for a later request with the same last log id, and confirms reads that began after it.
+//! openraft also tracks these times, but reads cannot rely on them. It gets late responses in place of newer ones
+//! (`heartbeats`), its clock stops while the machine is suspended, and it takes every follower's lease to be as long as its own.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

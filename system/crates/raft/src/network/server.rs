@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use openraft::{raft::AppendEntriesResponse, type_config::alias::SnapshotOf};
+use openraft::{raft::AppendError, type_config::alias::SnapshotOf};
 use serde::Serialize;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -335,7 +335,7 @@ impl PeerServer {
                     self.wait_for_room(&request.entries, &receipts).await?;
                 }
                 let answer = self.raft.append_entries(request).await.map_err(|e| refused(&e))?;
-                if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                if !matches!(answer, Err(AppendError::HigherVote(_))) {
                     self.liveness.beat();
                 }
                 encode_heartbeat_answer(&answer)

@@ -118,15 +118,14 @@ impl NodeConfig {
             quorum_loss_probe_interval: Some(lease.saturating_mul(PAUSE_TIMEOUTS.into())),
             install_snapshot_timeout: 120_000,
             max_payload_entries: 4096,
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries.max(1)),
             // `disk_keeper` cuts the log.
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.snapshot_entries.saturating_mul(2).max(5000),
             enable_pre_vote: Some(true),
             // Elections are enabled once the other members were asked whether this node has lost data.
             enable_elect: false,
-            // The followers alone can form the majority for a commit. After a power loss the leader may then lack
-            // entries that it acknowledged, and only an election detects that.
+            // A restarted leader would call an election at once, before it has asked whether it lost data.
             enable_leader_restore: Some(false),
             ..Config::default()
         };

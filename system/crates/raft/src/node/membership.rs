@@ -330,10 +330,11 @@ impl<M: Machine> Node<M> {
         let change = async {
             loop {
                 let changed = self.raft.change_membership(change.clone(), false).await;
-                if !lacks_quorum(&changed) {
+                if !lacks_quorum(&changed) && !is_too_early(&changed) {
                     return changed;
                 }
-                // Raft refuses an entry while the majority is late, also the second one of a change.
+                // Raft refuses an entry while the majority is late, also the second one of a change. It also refuses one
+                // until a new leader has committed its first entry.
                 tokio::time::sleep(self.election_timeout / 10).await;
             }
         };
@@ -388,6 +389,14 @@ impl<M: Machine> Node<M> {
         self.liveness.beat();
         Ok(())
     }
+}
+
+/// Whether a leader refused a change because it has not committed an entry of its own term yet.
+fn is_too_early<T>(changed: &Result<T, RaftError<Types, ClientWriteError<Types>>>) -> bool {
+    let Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) = changed else {
+        return false;
+    };
+    matches!(error, ChangeMembershipError::UncommittedLeaderLog(_))
 }
 
 pub(super) fn contains(metrics: &RaftMetrics<Types>, node: NodeId) -> bool {

@@ -250,7 +250,7 @@ impl ReadRounds {
         let (read, _) = confirmed.map_err(|error| ReadError::NoLeader(error.to_string()))?;
         // A leader's read index is never older than the first entry of its term.
         let (index, term) = (read.log_id().index, read.log_id().leader_id.term);
-        // openraft may have counted a late response for a newer request, so check the quorum again.
+        // openraft may have been given a late response for a newer heartbeat, so check the quorum again.
         let members = self.raft.metrics().borrow_watched().membership_config.clone();
         quorum_acks.by_majority(own, term, members.membership(), since).await;
         let appended = self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);

@@ -116,8 +116,8 @@ impl<M: Machine> Node<M> {
         let (forced, snapshot) = (config.force_new_cluster, replica.last_applied());
         force_new_cluster::force_once(forced, &mut log, snapshot, &identity, &config.url).await?;
         if log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != identity.node()) {
-            // Just before the restart, this node may have granted that leader a lease, on which reads depend. Raft does
-            // not persist leases, so wait until it has expired. The last process may have had a longer timeout.
+            // Just before the restart, this node may have granted that leader a lease, on which reads depend. openraft
+            // renews it for this process's timeout, but the last process may have had a longer one. So wait until it has expired.
             let promised = lease.max(identity.recorded_promise());
             tokio::time::sleep(promised.saturating_sub(began.elapsed())).await;
         }

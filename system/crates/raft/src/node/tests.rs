@@ -289,7 +289,7 @@ async fn a_member_keeps_its_promise_across_a_restart_with_a_shorter_timeout() {
     let heartbeat =
         crate::codec::AppendRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
     connect(&node).await;
-    node.raft.append_entries(heartbeat).await.unwrap();
+    node.raft.append_entries(heartbeat).await.unwrap().unwrap();
     stop(node).await;
 
     let time_to_start = async || {
