@@ -9,7 +9,7 @@ use super::{
 };
 use queuebench_raft::node::{NoRoom, WriteError};
 
-/// Begins the reason of a rejection for lack of disk space. Members of 0.1.8 could not decode a new variant.
+/// Begins the reason of a rejection for lack of disk space. Members of 0.1.9 send and expect it in this form.
 const NO_ROOM: &str = "no space: ";
 
 /// A node failed to start.

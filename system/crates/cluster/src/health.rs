@@ -104,8 +104,7 @@ pub type Seen = ProbeHistory;
 pub struct Report {
     /// The reporting member.
     pub observer: NodeId,
-    /// The observer's Raft id, or 0 if not given. Another machine may have taken over its node id.
-    #[serde(default)]
+    /// The observer's Raft id. Another machine may have taken over its node id.
     pub raft_id: u64,
     /// Consecutive failed probes for each recently probed member.
     pub failures: BTreeMap<NodeId, u32>,

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use prost::Message;
 
 pub use check::Check;
-pub use compatibility::UnknownCommand;
 pub use lease::{Grant, Revoke};
 pub use range::{KeyValue, Order, Range, SortBy};
+pub use unknown::UnknownCommand;
 
 mod check;
-mod compatibility;
 mod lease;
 mod range;
+mod unknown;
 
 /// Estimated overhead of a stored version, beyond its key and value.
 pub(super) const VERSION_BYTES: u64 = 256;

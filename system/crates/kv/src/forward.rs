@@ -26,7 +26,7 @@ use queuebench_raft::{
 use queuebench_service::telemetry::trace_context::TraceContext;
 
 /// Asks the leader for its reply to a write, in place of that write. The leader refuses it as malformed if the write is
-/// neither pending nor applied. So does a leader of 0.1.8, to which these are unknown fields of a [`Command`].
+/// neither pending nor applied. No [`Command`] has these tags, so the leader can tell the two apart.
 #[derive(Clone, PartialEq, Message)]
 struct Inquiry {
     #[prost(bytes = "bytes", tag = "1000")]
@@ -109,7 +109,7 @@ impl Forwarded for Kv {
             let (bytes, checksum) = (request.len(), checksum(request.clone()));
             let done = match Command::decode(request.clone()) {
                 // Refuse a command from a newer member: re-encoding it would drop its unknown fields.
-                Ok(command) if command.check_compatible(bytes, checksum).is_ok() => {
+                Ok(command) if command.check_known(bytes, checksum).is_ok() => {
                     self.write_checked(&command).await.map(|(_, answer)| answer)
                 }
                 _ => self.answer_inquiry(request).await,

@@ -169,7 +169,7 @@ impl Store {
             return Ok(self.refused(Refusal::Malformed).encode_to_vec().into());
         };
         let checksum = if command.request_id.is_empty() { 0 } else { checksum(encoded.clone()) };
-        command.check_compatible(encoded.len(), checksum)?;
+        command.check_known(encoded.len(), checksum)?;
         Ok(self.execute(&command, checksum))
     }
 

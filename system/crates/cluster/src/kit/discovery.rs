@@ -30,7 +30,6 @@ pub(crate) struct KnownAddresses {
     raft_id: u64,
     raft_addr: String,
     http_addr: String,
-    #[serde(default)]
     others: BTreeSet<String>,
 }
 
@@ -71,7 +70,7 @@ impl ClusterKit {
                 let path = "/internal/whereabouts";
                 self.0.client.ask::<KnownAddresses>(address, path, &own, self.scaled(ANSWER_TIMEOUT))
             });
-            // A peer that does not answer, or is an older node, is asked again next time.
+            // A peer that does not answer is asked again next time.
             let answers: Vec<_> = join_all(questions).await.into_iter().flatten().collect();
             answers.iter().for_each(|answer| self.learn_address(answer));
             asked.append(&mut next);

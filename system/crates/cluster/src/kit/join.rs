@@ -350,7 +350,6 @@ pub(crate) struct Listing {
     raft_id: Option<u64>,
     left: Option<LeaveReason>,
     /// The applied index of the node that holds this view.
-    #[serde(default)]
     index: u64,
 }
 

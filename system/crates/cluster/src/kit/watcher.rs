@@ -71,7 +71,7 @@ impl super::Inner {
         let members = self.members_known(&mut watch);
         let listed = self.machine.read(|state| state.raft_id_of(&report.observer));
         // A machine that another one has replaced is not a member.
-        if listed.is_none_or(|listed| report.raft_id != 0 && report.raft_id != listed) {
+        if listed != Some(report.raft_id) {
             return None;
         }
         watch.detector.as_mut()?.1.record_report(report, now);

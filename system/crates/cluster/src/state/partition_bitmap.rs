@@ -1,7 +1,7 @@
 //! Encodes long partition lists in a snapshot as base64 bitmaps.
 //!
 //! Otherwise a thousand former members with 16,384 partitions each would take a quarter of a GB. Short lists stay JSON
-//! arrays, for readability and for older nodes.
+//! arrays, for readability.
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -1,8 +1,8 @@
 //! One attempt at one member, which goes on for as long as it makes progress.
 //!
 //! There are three signs of progress: bytes of the response arrive, the other end acknowledges bytes of the request, or
-//! the member says that it still receives or replicates the write. A dead or paused member gives none of them. A member
-//! of 0.1.8 does not say anything, and only Linux tells what is acknowledged.
+//! the member says that it still receives or replicates the write. A dead or paused member gives none of them. Only Linux
+//! tells what is acknowledged.
 
 use std::{convert::Infallible, future::pending, time::Duration};
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io};
 
 use super::{
-    Identity, IdentityError, NodePosition, StartHistory,
+    Identity, IdentityError, NodePosition,
     meta::{KnownPeer, Meta},
 };
 use crate::{
@@ -30,7 +30,7 @@ impl KnownPeer {
 
 impl Identity {
     pub(crate) fn greet<T>(&self, who: T, terms: Terms) -> Greeting<T> {
-        Greeting { who, starts: Some(self.starts.clone()), place: self.current_position(), terms }
+        Greeting { who, starts: self.starts.clone(), place: self.current_position(), terms }
     }
 
     /// The position that a peer reported in its last handshake.
@@ -119,7 +119,7 @@ impl Identity {
             );
             return Err(WireError::Refused(reason));
         }
-        let start = starts.as_ref().and_then(StartHistory::newest);
+        let start = starts.newest();
         // Before the cluster is initialized, a wiped directory has lost no data.
         let is_same = |met: &&KnownPeer| met.incarnation == who.incarnation || founded;
         let before = meta.met.get(&who.from).filter(is_same).cloned();
@@ -133,8 +133,8 @@ impl Identity {
                 KnownPeer { incarnation: who.incarnation, name: who.name.clone(), start, set_back: false }
             }
         };
-        // Releases that do not count their starts report none, so there is nothing to compare with later.
-        met.set_back = met.start.zip(starts.as_ref()).is_some_and(|(known, starts)| !starts.include(known));
+        // A stored record may name no start, which leaves nothing to compare with.
+        met.set_back = met.start.is_some_and(|known| !starts.include(known));
         // Nothing was sent to the peer since it started, so its log must already hold all that it acknowledged.
         met.set_back |= is_new && place.began_at.zip(acknowledged).is_some_and(|(at, last)| at <= last);
         if !met.set_back {

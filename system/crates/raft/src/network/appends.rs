@@ -125,8 +125,8 @@ impl<'a> Appends<'a> {
     }
 }
 
-/// The send time and the bytes of each unanswered request, oldest first.
-type Sent = Arc<Mutex<VecDeque<(BootInstant, usize)>>>;
+/// The send time of each unanswered request, oldest first.
+type Sent = Arc<Mutex<VecDeque<BootInstant>>>;
 
 /// Sends requests as they arrive, and flushes when no more are waiting. A request without entries only carries the
 /// commit index, so it waits briefly for the next request and is then dropped. That request carries the index too, and
@@ -160,7 +160,7 @@ where
         }
         frame.clear();
         codec::put_append(&mut frame, &request).map_err(io::Error::from)?;
-        sent.lock().push_back((BootInstant::now(), frame.len()));
+        sent.lock().push_back(BootInstant::now());
         writer.send(FrameKind::Append, 0, &frame).await?;
         notified = request.leader_commit.map_or(0, |committed| committed.index + 1);
         let ready = newer.or_else(|| input.next().now_or_never());
@@ -188,8 +188,8 @@ struct AppendResponses {
 impl AppendResponses {
     /// How much longer to wait for a response. Silence only counts while a request is outstanding.
     fn time_left(&self, waiting_since: BootInstant) -> Duration {
-        let Some((sent, bytes)) = self.sent.lock().front().copied() else { return self.silence };
-        self.reader.flow.time_left(bytes, waiting_since.max(sent).elapsed(), self.silence)
+        let Some(sent) = self.sent.lock().front().copied() else { return self.silence };
+        self.reader.flow.time_left(waiting_since.max(sent).elapsed(), self.silence)
     }
 
     /// Whether the requests have ended, and each has its answer.
@@ -212,7 +212,7 @@ impl AppendResponses {
                 return if self.is_complete() { Ok(None) } else { Err(WireError::Closed) };
             };
             let sent = self.sent.lock().pop_front();
-            let (sent, _) = sent.ok_or_else(|| WireError::Refused("an answer to nothing".into()))?;
+            let sent = sent.ok_or_else(|| WireError::Refused("an answer to nothing".into()))?;
             let result = decode_append_answer(frame.payload)?;
             return Ok(Some(Answer { result, sent, promise: self.promise }));
         }

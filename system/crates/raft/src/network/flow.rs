@@ -27,8 +27,6 @@ use crate::timing::Timing;
 pub(super) const WINDOW_BYTES_MIN: u64 = 16 << 10;
 /// A peer reports once it has read so many more bytes. A sender that waits has sent more than that.
 pub(super) const REPORT_BYTES: u64 = WINDOW_BYTES_MIN / 4;
-/// The slowest link that works with a peer of 0.1.7, which reports nothing.
-const UNREPORTED_BYTES_PER_SECOND: u32 = 64 << 10;
 
 /// As many bytes may be in flight as have arrived within the last `span`. A link needs about that long to carry them.
 #[derive(Debug)]
@@ -56,7 +54,8 @@ impl Window {
     }
 }
 
-/// The progress of the requests on one connection. The default is that to a peer which reports nothing.
+/// The progress of the requests on one connection. The default limits nothing, and serves the handshake and the side that
+/// only answers.
 #[derive(Debug, Default)]
 pub(crate) struct Flow {
     window: Option<Mutex<Window>>,
@@ -66,7 +65,7 @@ pub(crate) struct Flow {
 }
 
 impl Flow {
-    /// The flow to a peer that reports. Its bytes delay others by about a quarter of the election timeout.
+    /// The flow of requests, after the handshake. Its bytes delay others by about a quarter of the election timeout.
     pub(super) fn reported(
         timing: Timing,
         round_trip: Duration,
@@ -109,23 +108,20 @@ impl Flow {
         }
     }
 
-    /// How much longer to wait for the response to a request of `bytes`, after `waited`. The wait ends after `silence`
-    /// without progress.
-    pub(super) fn time_left(&self, bytes: usize, waited: Duration, silence: Duration) -> Duration {
-        match &self.window {
-            Some(window) => silence.saturating_sub(waited.min(window.lock().reported_at.elapsed())),
-            None => {
-                let on_the_way = Duration::from_secs(bytes as u64) / UNREPORTED_BYTES_PER_SECOND;
-                (silence + on_the_way).saturating_sub(waited)
-            }
-        }
+    /// How much longer to wait for a response, after `waited`. The wait ends after `silence` without progress.
+    pub(super) fn time_left(&self, waited: Duration, silence: Duration) -> Duration {
+        let without_progress = match &self.window {
+            Some(window) => waited.min(window.lock().reported_at.elapsed()),
+            None => waited,
+        };
+        silence.saturating_sub(without_progress)
     }
 
-    /// Returns once a request of `bytes` that is sent now has made no progress for `silence`.
-    pub(super) async fn stalled(&self, bytes: usize, silence: Duration) {
+    /// Returns once a request that is sent now has made no progress for `silence`.
+    pub(super) async fn stalled(&self, silence: Duration) {
         let sent = Instant::now();
         loop {
-            let left = self.time_left(bytes, sent.elapsed(), silence);
+            let left = self.time_left(sent.elapsed(), silence);
             if left.is_zero() {
                 return;
             }
@@ -161,16 +157,9 @@ mod tests {
             std::future::pending().await
         };
         tokio::select! {
-            () = flow.stalled(1 << 20, SILENCE) => {}
+            () = flow.stalled(SILENCE) => {}
             () = report => {}
         }
         assert_eq!(began.elapsed().as_secs(), 62);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_peer_that_reports_nothing_gets_time_for_the_bytes() {
-        let began = Instant::now();
-        Flow::default().stalled(1 << 20, SILENCE).await;
-        assert_eq!(began.elapsed().as_secs(), 2 + 16);
     }
 }

@@ -16,7 +16,7 @@ pub fn receive(input: &[u8]) {
     while let Some(Ok(Some(frame))) = connection.next().now_or_never() {
         let payload = frame.payload;
         let _is_valid = match frame.kind {
-            FrameKind::Hello => serde_json::from_slice::<Greeting<Hello>>(&payload).is_ok(),
+            FrameKind::Hello => Greeting::<Hello>::from_json(&payload).is_ok(),
             FrameKind::Append | FrameKind::Heartbeat => codec::get_append(payload).is_ok(),
             FrameKind::Vote | FrameKind::PreVote => from_json::<VoteRequest<Types>>(&payload).is_ok(),
             FrameKind::Transfer => from_json::<TransferLeaderRequest<Types>>(&payload).is_ok(),

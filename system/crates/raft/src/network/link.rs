@@ -141,8 +141,7 @@ impl Dialer {
 
     async fn greet(&self, connection: &mut Connection) -> Result<(), WireError> {
         let hello = self.identity.hello(self.target)?;
-        let terms = Terms { reports: true, ..Terms::default() };
-        let greeting = serde_json::to_vec(&self.identity.greet(&hello, terms))?;
+        let greeting = serde_json::to_vec(&self.identity.greet(&hello, Terms::OPENING))?;
         let is_behind_queue = self.uplink.is_busy();
         let sent = Instant::now();
         connection.send(FrameKind::Hello, 0, &greeting).await?;
@@ -152,17 +151,14 @@ impl Dialer {
         if answer.kind == FrameKind::Lost {
             self.identity.record_loss(self.target, &answer.payload);
         }
-        let welcome: Greeting<Welcome> = serde_json::from_slice(&answer.into_answer()?)?;
+        let welcome = Greeting::<Welcome>::from_json(&answer.into_answer()?).map_err(WireError::Refused)?;
         let Greeting { who: Welcome { name, incarnation }, starts, place, terms } = welcome;
         connection.terms = terms;
-        if terms.reports {
-            connection.expect_reports(self.new_flow(round_trip, is_behind_queue));
-        }
+        connection.expect_reports(self.new_flow(round_trip, is_behind_queue));
         let who = Hello { cluster: hello.cluster, from: self.target, to: hello.from, name, incarnation };
         let greeting = Greeting { who, starts, place, terms };
         let met = self.identity.check_peer(&greeting);
         if let Err(WireError::Refused(reason)) = &met
-            && greeting.starts.is_some()
             && self.identity.has_lost(&greeting.who)
         {
             connection.send(FrameKind::Lost, 0, reason.as_bytes()).await?;
@@ -252,7 +248,7 @@ impl PeerLink {
         // After packet loss, the network may recover long before TCP retransmits.
         let silent_since = open.waiting.lock().silent_since;
         let is_silent =
-            silent_since.is_some_and(|since| open.flow.time_left(0, since.elapsed(), patience).is_zero());
+            silent_since.is_some_and(|since| open.flow.time_left(since.elapsed(), patience).is_zero());
         !is_silent && !open.reader.is_finished() && open.url == *self.url.lock()
     }
 
@@ -324,7 +320,7 @@ impl PeerLink {
         silence: Duration,
     ) -> Result<Reply, WireError> {
         let open = within(silence, self.multiplexed()).await??;
-        let stalled = open.flow.stalled(payload.len(), silence);
+        let stalled = open.flow.stalled(silence);
         tokio::select! {
             biased;
             reply = self.exchange_on(&open, kind, payload) => reply,
@@ -402,7 +398,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::identity::{Membership, founder_id};
+    use crate::identity::{Membership, NodePosition, founder_id, start_history::StartHistory};
 
     /// Answers each request after as many milliseconds as its first byte says. Never answers an empty request.
     async fn mock_peer(mut stream: TcpStream) -> Result<(), WireError> {
@@ -413,8 +409,13 @@ mod tests {
         stream.write_all(b"HTTP/1.1 101 Switching Protocols\r\n\r\n").await?;
         let mut connection = Connection::new(stream);
         connection.next().await?;
-        let welcome = serde_json::to_vec(&Welcome { name: "peer".into(), incarnation: 1 })?;
-        connection.send(FrameKind::Answer, 0, &welcome).await?;
+        let welcome = Greeting {
+            who: Welcome { name: "peer".into(), incarnation: 1 },
+            starts: StartHistory::default(),
+            place: NodePosition::default(),
+            terms: Terms::welcoming(Duration::ZERO, None),
+        };
+        connection.send(FrameKind::Answer, 0, &serde_json::to_vec(&welcome)?).await?;
         while let Some(request) = connection.next().await? {
             if let Some(delay) = request.payload.first() {
                 tokio::time::sleep(Duration::from_millis((*delay).into())).await;

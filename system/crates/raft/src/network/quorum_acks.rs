@@ -182,7 +182,6 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_lease_ends_with_the_shorter_of_the_promise_and_the_leaders_own() {
         let voters = [BTreeSet::from([1, 2, 3])];
-        // A peer of 0.1.7 promises nothing.
         for (promise, own, wanted) in [(300, 2_000, 300), (2_000, 300, 300), (0, 300, 0)] {
             let quorum_acks = QuorumAcks::default();
             let sent = BootInstant::now();

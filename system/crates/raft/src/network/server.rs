@@ -89,31 +89,32 @@ impl PeerServer {
     ) -> Result<(), WireError> {
         let first = tokio::time::timeout(self.timing.scaled(GREETING_TIMEOUT), connection.next()).await;
         let first = first.map_err(|_| WireError::Silent)??.ok_or(WireError::Closed)?;
-        let greeting: Greeting<Hello> = serde_json::from_slice(&first.payload)?;
+        let greeting = match Greeting::<Hello>::from_json(&first.payload) {
+            Ok(greeting) => greeting,
+            Err(refusal) => {
+                if queuebench_service::telemetry::throttle::allows((self.identity.node(), "handshake")) {
+                    tracing::warn!(%refusal, "a peer was refused");
+                }
+                return connection.send(FrameKind::Refusal, 0, refusal.as_bytes()).await;
+            }
+        };
         if let Err(refusal) = self.identity.accept(&greeting) {
             let hello = &greeting.who;
             if queuebench_service::telemetry::throttle::allows((hello.from, refusal.to_string())) {
                 tracing::warn!(peer = hello.from, name = hello.name, %refusal, "a peer was refused");
             }
-            let understands_lost = greeting.starts.is_some();
-            let lost = understands_lost && self.identity.has_lost(hello);
-            let kind = if lost { FrameKind::Lost } else { FrameKind::Refusal };
+            let kind = if self.identity.has_lost(hello) { FrameKind::Lost } else { FrameKind::Refusal };
             return connection.send(kind, 0, refusal.to_string().as_bytes()).await;
         }
         let welcome = Welcome { name: self.identity.name(), incarnation: self.identity.incarnation() };
-        let terms = Terms {
-            reports: greeting.terms.reports,
-            promise: self.promise,
-            listing: removal::listing(&self.raft, greeting.who.from),
-            knows_no_room: true,
-        };
+        let terms = Terms::welcoming(self.promise, removal::listing(&self.raft, greeting.who.from));
         connection
             .send(FrameKind::Answer, 0, &serde_json::to_vec(&self.identity.greet(welcome, terms))?)
             .await?;
 
         let (mut receiver, sender) = connection.split();
         let (answers, queued) = mpsc::channel(ANSWERS_MAX);
-        let arrivals = if terms.reports { receiver.count_arrivals() } else { Arc::default() };
+        let arrivals = receiver.count_arrivals();
         let mut writer = AbortOnDropHandle::new(tokio::spawn(write_answers(sender, queued, arrivals)));
         let (identity, peer) = (self.identity.clone(), greeting.who.from);
         let mut is_new = true;
@@ -265,7 +266,7 @@ impl Session {
                 let offer: SnapshotOffer = serde_json::from_slice(&frame.payload)?;
                 let partial = self.server.snapshots.partial(offer.meta.last_log_id.as_ref(), offer.bytes)?;
                 self.server.check_room_for_snapshot(offer.bytes - partial.have())?;
-                let have = json(&SnapshotProgress { bytes: partial.have(), reports: offer.reports })?;
+                let have = json(&SnapshotProgress::at(partial.have()))?;
                 self.snapshot = Some((offer, partial));
                 self.answers.send(Frame::answer(frame.id, have)).await.map_err(|_| WireError::Closed)
             }
@@ -273,13 +274,9 @@ impl Session {
                 let written =
                     tokio::task::spawn_blocking(move || partial.push(&frame.payload).map(|()| partial));
                 let partial = written.await.map_err(std::io::Error::other)??;
-                let report = SnapshotProgress { bytes: partial.have(), reports: offer.reports };
+                let report = json(&SnapshotProgress::at(partial.have()))?;
                 self.snapshot = Some((offer, partial));
-                if report.reports {
-                    let report = Frame::answer(frame.id, json(&report)?);
-                    self.answers.send(report).await.map_err(|_| WireError::Closed)?;
-                }
-                Ok(())
+                self.answers.send(Frame::answer(frame.id, report)).await.map_err(|_| WireError::Closed)
             }
             (FrameKind::SnapshotEnd, Some((offer, partial))) => {
                 let finished = tokio::task::spawn_blocking(move || partial.finish());

@@ -26,8 +26,6 @@ const PART_BYTES: u64 = 64 << 10;
 const IN_FLIGHT_BYTES: u64 = 1 << 20;
 /// A transfer fails after this long without progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for a peer of the first release, which reports no progress: time for the kernel to drain its buffer.
-const UNREPORTED_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long checking and installing a received snapshot may take.
 pub(crate) const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -39,18 +37,28 @@ pub(crate) struct SnapshotOffer {
     #[serde(with = "json_repr")]
     pub(crate) meta: SnapshotMeta,
     pub(crate) bytes: u64,
-    /// Whether the sender wants a progress report after each chunk.
-    #[serde(default)]
-    pub(crate) reports: bool,
+    /// Always true. A member of 0.1.9 reports its progress after each chunk only if it is.
+    reports: bool,
+}
+
+impl SnapshotOffer {
+    pub(crate) fn new(vote: Vote, meta: SnapshotMeta, bytes: u64) -> Self {
+        Self { vote, meta, bytes, reports: true }
+    }
 }
 
 /// How many bytes of the snapshot the receiver has.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotProgress {
     pub(crate) bytes: u64,
-    /// Whether the receiver will report after each chunk.
-    #[serde(default)]
-    pub(crate) reports: bool,
+    /// Always true. A member of 0.1.9 reads the reports only if it is.
+    reports: bool,
+}
+
+impl SnapshotProgress {
+    pub(crate) fn at(bytes: u64) -> Self {
+        Self { bytes, reports: true }
+    }
 }
 
 async fn progress(receiver: &mut Receiver, timing: Timing) -> Result<SnapshotProgress, WireError> {
@@ -64,16 +72,16 @@ pub(super) async fn send(
     snapshot: SnapshotOf<Types, SnapshotFile>,
 ) -> Result<SnapshotResponse<Types>, WireError> {
     let file = snapshot.snapshot;
-    let offer = SnapshotOffer { vote, meta: snapshot.meta, bytes: file.bytes, reports: true };
+    let offer = SnapshotOffer::new(vote, snapshot.meta, file.bytes);
     connection.send(FrameKind::SnapshotBegin, 0, &serde_json::to_vec(&offer)?).await?;
     let (mut receiver, mut sender) = connection.split();
-    let SnapshotProgress { bytes: resume_at, reports } = progress(&mut receiver, timing).await?;
-    let timeout = timing.scaled(if reports { PROGRESS_TIMEOUT } else { UNREPORTED_TIMEOUT });
+    let resume_at = progress(&mut receiver, timing).await?.bytes;
+    let timeout = timing.scaled(PROGRESS_TIMEOUT);
     let (report, mut arrived) = watch::channel(resume_at);
     let send_parts = async {
         let mut at = resume_at;
         while at < file.bytes {
-            let has_room = |arrived: &u64| !reports || at.saturating_sub(*arrived) < IN_FLIGHT_BYTES;
+            let has_room = |arrived: &u64| at.saturating_sub(*arrived) < IN_FLIGHT_BYTES;
             arrived.wait_for(has_room).await.map_err(|_| WireError::Closed)?;
             let part = file.read_part(at, PART_BYTES).await?;
             within(timeout, sender.send(FrameKind::SnapshotChunk, at, &part)).await??;
@@ -83,7 +91,7 @@ pub(super) async fn send(
         Ok::<_, WireError>(())
     };
     let read_reports = async {
-        while reports && *report.borrow() < file.bytes {
+        while *report.borrow() < file.bytes {
             report.send_replace(progress(&mut receiver, timing).await?.bytes);
         }
         Ok(())
@@ -131,7 +139,7 @@ mod tests {
             }
             let answer = match frame.kind {
                 FrameKind::SnapshotEnd => json_repr::to_json(&SnapshotResponse::<Types>::new(vote)),
-                _ => serde_json::to_vec(&SnapshotProgress { bytes, reports: true }),
+                _ => serde_json::to_vec(&SnapshotProgress::at(bytes)),
             };
             connection.send(FrameKind::Answer, frame.id, &answer.unwrap()).await.unwrap();
         }

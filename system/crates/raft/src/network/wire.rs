@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter},
     sync::mpsc,
@@ -75,9 +75,9 @@ pub(crate) enum FrameKind {
     Write = 13,
     /// Refuses a peer that has lost data it once acknowledged. The payload is the reason.
     Lost = 14,
-    /// The id is the number of bytes that the peer has read since the handshake. See [`Terms::reports`].
+    /// The id is the number of bytes that the peer has read since the handshake.
     Progress = 15,
-    /// A follower's disk has no room for more data. It gets no answer. See [`Terms::knows_no_room`].
+    /// A follower's disk has no room for more data. It gets no answer.
     NoRoom = 16,
 }
 
@@ -138,32 +138,47 @@ pub struct Hello {
     pub to: NodeId,
 }
 
-/// [`Hello`] or [`Welcome`] on the wire, with the start history of the sender's data directory if its release keeps
-/// one.
+/// [`Hello`] or [`Welcome`] on the wire, with the start history of the sender's data directory.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Greeting<T> {
     #[serde(flatten)]
     pub(crate) who: T,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) starts: Option<StartHistory>,
-    #[serde(default)]
+    pub(crate) starts: StartHistory,
     pub(crate) place: NodePosition,
-    #[serde(default)]
     pub(crate) terms: Terms,
 }
 
-/// What a node offers on one connection. Release 0.1.7 names no terms, and so offers nothing.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-#[serde(default)]
+impl<T: DeserializeOwned> Greeting<T> {
+    /// Refuses a peer that leaves out a field, since it would lack a part of the protocol too.
+    pub(crate) fn from_json(json: &[u8]) -> Result<Self, String> {
+        serde_json::from_slice(json).map_err(|error| {
+            format!("the handshake does not parse ({error}); every member must run 0.1.9 or later")
+        })
+    }
+}
+
+/// What a node offers on one connection.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Terms {
-    /// In a [`Hello`], the node asks for frames of [`FrameKind::Progress`]. In a [`Welcome`], it will send them.
-    pub(crate) reports: bool,
+    /// Always true. A member of 0.1.9 sends and reads [`FrameKind::Progress`] only if it is.
+    reports: bool,
     /// For how long the node refuses its vote after it has accepted a leader's request, also across a restart.
     pub(crate) promise: Duration,
     /// What the node's log says about the one that greets it.
     pub(crate) listing: Option<Listing>,
-    /// Whether the node understands [`FrameKind::NoRoom`]. Release 0.1.8 does not.
-    pub(crate) knows_no_room: bool,
+    /// True in a [`Welcome`]. A member of 0.1.9 sends [`FrameKind::NoRoom`] only if it is.
+    knows_no_room: bool,
+}
+
+impl Terms {
+    /// The terms in a [`Hello`]. The node that opens a connection answers no requests on it, and so promises nothing.
+    pub(crate) const OPENING: Self =
+        Self { reports: true, promise: Duration::ZERO, listing: None, knows_no_room: false };
+
+    /// The terms in a [`Welcome`].
+    pub(crate) fn welcoming(promise: Duration, listing: Option<Listing>) -> Self {
+        Self { reports: true, promise, listing, knows_no_room: true }
+    }
 }
 
 /// Whether a list of members has a certain node.
@@ -325,10 +340,10 @@ impl Connection {
         let flow = Arc::<Flow>::default();
         let sender =
             Sender { sink: BufWriter::with_capacity(BUFFER_BYTES, sink), written: 0, flow: flow.clone() };
-        Self { sender, receiver: Receiver { source, buffer, flow, arrivals: None }, terms: Terms::default() }
+        Self { sender, receiver: Receiver { source, buffer, flow, arrivals: None }, terms: Terms::OPENING }
     }
 
-    /// Ends the handshake with a peer that reports its progress.
+    /// Ends the handshake of the node that opened the connection. From now on the peer reports its progress.
     pub(super) fn expect_reports(&mut self, flow: Flow) {
         self.sender.written = 0;
         self.receiver.flow = Arc::new(flow);
@@ -385,5 +400,30 @@ impl Connection {
     pub(crate) fn split(mut self) -> (Receiver, Sender) {
         self.sender.flow = self.receiver.flow.clone();
         (self.receiver, self.sender)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WHO: &str = r#""name":"kv1","incarnation":7"#;
+    const HISTORY: &str = r#""starts":{"count":1,"numbers":[5]},"place":{"founded":true,"began_at":0}"#;
+    const TERMS: &str = r#""reports":true,"promise":{"secs":0,"nanos":332000000},"listing":null"#;
+
+    #[test]
+    fn a_welcome_is_written_as_0_1_9_reads_it() {
+        let json = format!(r#"{{{WHO},{HISTORY},"terms":{{{TERMS},"knows_no_room":true}}}}"#);
+        let read = Greeting::<Welcome>::from_json(json.as_bytes()).unwrap();
+        let own = Greeting { terms: Terms::welcoming(Duration::from_millis(332), None), ..read };
+        assert_eq!(serde_json::to_string(&own).unwrap(), json);
+    }
+
+    #[test]
+    fn a_member_older_than_0_1_9_is_refused() {
+        for json in [format!("{{{WHO}}}"), format!(r#"{{{WHO},{HISTORY},"terms":{{{TERMS}}}}}"#)] {
+            let refusal = Greeting::<Welcome>::from_json(json.as_bytes()).unwrap_err();
+            assert!(refusal.ends_with("every member must run 0.1.9 or later"), "{refusal}");
+        }
     }
 }

@@ -74,8 +74,7 @@ impl NodeConfig {
         }
     }
 
-    /// Raises the election timeout to three heartbeats. A shorter heartbeat would not do: a leader of 0.1.7 with the same
-    /// settings keeps the long one, and trusts its followers for two of them.
+    /// Raises the election timeout to three heartbeats. With fewer, one lost heartbeat would end a lease.
     pub(super) fn with_room_for_heartbeats(mut self) -> Self {
         let shortest = self.heartbeat.saturating_mul(3);
         if self.election_timeout < shortest {

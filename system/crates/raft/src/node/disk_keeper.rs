@@ -218,10 +218,7 @@ pub(super) async fn report_shortage<M: Machine>(node: Weak<Node<M>>, election_ti
 
 async fn report(leader: &PeerLink) -> Result<(), WireError> {
     let mut connection = leader.connect().await?;
-    if connection.terms.knows_no_room {
-        connection.send(FrameKind::NoRoom, 0, &[]).await?;
-    }
-    Ok(())
+    connection.send(FrameKind::NoRoom, 0, &[]).await
 }
 
 #[expect(clippy::cast_precision_loss, reason = "Prometheus numbers are floats")]

@@ -61,8 +61,7 @@ pub enum ReadError {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct ReadIndex {
     index: u64,
-    /// The last index in the leader's log, committed or not. A leader of 0.1.7 names none.
-    #[serde(default)]
+    /// The last index in the leader's log, committed or not.
     appended: u64,
     /// The term, if this node confirmed the index as leader.
     #[serde(skip)]

@@ -20,7 +20,7 @@ use crate::{
         RealDisk,
         memory::{Fault, MemoryDisk},
     },
-    identity::{Membership, NodePosition, founder_id},
+    identity::{Membership, NodePosition, founder_id, start_history::StartHistory},
     log::{LogConfig, LogStore, OpenError},
     network::{
         transfer::{SnapshotOffer, SnapshotProgress},
@@ -146,9 +146,9 @@ async fn a_node_that_was_asked_to_join_does_not_bootstrap() {
     node.identity
         .accept(&Greeting {
             who: hello,
-            starts: None,
+            starts: StartHistory::default(),
             place: NodePosition::default(),
-            terms: Terms::default(),
+            terms: Terms::OPENING,
         })
         .unwrap();
     stop(node).await;
@@ -332,7 +332,13 @@ async fn connect(node: &Arc<Node<Echo>>) -> (Connection, tokio::task::JoinHandle
     let served = tokio::spawn(async move { served.serve_peer(there, Arc::new(NoApplication)).await });
     let mut connection = Connection::new(here);
     let hello = Hello { cluster: 7, from: 9, to: node.identity.node(), name: "peer".into(), incarnation: 1 };
-    connection.send(FrameKind::Hello, 0, &serde_json::to_vec(&hello).unwrap()).await.unwrap();
+    let greeting = Greeting {
+        who: hello,
+        starts: StartHistory::default(),
+        place: NodePosition::default(),
+        terms: Terms::OPENING,
+    };
+    connection.send(FrameKind::Hello, 0, &serde_json::to_vec(&greeting).unwrap()).await.unwrap();
     answer(&mut connection).await.unwrap();
     (connection, served)
 }
@@ -344,7 +350,7 @@ async fn answer(connection: &mut Connection) -> Result<Bytes, WireError> {
 /// Offers a snapshot and returns how many of its bytes the node has.
 async fn offer(connection: &mut Connection, meta: &SnapshotMeta, file: &SnapshotFile) -> u64 {
     let vote = Vote { leader_id: LeaderId { term: 1, node_id: 9 }, committed: true };
-    let offer = SnapshotOffer { vote, meta: meta.clone(), bytes: file.bytes, reports: false };
+    let offer = SnapshotOffer::new(vote, meta.clone(), file.bytes);
     connection.send(FrameKind::SnapshotBegin, 0, &serde_json::to_vec(&offer).unwrap()).await.unwrap();
     let have: SnapshotProgress = serde_json::from_slice(&answer(connection).await.unwrap()).unwrap();
     have.bytes
@@ -354,6 +360,8 @@ async fn send(connection: &mut Connection, content: &[u8], from: u64, to: u64) {
     for at in (from..to).step_by(1000) {
         let part = &content[usize::try_from(at).unwrap()..usize::try_from(to.min(at + 1000)).unwrap()];
         connection.send(FrameKind::SnapshotChunk, at, part).await.unwrap();
+        let report: SnapshotProgress = serde_json::from_slice(&answer(connection).await.unwrap()).unwrap();
+        assert_eq!(report.bytes, at + part.len() as u64);
     }
 }
 

@@ -370,7 +370,7 @@ async fn writes_whose_clients_have_left_count_until_they_are_committed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_has_filled_its_disk_is_read_and_then_cut() {
     let dir = tempfile::tempdir().unwrap();
-    // As in 0.1.8, bytes cause no snapshot.
+    // Bytes cause no snapshot here, as in the logs that 0.1.8 left behind.
     let unbounded = Limits { step: AMPLE / 8, ..limits() };
     let old = found_on(dir.path(), &[AMPLE], unbounded).await.remove(0);
     for round in 0..200 {

@@ -14,7 +14,7 @@ pub struct UnknownCommand;
 
 impl Command {
     /// Checks a decoded command against its encoded length `bytes`, which includes the checksum.
-    pub(crate) fn check_compatible(&self, bytes: usize, checksum: u32) -> Result<(), UnknownCommand> {
+    pub(crate) fn check_known(&self, bytes: usize, checksum: u32) -> Result<(), UnknownCommand> {
         // Skipped fields make the re-encoded command shorter.
         let trailer = if checksum == 0 { 0 } else { TRAILER_BYTES };
         let whole = self.encoded_len() + trailer == bytes;
