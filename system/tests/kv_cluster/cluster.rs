@@ -1,6 +1,7 @@
 //! Starts, kills, pauses and queries a cluster of node processes.
 
 use std::{
+    path::PathBuf,
     process::{Command, Stdio},
     time::Duration,
 };
@@ -29,6 +30,8 @@ pub(crate) struct Member {
     port: u16,
     founders: Option<Vec<String>>,
     process: Option<ChildProcess>,
+    /// The `queuebench` of another release, which runs this member from its next start on in place of our `kvnode`.
+    pub(crate) other_release: Option<PathBuf>,
 }
 
 /// How members and clients reach members.
@@ -75,7 +78,19 @@ impl Cluster {
         Self::start_as(size, flags, Routing::Hidden, None).await
     }
 
+    /// `size` founders that do not run yet.
+    pub(crate) async fn prepare(size: usize, flags: &[&str]) -> Self {
+        Self::prepare_as(size, flags, Routing::Direct, None).await
+    }
+
     async fn start_as(size: usize, flags: &[&str], routing: Routing, tls: Option<&TlsOptions>) -> Self {
+        let mut cluster = Self::prepare_as(size, flags, routing, tls).await;
+        cluster.spawn_all();
+        cluster.leader().await;
+        cluster
+    }
+
+    async fn prepare_as(size: usize, flags: &[&str], routing: Routing, tls: Option<&TlsOptions>) -> Self {
         let own = tls.map(|tls| client(&tls.authority, Some((&tls.certificates, &tls.key))).unwrap());
         let scheme = if tls.is_some() { "https" } else { "http" };
         let files = tls
@@ -117,10 +132,9 @@ impl Cluster {
                 port: *port,
                 founders: Some(cluster.urls.clone()),
                 process: None,
+                other_release: None,
             });
-            cluster.spawn(index);
         }
-        cluster.wait_for_leader(&(0..size).collect::<Vec<_>>()).await;
         cluster
     }
 
@@ -134,8 +148,16 @@ impl Cluster {
         let url = format!("http://127.0.0.1:{port}");
         let grpc_port = free_port();
         let public = url.clone();
-        let (name, founders, process) = (name.into(), None, None);
-        self.members.push(Member { name, url, public, grpc_port, port, founders, process });
+        self.members.push(Member {
+            name: name.into(),
+            url,
+            public,
+            grpc_port,
+            port,
+            founders: None,
+            process: None,
+            other_release: None,
+        });
         let index = self.members.len() - 1;
         self.spawn(index);
         self.until_status(index, "/healthz", StatusCode::OK).await;
@@ -166,8 +188,12 @@ impl Cluster {
         let member = &mut self.members[index];
         // Start with a low limit on open files, as on most systems.
         let mut command = Command::new("sh");
+        command.args(["-c", "ulimit -Sn 256 && exec \"$0\" \"$@\""]);
+        match &member.other_release {
+            Some(program) => command.arg(program).arg("kvnode"),
+            None => command.arg(env!("CARGO_BIN_EXE_kvnode")),
+        };
         command
-            .args(["-c", "ulimit -Sn 256 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_kvnode")])
             .arg(format!("--id={}", member.name))
             .arg(format!("--addr=127.0.0.1:{}", member.port))
             .arg(format!("--grpc-addr=127.0.0.1:{}", member.grpc_port))
@@ -268,11 +294,11 @@ impl Cluster {
         self.members[index].process.take().unwrap().ended(HEAL).await;
     }
 
-    pub(crate) fn data_dir(&self, index: usize) -> std::path::PathBuf {
+    pub(crate) fn data_dir(&self, index: usize) -> PathBuf {
         self.dir.path().join(index.to_string())
     }
 
-    fn log_path(&self, index: usize) -> std::path::PathBuf {
+    fn log_path(&self, index: usize) -> PathBuf {
         self.dir.path().join(format!("{index}.log"))
     }
 

@@ -31,3 +31,4 @@ mod retries;
 mod security;
 mod slow_clients;
 mod traces;
+mod upgrade;
