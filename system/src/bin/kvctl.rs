@@ -39,8 +39,8 @@ struct Args {
         default_value = "http://localhost:8081,http://localhost:8082,http://localhost:8083"
     )]
     seeds: Vec<String>,
-    /// How long to keep retrying: seconds, or with a unit as in 500ms
-    #[arg(long, env = "KV_TIMEOUT", global = true, default_value = "5s", value_parser = duration)]
+    /// How long to keep retrying: seconds, or with a unit as in 500ms or 1m30s
+    #[arg(long, env = "KV_TIMEOUT", global = true, default_value = "5s", value_parser = program::duration)]
     timeout: Duration,
     /// Output format
     #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
@@ -105,18 +105,6 @@ enum Action {
         #[arg(long, env = "KV_ADVERTISE", value_parser = program::url)]
         advertise: String,
     },
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    let (number, unit) = match (text.strip_suffix("ms"), text.strip_suffix('s')) {
-        (Some(number), _) => (number, 0.001),
-        (None, number) => (number.unwrap_or(text), 1.0),
-    };
-    let seconds = number.parse::<f64>().ok().map(|number| number * unit);
-    let seconds = seconds.filter(|seconds| *seconds > 0.0 && *seconds <= 86_400.0);
-    seconds
-        .map(Duration::from_secs_f64)
-        .ok_or_else(|| "use a time of up to a day, as in 5, 5s or 500ms".into())
 }
 
 fn client(args: &Args) -> Result<HttpClient, String> {

@@ -1,7 +1,8 @@
 //! A member as published ([`Node`], a contract with existing clients) and as stored ([`Member`]).
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::collections::BTreeMap;
 
+use queuebench_raft::address::Address;
 use serde::{Deserialize, Serialize};
 
 use super::name::{NameError, NodeId, check_name};
@@ -122,15 +123,9 @@ fn check_name_field(name: &str) -> Result<(), NodeError> {
     Ok(())
 }
 
-fn has_port(address: &str) -> bool {
-    let port = address.rsplit_once(':').map(|(_, port)| port);
-    address.len() <= MAX_ADDRESS_BYTES && port.is_some_and(|port| port.parse::<u16>().is_ok())
-}
-
-/// The host of an address, if it is an IP address.
-fn ip_of(address: &str) -> Option<IpAddr> {
-    let (host, _) = address.rsplit_once(':')?;
-    host.trim_start_matches('[').trim_end_matches(']').parse().ok()
+/// Parses `host:port`, or a bare `:port` as one of `127.0.0.1`.
+pub(super) fn parse_address(address: &str) -> Option<Address> {
+    Address::parse(&with_host(address))
 }
 
 /// Completes a bare `:port` with `127.0.0.1`.
@@ -140,9 +135,8 @@ pub(super) fn with_host(address: &str) -> String {
 
 /// Whether an address is a loopback address. One without a host counts as loopback.
 pub(super) fn is_loopback(address: &str) -> bool {
-    address.starts_with(':')
-        || address.starts_with("localhost:")
-        || ip_of(address).is_some_and(|ip| ip.is_loopback())
+    let Some(address) = parse_address(address) else { return false };
+    address.host_name() == "localhost" || address.ip().is_some_and(|ip| ip.is_loopback())
 }
 
 /// Checks a `host:port` that peers connect to. The host must not be missing or unspecified.
@@ -152,7 +146,9 @@ pub(super) fn is_loopback(address: &str) -> bool {
 /// Names the field.
 pub fn check_reachable(field: &'static str, address: &str) -> Result<(), NodeError> {
     check_address(field, address)?;
-    if address.starts_with(':') || ip_of(address).is_some_and(|ip| ip.is_unspecified()) {
+    let has_host =
+        Address::parse(address).is_some_and(|parsed| !parsed.ip().is_some_and(|ip| ip.is_unspecified()));
+    if !has_host {
         return Err(NodeError::Nowhere { field, address: address.to_owned() });
     }
     Ok(())
@@ -160,12 +156,16 @@ pub fn check_reachable(field: &'static str, address: &str) -> Result<(), NodeErr
 
 /// Checks `:port` or `host:port`.
 ///
+/// Every member applies this rule to the commands in its log, so it is part of the log's format. A stricter parser would
+/// refuse a stored command that the other members have applied.
+///
 /// # Errors
 ///
 /// Names the field.
 pub fn check_address(field: &'static str, address: &str) -> Result<(), NodeError> {
     let clean = !address.chars().any(|c| c.is_control() || c.is_whitespace() || c == '/');
-    if clean && has_port(address) {
+    let has_port = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if clean && has_port && address.len() <= MAX_ADDRESS_BYTES {
         return Ok(());
     }
     Err(NodeError::Address { field, address: address.to_owned() })

@@ -6,14 +6,17 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-use queuebench_raft::timing::Timing;
+use queuebench_raft::{address::Address, timing::Timing};
 use queuebench_service::telemetry::redact;
 
 use super::{
     command::ClusterConfig,
     health::HealthSettings,
     name::{NodeId, default_node_name},
-    node::{Node, STATUS_ACTIVE, check_address, check_reachable, check_services, is_loopback, with_host},
+    node::{
+        Node, STATUS_ACTIVE, check_address, check_reachable, check_services, is_loopback, parse_address,
+        with_host,
+    },
     tls::TlsOptions,
 };
 
@@ -174,13 +177,14 @@ fn raft_port(http_port: u16) -> Option<u16> {
 }
 
 fn derive_raft_addr(http_addr: &str) -> Result<String, String> {
-    let (host, port) = http_addr.rsplit_once(':').unwrap_or((http_addr, ""));
-    let derived = port.parse::<u16>().ok().and_then(raft_port);
-    let port = derived.ok_or_else(|| {
-        format!("cannot derive a Raft port from HTTPAddr {http_addr:?} (its port + 1921 must be 1 to 65535): set RaftAddr")
-    })?;
-    let host = if host.is_empty() { "127.0.0.1" } else { host };
-    Ok(format!("{host}:{port}"))
+    if let Some(http) = parse_address(http_addr)
+        && let Some(port) = raft_port(http.port)
+    {
+        return Ok(Address { port, ..http }.to_string());
+    }
+    Err(format!(
+        "cannot derive a Raft port from HTTPAddr {http_addr:?} (its port + 1921 must be 1 to 65535): set RaftAddr"
+    ))
 }
 
 impl Settings {
@@ -333,17 +337,18 @@ fn at_host_of_raft(http_addr: &str, raft_addr: &str) -> Option<String> {
     if names_host || is_loopback(raft_addr) {
         return None;
     }
-    let (host, _) = raft_addr.rsplit_once(':')?;
-    let (_, port) = http_addr.rsplit_once(':')?;
-    Some(format!("{host}:{port}"))
+    let host = parse_address(raft_addr)?.host;
+    let port = parse_address(http_addr)?.port;
+    Some(Address { host, port }.to_string())
 }
 
 /// The Raft address to advertise for a listen address. Rejects wildcard hosts; a bare port means loopback.
 fn routable(listen: &str) -> Result<String, String> {
-    if listen.starts_with("0.0.0.0:") || listen.starts_with("[::]:") {
+    let address = with_host(listen);
+    if check_reachable("RaftAddr", &address).is_err() {
         return Err(format!("RaftAddr {listen} is no address others can reach: set AdvertiseRaftAddr"));
     }
-    Ok(with_host(listen))
+    Ok(address)
 }
 
 #[cfg(test)]

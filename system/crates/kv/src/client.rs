@@ -9,11 +9,13 @@ use std::{error::Error as _, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use http::{HeaderMap, Method, Request, StatusCode, header};
+use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use rustls::ClientConfig;
 use tokio::time::Instant;
+use url::{ParseError, Url};
 
 use queuebench_raft::tls::connector::Connector;
 
@@ -171,29 +173,30 @@ pub struct KvClient {
     timeout: Duration,
 }
 
+/// The bytes of a key that are escaped in a URL's path.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+
 fn encode_key(key: &[u8]) -> String {
-    use std::fmt::Write;
-    let mut out = String::with_capacity(key.len());
-    for byte in key {
-        if byte.is_ascii_alphanumeric() || b"-._~/".contains(byte) {
-            out.push(char::from(*byte));
-        } else {
-            // Writing to a string cannot fail.
-            let _ = write!(out, "%{byte:02X}");
-        }
-    }
-    out
+    percent_encode(key, ESCAPED).to_string()
+}
+
+/// A seed may leave out its scheme, which is then `http`.
+fn seed_url(seed: &str) -> String {
+    let seed = seed.trim().trim_end_matches('/');
+    let lacks_scheme = match Url::parse(seed) {
+        // In `kv1:8081`, the host looks like a scheme.
+        Ok(url) => !url.has_authority(),
+        Err(error) => error == ParseError::RelativeUrlWithoutBase,
+    };
+    if lacks_scheme { format!("http://{seed}") } else { seed.to_owned() }
 }
 
 impl KvClient {
     /// A client that knows some nodes and gives up after `timeout`.
     #[must_use]
     pub fn new(seeds: &[String], timeout: Duration) -> Self {
-        let url = |seed: &String| {
-            let seed = seed.trim().trim_end_matches('/');
-            if seed.contains("://") { seed.to_owned() } else { format!("http://{seed}") }
-        };
-        Self { http: HttpClient::new(), seeds: seeds.iter().map(url).collect(), timeout }
+        let seeds = seeds.iter().map(|seed| seed_url(seed)).collect();
+        Self { http: HttpClient::new(), seeds, timeout }
     }
 
     /// Replaces the HTTP client, for example with one that has certificates.
@@ -350,8 +353,20 @@ fn refused(answer: &HttpAnswer) -> KvClientError {
     KvClientError::Refused { status: answer.status, message }
 }
 
-/// Where a redirect points.
-#[must_use]
-pub fn location(answer: &HttpAnswer) -> Option<&str> {
-    answer.headers.get(header::LOCATION)?.to_str().ok()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_without_a_scheme_gets_http() {
+        for seed in ["kv1:8081", "localhost", "127.0.0.1:8081", "[::1]:8081"] {
+            assert_eq!(seed_url(seed), format!("http://{seed}"));
+        }
+        assert_eq!(seed_url(" https://kv1:8081/ "), "https://kv1:8081");
+    }
+
+    #[test]
+    fn a_key_keeps_its_slashes() {
+        assert_eq!(encode_key(b"a/b-c._~ %?\xff"), "a/b-c._~%20%25%3F%FF");
+    }
 }

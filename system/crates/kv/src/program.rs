@@ -3,15 +3,11 @@
 //! Exits with 0 on SIGINT or SIGTERM, and 1 when it cannot start or has failed.
 
 use std::{
-    error::Error,
-    net::{Ipv6Addr, SocketAddr},
-    num::NonZeroUsize,
-    path::PathBuf,
-    process::ExitCode,
-    time::Duration,
+    error::Error, net::SocketAddr, num::NonZeroUsize, path::PathBuf, process::ExitCode, time::Duration,
 };
 
 use clap::{Parser, builder::FalseyValueParser};
+use jiff::{Span, SpanRelativeTo};
 use opentelemetry::trace::TracerProvider as _;
 use tokio::{net::TcpListener, signal::unix::SignalKind};
 
@@ -20,6 +16,7 @@ use super::{
     service::Limits,
 };
 use queuebench_raft::{
+    address::MemberUrl,
     identity::Membership,
     node::{NodeConfig, watchdog},
     program,
@@ -123,6 +120,7 @@ impl std::fmt::Debug for Args {
 
 /// A larger quota is accepted with a warning, because restarts and snapshots become slow.
 const QUOTA_BYTES_WARNED: u64 = 8 << 30;
+const DURATION_SECONDS_MAX: f64 = 86_400.0;
 
 /// URLs without their closing slash.
 #[derive(Debug, Clone)]
@@ -134,21 +132,38 @@ struct Urls(Vec<String>);
 /// A message that says what is wrong with the URL.
 pub fn url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
-    let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-    let host = host.ok_or("a URL must begin with http:// or https://")?;
-    match host.rsplit_once(':') {
-        Some((name, port)) if is_host(name) && port.parse::<u16>().is_ok() => Ok(url.to_owned()),
-        _ => {
-            Err("a URL must be of the form http://host:port, an IPv6 address in brackets: http://[::1]:8081"
-                .into())
-        }
+    match MemberUrl::parse(url) {
+        Some(parsed) if parsed.path.is_empty() => Ok(url.to_owned()),
+        _ => Err(
+            "a URL must be of the form http://host:port or https://host:port, an IPv6 address in brackets: \
+                  http://[::1]:8081"
+                .into(),
+        ),
     }
 }
 
-fn is_host(name: &str) -> bool {
-    match name.strip_prefix('[') {
-        Some(address) => address.strip_suffix(']').is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok()),
-        None => !name.is_empty() && !name.contains([':', '/', '@', ']']),
+/// Parses a time of up to a day, as in `500ms`, `1m` or `1m30s`. A number alone means seconds.
+///
+/// # Errors
+/// A message that says what would be right.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    let seconds = match text.parse::<Span>() {
+        Ok(span) => span.to_duration(SpanRelativeTo::days_are_24_hours()).ok().map(|time| time.as_secs_f64()),
+        Err(_) => float_seconds(text),
+    };
+    match seconds {
+        Some(seconds) if seconds > 0.0 && seconds <= DURATION_SECONDS_MAX => {
+            Ok(Duration::from_secs_f64(seconds))
+        }
+        _ => Err("use a time of up to a day, as in 5, 5s, 500ms or 1m30s".into()),
+    }
+}
+
+/// Seconds or milliseconds as any floating-point number, such as `5`, `.5s` or `1e3ms`, which jiff's format does not have.
+fn float_seconds(text: &str) -> Option<f64> {
+    match text.strip_suffix("ms") {
+        Some(milliseconds) => Some(milliseconds.parse::<f64>().ok()? / 1000.0),
+        None => text.strip_suffix('s').unwrap_or(text).parse().ok(),
     }
 }
 
@@ -222,11 +237,12 @@ impl Args {
         let own = own.unwrap_or_else(|| format!("{scheme}://localhost:{}", address.port()));
         let mut founders = self.peers.0.clone();
         founders.push(own.clone());
-        let wrong = |url: &&String| url.split_once("://").is_none_or(|(given, _)| given != scheme);
-        if let Some(url) = founders.iter().find(wrong) {
-            return Err(format!(
-                "{url}: members with --tls-cert are reached by https, those without by http"
-            ));
+        for url in &founders {
+            if MemberUrl::parse(url).is_none_or(|given| given.scheme != scheme) {
+                return Err(format!(
+                    "{url}: members with --tls-cert are reached by https, those without by http"
+                ));
+            }
         }
         founders.sort();
         founders.dedup();
@@ -302,7 +318,28 @@ async fn run_until_signal(server: KvServer) -> Result<(), Box<dyn Error>> {
 
 #[cfg(test)]
 mod tests {
-    use super::url;
+    use super::{duration, url};
+
+    #[test]
+    fn a_duration_has_units_or_is_a_number_of_seconds() {
+        for (text, milliseconds) in [
+            ("1m", 60_000),
+            ("1m30s", 90_000),
+            ("2 minutes", 120_000),
+            ("1d", 86_400_000),
+            ("500ms", 500),
+            ("1.5s", 1500),
+            ("5", 5000),
+            ("0.25", 250),
+            (".5s", 500),
+            ("1e3ms", 1000),
+        ] {
+            assert_eq!(duration(text).unwrap().as_millis(), milliseconds, "{text}");
+        }
+        for bad in ["", "0", "0s", "-1s", "1m ago", "25h", "1 month", "soon", "NaN", "inf"] {
+            assert!(duration(bad).unwrap_err().contains("up to a day"), "{bad}");
+        }
+    }
 
     #[test]
     fn urls_name_a_host_and_a_port() {

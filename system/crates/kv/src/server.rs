@@ -16,6 +16,7 @@ use super::{
     service::{Kv, Limits},
 };
 use queuebench_raft::{
+    address::MemberUrl,
     disk::{Disk, RealDisk},
     network::{self, connector::PeerConnector},
     node::{Node, NodeConfig, StartError},
@@ -80,9 +81,13 @@ pub struct KvServer {
 }
 
 /// The peer endpoint on another port of the host in `url`.
-fn at_port(url: &str, port: u16) -> String {
-    let host = url.rfind(':').map_or(url, |colon| &url[..colon]);
-    format!("{host}:{port}{}", network::PATH)
+fn peer_endpoint(url: &str, port: u16) -> Result<String, StartError> {
+    let Some(MemberUrl { scheme, address, .. }) = MemberUrl::parse(url) else {
+        return Err(StartError::Config(format!(
+            "the node's URL '{url}' is not of the form http://host:port"
+        )));
+    };
+    Ok(format!("{scheme}://{}:{port}{}", address.host, network::PATH))
 }
 
 impl KvServer {
@@ -136,7 +141,11 @@ impl KvServer {
             timeline: config.tracer.is_some(),
             ..config.node
         };
-        let (url, registry) = (node.url.clone(), node.registry.clone());
+        let serves = match peers_port {
+            Some(port) => PortRole::Clients(peer_endpoint(&node.url, port)?.into()),
+            None => PortRole::All,
+        };
+        let registry = node.registry.clone();
         process::register(&registry);
         if let Some(tls) = &tls {
             tls.certificate.show(&registry);
@@ -155,7 +164,7 @@ impl KvServer {
             access: Arc::new(access),
             requests: requests("http_requests_total", "http_request_duration_seconds"),
             registry: registry.clone(),
-            serves: peers_port.map_or(PortRole::All, |port| PortRole::Clients(at_port(&url, port).into())),
+            serves,
         };
         let stop = CancellationToken::new();
         let slots = client_slots(config.connections);
@@ -200,11 +209,11 @@ impl KvServer {
 
 #[cfg(test)]
 mod tests {
-    use super::at_port;
+    use super::peer_endpoint;
 
     #[test]
     fn the_peer_redirect_keeps_the_host() {
-        assert_eq!(at_port("http://kv1:8080", 9080), "http://kv1:9080/raft/stream");
-        assert_eq!(at_port("https://[::1]:8080", 1), "https://[::1]:1/raft/stream");
+        assert_eq!(peer_endpoint("http://kv1:8080", 9080).unwrap(), "http://kv1:9080/raft/stream");
+        assert_eq!(peer_endpoint("https://[::1]:8080", 1).unwrap(), "https://[::1]:1/raft/stream");
     }
 }

@@ -12,7 +12,7 @@
 //! - [`snapshot`]: copies of the state, which allow the log to be cut.
 //! - [`machine`]: the trait with which an application applies commands to its state.
 //! - `space`: how many bytes the log and the snapshots may take, and what happens on a disk that is nearly full.
-//! - [`network`] and [`tls`]: the connections between members.
+//! - [`address`], [`network`] and [`tls`]: the connections between members.
 //! - [`identity`]: which member this is, and to which cluster it belongs.
 //! - [`node`]: a running member, which joins all of the above.
 //! - [`instruments`]: a member's metrics.
@@ -20,6 +20,7 @@
 //! - [`program`]: a member as a process.
 //! - [`backup`]: backups, and how they are restored.
 
+pub mod address;
 pub mod backup;
 pub mod codec;
 pub mod disk;

@@ -56,25 +56,15 @@ pub(super) async fn handle(api: &Api, request: Request) -> Response {
 }
 
 fn decode_key(text: &str) -> Result<Bytes, ApiError> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, after)) = rest.split_first() {
-        rest = after;
-        if byte != b'%' {
-            out.push(byte);
-            continue;
+    // The library would take a stray `%` as it is.
+    for escape in text.split('%').skip(1) {
+        if !escape.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit)) {
+            return Err(ApiError::bad_request("a '%' in the key is not followed by two hex digits"));
         }
-        // `from_str_radix` would also accept a sign.
-        let digits = rest.get(..2).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
-        let digits = digits.and_then(|digits| std::str::from_utf8(digits).ok());
-        let value = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        out.push(
-            value
-                .ok_or_else(|| ApiError::bad_request("a '%' in the key is not followed by two hex digits"))?,
-        );
-        rest = &rest[2..];
     }
-    Ok(out.into())
+    let mut key = Vec::with_capacity(text.len());
+    key.extend(percent_encoding::percent_decode_str(text));
+    Ok(key.into())
 }
 
 struct Query {

@@ -15,9 +15,8 @@ const FORMAT_1: &str = "\
 /// From a log of the same time: id `y`; if the last change of `a` was at 3, `c` = 3 and `[a, b)` is removed.
 const OLD_COMMAND: &str = "0a0179121d0a070a01611002200312080a060a0163120133120812060a0161120162";
 
-fn bytes(hex: &str) -> Bytes {
-    let digits = hex.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).unwrap());
-    digits.map(|digits| u8::from_str_radix(digits, 16).unwrap()).collect()
+fn bytes(digits: &str) -> Bytes {
+    hex::decode(digits).unwrap().into()
 }
 
 fn apply(store: &mut Store, command: &Command) -> CommandResult {

@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::wire::{Connection, WireError};
+use crate::address::MemberUrl;
 
 /// Settings for connections to peers. The default is plain TCP without a secret.
 #[derive(Clone, Default)]
@@ -54,29 +55,26 @@ impl PeerConnector {
     }
 
     async fn open_at(&self, url: &str, limit: Duration) -> Result<Connection, WireError> {
-        let parsed = url.split_once("://").and_then(|(scheme, rest)| {
-            let address = rest.split('/').next().filter(|address| address.contains(':'))?;
-            matches!(scheme, "http" | "https").then_some((scheme == "https", address))
-        });
-        let (encrypted, address) = parsed.ok_or_else(|| WireError::Url(url.into()))?;
+        let MemberUrl { scheme, address, .. } =
+            MemberUrl::parse(url).ok_or_else(|| WireError::Url(url.into()))?;
+        let host_name = address.host_name();
+        let authority = address.to_string();
         let header = self.authorization.as_deref().unwrap_or_default();
         #[cfg(test)]
         if let Some(dial) = &self.simulated {
-            let (source, sink) = tokio::io::split(within(limit, dial(address)).await?);
-            return within(limit, Connection::upgrade(source, sink, address, header)).await?;
+            let (source, sink) = tokio::io::split(within(limit, dial(&authority)).await?);
+            return within(limit, Connection::upgrade(source, sink, &authority, header)).await?;
         }
-        let tcp = within(limit, TcpStream::connect(address)).await??;
+        let tcp = within(limit, TcpStream::connect((host_name.as_str(), address.port))).await??;
         tcp.set_nodelay(true)?;
-        if !encrypted {
+        if scheme == "http" {
             let (source, sink) = tcp.into_split();
-            return within(limit, Connection::upgrade(source, sink, address, header)).await?;
+            return within(limit, Connection::upgrade(source, sink, &authority, header)).await?;
         }
         let tls = self.tls.as_ref().ok_or_else(|| WireError::Url(url.into()))?;
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        let name = ServerName::try_from(host_name).map_err(io::Error::other)?;
         let (source, sink) = tokio::io::split(within(limit, tls.connect(name, tcp)).await??);
-        within(limit, Connection::upgrade(source, sink, address, header)).await?
+        within(limit, Connection::upgrade(source, sink, &authority, header)).await?
     }
 }
 

@@ -12,7 +12,10 @@ use std::{
 use bytes::{Buf, Bytes, BytesMut};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
-    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter},
+    io::{
+        AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
+        BufWriter,
+    },
     sync::mpsc,
 };
 
@@ -26,6 +29,8 @@ const PAYLOAD_BYTES_MAX: usize = 80 << 20;
 const HEADER_BYTES: usize = 13;
 /// Longest answer to the upgrade request that is read.
 const HEAD_BYTES_MAX: u64 = 16 << 10;
+/// Most headers in that answer.
+const HEADERS_MAX: usize = 100;
 const BUFFER_BYTES: usize = 64 << 10;
 /// Protocol name in the upgrade.
 pub const PROTOCOL: &str = "queuebench-raft/1";
@@ -363,25 +368,8 @@ impl Connection {
         sink.write_all(request.as_bytes()).await?;
         sink.flush().await?;
         let mut source = BufReader::new(source);
-        let mut head = (&mut source).take(HEAD_BYTES_MAX);
-        let mut line = String::new();
-        head.read_line(&mut line).await?;
-        let status = line.trim_end().to_owned();
-        let mut location = None;
-        loop {
-            line.clear();
-            if head.read_line(&mut line).await? <= 2 {
-                break;
-            }
-            let header = line.split_once(':').filter(|(name, _)| name.eq_ignore_ascii_case("location"));
-            location = header.map(|(_, url)| url.trim().to_owned()).or(location);
-        }
-        if let (true, Some(url)) = (status.contains(" 307"), location) {
-            return Err(WireError::Moved(url));
-        }
-        if !status.contains(" 101") {
-            return Err(WireError::Refused(format!("{address} answered '{status}' to {PROTOCOL}")));
-        }
+        let head = read_head(&mut source).await?;
+        check_upgraded(&head, address)?;
         let buffer = BytesMut::from(source.buffer());
         Ok(Self::of(Box::new(source.into_inner()), Box::new(sink), buffer))
     }
@@ -403,6 +391,32 @@ impl Connection {
     }
 }
 
+/// Reads the head of an HTTP response, and no byte after it.
+async fn read_head(source: impl AsyncBufRead + Unpin) -> io::Result<String> {
+    let mut source = source.take(HEAD_BYTES_MAX);
+    let mut head = String::new();
+    while source.read_line(&mut head).await? > "\r\n".len() {}
+    Ok(head)
+}
+
+/// Fails unless the node at `address` has agreed to the upgrade in this head of its response.
+fn check_upgraded(head: &str, address: &str) -> Result<(), WireError> {
+    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut response = httparse::Response::new(&mut headers);
+    if let Ok(httparse::Status::Complete(_)) = response.parse(head.as_bytes()) {
+        let location = response.headers.iter().find(|header| header.name.eq_ignore_ascii_case("location"));
+        match (response.code, location) {
+            (Some(101), _) => return Ok(()),
+            (Some(307), Some(location)) => {
+                return Err(WireError::Moved(String::from_utf8_lossy(location.value).into_owned()));
+            }
+            _ => {}
+        }
+    }
+    let status = head.lines().next().unwrap_or_default();
+    Err(WireError::Refused(format!("{address} answered '{status}' to {PROTOCOL}")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -417,6 +431,17 @@ mod tests {
         let read = Greeting::<Welcome>::from_json(json.as_bytes()).unwrap();
         let own = Greeting { terms: Terms::welcoming(Duration::from_millis(332), None), ..read };
         assert_eq!(serde_json::to_string(&own).unwrap(), json);
+    }
+
+    #[test]
+    fn an_upgrade_is_accepted_redirected_or_refused() {
+        check_upgraded("HTTP/1.1 101 Switching Protocols\r\n\r\n", "a:1").unwrap();
+        let moved =
+            check_upgraded("HTTP/1.1 307 Elsewhere\r\nLocation: http://a:2/raft/stream\r\n\r\n", "a:1");
+        assert!(matches!(moved, Err(WireError::Moved(url)) if url == "http://a:2/raft/stream"));
+        for head in ["HTTP/1.1 404 No room 101\r\n\r\n", "HTTP/1.1 307 Nowhere\r\n\r\n", "SSH-2.0\r\n", ""] {
+            assert!(matches!(check_upgraded(head, "a:1"), Err(WireError::Refused(_))), "{head}");
+        }
     }
 
     #[test]
