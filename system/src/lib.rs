@@ -1,31 +1,20 @@
-//! Message queues, a pipeline over them, a Raft key-value store and a cluster-coordination library: the system that
-//! queuebench tests. This crate re-exports the crate of each part and builds their programs.
+//! The servers that queuebench tests, as a library. `docs/system/library.md` has an example of each.
 //!
-//! Read in this order:
-//!
-//! - [`message`]: what travels.
-//! - [`queue`]: the trait family every backend implements, and the backends (memory, NATS JetStream,
-//!   Kafka, and the composite of several).
-//! - [`pipeline`]: gateway, ingest, processor and gRPC server over a queue.
-//! - [`raft`]: a durable log, its replication and snapshots, shared by the next two.
-//! - [`kv`]: the key-value store: linearizable, over HTTP and gRPC.
-//! - [`cluster`]: the cluster-coordination library: members, partitions, hooks, custom data and locks.
-//! - [`telemetry`]: metrics, trace context and log output of the services.
-//!
-//! This crate does not depend on the code that measures it. It prints and installs a tracing subscriber only where
-//! it runs as a program.
-//!
-//! | feature | what it adds | default |
+//! | feature | what it is | begin with |
 //! |---|---|---|
-//! | `nats` | NATS JetStream backend | yes |
-//! | `kafka` | Apache Kafka backend (builds the bundled librdkafka) | yes |
-//! | `postgres`, `rabbitmq`, `redis` | these backends | yes |
-//! | `kafka-tls` | TLS and SCRAM for Kafka, by the system's OpenSSL | no |
-//! | `pipeline` | gateway, ingest, processor and gRPC server | yes |
-//! | `kv` | key-value store | yes |
-//! | `cluster` | cluster-coordination library | yes |
-//! | `raft`, `rpc`, `telemetry` | what the last three share | with them |
-//! | `conformance` | the suite that every queue backend must pass, for the tests of one | no |
+//! | `pipeline` | gateway, ingest, processor and gRPC server over a queue | `pipeline::embedded::start_processing` |
+//! | `kv` | a durable, linearizable key-value store on Raft | `kv::server::KvServer`, `kv::client::KvClient` |
+//! | `cluster` | members, partitions, hooks, shared data and locks for your own service | `cluster::ClusterKit` |
+//!
+//! The features `nats` and `kafka` add those queues to the pipeline's own, which is in memory. All five are on by default.
+//! `kafka-tls` adds TLS and SCRAM for Kafka, and needs OpenSSL's headers.
+//!
+//! The other modules hold what these three take and return: `queue` for a queue of your own, `raft` for a member's
+//! settings and state, and `telemetry` for its metrics.
+//!
+//! The library reads no environment variable, prints nothing and installs no logger. Its log lines go to `tracing`.
+//!
+//! What this crate exports keeps working from release to release. The crates that it is made of are internal.
 
 /// Runs the examples of the manual.
 #[cfg(all(doctest, feature = "pipeline", feature = "kv", feature = "cluster"))]
@@ -33,18 +22,14 @@
 struct Manual;
 
 #[cfg(feature = "cluster")]
-#[doc(inline)]
-pub use queuebench_cluster as cluster;
+pub mod cluster;
 #[cfg(feature = "kv")]
-#[doc(inline)]
-pub use queuebench_kv as kv;
+pub mod kv;
 #[cfg(feature = "pipeline")]
-#[doc(inline)]
-pub use queuebench_pipeline as pipeline;
-#[doc(inline)]
-pub use queuebench_queue as queue;
-#[doc(inline)]
-pub use queuebench_queue::message;
+pub mod pipeline;
+#[cfg(feature = "pipeline")]
+pub mod queue;
 #[cfg(feature = "raft")]
-#[doc(inline)]
-pub use queuebench_raft as raft;
+pub mod raft;
+#[cfg(feature = "raft")]
+pub mod telemetry;
