@@ -119,8 +119,8 @@ impl RebalancePlan {
             let copy_to: Vec<_> = moves.filter(|step| !step.already_holder).map(|step| step.to).collect();
             let changed = before != after || !copy_to.is_empty();
             changed.then(|| PlannedChange {
-                before: Partition::of(id, before),
-                after: Partition::of(id, after),
+                before: Partition::from_placement(id, before),
+                after: Partition::from_placement(id, after),
                 copy_to,
             })
         };

@@ -13,7 +13,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 /// The most the clock advances between two reads. A running leader reads it more often.
-pub const LONGEST_STEP: Duration = Duration::from_millis(500);
+pub(crate) const LONGEST_STEP: Duration = Duration::from_millis(500);
 
 /// A leader's clock, reset in each term.
 #[derive(Clone, Copy, Debug, Default)]

@@ -18,7 +18,7 @@ use super::{
 };
 
 /// The version of entries written by this program.
-pub const ENCODING_VERSION: u32 = 1;
+pub(crate) const ENCODING_VERSION: u32 = 1;
 
 fn first_version() -> u32 {
     1
@@ -200,7 +200,7 @@ pub struct Partition {
 impl Partition {
     /// A partition and its nodes, as written in JSON.
     #[must_use]
-    pub fn of(id: PartitionId, placement: &Placement) -> Self {
+    pub fn from_placement(id: PartitionId, placement: &Placement) -> Self {
         Self { id, primary_node: placement.primary().clone(), replica_nodes: placement.replicas().to_vec() }
     }
 
@@ -275,11 +275,6 @@ pub enum CommandOutput {
         token: u64,
     },
 }
-
-// A re-export, because `use Outcome::…` cannot import variants through a type alias.
-/// Deprecated name of [`CommandOutput`].
-#[deprecated(note = "renamed to `CommandOutput`")]
-pub use self::CommandOutput as Outcome;
 
 /// Why an applied command changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -375,10 +370,10 @@ pub enum Refusal {
 }
 
 /// The minimum TTL of a lease.
-pub const MIN_LEASE: Duration = Duration::from_millis(100);
+pub(crate) const MIN_LEASE: Duration = Duration::from_millis(100);
 
 /// The maximum TTL of a lease.
-pub const MAX_LEASE: Duration = Duration::from_hours(24);
+pub(crate) const MAX_LEASE: Duration = Duration::from_hours(24);
 
 #[cfg(test)]
 mod tests {

@@ -3,7 +3,7 @@
 //! The file is replaced atomically. It is as large as a snapshot, so a node removes it while its disk is nearly full.
 //!
 //! Another implementation keeps its only state in a file of the same name, so a node
-//! refuses to start in that implementation's data directory ([`check_owner`]).
+//! refuses to start in that implementation's data directory (`check_owner`).
 
 use std::{
     io,
@@ -17,12 +17,12 @@ use super::{
 use queuebench_raft::disk::replace;
 
 /// The file's name in the data directory.
-pub const FILE_NAME: &str = "cluster-state.json";
+pub(crate) const FILE_NAME: &str = "cluster-state.json";
 
 /// Writing the export failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{} cannot be written: {source}", path.display())]
-pub struct ExportError {
+pub(crate) struct ExportError {
     /// Which file.
     pub path: PathBuf,
     /// The I/O error.
@@ -35,7 +35,7 @@ pub struct ExportError {
 /// # Errors
 ///
 /// When the directory has the file but no Raft log.
-pub fn check_owner(directory: &Path) -> io::Result<()> {
+pub(crate) fn check_owner(directory: &Path) -> io::Result<()> {
     if !directory.join(FILE_NAME).exists() || directory.join("raft/meta").exists() {
         return Ok(());
     }
@@ -51,14 +51,10 @@ pub fn check_owner(directory: &Path) -> io::Result<()> {
 ///
 /// # Errors
 ///
-/// When the write fails. The error names the file, and the previous export stays intact.
-pub fn write(directory: &Path, state: &State) -> Result<(), ExportError> {
-    write_within(directory, state, u64::MAX)
-}
-
-/// As [`write`], but an export of more than `room` bytes fails, and the previous one is then removed.
+/// When the write fails. The error names the file, and the previous export stays intact. An export of more than `room` bytes
+/// fails too, and the previous one is then removed.
 pub(crate) fn write_within(directory: &Path, state: &State, room: u64) -> Result<(), ExportError> {
-    let Some(cluster) = Cluster::of(state, Show::Everything) else { return Ok(()) };
+    let Some(cluster) = Cluster::from_state(state, Show::Everything) else { return Ok(()) };
     let path = directory.join(FILE_NAME);
     let text = serde_json::to_vec_pretty(&cluster).map_err(io::Error::from);
     let written = text.and_then(|mut text| {
@@ -83,13 +79,13 @@ pub(crate) fn remove_unfinished(directory: &Path) {
 mod tests {
     use jiff::Timestamp;
 
-    use super::{FILE_NAME, remove_unfinished, write, write_within};
+    use super::{FILE_NAME, remove_unfinished, write_within};
     use crate::{command::Command, fixtures::init, state::State};
 
     #[test]
     fn an_export_leaves_a_full_disk_to_the_log() {
         let directory = tempfile::tempdir().unwrap();
-        write(directory.path(), &initialized()).unwrap();
+        write_within(directory.path(), &initialized(), u64::MAX).unwrap();
         let bytes = directory.path().join(FILE_NAME).metadata().unwrap().len();
         write_within(directory.path(), &initialized(), bytes).unwrap();
         write_within(directory.path(), &initialized(), bytes - 1).unwrap_err();
@@ -107,10 +103,10 @@ mod tests {
     #[test]
     fn an_export_is_whole_and_replaces_the_one_before() {
         let directory = tempfile::tempdir().unwrap();
-        write(directory.path(), &State::default()).unwrap();
+        write_within(directory.path(), &State::default(), u64::MAX).unwrap();
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "nothing to show yet");
         std::fs::write(directory.path().join(FILE_NAME), "old").unwrap();
-        write(directory.path(), &initialized()).unwrap();
+        write_within(directory.path(), &initialized(), u64::MAX).unwrap();
         let text = std::fs::read_to_string(directory.path().join(FILE_NAME)).unwrap();
         let read: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(read["config"]["partition_count"], 16);
@@ -120,7 +116,8 @@ mod tests {
 
     #[test]
     fn a_directory_that_is_gone_is_named() {
-        let error = write(std::path::Path::new("/nonexistent/dir"), &initialized()).unwrap_err();
+        let error =
+            write_within(std::path::Path::new("/nonexistent/dir"), &initialized(), u64::MAX).unwrap_err();
         assert!(error.to_string().contains("/nonexistent/dir/cluster-state.json"));
     }
 }

@@ -95,10 +95,6 @@ pub struct ProbeHistory {
     pub asked_at: Option<Duration>,
 }
 
-/// Deprecated name of [`ProbeHistory`].
-#[deprecated(note = "renamed to `ProbeHistory`")]
-pub type Seen = ProbeHistory;
-
 /// An observer's report to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
@@ -207,10 +203,6 @@ pub struct VerdictInput<'a> {
     pub now: Duration,
 }
 
-/// Deprecated name of [`VerdictInput`].
-#[deprecated(note = "renamed to `VerdictInput`")]
-pub type Scene<'a> = VerdictInput<'a>;
-
 /// Collects the observers' reports on the leader and decides on removals. A new leader starts with no reports.
 #[derive(Clone, Debug)]
 pub struct FailureDetector {
@@ -218,10 +210,6 @@ pub struct FailureDetector {
     since: Duration,
     reports: BTreeMap<NodeId, (Duration, Report)>,
 }
-
-/// Deprecated name of [`FailureDetector`].
-#[deprecated(note = "renamed to `FailureDetector`")]
-pub type Judge = FailureDetector;
 
 impl FailureDetector {
     /// Creates the detector of a leader whose term starts at `now`.
@@ -233,12 +221,6 @@ impl FailureDetector {
     /// Stores a report, replacing the observer's previous one.
     pub fn record_report(&mut self, report: Report, now: Duration) {
         self.reports.insert(report.observer.clone(), (now, report));
-    }
-
-    /// Deprecated name of [`Self::record_report`].
-    #[deprecated(note = "renamed to `record_report`")]
-    pub fn hear(&mut self, report: Report, now: Duration) {
-        self.record_report(report, now);
     }
 
     /// Forgets the reports by and about a member, for example after its restart or removal.

@@ -28,11 +28,6 @@ mod undelivered;
 pub use bus::{EventBus, EventStream, HookStatistics, Notice, QUEUE_EVENTS, StreamItem};
 pub(super) use undelivered::Undelivered;
 
-// A re-export, because `use Told::…` cannot import variants through a type alias.
-/// Deprecated name of [`StreamItem`].
-#[deprecated(note = "renamed to `StreamItem`")]
-pub use self::StreamItem as Told;
-
 /// An application's hooks. Each does nothing by default, and runs on a thread that may block. Async code can read the
 /// events as a stream instead:
 ///

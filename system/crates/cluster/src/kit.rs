@@ -385,11 +385,16 @@ impl Settings {
 
 /// The Raft ids of the voters and of the learners.
 fn votes(status: &Status) -> (BTreeSet<u64>, BTreeSet<u64>) {
-    let of = |voter| {
-        let members = status.members.iter().filter(move |member| member.voter == voter);
-        members.map(|member| member.node).collect()
-    };
-    (of(true), of(false))
+    let mut voters = BTreeSet::new();
+    let mut learners = BTreeSet::new();
+    for member in &status.members {
+        if member.voter {
+            voters.insert(member.node);
+        } else {
+            learners.insert(member.node);
+        }
+    }
+    (voters, learners)
 }
 
 impl Inner {

@@ -1,5 +1,7 @@
 //! A cluster-coordination library: membership, ownership of key partitions, and small replicated data.
 //!
+//! This crate is internal to queuebench, and any release may change it. Programs use `queuebench-system`.
+//!
 //! Every change is one command in one replicated log, and a node exposes only the state that it has applied. The
 //! decision logic is plain values and functions, without a runtime, socket or clock. Read the modules in this order:
 //!
@@ -10,7 +12,7 @@
 //! - [`command`], [`state`], [`event`]: the log's commands, the state they change, and the resulting events.
 //! - [`reconcile`], [`health`], [`clock`]: the leader's next action, failure detection, and the leader's clock.
 //! - [`hooks`]: event delivery to applications.
-//! - [`view`], [`export`]: the JSON of the HTTP API and of the export file.
+//! - [`view`], `export`: the JSON of the HTTP API and of the export file.
 //! - [`changes`]: data moves between assignments, and rebalance plans.
 //! - [`status`], [`tls`]: node status and access control.
 //! - [`options`], [`machine`], [`kit`]: the running node, on the Raft layer that it shares with the store; [`program`]:
@@ -53,7 +55,7 @@ pub mod clock;
 pub mod command;
 pub mod error;
 pub mod event;
-pub mod export;
+mod export;
 #[cfg(test)]
 mod fixtures;
 pub mod health;
@@ -88,25 +90,3 @@ pub use options::{Options, OptionsError};
 pub use placement::{Assignment, Placement};
 pub use state::{Applied, State};
 pub use topology::{Located, Topology, TopologyCell};
-
-/// Deprecated name of [`reconcile`].
-#[deprecated(note = "renamed to `reconcile`")]
-pub mod duties {
-    pub use super::reconcile::*;
-
-    // A re-export, because `use Duty::…` cannot import variants through a type alias.
-    /// Deprecated name of [`Action`].
-    #[deprecated(note = "renamed to `reconcile::Action`")]
-    pub use super::reconcile::Action as Duty;
-
-    /// Deprecated name of [`next_action`].
-    #[deprecated(note = "renamed to `reconcile::next_action`")]
-    pub fn next_duty(view: &LeaderView<'_>) -> Option<Action> {
-        next_action(view)
-    }
-}
-
-// A re-export, because `use Outcome::…` cannot import variants through a type alias.
-/// Deprecated name of [`CommandOutput`].
-#[deprecated(note = "renamed to `CommandOutput`")]
-pub use self::CommandOutput as Outcome;

@@ -51,7 +51,7 @@ pub enum NameError {
 /// # Errors
 ///
 /// The rule that is broken.
-pub fn check_name(what: &'static str, name: &str) -> Result<(), NameError> {
+pub(crate) fn check_name(what: &'static str, name: &str) -> Result<(), NameError> {
     let first = name.chars().next().ok_or(NameError::Empty { what })?;
     if name.len() > MAX_NAME_BYTES {
         return Err(NameError::TooLong { what, bytes: name.len(), limit: MAX_NAME_BYTES });
@@ -73,7 +73,7 @@ pub fn check_name(what: &'static str, name: &str) -> Result<(), NameError> {
 /// # Errors
 ///
 /// The rule that is broken.
-pub fn check_key(what: &'static str, key: &str) -> Result<(), NameError> {
+pub(crate) fn check_key(what: &'static str, key: &str) -> Result<(), NameError> {
     if key.is_empty() {
         return Err(NameError::Empty { what });
     }
@@ -178,7 +178,7 @@ impl<'de> Deserialize<'de> for PartitionId {
 /// The name shown for a node that was not given one: `Server-N` for `node-N`, `server-N` or a leading
 /// number, otherwise the id with its first letter in upper case.
 #[must_use]
-pub fn default_node_name(id: &NodeId) -> String {
+pub(crate) fn default_node_name(id: &NodeId) -> String {
     let text = id.as_str();
     let rest = text.strip_prefix("node-").or_else(|| text.strip_prefix("server-")).unwrap_or(text);
     let digits: &str = &rest[..rest.bytes().take_while(u8::is_ascii_digit).count()];

@@ -144,10 +144,10 @@ pub(super) fn is_loopback(address: &str) -> bool {
 /// # Errors
 ///
 /// Names the field.
-pub fn check_reachable(field: &'static str, address: &str) -> Result<(), NodeError> {
+pub(crate) fn check_reachable(field: &'static str, address: &str) -> Result<(), NodeError> {
     check_address(field, address)?;
     let has_host =
-        Address::parse(address).is_some_and(|parsed| !parsed.ip().is_some_and(|ip| ip.is_unspecified()));
+        Address::parse(address).is_some_and(|parsed| parsed.ip().is_none_or(|ip| !ip.is_unspecified()));
     if !has_host {
         return Err(NodeError::Nowhere { field, address: address.to_owned() });
     }
@@ -162,7 +162,7 @@ pub fn check_reachable(field: &'static str, address: &str) -> Result<(), NodeErr
 /// # Errors
 ///
 /// Names the field.
-pub fn check_address(field: &'static str, address: &str) -> Result<(), NodeError> {
+pub(crate) fn check_address(field: &'static str, address: &str) -> Result<(), NodeError> {
     let clean = !address.chars().any(|c| c.is_control() || c.is_whitespace() || c == '/');
     let has_port = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     if clean && has_port && address.len() <= MAX_ADDRESS_BYTES {
@@ -176,7 +176,7 @@ pub fn check_address(field: &'static str, address: &str) -> Result<(), NodeError
 /// # Errors
 ///
 /// Names the first invalid service.
-pub fn check_services(services: &BTreeMap<String, String>) -> Result<(), NodeError> {
+pub(crate) fn check_services(services: &BTreeMap<String, String>) -> Result<(), NodeError> {
     if services.len() > MAX_SERVICES {
         return Err(NodeError::TooManyServices(services.len()));
     }

@@ -3,7 +3,7 @@
 //! The hash, the partition ids and the order of nodes are a contract with clients in other languages. A key's MD5
 //! selects its partition, and a partition belongs to the nodes with the lowest scores (rendezvous hashing). Two
 //! processes therefore agree without sharing a table. A member that joins or leaves changes only the partitions in
-//! which it ranks among the first R.
+//! which it ranks among the first R. A score is the [`key_hash`] of the partition's id followed by the node's.
 //!
 //! Work is bounded by partitions × members hashes; nothing is kept between calls.
 //!
@@ -25,11 +25,11 @@ use super::name::{NodeId, PartitionId};
 mod digest;
 
 /// The most partitions a cluster can have.
-pub const MAX_PARTITIONS: u32 = 16_384;
+pub(crate) const MAX_PARTITIONS: u32 = 16_384;
 
 /// The limit on partitions times replication factor. One rebalance may change every placement, and each hook receives
 /// an event for each.
-pub const MAX_PLACEMENTS: usize = 3 * MAX_PARTITIONS as usize;
+pub(crate) const MAX_PLACEMENTS: usize = 3 * MAX_PARTITIONS as usize;
 
 /// The most members a cluster can have.
 pub const MAX_MEMBERS: usize = 1_024;
@@ -49,12 +49,6 @@ pub fn key_hash(key: &[u8]) -> u32 {
 pub fn partition_of(key: &[u8], partition_count: u32) -> PartitionId {
     assert!(partition_count > 0, "a key needs at least one partition");
     PartitionId(key_hash(key) % partition_count)
-}
-
-/// A node's rendezvous score for a partition. The nodes with the lowest scores hold the partition.
-#[must_use]
-pub fn score(partition: PartitionId, node: &NodeId) -> u32 {
-    key_hash(format!("{partition}{node}").as_bytes())
 }
 
 /// The nodes of one partition: the primary first, then the replicas in their order. Never empty.

@@ -69,12 +69,6 @@ pub enum Action {
     RemoveVoter(u64),
 }
 
-/// Returns the most urgent action, if there is one.
-#[must_use]
-pub fn next_action(view: &LeaderView<'_>) -> Option<Action> {
-    due_actions(view).into_iter().next()
-}
-
 /// Returns the next action of each duty, the most urgent first. They may run at the same time. A leader that has not
 /// announced itself does nothing else.
 #[must_use]
@@ -194,7 +188,7 @@ mod tests {
     }
 
     impl Leader {
-        fn of(members: u64) -> Self {
+        fn with_members(members: u64) -> Self {
             let (voters, answering) = ((1..=members).collect(), (1..=20).collect());
             let mut leader = Self { raft_id: 1, voters, answering, ..Self::default() };
             leader.apply(init(16, 3));
@@ -234,13 +228,13 @@ mod tests {
     #[test]
     fn a_new_leader_announces_itself_first() {
         let announce = Operation::LeaderStarted { leader: id(1), term: 2 };
-        assert_eq!(Leader::of(3).next(2, 0), Some(Action::Propose(announce)));
+        assert_eq!(Leader::with_members(3).next(2, 0), Some(Action::Propose(announce)));
     }
 
     #[test]
     fn partitions_are_created_as_soon_as_there_are_enough() {
-        assert_eq!(Leader::of(2).next(1, 0), None);
-        let mut leader = Leader::of(3);
+        assert_eq!(Leader::with_members(2).next(1, 0), None);
+        let mut leader = Leader::with_members(3);
         assert_eq!(leader.next(1, 0), Some(Action::Propose(create())));
         leader.apply(create());
         assert_eq!(leader.next(1, 999), None);
@@ -248,7 +242,7 @@ mod tests {
 
     #[test]
     fn voters_and_members_are_reconciled() {
-        let mut leader = Leader::of(3);
+        let mut leader = Leader::with_members(3);
         leader.voters.insert(9);
         assert_eq!(leader.next(1, 0), Some(Action::RemoveVoter(9)));
         leader.joining.insert(9);
@@ -267,7 +261,7 @@ mod tests {
 
     #[test]
     fn a_failed_join_is_cleaned_up() {
-        let mut leader = Leader::of(3);
+        let mut leader = Leader::with_members(3);
         leader.learners.insert(9);
         leader.joining.insert(9);
         assert_eq!(leader.next(1, 0), Some(Action::Propose(create())), "its join is being carried out");
@@ -277,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_replaced_leader_removes_itself_as_a_voter() {
-        let mut leader = Leader::of(3);
+        let mut leader = Leader::with_members(3);
         // Node 1 is another machine now, with a vote of its own.
         leader.voters.insert(99);
         leader.raft_id = 99;
@@ -288,7 +282,7 @@ mod tests {
 
     #[test]
     fn a_leader_stays_a_voter_until_it_is_removed_as_a_member() {
-        let mut leader = Leader::of(0);
+        let mut leader = Leader::with_members(0);
         leader.voters = [1, 2, 3].into();
         leader.apply(add(2));
         leader.apply(add(3));
@@ -300,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_change_that_would_lose_the_quorum_is_not_started() {
-        let mut leader = Leader::of(3);
+        let mut leader = Leader::with_members(3);
         leader.voters.insert(9);
         leader.answering = [1, 9].into();
         assert_eq!(leader.next(1, 0), Some(Action::Propose(create())), "one of three would be left");
@@ -312,7 +306,7 @@ mod tests {
 
     #[test]
     fn the_next_leader_finishes_a_removal() {
-        let mut leader = Leader::of(4);
+        let mut leader = Leader::with_members(4);
         leader.apply(create());
         leader.verdict = Some(id(4));
         let remove =
@@ -329,7 +323,7 @@ mod tests {
 
     #[test]
     fn joins_are_batched_into_one_rebalance() {
-        let mut leader = Leader::of(3);
+        let mut leader = Leader::with_members(3);
         leader.apply(create());
         leader.voters.insert(4);
         leader.apply(add(4));
@@ -346,7 +340,7 @@ mod tests {
 
     #[test]
     fn no_duty_waits_for_another() {
-        let mut leader = Leader::of(6);
+        let mut leader = Leader::with_members(6);
         leader.apply(create());
         leader.apply(Operation::GrantLease { lease: "l".to_owned(), owner: "o".to_owned(), ttl_ms: 5_000 });
         leader.apply(Operation::RemoveNode(RemoveNode::new(id(6), LeaveReason::RemovedByAdmin)));
@@ -367,7 +361,7 @@ mod tests {
 
     #[test]
     fn expired_leases_are_ended() {
-        let mut leader = Leader::of(2);
+        let mut leader = Leader::with_members(2);
         let (lease, owner) = ("l".to_owned(), "o".to_owned());
         leader.apply(Operation::GrantLease { lease, owner, ttl_ms: 2_000 });
         assert_eq!(leader.next(1, 1), None);

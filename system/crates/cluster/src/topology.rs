@@ -87,7 +87,7 @@ impl Topology {
     /// One partition as clients route by it: see [`Partition::promoted`].
     pub(crate) fn partition(&self, id: PartitionId) -> Option<Partition> {
         let placement = self.assignment()?.get(id)?;
-        Some(Partition::of(id, placement).promoted(|node| self.node(node).is_some()))
+        Some(Partition::from_placement(id, placement).promoted(|node| self.node(node).is_some()))
     }
 
     /// The nodes of one partition.

@@ -55,14 +55,16 @@ fn in_order<S: serde::Serializer>(partitions: &[Partition], to: S) -> Result<S::
 impl PartitionMap {
     /// The map of an assignment; empty without one.
     #[must_use]
-    pub fn of(assignment: Option<&Assignment>) -> Self {
+    pub fn from_assignment(assignment: Option<&Assignment>) -> Self {
         let partitions = assignment.into_iter().flat_map(Assignment::iter);
-        Self { partitions: partitions.map(|(id, placement)| Partition::of(id, placement)).collect() }
+        Self {
+            partitions: partitions.map(|(id, placement)| Partition::from_placement(id, placement)).collect(),
+        }
     }
 
     /// The map that clients route by: see [`Partition::promoted`].
     pub(crate) fn serving(topology: &Topology) -> Self {
-        Self::of(topology.assignment()).promoted(|id| topology.node(id).is_some())
+        Self::from_assignment(topology.assignment()).promoted(|id| topology.node(id).is_some())
     }
 
     fn promoted(self, is_member: impl Fn(&NodeId) -> bool) -> Self {
@@ -111,7 +113,7 @@ pub enum Show {
 impl Cluster {
     /// The cluster in a state, or `None` before it is initialized.
     #[must_use]
-    pub fn of(state: &State, show: Show) -> Option<Self> {
+    pub fn from_state(state: &State, show: Show) -> Option<Self> {
         let config = state.cluster()?.clone();
         let custom_data = match show {
             Show::Topology => BTreeMap::new(),
@@ -121,7 +123,7 @@ impl Cluster {
             id: config.cluster_name.clone(),
             name: config.cluster_name.clone(),
             nodes: state.members().values().map(|record| record.member.node.clone()).collect(),
-            partition_map: PartitionMap::of(state.assignment().map(|assignment| &**assignment))
+            partition_map: PartitionMap::from_assignment(state.assignment().map(|assignment| &**assignment))
                 .promoted(|id| state.members().contains_key(id)),
             config,
             custom_data,
@@ -131,7 +133,7 @@ impl Cluster {
 
 /// The body of `/cluster`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct ClusterBody {
+pub(crate) struct ClusterBody {
     /// The cluster.
     pub cluster: Cluster,
     /// How to find a key's partition in it.
@@ -141,8 +143,8 @@ pub struct ClusterBody {
 impl ClusterBody {
     /// The body for a state, or `None` before the cluster is initialized.
     #[must_use]
-    pub fn of(state: &State) -> Option<Self> {
-        let cluster = Cluster::of(state, Show::Topology)?;
+    pub(crate) fn from_state(state: &State) -> Option<Self> {
+        let cluster = Cluster::from_state(state, Show::Topology)?;
         let hash_config = HashConfig::new(cluster.config.partition_count);
         Some(Self { cluster, hash_config })
     }
@@ -162,7 +164,7 @@ pub struct PartitionStats {
 impl PartitionStats {
     /// The counts of an assignment.
     #[must_use]
-    pub fn of(assignment: Option<&Assignment>) -> Self {
+    pub fn from_assignment(assignment: Option<&Assignment>) -> Self {
         let mut stats = Self::default();
         for (_, placement) in assignment.into_iter().flat_map(Assignment::iter) {
             stats.total_partitions += 1;
@@ -194,7 +196,7 @@ pub struct Readiness {
 impl Readiness {
     /// The readiness of node `me` in a state. A node that is not a member is never ready.
     #[must_use]
-    pub fn of(state: &State, me: &NodeId) -> Self {
+    pub fn from_state(state: &State, me: &NodeId) -> Self {
         let members = state.members();
         let placements = || state.assignment().into_iter().flat_map(|assignment| assignment.iter());
         let listed = |node: &NodeId| members.contains_key(node);
@@ -213,7 +215,7 @@ impl Readiness {
 
 /// The body of `/nodes`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct NodesPage {
+pub(crate) struct NodesPage {
     /// The members on this page, in the order of their ids.
     pub nodes: Vec<Node>,
     /// The total number of members.
@@ -234,7 +236,7 @@ impl NodesPage {
     /// A page of the members. Unparsable parameters are ignored. The limit is clamped to 1 to 1000, and a negative
     /// offset counts as 0.
     #[must_use]
-    pub fn of(state: &State, limit: Option<&str>, offset: Option<&str>) -> Self {
+    pub(crate) fn from_state(state: &State, limit: Option<&str>, offset: Option<&str>) -> Self {
         let number = |text: Option<&str>| text.and_then(|text| text.parse::<i64>().ok());
         let limit = number(limit).unwrap_or(Self::DEFAULT_LIMIT).clamp(1, 1_000);
         let limit = usize::try_from(limit).unwrap_or(1);
@@ -250,7 +252,7 @@ impl NodesPage {
 
 /// The body of `/partitions/key`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct KeyLocation {
+pub(crate) struct KeyLocation {
     /// The key asked for.
     pub key: String,
     /// Its partition.
@@ -264,7 +266,7 @@ pub struct KeyLocation {
 impl KeyLocation {
     /// Where a key lives; none while no partition is assigned.
     #[must_use]
-    pub fn of(topology: &Topology, key: &[u8]) -> Option<Self> {
+    pub(crate) fn in_topology(topology: &Topology, key: &[u8]) -> Option<Self> {
         let partition = topology.partition(topology.locate(key)?.partition())?;
         let node = |id: &NodeId| topology.node(id).cloned();
         Some(Self {
@@ -278,7 +280,7 @@ impl KeyLocation {
 
 /// The body of responses that report a status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct StatusBody {
+pub(crate) struct StatusBody {
     /// Whether the request succeeded.
     pub success: bool,
     /// A human-readable message.
@@ -287,10 +289,6 @@ pub struct StatusBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<serde_json::Value>,
 }
-
-/// Deprecated name of [`StatusBody`].
-#[deprecated(note = "renamed to `StatusBody`")]
-pub type Answer = StatusBody;
 
 #[cfg(test)]
 mod tests;

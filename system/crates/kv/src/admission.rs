@@ -44,7 +44,7 @@ pub(super) struct Reservation {
 }
 
 impl Reservation {
-    pub(super) fn of(budget: ByteBudget) -> Self {
+    pub(super) fn within(budget: ByteBudget) -> Self {
         Self { budget, permits: Arc::default() }
     }
 }

@@ -239,10 +239,6 @@ pub struct CommandResult {
     pub command_checksum: u32,
 }
 
-/// Deprecated name of [`CommandResult`].
-#[deprecated(note = "renamed to `CommandResult`")]
-pub type Answer = CommandResult;
-
 /// What one operation did.
 #[derive(Clone, PartialEq, Message)]
 pub struct OperationResult {
@@ -265,10 +261,6 @@ pub struct OperationResult {
     #[prost(message, optional, tag = "6")]
     pub branch: Option<Branch>,
 }
-
-/// Deprecated name of [`OperationResult`].
-#[deprecated(note = "renamed to `OperationResult`")]
-pub type Outcome = OperationResult;
 
 /// The result of a nested transaction.
 #[derive(Clone, PartialEq, Message)]
@@ -323,14 +315,14 @@ impl Compare {
 
 impl Command {
     /// A command without an id.
-    pub(crate) fn of(action: Action) -> Self {
+    pub(crate) fn from_action(action: Action) -> Self {
         Self { request_id: Bytes::new(), action: Some(action) }
     }
 
     /// A transaction without an id.
     #[must_use]
     pub fn txn(txn: Txn) -> Self {
-        Self::of(Action::Txn(txn))
+        Self::from_action(Action::Txn(txn))
     }
 
     /// A put without conditions.

@@ -23,7 +23,7 @@ impl Kv {
     /// # Errors
     /// See [`Kv::write`].
     pub async fn compare_states(&self) -> Result<CommandResult, KvError> {
-        self.write_anywhere(&Command::of(Action::Check(Check::default())), None).await
+        self.write_anywhere(&Command::from_action(Action::Check(Check::default())), None).await
     }
 
     /// Reports this member's hash for the pending check, if there is one, and returns the hash.
@@ -31,7 +31,7 @@ impl Kv {
         let frozen = self.node().machine().take_checked()?;
         let number = frozen.checked.number;
         let hash = tokio::task::spawn_blocking(move || snapshot::hash(&frozen)).await.ok()?;
-        let check = Command::of(Action::Check(Check { number, format: snapshot::FORMAT, hash }));
+        let check = Command::from_action(Action::Check(Check { number, format: snapshot::FORMAT, hash }));
         // A member that cannot report now takes part in the next check.
         if let Err(error) = self.write_anywhere(&check, None).await {
             tracing::debug!(%error, number, "cannot report this member's state hash");

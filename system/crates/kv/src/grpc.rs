@@ -123,7 +123,7 @@ async fn admit_and_record(
         return Status::unauthenticated(missing).into_http::<Body>().into_response();
     }
     let _audit = is_admin.then(|| audit(&kv, route.to_owned(), remote));
-    let (reservation, many) = (Reservation::of(kv.budget().clone()), path.starts_with(REFLECTION));
+    let (reservation, many) = (Reservation::within(kv.budget().clone()), path.starts_with(REFLECTION));
     let request = request.map(|body| Body::new(Bounded::new(body, reservation.clone(), BODY_TIMEOUT, many)));
     let response = next.run(request).await;
     drop(reservation);

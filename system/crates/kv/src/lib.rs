@@ -1,5 +1,7 @@
 //! A durable, linearizable key-value store on Raft, served over HTTP and gRPC.
 //!
+//! This crate is internal to queuebench, and any release may change it. Programs use `queuebench-system`.
+//!
 //! Keys have revisions as in etcd: one counter for the whole store; a creation revision, a modification revision and a
 //! version per key; and history until it is compacted.
 //!

@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn members_that_missed_a_comparison_take_part_in_the_next() {
-        let begin = Command::of(Action::Check(Check::default()));
+        let begin = Command::from_action(Action::Check(Check::default()));
         let (one, other) = (KvMachine::default(), KvMachine::default());
         one.apply(1, begin.encode_bytes());
         // As a version without comparisons applied it.

@@ -37,7 +37,7 @@ pub const REQUEST_BYTES_MAX: usize = 1_572_864;
 /// Largest command: the largest value, a key of up to 64 KiB from the URL, and two conditions that repeat the key.
 const COMMAND_BYTES_MAX: usize = REQUEST_BYTES_MAX + (256 << 10);
 /// Longest id of a request.
-pub const REQUEST_ID_MAX: usize = 256;
+pub(crate) const REQUEST_ID_MAX: usize = 256;
 /// Most pairs in one answer.
 pub const PAIRS_MAX: usize = 1000;
 /// A page of a list ends after this many bytes of keys and values. With the largest value on top, it stays below the 4
@@ -272,7 +272,8 @@ impl Kv {
     /// # Errors
     /// See [`Kv::write`].
     pub async fn set_alarm(&self, no_space: bool) -> Result<CommandResult, KvError> {
-        let (_, answer) = self.propose(Command::of(Action::Alarm(Alarm { no_space })).encode_bytes()).await?;
+        let (_, answer) =
+            self.propose(Command::from_action(Action::Alarm(Alarm { no_space })).encode_bytes()).await?;
         Ok(answer)
     }
 

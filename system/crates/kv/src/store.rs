@@ -3,7 +3,7 @@
 //! An empty store is at revision 1; every transaction that changes at least one key adds exactly one. All maps are
 //! persistent trees, so [`Store::clone`] copies a few pointers and the clone is unaffected by later changes. Snapshots
 //! rely on that. Bounds: history grows until it is compacted, and the quota alarm stops writes. The responses to the
-//! last [`REMEMBERED`] commands with an id are cached, up to 64 MiB.
+//! last `REMEMBERED` commands with an id are cached, up to 64 MiB.
 
 use std::sync::Arc;
 
@@ -22,10 +22,6 @@ pub use super::command::KeyValue;
 pub use history::Version;
 pub use range::{RangeResult, prefix_end};
 
-/// Deprecated name of [`RangeResult`].
-#[deprecated(note = "renamed to `RangeResult`")]
-pub type Found = RangeResult;
-
 mod check;
 mod history;
 mod range;
@@ -33,7 +29,7 @@ mod txn;
 
 /// How many responses to commands with an id are cached, so that a retry is answered instead of applied again. This
 /// covers five seconds of client retries at 50,000 commands a second.
-pub const REMEMBERED: usize = 262_144;
+pub(crate) const REMEMBERED: usize = 262_144;
 /// Limit on the bytes of cached responses, since range results can be large.
 const REMEMBERED_BYTES: usize = 64 << 20;
 
@@ -116,12 +112,6 @@ impl Store {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
-    }
-
-    /// Whether a response is cached for this request id.
-    #[must_use]
-    pub fn remembers(&self, request_id: &Bytes) -> bool {
-        self.answers.contains_key(request_id)
     }
 
     /// Keys with a value or history.

@@ -56,7 +56,7 @@ impl Traces {
         let mut request = self.0.build_with_context(request, &parent);
         let below = Context::new().with_remote_span_context(request.span_context().clone());
         if let Some((timeline, index)) = entry {
-            let at = |stage| timeline.of(stage, index);
+            let at = |stage| timeline.passed_at(stage, index);
             let logged = at(Stage::Logged).unwrap_or(began.at);
             let committed = at(Stage::Committed).unwrap_or(logged);
             self.stage("propose", &below, began.at, Some(logged), ended);

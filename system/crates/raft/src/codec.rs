@@ -12,7 +12,7 @@ use super::{
 
 /// Bytes that do not decode.
 #[derive(Debug, thiserror::Error)]
-pub enum CodecError {
+pub(crate) enum CodecError {
     /// The input ends inside a field.
     #[error("input ends inside {0}")]
     Short(&'static str),

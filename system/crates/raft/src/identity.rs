@@ -122,9 +122,6 @@ impl Drop for DirectoryLock {
 #[derive(Default)]
 struct RaftCallbacks(OnceLock<(Acknowledged, Box<dyn Fn() -> bool + Send + Sync>)>);
 
-// Keeps `Identity` unwind-safe, which users may rely on. The cell is set once and only read after that.
-impl std::panic::UnwindSafe for RaftCallbacks {}
-
 impl fmt::Debug for RaftCallbacks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("RaftCallbacks")

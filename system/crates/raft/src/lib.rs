@@ -1,6 +1,8 @@
 //! A durable replicated log on openraft, with storage, peer connections and snapshots. The key-value store and the
 //! cluster library are built on it.
 //!
+//! This crate is internal to queuebench, and any release may change it. Programs use `queuebench-system`.
+//!
 //! The replicated log, its storage, the peer connections and snapshots treat commands as opaque bytes. An application
 //! implements [`machine::Machine`] to apply them. openraft elects the leader and decides what is committed; its types
 //! stay inside this crate.
@@ -16,13 +18,13 @@
 //! - [`identity`]: which member this is, and to which cluster it belongs.
 //! - [`node`]: a running member, which joins all of the above.
 //! - [`instruments`]: a member's metrics.
-//! - `serve`: the limits of a member's HTTP ports.
+//! - [`serve`]: the limits of a member's HTTP ports.
 //! - [`program`]: a member as a process.
 //! - [`backup`]: backups, and how they are restored.
 
 pub mod address;
 pub mod backup;
-pub mod codec;
+mod codec;
 pub mod disk;
 pub mod identity;
 pub mod instruments;
@@ -33,11 +35,9 @@ pub mod network;
 pub mod node;
 mod participation;
 pub mod program;
-#[doc(hidden)]
 pub mod serve;
 pub mod snapshot;
 mod space;
-#[doc(hidden)]
 pub mod timing;
 pub mod tls;
 pub mod types;

@@ -211,7 +211,7 @@ impl LogHandle {
 
     /// Term of the newest entry, even if that entry was purged.
     #[must_use]
-    pub fn last_term(&self) -> Option<u64> {
+    pub(crate) fn last_term(&self) -> Option<u64> {
         self.shared.state.lock().index.last_log_id().map(|id| id.leader_id.term)
     }
 

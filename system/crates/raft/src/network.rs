@@ -62,21 +62,13 @@ mod flow;
 pub mod fuzz;
 mod heartbeats;
 mod laggards;
-pub mod link;
+pub(crate) mod link;
 mod overlap;
 pub(crate) mod quorum_acks;
-pub mod server;
+pub(crate) mod server;
 pub(crate) mod transfer;
 mod uplink;
 pub mod wire;
-
-/// Deprecated name of [`connector`].
-#[deprecated(note = "renamed to `connector`")]
-pub mod dial {
-    /// Deprecated name of [`PeerConnector`](super::connector::PeerConnector).
-    #[deprecated(note = "renamed to `PeerConnector`")]
-    pub type Dial = super::connector::PeerConnector;
-}
 
 /// Upgrade endpoint for peer connections.
 pub const PATH: &str = "/raft/stream";

@@ -58,11 +58,9 @@ pub(crate) mod removal;
 mod startup;
 mod status;
 mod term;
-#[doc(hidden)]
 pub mod watchdog;
 mod writes;
 
-#[doc(hidden)]
 pub use crate::space::NoRoom;
 pub use config::NodeConfig;
 pub(crate) use force_new_cluster::alone;
@@ -152,7 +150,6 @@ impl<M: Machine> Node<M> {
     }
 
     /// For the application's own limits between members.
-    #[doc(hidden)]
     pub fn timing(&self) -> Timing {
         self.network.timing()
     }
@@ -195,7 +192,6 @@ impl<M: Machine> Node<M> {
 
     /// Why commits do not advance at this node. For readiness probes: a follower also hears from a leader that has lost its
     /// majority, or whose entries do not get through.
-    #[doc(hidden)]
     pub async fn why_not_serving(&self) -> Option<&'static str> {
         let limit = (self.election_timeout + self.network.round_trip()) * 2;
         if self.liveness.take_longest_gap() > limit {
@@ -211,7 +207,7 @@ impl<M: Machine> Node<M> {
 
     /// What this node knows about itself and its cluster.
     pub fn status(&self) -> Status {
-        let mut status = status::of(&self.raft.metrics().borrow_watched(), &self.identity);
+        let mut status = status::from_metrics(&self.raft.metrics().borrow_watched(), &self.identity);
         status.last_log_term = self.log.lock().as_ref().and_then(LogHandle::last_term);
         if self.is_cut_off() {
             status.leader = None;
@@ -287,7 +283,6 @@ impl<M: Machine> Node<M> {
     }
 
     /// How many bytes the application may write to this node's disk without making it refuse writes.
-    #[doc(hidden)]
     pub fn spare_disk_bytes(&self) -> u64 {
         self.space.spare_bytes()
     }

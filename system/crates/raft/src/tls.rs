@@ -2,8 +2,8 @@
 //!
 //! Without TLS options, connections are plain. With them, every connection uses TLS 1.2 or 1.3, and servers are
 //! verified against the cluster's certificate authority. A client certificate must come from that authority too; the
-//! application decides which routes require one. A port runs at most [`HANDSHAKES_MAX`] handshakes at once. A handshake
-//! starts only at the first byte, and must end within [`HANDSHAKE_TIMEOUT`] after the connection was accepted.
+//! application decides which routes require one. A port runs at most `HANDSHAKES_MAX` handshakes at once. A handshake
+//! starts only at the first byte, and must end within `HANDSHAKE_TIMEOUT` after the connection was accepted.
 
 use std::{
     fmt,
@@ -13,7 +13,6 @@ use std::{
 };
 
 use queuebench_service::certificates::Certificate;
-#[doc(hidden)]
 pub use queuebench_service::server::Remote;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -22,14 +21,13 @@ use rustls::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 
-#[doc(hidden)]
 pub mod connector;
 
 /// Handshakes in flight on one port; further connections wait for their turn.
-pub const HANDSHAKES_MAX: usize = 256;
+pub(crate) const HANDSHAKES_MAX: usize = 256;
 
 /// A handshake that takes longer is broken off.
-pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Paths of the PEM files, and the policy for client certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]

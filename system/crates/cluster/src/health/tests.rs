@@ -25,7 +25,7 @@ struct Case {
 }
 
 impl Case {
-    fn of(members: usize) -> Self {
+    fn with_members(members: usize) -> Self {
         let members = (1..=members).map(|number| (id(number), secs(0))).collect();
         let detector = FailureDetector::new(SETTINGS, secs(0));
         Self { detector, members, mine: Observations::default(), has_quorum: true }
@@ -63,50 +63,54 @@ impl Case {
 
 #[test]
 fn two_observers_at_the_failure_threshold_remove_a_member() {
-    assert_eq!(Case::of(3).failed(2, 3).reported(3, 2, 3, 99).verdict(), Some(id(2)));
-    assert_eq!(Case::of(3).failed(2, 2).reported(3, 2, 3, 99).verdict(), None);
-    assert_eq!(Case::of(3).failed(2, 3).reported(3, 2, 2, 99).verdict(), None);
+    assert_eq!(Case::with_members(3).failed(2, 3).reported(3, 2, 3, 99).verdict(), Some(id(2)));
+    assert_eq!(Case::with_members(3).failed(2, 2).reported(3, 2, 3, 99).verdict(), None);
+    assert_eq!(Case::with_members(3).failed(2, 3).reported(3, 2, 2, 99).verdict(), None);
 }
 
 #[test]
 fn one_broken_link_removes_no_member() {
-    assert_eq!(Case::of(3).failed(2, 99).verdict(), None, "nobody else said anything");
-    assert_eq!(Case::of(3).failed(2, 99).reported(3, 2, 0, 99).verdict(), None, "another hears it");
-    let split = Case::of(5).failed(2, 99).reported(3, 2, 9, 99).reported(4, 2, 0, 99);
+    assert_eq!(Case::with_members(3).failed(2, 99).verdict(), None, "nobody else said anything");
+    assert_eq!(Case::with_members(3).failed(2, 99).reported(3, 2, 0, 99).verdict(), None, "another hears it");
+    let split = Case::with_members(5).failed(2, 99).reported(3, 2, 9, 99).reported(4, 2, 0, 99);
     assert_eq!(split.verdict(), None, "one who hears it outweighs all who do not");
-    assert_eq!(Case::of(3).reported(3, 2, 99, 99).verdict(), None, "the leader hears it");
+    assert_eq!(Case::with_members(3).reported(3, 2, 99, 99).verdict(), None, "the leader hears it");
 }
 
 #[test]
 fn stale_reports_are_ignored() {
-    assert_eq!(Case::of(3).failed(2, 3).reported(3, 2, 3, 87).verdict(), None);
-    assert_eq!(Case::of(3).failed(2, 3).reported(3, 2, 3, 88).verdict(), Some(id(2)));
-    let outdated_veto = Case::of(4).failed(2, 3).reported(3, 2, 3, 99).reported(4, 2, 0, 10);
+    assert_eq!(Case::with_members(3).failed(2, 3).reported(3, 2, 3, 87).verdict(), None);
+    assert_eq!(Case::with_members(3).failed(2, 3).reported(3, 2, 3, 88).verdict(), Some(id(2)));
+    let outdated_veto = Case::with_members(4).failed(2, 3).reported(3, 2, 3, 99).reported(4, 2, 0, 10);
     assert_eq!(outdated_veto.verdict(), Some(id(2)));
 }
 
 #[test]
 fn reports_from_non_members_and_from_the_suspect_are_ignored() {
-    assert_eq!(Case::of(3).failed(2, 3).reported(9, 2, 3, 99).verdict(), None);
-    assert_eq!(Case::of(3).failed(2, 3).reported(2, 2, 3, 99).verdict(), None);
+    assert_eq!(Case::with_members(3).failed(2, 3).reported(9, 2, 3, 99).verdict(), None);
+    assert_eq!(Case::with_members(3).failed(2, 3).reported(2, 2, 3, 99).verdict(), None);
 }
 
 #[test]
 fn a_removal_must_leave_a_majority() {
-    assert_eq!(Case::of(2).failed(2, 9).verdict(), None);
-    let three_of_five =
-        Case::of(5).failed(2, 3).failed(3, 3).failed(4, 3).reported(5, 2, 3, 99).reported(5, 3, 3, 99);
+    assert_eq!(Case::with_members(2).failed(2, 9).verdict(), None);
+    let three_of_five = Case::with_members(5)
+        .failed(2, 3)
+        .failed(3, 3)
+        .failed(4, 3)
+        .reported(5, 2, 3, 99)
+        .reported(5, 3, 3, 99);
     assert_eq!(three_of_five.verdict(), None);
-    let two_of_five = Case::of(5).failed(2, 3).failed(3, 3).reported(5, 2, 3, 99);
+    let two_of_five = Case::with_members(5).failed(2, 3).failed(3, 3).reported(5, 2, 3, 99);
     assert_eq!(two_of_five.verdict(), Some(id(2)));
-    let mut cut_off = Case::of(3).failed(2, 3).reported(3, 2, 3, 99);
+    let mut cut_off = Case::with_members(3).failed(2, 3).reported(3, 2, 3, 99);
     cut_off.has_quorum = false;
     assert_eq!(cut_off.verdict(), None);
 }
 
 #[test]
 fn a_new_leader_and_a_new_member_get_a_grace_period() {
-    let mut case = Case::of(4).failed(2, 3).reported(3, 2, 3, 99);
+    let mut case = Case::with_members(4).failed(2, 3).reported(3, 2, 3, 99);
     case.members.insert(id(2), secs(86));
     assert_eq!(case.verdict(), None);
     case.members.insert(id(2), secs(85));
@@ -117,7 +121,7 @@ fn a_new_leader_and_a_new_member_get_a_grace_period() {
 
 #[test]
 fn a_new_leader_skips_the_grace_period_once_all_have_reported() {
-    let mut case = Case::of(5).failed(2, 3).failed(5, 3).reported(3, 2, 3, 99);
+    let mut case = Case::with_members(5).failed(2, 3).failed(5, 3).reported(3, 2, 3, 99);
     case.detector.since = secs(86);
     assert_eq!(case.verdict(), None, "node 4 may have heard from it");
     let mut case = case.reported(4, 3, 0, 99);
@@ -130,7 +134,7 @@ fn a_new_leader_skips_the_grace_period_once_all_have_reported() {
 
 #[test]
 fn an_answer_clears_a_member() {
-    let mut case = Case::of(3).failed(2, 9).reported(3, 2, 9, 99);
+    let mut case = Case::with_members(3).failed(2, 9).reported(3, 2, 9, 99);
     case.mine.record(&id(2), true, secs(99));
     assert_eq!(case.verdict(), None);
     assert_eq!(case.detector.suspects(&case.input()), BTreeSet::new());

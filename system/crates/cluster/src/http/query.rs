@@ -72,7 +72,7 @@ pub(super) async fn cluster(State(kit): State<ClusterKit>, headers: HeaderMap) -
     if let Some(unchanged) = unchanged(version, &headers).filter(|_| version > 0) {
         return unchanged;
     }
-    let (version, body) = kit.read(|state| (state.topology_version(), ClusterBody::of(state)));
+    let (version, body) = kit.read(|state| (state.topology_version(), ClusterBody::from_state(state)));
     match body {
         Some(body) => cached(version, &headers, || json(&body)),
         None => text(StatusCode::SERVICE_UNAVAILABLE, "cluster not initialized\n"),
@@ -81,7 +81,7 @@ pub(super) async fn cluster(State(kit): State<ClusterKit>, headers: HeaderMap) -
 
 pub(super) async fn nodes(State(kit): State<ClusterKit>, Query(asked): Parameters) -> Response {
     let value = |name: &str| asked.get(name).map(String::as_str);
-    json(&kit.read(|state| NodesPage::of(state, value("limit"), value("offset"))))
+    json(&kit.read(|state| NodesPage::from_state(state, value("limit"), value("offset"))))
 }
 
 pub(super) async fn partitions(State(kit): State<ClusterKit>, headers: HeaderMap) -> Response {
@@ -92,7 +92,7 @@ pub(super) async fn partitions(State(kit): State<ClusterKit>, headers: HeaderMap
 }
 
 pub(super) async fn partition_stats(State(kit): State<ClusterKit>) -> Response {
-    json(&PartitionStats::of(kit.snapshot().assignment()))
+    json(&PartitionStats::from_assignment(kit.snapshot().assignment()))
 }
 
 /// Decodes the `key` parameter as bytes, not text: a key may be any bytes, and all of them affect its hash.
@@ -107,7 +107,7 @@ pub(super) async fn partition_of_key(State(kit): State<ClusterKit>, RawQuery(que
         return text(StatusCode::BAD_REQUEST, "key required\n");
     };
     // Use the lock-free topology, so that key lookups never wait for the state machine.
-    match KeyLocation::of(&kit.topology(), &key) {
+    match KeyLocation::in_topology(&kit.topology(), &key) {
         Some(location) => json(&location),
         None => {
             let reason = kit.read(missing_members).map(|reason| format!(": {reason}")).unwrap_or_default();

@@ -133,7 +133,7 @@ impl ClusterKit {
     ///
     /// Before the cluster has been initialized.
     pub fn cluster(&self) -> Result<Cluster, QueryError> {
-        self.read(|state| Cluster::of(state, Show::Everything)).ok_or(QueryError::NotInitialized)
+        self.read(|state| Cluster::from_state(state, Show::Everything)).ok_or(QueryError::NotInitialized)
     }
 
     /// This node's id.
@@ -303,7 +303,7 @@ impl ClusterKit {
     /// How many partitions each node is primary and replica of.
     #[must_use]
     pub fn partition_stats(&self) -> PartitionStats {
-        PartitionStats::of(self.topology().assignment())
+        PartitionStats::from_assignment(self.topology().assignment())
     }
 
     /// What a rebalance would do.
@@ -354,7 +354,7 @@ impl ClusterKit {
     /// Whether this node can serve requests: it is a member, knows a leader, and only members hold partitions.
     #[must_use]
     pub fn readiness(&self) -> Readiness {
-        let readiness = self.read(|state| Readiness::of(state, self.node_id()));
+        let readiness = self.read(|state| Readiness::from_state(state, self.node_id()));
         let takes_part =
             !self.0.is_excluded() && self.0.raft.leader().is_some() && self.0.raft.refusal().is_none();
         if takes_part { readiness } else { readiness.denied() }

@@ -34,7 +34,7 @@ enum Duty {
 }
 
 impl Duty {
-    fn of(action: &Action) -> Self {
+    fn for_action(action: &Action) -> Self {
         match action {
             Action::RemoveVoter(_) => Self::RemoveVoters,
             Action::AddVoter { .. } => Self::AddVoters,
@@ -61,7 +61,7 @@ async fn perform<F: Future<Output = Result<(), String>>>(
     let mut under_way = FuturesUnordered::new();
     loop {
         for action in due() {
-            let duty = Duty::of(&action);
+            let duty = Duty::for_action(&action);
             if !busy.insert(duty) {
                 continue;
             }

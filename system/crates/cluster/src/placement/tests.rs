@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use proptest::{collection::btree_set, prelude::*};
 
-use super::{Assignment, Placement, key_hash, partition_of, score};
+use super::{Assignment, Placement, key_hash, partition_of};
 use crate::{
     fixtures::id as node,
     name::{NodeId, PartitionId},
@@ -10,6 +10,11 @@ use crate::{
 
 fn nodes(numbers: impl IntoIterator<Item = u32>) -> Vec<NodeId> {
     numbers.into_iter().map(node).collect()
+}
+
+/// A node's rendezvous score for a partition, as clients in other languages compute it.
+fn score(partition: PartitionId, node: &NodeId) -> u32 {
+    key_hash(format!("{partition}{node}").as_bytes())
 }
 
 fn counts(assignment: &Assignment) -> (Vec<usize>, Vec<usize>) {

@@ -29,7 +29,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn of(members: u64, partitions: u32) -> Self {
+    fn with_members(members: u64, partitions: u32) -> Self {
         let mut cluster = Self::default();
         cluster.done(init(partitions, 3));
         for number in 1..=members {
@@ -39,7 +39,7 @@ impl Cluster {
     }
 
     fn with_partitions(members: u64) -> Self {
-        let mut cluster = Self::of(members, 16);
+        let mut cluster = Self::with_members(members, 16);
         cluster.done(create());
         cluster
     }
@@ -82,7 +82,7 @@ fn kinds(events: &[Event]) -> Vec<&'static str> {
 
 #[test]
 fn the_first_member_is_the_bootstrap() {
-    let mut cluster = Cluster::of(0, 16);
+    let mut cluster = Cluster::with_members(0, 16);
     let first = cluster.done(add(1));
     assert!(matches!(&first[..], [Event::NodeJoin(join)] if join.is_bootstrap && join.cluster_size == 1));
     let second = cluster.done(add(2));
@@ -91,7 +91,7 @@ fn the_first_member_is_the_bootstrap() {
 
 #[test]
 fn partitions_wait_for_enough_members() {
-    let mut cluster = Cluster::of(2, 16);
+    let mut cluster = Cluster::with_members(2, 16);
     let refused = cluster.apply(create()).0.unwrap_err();
     assert_eq!(refused.to_string(), "not enough nodes (2) for replication factor (3)");
     assert_eq!(cluster.apply(rebalance()).0.unwrap_err().to_string(), "partition map not initialized");
@@ -236,7 +236,7 @@ fn one_partition_may_be_patched_until_the_next_rebalance() {
 
 #[tokio::test]
 async fn a_hook_that_keeps_up_misses_nothing_when_the_largest_cluster_is_assigned_anew() {
-    let mut cluster = Cluster::of(3, MAX_PARTITIONS);
+    let mut cluster = Cluster::with_members(3, MAX_PARTITIONS);
     cluster.done(create());
     for number in 1..=3 {
         cluster.done(add(3 + number));
@@ -261,14 +261,14 @@ async fn a_hook_that_keeps_up_misses_nothing_when_the_largest_cluster_is_assigne
 
 #[test]
 fn the_cluster_configuration_is_immutable() {
-    let mut cluster = Cluster::of(1, 16);
+    let mut cluster = Cluster::with_members(1, 16);
     cluster.done(init(16, 3));
     assert_eq!(cluster.apply(init(32, 3)).0, Err(Refusal::OtherCluster("c".to_owned())));
 }
 
 #[test]
 fn an_entry_of_a_later_version_changes_nothing() {
-    let mut cluster = Cluster::of(1, 16);
+    let mut cluster = Cluster::with_members(1, 16);
     let mut command = Command::new(cluster.state.clock(), remove(1));
     command.version = 2;
     assert_eq!(cluster.state.apply(9, &command).outcome, Err(Refusal::Version(2)));
@@ -329,8 +329,8 @@ proptest! {
         commands in proptest::collection::vec(operations(), 1..60),
         cut in 0_usize..60,
     ) {
-        let mut first = Cluster::of(3, 16);
-        let mut second = Cluster::of(3, 16);
+        let mut first = Cluster::with_members(3, 16);
+        let mut second = Cluster::with_members(3, 16);
         for (at, operation) in commands.into_iter().enumerate() {
             if at == cut {
                 second.state = State::from_snapshot(&second.state.to_snapshot().unwrap()).unwrap();
@@ -345,7 +345,7 @@ proptest! {
     /// A refused command changes no member, partition, value or lock, and emits only lease-end events.
     #[test]
     fn a_refused_command_changes_nothing(commands in proptest::collection::vec(operations(), 1..60)) {
-        let mut cluster = Cluster::of(3, 16);
+        let mut cluster = Cluster::with_members(3, 16);
         let mut tokens = 0;
         for operation in commands {
             let before = cluster.state.clone();

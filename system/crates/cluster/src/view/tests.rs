@@ -32,7 +32,7 @@ fn state(members: u64, partition_count: u32) -> State {
 
 #[test]
 fn the_cluster_is_written_key_for_key() {
-    let body = serde_json::to_string(&ClusterBody::of(&state(3, 1)).unwrap()).unwrap();
+    let body = serde_json::to_string(&ClusterBody::from_state(&state(3, 1)).unwrap()).unwrap();
     let node = |number: u32| {
         format!(
             r#"{{"id":"node-{number}","ip":":{}","port":0,"name":"Server-{number}","status":"active","services":{{"kv":":{}"}}}}"#,
@@ -51,29 +51,29 @@ fn the_cluster_is_written_key_for_key() {
 
 #[test]
 fn before_there_are_partitions_lists_are_empty_and_never_null() {
-    let body = serde_json::to_string(&ClusterBody::of(&state(0, 16)).unwrap()).unwrap();
+    let body = serde_json::to_string(&ClusterBody::from_state(&state(0, 16)).unwrap()).unwrap();
     assert!(body.contains(r#""nodes":[],"partition_map":{"partitions":{}}"#), "{body}");
-    assert_eq!(ClusterBody::of(&State::default()), None);
+    assert_eq!(ClusterBody::from_state(&State::default()), None);
 }
 
 #[test]
 fn partitions_are_in_the_order_of_their_numbers() {
-    let body = serde_json::to_string(&ClusterBody::of(&state(3, 16)).unwrap()).unwrap();
+    let body = serde_json::to_string(&ClusterBody::from_state(&state(3, 16)).unwrap()).unwrap();
     let at = |id: &str| body.find(&format!("\"{id}\":")).unwrap();
     assert!(at("partition-2") < at("partition-10"));
 }
 
 #[test]
 fn custom_data_is_exported_but_not_shown() {
-    let everything = serde_json::to_string(&Cluster::of(&state(3, 1), Show::Everything)).unwrap();
+    let everything = serde_json::to_string(&Cluster::from_state(&state(3, 1), Show::Everything)).unwrap();
     assert!(everything.contains(r#""custom_data":{"flags":"e30="}"#), "{everything}");
-    let shown = serde_json::to_string(&Cluster::of(&state(3, 1), Show::Topology)).unwrap();
+    let shown = serde_json::to_string(&Cluster::from_state(&state(3, 1), Show::Topology)).unwrap();
     assert!(!shown.contains("custom_data"));
 }
 
 #[test]
 fn partitions_are_counted_by_node() {
-    let stats = PartitionStats::of(state(3, 16).assignment().map(|assignment| &**assignment));
+    let stats = PartitionStats::from_assignment(state(3, 16).assignment().map(|assignment| &**assignment));
     let counts = |of: &BTreeMap<_, usize>| of.values().copied().collect::<Vec<_>>();
     assert_eq!(stats.total_partitions, 16);
     assert_eq!(counts(&stats.partitions_per_node), [6, 6, 4]);
@@ -83,20 +83,20 @@ fn partitions_are_counted_by_node() {
 #[test]
 fn ready_means_that_every_partition_is_on_members() {
     let me = "node-1".parse().unwrap();
-    let ready = serde_json::to_string(&Readiness::of(&state(3, 16), &me)).unwrap();
+    let ready = serde_json::to_string(&Readiness::from_state(&state(3, 16), &me)).unwrap();
     assert_eq!(ready, r#"{"ready":true,"nodes":3,"partitions":16,"valid_partitions":16}"#);
-    let early = serde_json::to_string(&Readiness::of(&state(2, 16), &me)).unwrap();
+    let early = serde_json::to_string(&Readiness::from_state(&state(2, 16), &me)).unwrap();
     let expected =
         r#"{"ready":false,"nodes":2,"partitions":0,"valid_partitions":0,"message":"cluster not ready"}"#;
     assert_eq!(early, expected);
-    assert!(!Readiness::of(&state(3, 16), &"node-9".parse().unwrap()).ready, "it was removed");
+    assert!(!Readiness::from_state(&state(3, 16), &"node-9".parse().unwrap()).ready, "it was removed");
 }
 
 #[test]
 fn pages_of_nodes_have_bounds() {
     let state = state(5, 16);
     let page = |limit, offset| {
-        let page = NodesPage::of(&state, limit, offset);
+        let page = NodesPage::from_state(&state, limit, offset);
         (page.nodes.len(), page.offset, page.limit, page.has_more, page.next_offset)
     };
     assert_eq!(page(None, None), (5, 0, 50, false, 5));
@@ -108,11 +108,11 @@ fn pages_of_nodes_have_bounds() {
 
 #[test]
 fn a_key_is_located() {
-    let found = KeyLocation::of(&state(3, 16).topology(), b"user:1").unwrap();
+    let found = KeyLocation::in_topology(&state(3, 16).topology(), b"user:1").unwrap();
     assert_eq!(found.partition.id.0, 0);
     assert_eq!(found.primary.unwrap().id.as_str(), "node-3");
     assert_eq!(found.replicas.len(), 2);
-    assert_eq!(KeyLocation::of(&state(2, 16).topology(), b"user:1"), None);
+    assert_eq!(KeyLocation::in_topology(&state(2, 16).topology(), b"user:1"), None);
 }
 
 #[test]
@@ -120,10 +120,10 @@ fn a_replica_stands_in_for_a_removed_primary_until_the_rebalance() {
     let mut state = state(3, 16);
     let remove = Operation::RemoveNode(RemoveNode::new(id(3), LeaveReason::RemovedByAdmin));
     state.apply(100, &Command::new(Timestamp::UNIX_EPOCH, remove)).outcome.unwrap();
-    let found = KeyLocation::of(&state.topology(), b"user:1").unwrap();
+    let found = KeyLocation::in_topology(&state.topology(), b"user:1").unwrap();
     assert_eq!(found.primary.unwrap().id, id(2));
     assert_eq!(found.partition.nodes().cloned().collect::<Vec<_>>(), [id(2), id(1), id(3)]);
     assert_eq!(found.replicas.len(), 1);
-    let shown = Cluster::of(&state, Show::Topology).unwrap().partition_map.partitions;
+    let shown = Cluster::from_state(&state, Show::Topology).unwrap().partition_map.partitions;
     assert!(shown.iter().all(|partition| partition.primary_node != id(3)));
 }

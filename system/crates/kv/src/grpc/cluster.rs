@@ -9,7 +9,7 @@ use super::{
         AddMemberRequest, Member, MembersResponse, RemoveMemberRequest, StatusRequest, StatusResponse,
         TransferLeadershipRequest, cluster_server::Cluster,
     },
-    status::of_change,
+    status::from_change_error,
 };
 use crate::{
     client::HttpClient,
@@ -32,7 +32,7 @@ impl Members {
         &self,
         changed: Result<Vec<node::Member>, ChangeError>,
     ) -> Result<Response<MembersResponse>, Status> {
-        let members = changed.map_err(|error| of_change(&self.kv, &error))?;
+        let members = changed.map_err(|error| from_change_error(&self.kv, &error))?;
         Ok(Response::new(MembersResponse { members: list(members) }))
     }
 }

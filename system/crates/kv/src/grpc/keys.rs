@@ -11,7 +11,7 @@ use super::{
         DeleteResponse, GetRequest, GetResponse, KeyValuePair, PutRequest, PutResponse, RangeRequest,
         RangeResponse, key_value_server::KeyValue,
     },
-    status::{of_read, of_revision, of_write},
+    status::{from_read_error, from_write_error, of_revision},
 };
 use crate::{
     command::{Command, CommandResult, Compare},
@@ -65,7 +65,7 @@ impl Keys {
             )));
         }
         let written = self.0.write_anywhere(&command.with_request_id(id), self.trace(metadata)).await;
-        written.map_err(|error| of_write(&self.0, &error))
+        written.map_err(|error| from_write_error(&self.0, &error))
     }
 }
 
@@ -91,7 +91,7 @@ impl KeyValue for Keys {
         check_key(&key)?;
         let read = |store: &store::Store| (store.revision(), store.get(&key));
         let found = self.0.read_traced(consistency(wanted)?, trace, read).await;
-        let (revision, found) = found.map_err(|error| of_read(&self.0, &error))?;
+        let (revision, found) = found.map_err(|error| from_read_error(&self.0, &error))?;
         Ok(Response::new(GetResponse { pair: found.map(pair), revision }))
     }
 
@@ -145,7 +145,7 @@ impl KeyValue for Keys {
             revision: request.revision,
             consistency: consistency(request.consistency)?,
         };
-        let found = self.0.list(&list, trace).await.map_err(|error| of_read(&self.0, &error))?;
+        let found = self.0.list(&list, trace).await.map_err(|error| from_read_error(&self.0, &error))?;
         let page = found.map_err(of_revision)?;
         let pairs = page.pairs.into_iter().map(pair).collect();
         Ok(Response::new(RangeResponse { pairs, more: page.more, revision: page.revision }))

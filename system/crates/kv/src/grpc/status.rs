@@ -40,7 +40,7 @@ fn not_leader(kv: &Kv, leader: Option<&Leader>) -> Status {
     status
 }
 
-pub(super) fn of_write(kv: &Kv, error: &KvError) -> Status {
+pub(super) fn from_write_error(kv: &Kv, error: &KvError) -> Status {
     let text = error.to_string();
     match error {
         KvError::Refused(Refusal::Corrupt) => Status::data_loss(ReadError::Corrupt.to_string()),
@@ -53,7 +53,7 @@ pub(super) fn of_write(kv: &Kv, error: &KvError) -> Status {
     }
 }
 
-pub(super) fn of_read(kv: &Kv, error: &ReadError) -> Status {
+pub(super) fn from_read_error(kv: &Kv, error: &ReadError) -> Status {
     let other = kv.node().leader().filter(|leader| leader.node != kv.node().identity().node());
     match error {
         ReadError::Busy => Status::resource_exhausted(error.to_string()),
@@ -68,7 +68,7 @@ pub(super) fn of_revision(error: RevisionError) -> Status {
     Status::out_of_range(error.to_string())
 }
 
-pub(super) fn of_change(kv: &Kv, error: &ChangeError) -> Status {
+pub(super) fn from_change_error(kv: &Kv, error: &ChangeError) -> Status {
     let text = error.to_string();
     match error {
         ChangeError::Request(_) => Status::invalid_argument(text),

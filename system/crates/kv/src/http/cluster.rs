@@ -49,7 +49,8 @@ pub(super) async fn identity(State(api): State<Api>) -> Response {
 }
 
 pub(super) async fn backup(State(api): State<Api>, uri: Uri) -> ApiResult {
-    let backup = api.kv.node().backup().await.map_err(|error| ApiError::of_read(&api, &error, &uri))?;
+    let backup =
+        api.kv.node().backup().await.map_err(|error| ApiError::from_read_error(&api, &error, &uri))?;
     let length = backup.bytes();
     let parts = futures_util::stream::try_unfold(backup, |mut backup| async move {
         Ok::<_, std::io::Error>(backup.next().await?.map(|part| (part, backup)))
@@ -68,7 +69,7 @@ pub(super) async fn members(State(api): State<Api>) -> Response {
 pub(super) async fn add(State(api): State<Api>, uri: Uri, headers: HeaderMap, body: Body) -> ApiResult {
     let (body, _permit) = receive(&api, &headers, &uri, body).await?;
     let added = api.kv.add(&parse(&body)?, &api.client).await;
-    added.map(|members| show(&members)).map_err(|error| ApiError::of_change(&api, &error, &uri))
+    added.map(|members| show(&members)).map_err(|error| ApiError::from_change_error(&api, &error, &uri))
 }
 
 pub(super) async fn remove(
@@ -78,7 +79,7 @@ pub(super) async fn remove(
 ) -> ApiResult {
     let Path(id) = id.map_err(|error| ApiError::bad_request(error.body_text()))?;
     let removed = api.kv.remove(&id).await;
-    removed.map(|members| show(&members)).map_err(|error| ApiError::of_change(&api, &error, &uri))
+    removed.map(|members| show(&members)).map_err(|error| ApiError::from_change_error(&api, &error, &uri))
 }
 
 #[derive(Debug, Deserialize)]
@@ -91,7 +92,7 @@ pub(super) async fn transfer(State(api): State<Api>, uri: Uri, headers: HeaderMa
     let (body, _permit) = receive(&api, &headers, &uri, body).await?;
     let Transfer { to } = parse(&body)?;
     let transferred = api.kv.transfer(&to).await;
-    transferred.map(|members| show(&members)).map_err(|error| ApiError::of_change(&api, &error, &uri))
+    transferred.map(|members| show(&members)).map_err(|error| ApiError::from_change_error(&api, &error, &uri))
 }
 
 fn show(members: &[Member]) -> Response {
@@ -150,6 +151,6 @@ pub(super) async fn alarms(State(api): State<Api>) -> Response {
 
 pub(super) async fn clear_alarms(State(api): State<Api>, uri: Uri) -> ApiResult {
     let cleared = api.kv.set_alarm(false).await;
-    cleared.map_err(|error| ApiError::of_write(&api, &error, &uri))?;
+    cleared.map_err(|error| ApiError::from_write_error(&api, &error, &uri))?;
     Ok(alarms(State(api)).await)
 }

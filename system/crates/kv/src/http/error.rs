@@ -88,7 +88,7 @@ impl ApiError {
         failure
     }
 
-    pub(super) fn of_write(api: &Api, error: &KvError, uri: &Uri) -> Self {
+    pub(super) fn from_write_error(api: &Api, error: &KvError, uri: &Uri) -> Self {
         match error {
             KvError::TooLarge(_) => Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", error),
             KvError::NoSpace => {
@@ -108,7 +108,7 @@ impl ApiError {
         }
     }
 
-    pub(super) fn of_read(api: &Api, error: &ReadError, uri: &Uri) -> Self {
+    pub(super) fn from_read_error(api: &Api, error: &ReadError, uri: &Uri) -> Self {
         match error {
             ReadError::Busy => Self::busy(error),
             ReadError::Behind => Self::no_leader(error),
@@ -123,7 +123,7 @@ impl ApiError {
         }
     }
 
-    pub(super) fn of_change(api: &Api, error: &ChangeError, uri: &Uri) -> Self {
+    pub(super) fn from_change_error(api: &Api, error: &ChangeError, uri: &Uri) -> Self {
         let error = match error {
             ChangeError::Request(_) => return Self::bad_request(error),
             ChangeError::Membership(error) => error,

@@ -121,7 +121,7 @@ async fn read(api: &Api, key: Bytes, headers: &HeaderMap, uri: &Uri) -> Result<R
     let consistency = if uri.query().is_none() { Consistency::default() } else { query(uri)?.consistency };
     let trace = api.kv.trace(|| headers.get(TRACEPARENT).map(HeaderValue::as_bytes));
     let found = api.kv.read_traced(consistency, trace, |store| (store.revision(), store.get(&key))).await;
-    let (revision, found) = found.map_err(|error| ApiError::of_read(api, &error, uri))?;
+    let (revision, found) = found.map_err(|error| ApiError::from_read_error(api, &error, uri))?;
     let Some(kv) = found else {
         let mut response =
             ApiError::new(StatusCode::NOT_FOUND, "key_not_found", "key not found").into_response();
@@ -154,7 +154,8 @@ async fn list(api: &Api, headers: &HeaderMap, uri: &Uri) -> Result<Response, Api
     let end = prefix_end(&query.prefix);
     let list = List { from, end, limit: query.limit, revision: 0, consistency: query.consistency };
     let trace = api.kv.trace(|| headers.get(TRACEPARENT).map(HeaderValue::as_bytes));
-    let found = api.kv.list(&list, trace).await.map_err(|error| ApiError::of_read(api, &error, uri))?;
+    let found =
+        api.kv.list(&list, trace).await.map_err(|error| ApiError::from_read_error(api, &error, uri))?;
     let page = found.map_err(ApiError::bad_request)?;
     let kvs: Vec<_> = page.pairs.iter().map(describe).collect();
     Ok(Json(json!({ "kvs": kvs, "more": page.more, "revision": page.revision })).into_response())
@@ -229,7 +230,7 @@ async fn write(
     } else {
         api.kv.write(&command, trace).await
     };
-    let answer = answer.map_err(|error| ApiError::of_write(api, &error, uri))?;
+    let answer = answer.map_err(|error| ApiError::from_write_error(api, &error, uri))?;
     if answer.succeeded {
         return Ok(answer);
     }
@@ -307,7 +308,7 @@ pub(super) async fn receive(
             let message = format!("the body did not arrive within {BODY_TIMEOUT:?}");
             ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message)
         })?;
-    let permit = permit.map_err(|error| ApiError::of_write(api, &error, uri))?;
+    let permit = permit.map_err(|error| ApiError::from_write_error(api, &error, uri))?;
     Ok((whole?, permit))
 }
 

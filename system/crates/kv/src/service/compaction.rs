@@ -66,7 +66,8 @@ impl Kv {
             let compact = Compact { revision: compacted + step.min(excess), ..Compact::default() };
             // Bypasses admission control, because compaction is needed most under overload. After a failure, the
             // current leader retries at the next tick.
-            let done = self.node.replicate(Command::of(Action::Compact(compact)).encode_bytes()).await;
+            let done =
+                self.node.replicate(Command::from_action(Action::Compact(compact)).encode_bytes()).await;
             if done.map_err(KvError::from).and_then(|(_, reply)| decoded(reply)).is_err() {
                 return;
             }

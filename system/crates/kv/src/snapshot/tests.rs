@@ -53,7 +53,7 @@ fn data_of_older_versions_is_read_and_applied() {
     assert_eq!(at(&store, 0), ["c3"]);
     // From here on it is written in the current format, without loss.
     assert_eq!(written(&copy(&store)), written(&store));
-    let compact = Command::of(Action::Compact(Compact { revision: 6, ..Compact::default() }));
+    let compact = Command::from_action(Action::Compact(Compact { revision: 6, ..Compact::default() }));
     assert_eq!(apply(&mut store, &compact).refusal(), Refusal::None);
     assert_eq!((store.keys(), store.bytes()), (1, 258));
 }
@@ -74,7 +74,7 @@ fn cached_results_of_an_older_version_do_not_change_the_hash() {
 #[test]
 fn leases_and_their_keys_round_trip() {
     let mut store = Store::default();
-    apply(&mut store, &Command::of(Action::Grant(Grant { id: 7, ttl: 60 })));
+    apply(&mut store, &Command::from_action(Action::Grant(Grant { id: 7, ttl: 60 })));
     let put = |key: &'static str, lease| {
         let put = Step::Put(Put { key: key.into(), lease, ..Put::default() });
         Command::txn(Txn { success: vec![Operation { step: Some(put) }], ..Txn::default() })

@@ -7,7 +7,7 @@ use crate::command::{
 };
 
 fn apply(store: &mut Store, action: Action) -> CommandResult {
-    tests::apply(store, &Command::of(action))
+    tests::apply(store, &Command::from_action(action))
 }
 
 fn put(key: &'static str, value: &'static str) -> Put {

@@ -10,7 +10,7 @@ pub(super) fn apply(store: &mut Store, command: &Command) -> CommandResult {
 }
 
 fn compact(store: &mut Store, revision: i64) -> CommandResult {
-    apply(store, &Command::of(Action::Compact(Compact { revision, ..Compact::default() })))
+    apply(store, &Command::from_action(Action::Compact(Compact { revision, ..Compact::default() })))
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn a_command_with_a_known_id_is_answered_and_not_applied() {
 fn the_alarm_stops_puts_and_lets_deletes_through() {
     let mut store = Store::default();
     apply(&mut store, &Command::put("a", "1"));
-    let alarm = |no_space| Command::of(Action::Alarm(Alarm { no_space }));
+    let alarm = |no_space| Command::from_action(Action::Alarm(Alarm { no_space }));
     apply(&mut store, &alarm(true));
     let put = Command::put("b", "1").with_request_id("y");
     assert_eq!(apply(&mut store, &put).refusal(), Refusal::NoSpace);

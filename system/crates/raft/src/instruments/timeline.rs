@@ -61,7 +61,7 @@ impl Timeline {
 
     /// When an entry passed a stage; `None` if it has not yet, or if its mark was evicted.
     #[must_use]
-    pub fn of(&self, stage: Stage, index: u64) -> Option<SystemTime> {
+    pub fn passed_at(&self, stage: Stage, index: u64) -> Option<SystemTime> {
         let marks = self.0.as_ref()?[stage as usize].lock();
         if marks.forgotten.is_some_and(|forgotten| index <= forgotten) {
             return None;
@@ -79,15 +79,18 @@ mod tests {
     fn an_entry_has_the_times_of_its_batches() {
         let timeline = Timeline::on();
         timeline.mark(Stage::Logged, 7);
-        assert_eq!(timeline.of(Stage::Logged, 5), timeline.of(Stage::Logged, 7));
-        assert_eq!((timeline.of(Stage::Logged, 8), timeline.of(Stage::Applied, 5)), (None, None));
+        assert_eq!(timeline.passed_at(Stage::Logged, 5), timeline.passed_at(Stage::Logged, 7));
+        assert_eq!(
+            (timeline.passed_at(Stage::Logged, 8), timeline.passed_at(Stage::Applied, 5)),
+            (None, None)
+        );
         // Another leader's entries take the place of the last ones.
         timeline.mark(Stage::Logged, 6);
-        assert!(timeline.of(Stage::Logged, 6).is_some());
-        assert_eq!(timeline.of(Stage::Logged, 7), None);
+        assert!(timeline.passed_at(Stage::Logged, 6).is_some());
+        assert_eq!(timeline.passed_at(Stage::Logged, 7), None);
         let off = Timeline::off();
         off.mark(Stage::Logged, 1);
-        assert_eq!(off.of(Stage::Logged, 1), None);
+        assert_eq!(off.passed_at(Stage::Logged, 1), None);
     }
 
     #[test]
@@ -96,7 +99,7 @@ mod tests {
         for index in 0..5000 {
             timeline.mark(Stage::Applied, index);
         }
-        assert_eq!(timeline.of(Stage::Applied, 100), None);
-        assert!(timeline.of(Stage::Applied, 4999).is_some());
+        assert_eq!(timeline.passed_at(Stage::Applied, 100), None);
+        assert!(timeline.passed_at(Stage::Applied, 4999).is_some());
     }
 }

@@ -27,7 +27,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    fn of(tag: u8) -> Option<Self> {
+    fn from_tag(tag: u8) -> Option<Self> {
         [Self::Entry, Self::Vote, Self::Committed, Self::Truncate, Self::Purge]
             .into_iter()
             .find(|kind| *kind as u8 == tag)
@@ -83,7 +83,7 @@ pub(super) fn put(
 pub(super) fn peek_header(input: &[u8]) -> Option<(u64, usize)> {
     let mut head = input.get(..HEADER_BYTES)?;
     // Do the check that rejects most offsets first, because recovery tries every offset.
-    Kind::of(head[HEADER_BYTES - 1])?;
+    Kind::from_tag(head[HEADER_BYTES - 1])?;
     let payload = head.get_u32_le() as usize;
     head.advance(4);
     let (seq, durable_below) = (head.get_u64_le(), head.get_u64_le());
@@ -98,7 +98,7 @@ pub(super) fn get(input: &Bytes, seed: u32) -> Option<Record> {
     let crc = head.get_u32_le();
     head.advance(8);
     let durable_below = head.get_u64_le();
-    let kind = Kind::of(head.get_u8())?;
+    let kind = Kind::from_tag(head.get_u8())?;
     let covered = input.get(8..bytes)?;
     if crc32c::crc32c_append(seed, covered) != crc {
         return None;

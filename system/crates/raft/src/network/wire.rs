@@ -130,7 +130,7 @@ impl Frame {
 
 /// First message on every connection.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Hello {
+pub(crate) struct Hello {
     /// Cluster the sender belongs to.
     pub cluster: u64,
     /// The sender.
@@ -196,7 +196,7 @@ pub(crate) struct Listing {
 
 /// Answer to a [`Hello`] that was accepted.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Welcome {
+pub(crate) struct Welcome {
     /// Name of the node that answers.
     pub name: String,
     /// Random number of its data directory.
@@ -334,10 +334,10 @@ impl Connection {
     /// Wraps a stream that is past its upgrade.
     pub(crate) fn new(io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Self {
         let (source, sink) = tokio::io::split(io);
-        Self::of(Box::new(source), Box::new(sink), BytesMut::new())
+        Self::from_halves(Box::new(source), Box::new(sink), BytesMut::new())
     }
 
-    fn of(
+    fn from_halves(
         source: Box<dyn AsyncRead + Send + Unpin>,
         sink: Box<dyn AsyncWrite + Send + Unpin>,
         buffer: BytesMut,
@@ -371,7 +371,7 @@ impl Connection {
         let head = read_head(&mut source).await?;
         check_upgraded(&head, address)?;
         let buffer = BytesMut::from(source.buffer());
-        Ok(Self::of(Box::new(source.into_inner()), Box::new(sink), buffer))
+        Ok(Self::from_halves(Box::new(source.into_inner()), Box::new(sink), buffer))
     }
 
     /// Sends one frame and flushes it.

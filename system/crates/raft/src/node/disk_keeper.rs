@@ -53,7 +53,6 @@ fn next_index(id: Option<&LogId>) -> u64 {
 
 impl<M: Machine> Node<M> {
     /// Says how large the state may get. While the disk has room, the log may then grow by half of that between two snapshots.
-    #[doc(hidden)]
     pub fn set_quota(&self, bytes: u64) {
         self.space.quota.store(bytes, Relaxed);
     }

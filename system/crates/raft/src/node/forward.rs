@@ -46,7 +46,6 @@ impl<M: Machine> Node<M> {
     ///
     /// # Errors
     /// As [`Node::forward`].
-    #[doc(hidden)]
     pub async fn forward_until_stalled(&self, request: Bytes) -> Result<Bytes, WriteError> {
         self.forward_with(request, Limit::Silence(self.write_timeout)).await
     }

@@ -17,7 +17,6 @@ const TIME_LIMIT: Duration = Duration::from_secs(1);
 impl<M: Machine> Node<M> {
     /// Gives leadership to another voter, if this node leads. Returns once that voter leads, or after two election
     /// timeouts and at least a second. Call it while peers can still connect to this node.
-    #[doc(hidden)]
     pub async fn hand_over(&self) {
         if self.stop.is_cancelled() || !self.leads() {
             return;

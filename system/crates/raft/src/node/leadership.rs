@@ -10,7 +10,6 @@ use crate::{
 
 impl<M: Machine> Node<M> {
     /// The leader, if this node has heard from it within an election timeout. A leader must have heard from a majority.
-    #[doc(hidden)]
     pub fn responsive_leader(&self) -> Option<NodeId> {
         let leader = self.raft.metrics().borrow_watched().current_leader;
         leader.filter(|_| !self.is_cut_off_for(self.election_timeout + self.network.round_trip()))
@@ -18,7 +17,6 @@ impl<M: Machine> Node<M> {
 
     /// Returns once this leader has applied the entries of all earlier terms, or does not lead. The caller must limit
     /// that wait.
-    #[doc(hidden)]
     pub async fn earlier_terms_applied(&self) {
         let is_behind = |metrics: &RaftMetrics<Types>| {
             let own = Some(*metrics.vote.leader_id());

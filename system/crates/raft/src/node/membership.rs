@@ -93,7 +93,6 @@ impl<M: Machine> Node<M> {
     ///
     /// # Errors
     /// [`MembershipError::Unreachable`] if no majority that answers would remain.
-    #[doc(hidden)]
     pub async fn check_removal(&self, voters: BTreeSet<NodeId>) -> Change {
         if self.status().members.iter().all(|member| !member.voter || voters.contains(&member.node)) {
             return Err(MembershipError::Unreachable("no voter would remain".into()));
@@ -102,7 +101,6 @@ impl<M: Machine> Node<M> {
     }
 
     /// The members that have acknowledged this node as their leader within the last election timeout.
-    #[doc(hidden)]
     pub fn followers(&self) -> BTreeSet<NodeId> {
         let status = self.status();
         let since = BootInstant::now().before(self.election_timeout + self.network.round_trip());

@@ -59,7 +59,7 @@ pub enum ReadError {
 
 /// A round's result: the log index up to which the state must be applied.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct ReadIndex {
+pub(crate) struct ReadIndex {
     index: u64,
     /// The last index in the leader's log, committed or not.
     appended: u64,
@@ -81,7 +81,7 @@ struct PendingRead {
 
 /// Handle for requesting read indexes.
 #[derive(Clone, Debug)]
-pub struct ReadIndexes {
+pub(crate) struct ReadIndexes {
     waiting: mpsc::Sender<PendingRead>,
     applied: watch::Receiver<u64>,
     timeout: Duration,
@@ -122,17 +122,17 @@ impl ReadIndexes {
     }
 
     /// Gets a read index for a follower. Fails unless this node is the leader.
-    pub async fn on_leader(&self) -> Result<ReadIndex, ReadError> {
+    pub(crate) async fn on_leader(&self) -> Result<ReadIndex, ReadError> {
         self.ask(true, ReadPolicy::ReadIndex).await
     }
 
     /// Returns once the state is applied as far as a read that begins now must see.
-    pub async fn barrier(&self, policy: ReadPolicy) -> Result<(), ReadError> {
+    pub(crate) async fn barrier(&self, policy: ReadPolicy) -> Result<(), ReadError> {
         self.caught_up(policy).await.map(drop)
     }
 
     /// Reads under this node's lease, or after a quorum check if it holds none.
-    pub async fn leased<T>(&self, read: impl Fn() -> T) -> Result<T, ReadError> {
+    pub(crate) async fn leased<T>(&self, read: impl Fn() -> T) -> Result<T, ReadError> {
         let before = self.caught_up(ReadPolicy::Lease).await?;
         let found = read();
         if !before.leased {

@@ -58,7 +58,6 @@ impl<M: Machine> Node<M> {
 
     /// Whether this node hears from no leader, and the newest list of members that it knows of lacks it. A node that is
     /// joining hears from its leader while it reads older lists.
-    #[doc(hidden)]
     pub fn is_removed(&self) -> bool {
         let listings = [listing(&self.raft, self.identity.node()), *self.listing_at_peers.lock()];
         let newest = listings.into_iter().flatten().max_by_key(|listing| listing.index);

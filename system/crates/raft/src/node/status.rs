@@ -134,7 +134,7 @@ pub(super) fn leader(metrics: &RaftMetrics<Types>) -> Option<Leader> {
     Some(Leader { node, url })
 }
 
-pub(super) fn of(metrics: &RaftMetrics<Types>, identity: &Identity) -> Status {
+pub(super) fn from_metrics(metrics: &RaftMetrics<Types>, identity: &Identity) -> Status {
     let name = |node: NodeId| identity.name_of(node).unwrap_or_else(|| node.to_string());
     let membership = metrics.membership_config.membership();
     let voters: std::collections::BTreeSet<NodeId> = membership.voter_ids().collect();

@@ -58,7 +58,6 @@ impl<M: Machine> Node<M> {
     ///
     /// # Errors
     /// As [`Node::write`].
-    #[doc(hidden)]
     pub async fn write_until_decided(&self, command: Bytes) -> Result<(u64, Bytes), WriteError> {
         let (_permit, proposal) = self.admit(&command)?;
         self.replicate_until_decided(command, proposal).await
@@ -69,7 +68,6 @@ impl<M: Machine> Node<M> {
     ///
     /// # Errors
     /// Says whose disk is nearly full.
-    #[doc(hidden)]
     pub fn check_room(&self, command_bytes: usize, adds_data: bool) -> Result<(), NoRoom> {
         match self.space.check_room(command_bytes, adds_data) {
             Err(no_room) if self.leads() => Err(no_room),

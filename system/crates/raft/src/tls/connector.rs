@@ -27,6 +27,7 @@ use crate::timing::Timing;
 /// Timeout for connecting, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Opens the connections of an HTTP client, plain or with TLS as the URL says.
 #[derive(Clone)]
 pub struct Connector(Option<TlsConnector>, Duration);
 
@@ -37,12 +38,12 @@ impl fmt::Debug for Connector {
 }
 
 impl Connector {
+    /// Without `tls`, it refuses `https` URLs.
     pub fn new(tls: Option<Arc<ClientConfig>>) -> Self {
         Self(tls.map(TlsConnector::from), CONNECT_TIMEOUT)
     }
 
     /// For a member that connects to other members.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_timing(self, timing: Timing) -> Self {
         Self(self.0, timing.scaled(CONNECT_TIMEOUT))

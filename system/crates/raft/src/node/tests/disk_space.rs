@@ -21,12 +21,12 @@ fn limits() -> Limits {
 
 /// A command's first byte is its key. One without more bytes deletes the key.
 #[derive(Default)]
-struct Table {
+struct SlotMachine {
     commands: Mutex<BTreeMap<u8, Bytes>>,
     most_bytes: AtomicU64,
 }
 
-impl Machine for Table {
+impl Machine for SlotMachine {
     type Frozen = Vec<Bytes>;
 
     fn apply(&self, _index: u64, command: Bytes) -> Bytes {
@@ -72,7 +72,7 @@ fn command(key: u8, value_bytes: usize) -> Bytes {
 }
 
 struct Member {
-    node: Arc<Node<Table>>,
+    node: Arc<Node<SlotMachine>>,
     disk: Arc<SmallDisk>,
     config: NodeConfig,
     server: JoinHandle<()>,
