@@ -76,6 +76,6 @@ pub(crate) fn files_of(profile: &mut Profile) -> impl Iterator<Item = (&mut Path
     };
     // The payloads come first, and in this order.
     let limits =
-        Vec::from_iter(of_phases.chain(of_users).chain([&profile.workload.payload]).filter_map(limit));
+        Vec::from_iter(of_phases.chain(of_users).chain([profile.workload.payload()]).filter_map(limit));
     profile.input_files_mut().into_iter().zip(limits.into_iter().chain(std::iter::repeat(u64::MAX)))
 }

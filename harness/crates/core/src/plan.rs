@@ -96,7 +96,7 @@ impl Plan {
         // One copy serves all phases.
         let trace = profile.read_trace(&mut |_| ())?;
         let keys = key_names(workload.keys, trace.as_deref());
-        let bodies = Bodies::of(&workload.payload.for_stamp(profile.stamp()), trace.as_ref(), seed)?;
+        let bodies = Bodies::of(&workload.payload().for_stamp(profile.stamp()), trace.as_ref(), seed)?;
         let phases = profile
             .phases
             .iter()

@@ -2,8 +2,10 @@
 //!
 //! [`Profile::parse`] parses a profile, fills in defaults and validates it, so its result is ready to run. Every error
 //! names the line, the key and the valid values ([`ProfileError`]).
+//!
+//! A key is one field of [`Profile`], [`Workload`], [`Phase`] or another table's type. The comments on these fields become
+//! `docs/reference/profile.md`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -11,12 +13,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::{self, Pacing};
 use crate::envelope::Stamp;
-use crate::units::{Size, Span};
+use crate::units::{Rate, Size, Span};
 
 mod any_case;
 mod behind;
 pub mod builtin;
-mod compat;
 mod consumer;
 mod document;
 mod error;
@@ -34,10 +35,10 @@ mod payload;
 mod phase;
 mod rate;
 mod runner_files;
+mod section;
 mod segments;
 #[doc(hidden)]
 pub mod subject_table;
-mod table;
 mod text;
 mod trace;
 mod trials;
@@ -46,7 +47,6 @@ mod validate;
 mod workload;
 
 pub(crate) use behind::BehindWatch;
-pub use compat::Fault;
 pub use consumer::{Consumer, Share, Work};
 pub(crate) use consumer::{EventKind, Member};
 pub use error::ProfileError;
@@ -66,72 +66,90 @@ pub use rate::{RateShape, TracePace};
 #[doc(hidden)]
 pub use runner_files::RunnerFiles;
 #[doc(hidden)]
-pub use segments::CATCH_UP_MAX;
+pub use section::ProfileSection;
 #[doc(hidden)]
-pub use table::ProfileSection;
+pub use segments::CATCH_UP_MAX;
 pub(crate) use trace::Recording;
 pub use trace::{Trace, TraceFormat, TraceRecord, TraceSource};
 pub use user::{Think, User};
 pub use workload::Workload;
 
-/// A load that can be run.
+/// A load that can be run, with one field for each key of its TOML file.
+///
+/// Get one from [`load`](Self::load) or [`parse`](Self::parse). After changing a field, [`check`](Self::check) tells
+/// whether the profile is still valid.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(from = "table::ProfileTable", into = "table::ProfileTable")]
-#[allow(clippy::disallowed_fields, reason = "the derived traits read every field")]
+#[serde(deny_unknown_fields)]
 pub struct Profile {
-    /// Part of the run's folder name: letters, digits, `-`, `_`, `.`.
+    /// Required. It is part of the name of the run's folder.
     pub name: String,
-    /// One line for `queuebench profiles`.
+    /// One line for `queuebench profiles list`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// What an import could not keep of its file, a sentence each.
-    differences: Vec<String>,
-    hold_highest_rate: Option<Span>,
-    /// Trials per subject. Intervals and comparisons need at least three. [`Self::AUTO_TRIALS`], written `"auto"`,
-    /// continues until the main comparisons are decided.
+    /// What an imported file asked for and did not get. The report repeats each sentence.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<String>,
+    /// Search for the highest rate that each system keeps up with, and run a soak test of this length there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold_highest_rate: Option<Span>,
+    /// Trials for each system, or `"auto"` to go on until the comparisons are decided. Default 3.
+    #[serde(default = "default_trials", with = "trials")]
     pub trials: u32,
-    /// The time limit of a run with `"auto"` trials, counted from when its servers are built.
+    /// The time limit of a run with `"auto"` trials. Default `10m`.
+    #[serde(default = "default_budget")]
     pub budget: Span,
-    /// The longest warm-up of a subject before it is measured. Warm-up ends earlier when it stops getting faster.
+    /// The time limit of the warm-up before a system's first trial; `0s` for none. By default up to a minute, and usually
+    /// none with fewer than three trials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warm_up: Option<Span>,
-    /// Processes that load a subject at once, each with all of the workload's producers and consumers and its
-    /// share of the rate and of the messages in flight.
+    /// Processes that send the load together. Default 1.
+    #[serde(default = "one_shard")]
     pub shards: u16,
-    /// How producers wait for a due time.
+    /// `sleep` (default), or `spin`, which is exact to microseconds but takes a core for each producer.
+    #[serde(default, deserialize_with = "any_case::word")]
     pub pacing: Pacing,
-    pacing_slack: Option<Span>,
-    pacing_slack_above: Option<crate::units::Rate>,
-    stop_when_behind: bool,
-    /// Length of a window of the time series; longer where a trial would have more than 20,000 of them.
+    /// How long a message may wait at a high rate, so that several go out together: `0s` to `10ms`. The default follows from
+    /// the cost of a wake-up on this machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pacing_slack: Option<Span>,
+    /// The rate of a shard above which that slack applies, like `20k/s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pacing_slack_above: Option<Rate>,
+    /// End a trial after an open phase in which the system fell far behind.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stop_when_behind: bool,
+    /// The time that one point covers in charts over time. Default `500ms`.
+    #[serde(default = "default_window")]
     pub window: Span,
-    /// How long consumers may take, after the last phase, to receive what was acknowledged.
+    /// How long consumers may take after the load. Default `45s`, or `60s` if a Kafka consumer is killed.
+    #[serde(default = "default_drain_deadline")]
     pub drain_deadline: Span,
-    /// The messages, producers and consumers.
+    /// The table `[workload]`: the messages, producers and consumers.
+    #[serde(deserialize_with = "Workload::deserialize_with_one_body")]
     pub workload: Workload,
-    stamp: Stamp,
-    message: Option<MessageSource>,
-    consumer: Option<Consumer>,
-    /// The phases, in time order.
+    /// The table `[consumer]`. Without it, consumers acknowledge each message at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<Consumer>,
+    /// The tables `[[phase]]`, in time order.
+    #[serde(rename = "phase")]
     pub phases: Vec<Phase>,
-    /// The names of the phases that have this key. The released [`Phase`] has no room for it.
-    drain_first: BTreeSet<String>,
-    /// Whether the run fails its gate if the subject's memory, open files or tasks grow under constant load. Applies to
-    /// subjects whose processes can be monitored.
+    /// Fail the run if memory, open files or tasks grow by over 10 % from the first third of the load to the last.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub judge_growth: bool,
-    /// Conditions like `*.steady.response_p95_us < 100ms` that every run of this profile must meet, in addition to
-    /// those on the command line.
+    /// A list of gates that every run must pass.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gates: Vec<String>,
-    /// Kinds of simulated users with think times, who generate the load instead of the plan's slots. For pipelines
-    /// only.
+    /// The tables `[[user]]`: kinds of simulated users, who send the load in place of the pacer. For pipelines only.
+    #[serde(rename = "user", default, skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<User>,
-    /// Faults to inject during the load, in any order. An upgrade appears here as a rolling restart;
-    /// [`timeline`](Self::timeline) has each fault in full.
-    pub faults: Vec<Fault>,
-    /// What `faults` has no room for. Only `compat` reads either field.
-    fault_details: compat::FaultDetails,
-    /// Settings of subjects, by name, where they differ from the subject's own defaults. `queuebench run`
-    /// takes its subjects from here.
+    /// The tables `[[fault]]`, in any order.
+    #[serde(rename = "fault", default, skip_serializing_if = "Vec::is_empty")]
+    pub faults: Vec<ScheduledFault>,
+    /// The tables `[subjects.NAME]`: each system's settings, where they differ from its defaults.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub subjects: IndexMap<String, toml::Table>,
     /// The text that the profile was parsed from.
+    #[serde(skip)]
     pub(crate) source: error::Source,
 }
 
@@ -179,7 +197,9 @@ impl Profile {
         let measures_faults = self.has_faults() && self.planned_duration() >= WARM_FAULTS_FROM;
         match self.warm_up {
             Some(span) => span.0,
-            None if !compares && !measures_faults || self.message.is_some() => std::time::Duration::ZERO,
+            None if !compares && !measures_faults || self.workload.message.is_some() => {
+                std::time::Duration::ZERO
+            }
             None => self.planned_duration().saturating_mul(self.trials).min(WARM_UP_MAX),
         }
     }
@@ -192,7 +212,7 @@ impl Profile {
         let mut profile: Self = toml::from_str(text).map_err(|e| ProfileError::of_toml(origin, text, &e))?;
         profile.source = error::Source::new(origin, text);
         profile.workload.adopt_trace(profile.source.has("workload", "keys"));
-        if profile.message.is_some() {
+        if profile.workload.message.is_some() {
             profile.take_defaults_of_services();
         }
         match validate::first_problem(&profile) {
@@ -241,7 +261,7 @@ impl Profile {
         }
         let of_phases = self.phases.iter().filter_map(|phase| phase.payload.as_ref());
         let of_users = self.users.iter().filter_map(|user| user.payload.as_ref());
-        let payloads = of_phases.chain(of_users).chain([&self.workload.payload]);
+        let payloads = of_phases.chain(of_users).chain([self.workload.payload()]);
         let longest = payloads
             .map(|payload| payload.longest(trace.as_deref()))
             .try_fold(Size(0), |most, size| Ok(most.max(size?)))?;
@@ -253,9 +273,9 @@ impl Profile {
     #[doc(hidden)]
     pub fn longest_message(&self) -> usize {
         let longest =
-            self.source.longest.or_else(|| self.check_files().ok()).max(self.workload.payload.size());
+            self.source.longest.or_else(|| self.check_files().ok()).max(self.workload.payload().size());
         // Some servers count the headers too.
-        let headers = if self.stamp.is_in_body() { 0 } else { STAMP_HEADER_BYTES };
+        let headers = if self.workload.stamp.is_in_body() { 0 } else { STAMP_HEADER_BYTES };
         longest.and_then(|size| usize::try_from(size.0).ok()).unwrap_or_default() + headers
     }
 
@@ -351,7 +371,7 @@ impl Profile {
     /// Whether each shard sees what becomes of its own messages, as with a service. Otherwise any shard may receive them.
     #[doc(hidden)]
     pub fn shards_follow_own_messages(&self) -> bool {
-        self.message.is_some()
+        self.workload.message.is_some()
     }
 
     /// The paths of its payload, message and trace files.
@@ -360,7 +380,7 @@ impl Profile {
         let phases = self.phases.iter_mut().filter_map(|phase| phase.payload.as_mut());
         let users = self.users.iter_mut().filter_map(|user| user.payload.as_mut());
         let mut paths = Vec::new();
-        for payload in phases.chain(users).chain([&mut self.workload.payload]) {
+        for payload in phases.chain(users).chain(&mut self.workload.payload) {
             if let Payload::File { path, .. } = payload {
                 paths.push(path);
             }
@@ -368,7 +388,7 @@ impl Profile {
         if let Some(trace) = &mut self.workload.trace {
             paths.push(&mut trace.path);
         }
-        if let Some(message) = &mut self.message {
+        if let Some(message) = &mut self.workload.message {
             paths.push(&mut message.path);
         }
         paths
@@ -388,12 +408,12 @@ impl Profile {
 
     /// The key `workload.stamp`: where a message carries what identifies it.
     pub fn stamp(&self) -> Stamp {
-        self.stamp
+        self.workload.stamp
     }
 
     /// Sets the key `workload.stamp`.
     pub fn set_stamp(&mut self, stamp: Stamp) {
-        self.stamp = stamp;
+        self.workload.stamp = stamp;
     }
 
     /// The key `hold_highest_rate`: the run searches for the highest rate that each subject keeps up with, and holds it for so long.
@@ -417,21 +437,36 @@ impl Profile {
         }
     }
 
+    /// A copy of [`faults`](Self::faults).
+    pub fn timeline(&self) -> Vec<ScheduledFault> {
+        self.faults.clone()
+    }
+
+    /// Replaces [`faults`](Self::faults).
+    pub fn set_timeline(&mut self, faults: Vec<ScheduledFault>) {
+        self.faults = faults;
+    }
+
+    /// Whether it has a `[[fault]]`.
+    pub fn has_faults(&self) -> bool {
+        !self.faults.is_empty()
+    }
+
     /// Whether any fault cuts or degrades links between a subject's members.
     pub fn cuts(&self) -> bool {
-        self.timeline().iter().any(|fault| fault.of_links().is_some())
+        self.faults.iter().any(|fault| fault.of_links().is_some())
     }
 
     /// Whether any fault needs the servers' data on a fault-injecting disk.
     pub fn breaks_disks(&self) -> bool {
-        self.timeline().iter().any(|fault| fault.of_disk().is_some() || fault.cuts_power())
+        self.faults.iter().any(|fault| fault.of_disk().is_some() || fault.cuts_power())
     }
 
     /// Whether any fault needs proxies between members. Disconnecting a container from its network can only isolate
     /// that one member.
     #[doc(hidden)]
     pub fn degrades_links(&self) -> bool {
-        self.timeline().iter().any(|fault| {
+        self.faults.iter().any(|fault| {
             if fault.is(FaultKind::Cut) {
                 matches!(fault.target, Some(FaultTarget::Minority | FaultTarget::Majority))
             } else {

@@ -134,6 +134,7 @@ impl CurveTask {
             // What a closed phase keeps in flight is no bound for an open one.
             in_flight: typical.in_flight.filter(|_| typical.model == Model::Open),
             measured: true,
+            drain_first: false,
             consumers: Consumers::Running,
             ..typical.clone()
         };
@@ -170,6 +171,7 @@ impl CurveTask {
             name: PHASE.to_owned(),
             rate: self.phase.rate.clone(),
             duration: self.phase.duration,
+            drain_first: false,
             ..phase.clone()
         };
         (as_step == self.phase && !phase.only_consumes()).then(|| rate.get())

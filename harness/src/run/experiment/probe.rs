@@ -48,7 +48,8 @@ impl CapacityTask {
     /// The load of one trial: the messages of the profile's typical phase, at this rate.
     pub(crate) fn probe(&self, base: &Profile, rate: f64) -> Profile {
         let Some(like) = typical_phase(base).cloned() else { return base.clone() };
-        alone(base, Phase { name: PHASE.to_owned(), measured: true, ..like }, Some(rate), self.step_at(rate))
+        let phase = Phase { name: PHASE.to_owned(), measured: true, drain_first: false, ..like };
+        alone(base, phase, Some(rate), self.step_at(rate))
     }
 
     /// Length of the measured phase at a rate: long enough for the percentiles that are judged.
@@ -173,6 +174,7 @@ pub(super) fn alone(base: &Profile, mut phase: Phase, rate_per_s: Option<f64>, l
         name: "warmup".to_owned(),
         duration: Span((length / 4).clamp(Duration::from_millis(200), Duration::from_secs(2))),
         measured: false,
+        drain_first: false,
         ..phase.clone()
     });
     let mut profile = base.clone();

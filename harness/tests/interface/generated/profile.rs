@@ -13,19 +13,14 @@ const KEYS: &str = "| key | meaning |\n|---|---|\n";
 
 /// Each table of a profile: its heading, the file and the type that read it, and its keys that are tables of their own.
 const TABLES: [(&str, &str, &str, &[&str]); 8] = [
-    (
-        "Top level",
-        "table.rs",
-        "ProfileTable",
-        &["workload", "consumer", "phase", "user", "fault", "subjects"],
-    ),
-    ("`[workload]`", "workload.rs", "WorkloadTable", &["trace"]),
-    ("`[workload.trace]`", "trace.rs", "Written", &[]),
-    ("`[[phase]]`", "phase.rs", "PhaseTable", &[]),
-    ("`[consumer]`", "consumer.rs", "Consumer", &["event"]),
-    ("`[[consumer.event]]`", "consumer/event.rs", "ConsumerEvent", &[]),
-    ("`[[user]]`", "user.rs", "User", &[]),
-    ("`[[fault]]`", "fault/table.rs", "FaultTable", &[]),
+    ("Top level", "profile.rs", "Profile", &["workload", "consumer", "phase", "user", "fault", "subjects"]),
+    ("`[workload]`", "profile/workload.rs", "Workload", &["trace"]),
+    ("`[workload.trace]`", "profile/trace.rs", "Written", &[]),
+    ("`[[phase]]`", "profile/phase.rs", "Phase", &[]),
+    ("`[consumer]`", "profile/consumer.rs", "Consumer", &["event"]),
+    ("`[[consumer.event]]`", "profile/consumer/event.rs", "ConsumerEvent", &[]),
+    ("`[[user]]`", "profile/user.rs", "User", &[]),
+    ("`[[fault]]`", "profile/fault/table.rs", "FaultTable", &[]),
 ];
 
 fn members_of(file: &str, head: &str) -> Vec<Member> {
@@ -43,7 +38,7 @@ fn tables() -> String {
     let mut text = String::new();
     for (heading, file, name, inner_tables) in TABLES {
         let _ = write!(text, "\n## {heading}\n\n{KEYS}");
-        for key in members_of(&format!("profile/{file}"), &format!("struct {name}")) {
+        for key in members_of(file, &format!("struct {name}")) {
             if !inner_tables.contains(&key.name.as_str()) {
                 text += &explained(&key.name, &key.comment);
             }

@@ -7,7 +7,7 @@ impl Profile {
     /// The size of a phase's messages; `None` if a trace sets that of each.
     #[doc(hidden)]
     pub fn message_bytes(&self, phase: &Phase) -> Option<u64> {
-        let payload = phase.payload.as_ref().unwrap_or(&self.workload.payload);
+        let payload = phase.payload.as_ref().unwrap_or(self.workload.payload());
         payload.size().map(|size| size.0).or_else(|| Some(payload.read_file().ok()??.len() as u64))
     }
 

@@ -61,7 +61,7 @@ impl Profile {
     /// Whether a fault takes as long as several servers need, one after the other.
     #[doc(hidden)]
     pub fn has_rolling_fault(&self) -> bool {
-        self.timeline().iter().any(ScheduledFault::is_rolling)
+        self.faults.iter().any(ScheduledFault::is_rolling)
     }
 
     /// Makes the load go on until an [`EndOrder`] comes, and returns the `last_phase` for that order. A trace and
@@ -90,6 +90,7 @@ impl Profile {
             arrivals: Arrivals::default(),
             duration: Span(EXTENSION_MAX),
             measured: false,
+            drain_first: false,
             ..last.clone()
         };
         if self.phases.iter().any(|phase| phase.name == extension.name) {

@@ -142,14 +142,6 @@ pub enum FaultTarget {
     All,
 }
 
-#[expect(non_upper_case_globals, reason = "these were variants")]
-impl FaultTarget {
-    /// The NATS server.
-    pub const Nats: Self = Self::Server(Server::Nats);
-    /// The Kafka broker.
-    pub const Kafka: Self = Self::Server(Server::Kafka);
-}
-
 impl FaultTarget {
     const MEMBERS: [Self; 6] =
         [Self::Follower, Self::Leader, Self::Random, Self::Minority, Self::Majority, Self::All];
@@ -184,5 +176,54 @@ impl<'de> Deserialize<'de> for FaultTarget {
             let known = all.map(|target| format!("`{}`", target.name())).collect::<Vec<_>>().join(", ");
             D::Error::custom(format!("unknown variant `{word}`, expected one of {known}"))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::profile::Profile;
+
+    const LOAD: &str = "name = 'p'\nworkload.payload = '128B'\n\
+                        phase = [{ name = 'a', model = 'open', rate = '1/s', duration = '9s' }]";
+
+    fn parse(faults: &str) -> Result<Profile, String> {
+        Profile::parse(&format!("{LOAD}\nfault = [{faults}]"), "p.toml").map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn upgrades_and_children_reach_a_shard() {
+        let profile = parse(
+            "{ at = '1s', kind = 'Upgrade', version = '2.12.1', server_settings.jetstream.strict = false }, \
+             { at = '3s', kind = 'kill', duration = '1s', child = 'old' }, \
+             { at = '3s', kind = 'kill', duration = '1s', child = 'new' }",
+        )
+        .unwrap();
+        let copy: Profile = serde_json::from_value(serde_json::json!(profile)).unwrap();
+        let shown: Vec<_> = copy.faults.iter().map(ToString::to_string).collect();
+        assert_eq!(
+            shown,
+            ["upgrade to 2.12.1", "kill all for 1s in the child old", "kill all for 1s in the child new"]
+        );
+        assert_eq!(copy.faults[0].server_settings.as_ref().unwrap()["jetstream.strict"], "false");
+    }
+
+    #[test]
+    fn a_wrong_key_of_an_upgrade_is_named() {
+        for (keys, wanted) in [
+            ("kind = 'upgrade'", "needs a `version`"),
+            ("kind = 'upgrde'", "did you mean `upgrade`"),
+            ("kind = 'restart', version = '1.2.3'", "`version` goes with upgrade"),
+            ("kind = 'upgrade', version = '1.2.3', target = 'leader'", "all members"),
+            ("kind = 'upgrade', version = '1.2.3', duration = '1s'", "does not apply"),
+            ("kind = 'restart', server_settings = {}", "`server_settings` goes with upgrade"),
+            (
+                "kind = 'upgrade', version = '1.2.3', server_settings.a = [1]",
+                "a number, a switch or a string",
+            ),
+            ("kind = 'kill-consumer', child = 'old'", "no `child`"),
+        ] {
+            let error = parse(&format!("{{ at = '1s', {keys} }}")).unwrap_err();
+            assert!(error.contains(wanted), "{keys}: {error}");
+        }
     }
 }

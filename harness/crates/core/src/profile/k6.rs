@@ -77,17 +77,8 @@ fn profile(options: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     let scenarios = in_sequence(scenarios(options)?)?;
 
     let name = import::stem(path);
-    let workload = Workload {
-        payload: Payload::Random { size: MESSAGE, random_ratio: 1.0 },
-        topics: 1,
-        producers: 1,
-        consumers: 1,
-        groups: 1,
-        partitions: 4,
-        keys: Keys::None,
-        message_ids: None,
-        trace: None,
-    };
+    let payload = Payload::Random { size: MESSAGE, random_ratio: 1.0 };
+    let workload = Workload { keys: Keys::None, ..Workload::with_payload(payload) };
     let mut profile = import::profile(&name, format!("k6 options \"{name}\""), workload);
     profile.phases = scenarios.iter().flat_map(|scenario| scenario.phases.clone()).collect();
     profile.gates = thresholds::gates(options, &scenarios)?;

@@ -11,9 +11,8 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{Keys, Payload, Profile, ProfileError};
-use crate::envelope::{self, Stamp};
-use crate::units::Size;
+use super::{Keys, Profile, ProfileError};
+use crate::envelope::Stamp;
 
 mod credentials;
 mod dump;
@@ -34,9 +33,6 @@ pub use outline::MessageOutline;
 use template::Template;
 pub(crate) use template::{ID_DIGITS, Values, placeholder_in};
 pub(crate) use uuids::{id_of_uuid, uuid_of};
-
-/// What the plan sends in place of a service's message: the envelope alone. The service's client exchanges the two.
-pub(super) const NO_PAYLOAD: Payload = Payload::Fixed { size: Size(envelope::LEN as u64) };
 
 /// Where the messages come from, and what each gets beside its body.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -233,7 +229,7 @@ impl Profile {
     /// The key `workload.message`. Only a profile for services has it.
     #[doc(hidden)]
     pub fn message(&self) -> Option<&MessageSource> {
-        self.message.as_ref()
+        self.workload.message.as_ref()
     }
 
     /// Reads the messages of `source`, which is the profile's own. It keeps their outline, for all copies of the profile.
@@ -249,7 +245,7 @@ impl Profile {
     /// As [`MessageSource::read`].
     #[doc(hidden)]
     pub fn message_outline(&self) -> Result<Option<Arc<MessageOutline>>, ProfileError> {
-        let Some(source) = &self.message else { return Ok(None) };
+        let Some(source) = &self.workload.message else { return Ok(None) };
         match self.source.messages.get() {
             Some((of, outline)) if of == source => Ok(Some(Arc::clone(outline))),
             _ => Ok(Some(self.read_messages(source)?.outline)),
@@ -259,7 +255,7 @@ impl Profile {
     /// Shares the outline of a profile that it was made from, if both have the same messages.
     #[doc(hidden)]
     pub fn share_outline_of(&mut self, earlier: &Self) {
-        if self.message == earlier.message {
+        if self.workload.message == earlier.workload.message {
             self.source.messages = Arc::clone(&earlier.source.messages);
         }
     }
@@ -283,16 +279,16 @@ impl Profile {
     /// Puts `mask` in place of the credentials among the headers of `workload.message`.
     #[doc(hidden)]
     pub fn mask_credentials(&mut self, mask: &str) {
-        self.message = self.message.as_ref().map(|message| message.masked(mask));
+        self.workload.message = self.workload.message.as_ref().map(|message| message.masked(mask));
     }
 
     /// Makes it a profile for services.
     #[doc(hidden)]
     pub fn set_message(&mut self, message: MessageSource) {
-        self.message = Some(message);
-        self.workload.payload = NO_PAYLOAD;
+        self.workload.message = Some(message);
+        self.workload.payload = None;
         self.workload.consumers = 1;
-        self.stamp = Stamp::Body;
+        self.workload.stamp = Stamp::Body;
         self.take_defaults_of_services();
     }
 

@@ -134,8 +134,8 @@ fn workload(
         differences.at_most("consumerPerSubscription", consumers.max(1), for_topic / groups.max(1));
     let most_keys = validate::MAX_PRODUCER_KEYS / u64::from(topics * producers).max(1);
     let keys = u32::try_from(most_keys).unwrap_or(u32::MAX).min(KEY_COUNT);
+    let payload = payload::read(table, path, differences)?;
     Ok(Workload {
-        payload: payload::read(table, path, differences)?,
         topics: narrow(topics),
         producers: narrow(producers),
         consumers: narrow(consumers),
@@ -156,8 +156,7 @@ fn workload(
                 return Err(table.about("keyDistributor", message));
             }
         },
-        message_ids: None,
-        trace: None,
+        ..Workload::with_payload(payload)
     })
 }
 

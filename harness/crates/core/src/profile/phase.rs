@@ -9,143 +9,43 @@ use crate::units::Span;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Phase {
-    /// Unique in the profile.
-    pub name: String,
-    /// How load is offered.
-    #[serde(deserialize_with = "any_case::word")]
-    pub model: Model,
-    /// Open phases only: messages per second.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rate: Option<RateShape>,
-    /// Open phases only: how due times are spread around the rate.
-    #[serde(default, deserialize_with = "any_case::word")]
-    pub arrivals: Arrivals,
-    /// Closed phases: how many messages are in flight. Open phases: the bound at which the schedule falls
-    /// behind; 20,000 unless given.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub in_flight: Option<u32>,
-    /// How long it lasts.
-    pub duration: Span,
-    /// Whether its measurements count. A warm-up's do not.
-    #[serde(default = "yes")]
-    pub measured: bool,
-    /// Whether consumers receive messages during this phase.
-    #[serde(default, deserialize_with = "any_case::word")]
-    pub consumers: Consumers,
-    /// The operation to run on a store or a cluster. Queues do not use it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub operation: Option<String>,
-    /// What is sent in this phase, where it differs from the workload's payload.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub payload: Option<Payload>,
-    /// This phase's distribution over the workload's keys, if it differs from the workload's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub keys: Option<Keys>,
-}
-
-/// The TOML form of `[[phase]]`, which has a key more than the released struct.
-#[derive(Serialize, Deserialize)]
-#[serde(rename = "Phase", expecting = "struct Phase", deny_unknown_fields)]
-pub(super) struct PhaseTable {
     /// Required. Gates use it.
-    pub(super) name: String,
+    pub name: String,
     /// Required. `open` sends at a rate, and `closed` keeps `in_flight` messages in flight.
     #[serde(deserialize_with = "any_case::word")]
-    model: Model,
+    pub model: Model,
     /// For an open phase: `"10k/s"`, a ramp `{ from, to }`, `{ steps = […] }`, a spike `{ base, peak, at, lasts }`, or `{
     /// trace = "own-pace", speed, loop }`. A pause is a phase of its own with `"0/s"`, which only consumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    rate: Option<RateShape>,
+    pub rate: Option<RateShape>,
     /// `constant` (default), or `poisson` for random gaps.
     #[serde(default, deserialize_with = "any_case::word")]
-    arrivals: Arrivals,
+    pub arrivals: Arrivals,
     /// The most messages in flight. Default 20,000 in an open phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    in_flight: Option<u32>,
+    pub in_flight: Option<u32>,
     /// Required.
-    duration: Span,
+    pub duration: Span,
     /// `false` for a warm-up phase. Its messages are still checked for loss.
     #[serde(default = "yes")]
-    measured: bool,
+    pub measured: bool,
     /// Wait until the backlog is gone before this phase begins, for up to 10 s.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) drain_first: bool,
+    pub drain_first: bool,
     /// `running` (default), `paused` or `absent`. The last two build a backlog. Paused consumers still prefetch a part
     /// of it, and absent ones leave it all at the broker.
     #[serde(default, deserialize_with = "any_case::word")]
-    consumers: Consumers,
+    pub consumers: Consumers,
     /// For a store: `put` (default), `get`, `get-serializable`, `mixed`, `cas` or `range`. For a cluster: `lookup` (default),
     /// `put-data` or `mixed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    operation: Option<String>,
+    pub operation: Option<String>,
     /// In place of the workload's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    payload: Option<Payload>,
+    pub payload: Option<Payload>,
     /// In place of the workload's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    keys: Option<Keys>,
-}
-
-impl PhaseTable {
-    pub(super) fn join(phase: Phase, drain_first: bool) -> Self {
-        let Phase {
-            name,
-            model,
-            rate,
-            arrivals,
-            in_flight,
-            duration,
-            measured,
-            consumers,
-            operation,
-            payload,
-            keys,
-        } = phase;
-        Self {
-            name,
-            model,
-            rate,
-            arrivals,
-            in_flight,
-            duration,
-            measured,
-            drain_first,
-            consumers,
-            operation,
-            payload,
-            keys,
-        }
-    }
-
-    pub(super) fn into_phase(self) -> Phase {
-        let Self {
-            name,
-            model,
-            rate,
-            arrivals,
-            in_flight,
-            duration,
-            measured,
-            consumers,
-            operation,
-            payload,
-            keys,
-            ..
-        } = self;
-        Phase {
-            name,
-            model,
-            rate,
-            arrivals,
-            in_flight,
-            duration,
-            measured,
-            consumers,
-            operation,
-            payload,
-            keys,
-        }
-    }
+    pub keys: Option<Keys>,
 }
 
 /// The default in-flight bound of an open phase: two seconds at 10,000 messages/s.

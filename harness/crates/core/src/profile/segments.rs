@@ -17,25 +17,12 @@ use super::{Model, Phase, Profile};
 pub const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 
 impl Profile {
-    /// The key `drain_first` of the phase with this name: whether the load waits before it, until the subject has
-    /// caught up.
-    pub fn drains_first(&self, phase: &str) -> bool {
-        self.drain_first.contains(phase)
-    }
-
-    /// Sets the key `drain_first` of the phase with this name.
-    pub fn set_drain_first(&mut self, phase: &str, drains: bool) {
-        if drains {
-            self.drain_first.insert(phase.to_owned());
-        } else {
-            self.drain_first.remove(phase);
-        }
-    }
-
     /// Makes each phase a separate measurement.
     #[doc(hidden)]
     pub fn drain_before_each_phase(&mut self) {
-        self.drain_first = self.phases.iter().skip(1).map(|phase| phase.name.clone()).collect();
+        for (index, phase) in self.phases.iter_mut().enumerate() {
+            phase.drain_first = index > 0;
+        }
     }
 
     /// When the phase at `index` begins, if the load never waits.
@@ -62,7 +49,7 @@ impl Profile {
         let kind = |phase: &Phase| PhaseKind {
             is_open: phase.model == Model::Open,
             is_measured: phase.measured,
-            drains_first: self.drains_first(&phase.name) || self.stop_when_behind,
+            drains_first: phase.drain_first || self.stop_when_behind,
         };
         segments::waits_before(&Vec::from_iter(self.phases[..=index].iter().map(kind)), index)
     }

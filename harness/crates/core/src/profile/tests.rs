@@ -42,7 +42,7 @@ fn the_documented_example_parses() {
     let profile = Profile::parse(GOOD, "test").unwrap();
     assert_eq!(profile.phases.len(), 2);
     assert!(!profile.phases[0].measured && profile.phases[1].measured);
-    assert_eq!(profile.workload.payload, Payload::Random { size: Size(256), random_ratio: 1.0 });
+    assert_eq!(profile.workload.payload, Some(Payload::Random { size: Size(256), random_ratio: 1.0 }));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_payload_may_name_a_file_or_a_trace_and_a_size() {
     std::fs::write(dir.path().join("t.jsonl"), trace).unwrap();
     let bodies = |profile: &Profile| {
         let trace = profile.workload.trace.as_ref().map(|t| t.load().unwrap());
-        let bodies = crate::plan::Bodies::new(&profile.workload.payload, trace.as_ref(), 1).unwrap();
+        let bodies = crate::plan::Bodies::new(profile.workload.payload(), trace.as_ref(), 1).unwrap();
         assert_eq!(profile.check_files().unwrap().0, bodies.max_message_bytes() as u64);
         String::from_utf8(bodies.of_slot(0).to_vec()).unwrap()
     };
@@ -238,12 +238,11 @@ fn an_unknown_profile_names_the_known_ones() {
 }
 
 #[test]
-#[expect(clippy::disallowed_fields, reason = "users read the released field")]
 fn faults_are_read_and_impossible_ones_refused_with_their_line() {
     let with = |fault: &str| Profile::parse(&format!("{GOOD}[[fault]]\n{fault}\n"), "mine.toml");
     let profile = with("at = \"3s\"\nkind = \"kill\"\ntarget = \"nats\"\nduration = \"1s\"").unwrap();
-    assert_eq!(profile.faults[0].kind, FaultKind::Kill);
-    assert!(!profile.faults[0].hits(queuebench_testcontainers::Server::Kafka));
+    assert!(profile.faults[0].is(FaultKind::Kill));
+    assert_eq!(profile.faults[0].victims(queuebench_testcontainers::Server::Kafka, 1, None), 0);
     for (fault, wants) in [
         ("at = \"3s\"\nkind = \"kil\"", "line 23: unknown variant `kil`"),
         ("at = \"3s\"\nkind = \"kil\"", "did you mean `kill`?"),

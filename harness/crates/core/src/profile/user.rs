@@ -65,7 +65,7 @@ pub(super) fn rules(profile: &Profile, check: &mut dyn FnMut(bool, &[&str], &str
         check(user.think.from <= user.think.to, &at("think"), "must not have `from` over `to`");
         let sized = match &user.payload {
             // Trace records are tied to the plan's slots, which users do not have.
-            None => !matches!(workload.payload, Payload::Trace { .. }),
+            None => !matches!(workload.payload(), Payload::Trace { .. }),
             Some(Payload::Trace { .. }) => false,
             Some(own) => own.size().is_none_or(|size| (envelope::LEN as u64..=512 << 10).contains(&size.0)),
         };

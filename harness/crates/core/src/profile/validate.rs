@@ -89,7 +89,7 @@ pub(super) fn first_problem(profile: &Profile) -> Option<Problem> {
         &["workload", "consumers"],
         "times groups times topics must be at most 10000; for more, raise `shards`, since each shard has all of them",
     );
-    if let Some(message) = payload_problem(&workload.payload, profile) {
+    if let Some(message) = payload_problem(workload.payload(), profile) {
         check(false, &["workload", "payload"], &message);
     }
     if let Some(message) = profile.message() {

@@ -45,7 +45,7 @@ impl Values {
         let bodies = |(planned, phase): (&PhasePlan, &Phase)| match phase
             .payload
             .as_ref()
-            .unwrap_or(&profile.workload.payload)
+            .unwrap_or(profile.workload.payload())
         {
             Payload::Fixed { .. } | Payload::Random { .. } => planned.bodies.to_text(),
             Payload::Json { .. } | Payload::File { .. } | Payload::Trace { .. } => planned.bodies.clone(),

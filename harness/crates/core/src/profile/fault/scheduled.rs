@@ -32,7 +32,7 @@ pub struct ScheduledFault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FaultAction {
-    /// One of the kinds that [`Fault`](crate::profile::Fault) has too.
+    /// It breaks a server or a client in this way.
     Basic(FaultKind),
     /// One member after the other stops, and starts on its data as this release: `2.12.1`, `valkey` or `valkey@9.1`.
     Upgrade(String),

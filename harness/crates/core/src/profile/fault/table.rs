@@ -215,9 +215,8 @@ impl From<ScheduledFault> for FaultTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::profile::Fault;
 
-    fn read(keys: &str) -> Result<Fault, toml::de::Error> {
+    fn read(keys: &str) -> Result<ScheduledFault, toml::de::Error> {
         toml::from_str(&format!("at = '1s'\n{}", keys.replace("; ", "\n")))
     }
 
@@ -228,8 +227,8 @@ mod tests {
         let latency = Duration::from_millis(20);
         let wanted =
             Degradation { latency, loss_ppm: 5_000, bandwidth: Some(1 << 20), ..Degradation::default() };
-        assert_eq!(fault.kind, FaultKind::SlowLink(wanted));
-        assert_eq!(serde_json::from_value::<Fault>(serde_json::json!(fault)).unwrap(), fault);
+        assert!(fault.is(FaultKind::SlowLink(wanted)), "{fault:?}");
+        assert_eq!(serde_json::from_value::<ScheduledFault>(serde_json::json!(fault)).unwrap(), fault);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 use std::path::Path;
 
 use super::*;
+use crate::units::Size;
 
 const ID: u64 = 1_234_567_890_123_456;
 

@@ -23,15 +23,13 @@ fn a_workload_becomes_an_equivalent_profile() {
     assert_eq!(
         profile.workload,
         Workload {
-            payload: Payload::Random { size: Size(512), random_ratio: 0.4 },
             topics: 2,
             producers: 3,
             consumers: 1,
             groups: 2,
             partitions: 4,
             keys: Keys::Uniform { count: 10_000 },
-            message_ids: None,
-            trace: None,
+            ..Workload::with_payload(Payload::Random { size: Size(512), random_ratio: 0.4 })
         }
     );
     let [warmup, steady] = &profile.phases[..] else { panic!("{:?}", profile.phases) };

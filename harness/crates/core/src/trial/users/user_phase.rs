@@ -123,7 +123,7 @@ fn attack<P: Publisher>(
     let mut attack =
         GooseAttack::initialize_with_config(configuration)?.set_scheduler(GooseScheduler::RoundRobin);
     for (user, number) in profile.users.iter().zip(0_u64..) {
-        let payload = user.payload.as_ref().unwrap_or(&profile.workload.payload);
+        let payload = user.payload.as_ref().unwrap_or(profile.workload.payload());
         let seed = mix(number, u64::from(order.index));
         let bodies = Bodies::new(payload, None, seed).map_err(|error| GooseError::InvalidOption {
             option: "payload".to_owned(),

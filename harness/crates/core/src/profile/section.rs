@@ -1,0 +1,28 @@
+//! Which table of a profile takes which key.
+
+use queuebench_queue::fields;
+
+use super::{Consumer, Phase, Profile, Workload};
+
+/// A table of a profile.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub enum ProfileSection {
+    Top,
+    Workload,
+    Consumer,
+    Phase,
+}
+
+impl ProfileSection {
+    /// Whether its parser takes this key.
+    pub fn has_key(self, key: &str) -> bool {
+        let keys = match self {
+            Self::Top => fields::of::<Profile>(),
+            Self::Workload => fields::of::<Workload>(),
+            Self::Consumer => fields::of::<Consumer>(),
+            Self::Phase => fields::of::<Phase>(),
+        };
+        keys.is_some_and(|keys| keys.contains(&key))
+    }
+}
