@@ -75,6 +75,7 @@ mod run;
 mod shard;
 mod ui;
 mod victim;
+mod whole_file;
 
 use queuebench_harness::{clock, envelope, event, ledger, operation, plan, profile, subject, trial, units};
 use queuebench_stores::{cluster, consistency, store};
