@@ -27,29 +27,29 @@ const FLOOR: f64 = 1_000.0;
 
 /// The range and precision of a search.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Bounds {
+pub(crate) struct Bounds {
     /// The first rate tried, messages per second.
-    pub from_per_s: f64,
+    pub(crate) from_per_s: f64,
     /// No higher rate is tried.
-    pub to_per_s: f64,
+    pub(crate) to_per_s: f64,
     /// The factor from one rate to the next; greater than 1.
-    pub growth: f64,
+    pub(crate) growth: f64,
     /// The relative precision to which the limit must be known.
-    pub precision: f64,
+    pub(crate) precision: f64,
     /// Trials at the found rate, of which the majority has to hold.
-    pub confirmations: u32,
+    pub(crate) confirmations: u32,
 }
 
 impl Bounds {
     /// The lowest rate that is tried.
-    pub fn floor_per_s(&self) -> f64 {
+    pub(crate) fn floor_per_s(&self) -> f64 {
         (self.from_per_s / FLOOR).max(1.0)
     }
 }
 
 /// What a trial at some rate showed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// The objective held.
     Held,
     /// The subject missed the objective.
@@ -60,33 +60,63 @@ pub enum Verdict {
 
 /// A search under way, for one subject.
 #[derive(Clone, Debug)]
-pub struct Search {
+pub(crate) struct Search {
     bounds: Bounds,
     /// No lower rate is tried.
     floor_per_s: f64,
+    /// The highest rate that held while searching.
     good: Option<f64>,
-    /// The lowest rate that failed, and whether the subject or the harness caused that.
+    /// The latest rate that failed, and whether the subject or the harness caused that.
     bad: Option<(f64, Verdict)>,
     limit: Limit,
     /// Bisection trials so far.
     bisections: u32,
-    /// Whether the latest bisection trials held, and how many in a row had that result.
-    streak: (bool, u32),
+    streak: Streak,
     restarts: u32,
     stage: Stage,
+    /// Whether the time limit cut the searching short.
     hurried: bool,
+}
+
+/// The latest bisection trials that had the same result.
+#[derive(Clone, Copy, Debug, Default)]
+struct Streak {
+    held: bool,
+    trials: u32,
+}
+
+impl Streak {
+    fn add(&mut self, held: bool) {
+        if held != self.held {
+            *self = Self { held, trials: 0 };
+        }
+        self.trials += 1;
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Stage {
+    /// The next trial has this rate, and grows or bisects.
     Search(f64, ProbeKind),
-    Confirm { rate: f64, held: u32, tried: u32, steps_back: i32 },
+    Confirm(Confirmation),
+    /// With the confirmed rate, if there is one.
     Done(Option<f64>),
+}
+
+/// The repeated trials at one rate.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Confirmation {
+    rate: f64,
+    /// How many have held.
+    held: u32,
+    tried: u32,
+    /// How many higher rates have failed their confirmation before.
+    steps_back: i32,
 }
 
 impl Search {
     /// A search that has tried nothing.
-    pub fn new(bounds: Bounds) -> Self {
+    pub(crate) fn new(bounds: Bounds) -> Self {
         let first = round_rate(bounds.from_per_s).min(bounds.to_per_s);
         Self {
             bounds,
@@ -95,7 +125,7 @@ impl Search {
             bad: None,
             limit: Limit::between(bounds.floor_per_s().min(first), bounds.to_per_s),
             bisections: 0,
-            streak: (false, 0),
+            streak: Streak::default(),
             restarts: 0,
             stage: Stage::Search(first, ProbeKind::Growth),
             hurried: false,
@@ -115,103 +145,109 @@ impl Search {
     }
 
     /// The rate to try next and the purpose of that trial; `None` when the search is over.
-    pub fn next(&self) -> Option<(f64, ProbeKind)> {
+    pub(crate) fn next(&self) -> Option<(f64, ProbeKind)> {
         match self.stage {
             Stage::Search(rate, kind) => Some((rate, kind)),
-            Stage::Confirm { rate, .. } => Some((rate, ProbeKind::Confirmation)),
+            Stage::Confirm(confirmation) => Some((confirmation.rate, ProbeKind::Confirmation)),
             Stage::Done(_) => None,
         }
     }
 
     /// Records the result of the trial that [`next`](Self::next) asked for.
-    pub fn tell(&mut self, verdict: Verdict) {
+    pub(crate) fn tell(&mut self, verdict: Verdict) {
         match self.stage {
+            Stage::Search(rate, kind) => self.add_searching_trial(rate, kind, verdict),
+            Stage::Confirm(confirmation) => self.add_confirming_trial(confirmation, verdict),
             Stage::Done(_) => {}
-            Stage::Search(rate, kind) => {
-                let held = verdict == Verdict::Held;
-                if kind == ProbeKind::Bisection {
-                    self.bisections += 1;
-                    self.streak = (held, if self.streak.0 == held { self.streak.1 + 1 } else { 1 });
-                    if self.streak.1 >= STREAK_MAX {
-                        self.restart();
-                    }
-                }
-                self.limit.tell(rate, held);
-                if held {
-                    self.good = Some(self.good.map_or(rate, |good| good.max(rate)));
-                } else {
-                    self.bad = Some((rate, verdict));
-                }
-                self.stage = self.next_stage();
-            }
-            Stage::Confirm { rate, held, tried, steps_back } => {
-                self.limit.tell(rate, verdict == Verdict::Held);
-                let held = held + u32::from(verdict == Verdict::Held);
-                let tried = tried + 1;
-                let (needed, all) = (self.bounds.confirmations / 2 + 1, self.bounds.confirmations);
-                self.stage = if held >= needed && tried == all {
-                    Stage::Done(Some(rate))
-                } else if held + (all - tried) >= needed {
-                    Stage::Confirm { rate, held, tried, steps_back }
-                } else {
-                    self.bad = Some((rate, verdict));
-                    match self.step_back(rate, steps_back + 1) {
-                        Some(stage) => stage,
-                        None if self.restart() => {
-                            self.stage = Stage::Search(rate, ProbeKind::Growth);
-                            return self.tell(verdict);
-                        }
-                        None => Stage::Done(None),
-                    }
-                };
-            }
         }
     }
 
-    /// Forgets all results, because they describe a limit that no longer applies. Returns `false`, and changes nothing,
-    /// if no restart or no time is left.
-    fn restart(&mut self) -> bool {
-        let may_restart = self.restarts < RESTARTS_MAX;
-        if may_restart {
-            *self = Self { restarts: self.restarts + 1, ..Self::new(self.bounds) };
+    fn add_searching_trial(&mut self, rate: f64, kind: ProbeKind, verdict: Verdict) {
+        let held = verdict == Verdict::Held;
+        if kind == ProbeKind::Bisection {
+            self.bisections += 1;
+            self.streak.add(held);
+            if self.streak.trials >= STREAK_MAX && self.may_restart() {
+                self.restart();
+            }
         }
-        may_restart
+        self.limit.tell(rate, held);
+        if held {
+            self.good = Some(self.good.map_or(rate, |good| good.max(rate)));
+        } else {
+            self.bad = Some((rate, verdict));
+        }
+        self.stage = self.next_stage();
+    }
+
+    /// Accepts the rate if most of its trials hold. As soon as they cannot, it goes on to a lower rate.
+    fn add_confirming_trial(&mut self, mut confirmation: Confirmation, verdict: Verdict) {
+        let rate = confirmation.rate;
+        self.limit.tell(rate, verdict == Verdict::Held);
+        confirmation.tried += 1;
+        if verdict == Verdict::Held {
+            confirmation.held += 1;
+        }
+        let majority = self.bounds.confirmations / 2 + 1;
+        let trials_left = self.bounds.confirmations - confirmation.tried;
+        if confirmation.held + trials_left >= majority {
+            self.stage =
+                if trials_left == 0 { Stage::Done(Some(rate)) } else { Stage::Confirm(confirmation) };
+            return;
+        }
+
+        self.bad = Some((rate, verdict));
+        if let Some(lower) = self.step_back(confirmation) {
+            self.stage = Stage::Confirm(lower);
+        } else if self.may_restart() {
+            // The limit must have moved. This trial is the first of the new search.
+            self.restart();
+            self.add_searching_trial(rate, ProbeKind::Growth, verdict);
+        } else {
+            self.stage = Stage::Done(None);
+        }
+    }
+
+    fn may_restart(&self) -> bool {
+        self.restarts < RESTARTS_MAX
+    }
+
+    /// Forgets all results, because they describe a limit that no longer applies.
+    fn restart(&mut self) {
+        *self = Self { restarts: self.restarts + 1, ..Self::new(self.bounds) };
     }
 
     /// Stops searching and goes on to confirm the best rate so far.
-    pub fn skip_to_confirmation(&mut self) {
+    pub(crate) fn skip_to_confirmation(&mut self) {
+        // No time is left for a restart.
         self.restarts = RESTARTS_MAX;
-        if let Stage::Search(..) = self.stage {
-            self.hurried = true;
-            // The highest rate that held may have held by luck.
-            let best = |good: f64| if self.bad.is_some() { good.min(self.safe_rate()) } else { good };
-            self.stage = self.good.map(best).map_or(Stage::Done(None), confirm);
+        if !matches!(self.stage, Stage::Search(..)) {
+            return;
         }
-    }
-
-    /// Deprecated name of [`Self::skip_to_confirmation`].
-    #[deprecated(note = "renamed to `skip_to_confirmation`")]
-    pub fn hurry(&mut self) {
-        self.skip_to_confirmation();
-    }
-
-    /// Whether the search is repeating the found rate to confirm it.
-    pub fn is_confirming(&self) -> bool {
-        matches!(self.stage, Stage::Confirm { .. })
+        self.hurried = true;
+        self.stage = match self.good {
+            // Near a rate that failed, the highest one that held may have held by luck.
+            Some(good) if self.bad.is_some() => confirm(good.min(self.safe_rate())),
+            Some(good) => confirm(good),
+            None => Stage::Done(None),
+        };
     }
 
     /// The confirmed rate, and why it is not higher. An unfinished search returns the best rate that held.
-    pub fn found(&self) -> (Option<f64>, CapacityLimit) {
-        let (highest, is_over) = match self.stage {
-            Stage::Done(highest) => (highest, true),
-            Stage::Search(..) => (self.good, false),
+    pub(crate) fn found(&self) -> (Option<f64>, CapacityLimit) {
+        let highest = match self.stage {
+            Stage::Done(highest) => highest,
+            Stage::Search(..) => self.good,
             // The first candidate counts at once; a lowered one counts only after a trial held.
-            Stage::Confirm { rate, held, steps_back, .. } => {
-                ((held > 0 || steps_back == 0).then_some(rate), false)
+            Stage::Confirm(Confirmation { rate, held, steps_back, .. }) if steps_back == 0 || held > 0 => {
+                Some(rate)
             }
+            Stage::Confirm(_) => None,
         };
+        if self.hurried || !matches!(self.stage, Stage::Done(_)) {
+            return (highest, CapacityLimit::Time);
+        }
         let limit = match self.bad {
-            _ if self.hurried || !is_over => CapacityLimit::Time,
             None => CapacityLimit::UpperBound,
             Some((_, Verdict::HarnessLimited)) => CapacityLimit::Harness,
             Some(_) => CapacityLimit::Slo,
@@ -220,10 +256,12 @@ impl Search {
     }
 
     /// The 95 % interval of the limit; `None` until one trial has held and one has failed.
-    pub fn interval95(&self) -> Option<[f64; 2]> {
-        self.good.zip(self.bad).map(|_| self.limit.interval95())
+    pub(crate) fn interval95(&self) -> Option<[f64; 2]> {
+        if self.good.is_some() && self.bad.is_some() { Some(self.limit.interval95()) } else { None }
     }
 
+    /// What follows a trial of the search: a higher rate until one fails, a lower one until one holds, and then bisection
+    /// until the limit is known well enough.
     fn next_stage(&self) -> Stage {
         let Bounds { to_per_s, growth, precision, .. } = self.bounds;
         match (self.good, self.bad.map(|(rate, _)| rate)) {
@@ -253,25 +291,28 @@ impl Search {
         self.quantile(CONFIRM_QUANTILE)
     }
 
+    /// The rate below which the limit lies with this probability, rounded and within the bounds.
     fn quantile(&self, share: f64) -> f64 {
         round_rate(self.limit.quantile(share)).max(self.floor_per_s).min(self.bounds.to_per_s)
     }
 
-    /// Picks the next rate to confirm: below the new estimate of the limit, and lower by a growing minimum step.
-    fn step_back(&self, rate: f64, steps: i32) -> Option<Stage> {
-        let least = rate / (1.0 + self.bounds.precision / 10.0 * 4_f64.powi(steps - 1));
-        let lower = self.safe_rate().min(round_rate(least));
-        (steps <= STEPS_BACK && (self.floor_per_s..rate).contains(&lower)).then_some(Stage::Confirm {
-            rate: lower,
-            held: 0,
-            tried: 0,
-            steps_back: steps,
-        })
+    /// The confirmation that follows one that `failed`: below the new estimate of the limit, and lower by a step that grows
+    /// each time. `None` after too many steps, or at the floor.
+    fn step_back(&self, failed: Confirmation) -> Option<Confirmation> {
+        if failed.steps_back >= STEPS_BACK {
+            return None;
+        }
+        let least_step = self.bounds.precision / 10.0 * 4_f64.powi(failed.steps_back);
+        let rate = self.safe_rate().min(round_rate(failed.rate / (1.0 + least_step)));
+        if !(self.floor_per_s..failed.rate).contains(&rate) {
+            return None;
+        }
+        Some(Confirmation { rate, held: 0, tried: 0, steps_back: failed.steps_back + 1 })
     }
 }
 
 fn confirm(rate: f64) -> Stage {
-    Stage::Confirm { rate, held: 0, tried: 0, steps_back: 0 }
+    Stage::Confirm(Confirmation { rate, held: 0, tried: 0, steps_back: 0 })
 }
 
 /// Rounds to three significant digits: no search is more precise than that.

@@ -34,26 +34,24 @@ use tokio_util::sync::CancellationToken;
 use crate::ui::Ui;
 
 mod engine;
-pub mod environment;
+pub(crate) mod environment;
 pub(crate) mod experiment;
 #[cfg(test)]
 mod model;
 pub(crate) mod testbed;
 pub(crate) mod trial;
 
-pub use engine::RunReport;
+pub(crate) use engine::RunReport;
 use engine::journal::Journal;
 use engine::schedule::{Climbs, Rounds, Schedule, Searches};
 use engine::{AnyTestbed, Engine, Part, follow_up};
 use experiment::record::short_id;
-pub use experiment::{CapacityTask, Gates, Task};
-use experiment::{Experiment, Point, folder_profile, programs, remote_servers, secrets};
+use experiment::{Experiment, Point, Task, folder_profile, programs, remote_servers, secrets};
 use testbed::Testbed;
+use testbed::benchmark::RunOutput;
 use testbed::servers::log_names::LogNames;
 use testbed::servers::{Provisioning, Servers};
 use trial::remote::Machines;
-pub use trial::shards::ShardFailure;
-pub use trial::timeline::TimelineError;
 
 /// Refuses a program that the user has not allowed, and a server that this build lacks.
 pub(crate) fn refuse_what_cannot_start(experiment: &Experiment) -> anyhow::Result<()> {
@@ -72,10 +70,12 @@ pub(crate) async fn run_experiment(
 ) -> anyhow::Result<Option<RunReport>> {
     refuse_what_cannot_start(&experiment)?;
     if experiment.whereabouts.is_some() {
-        // The runner has announced the load.
+        // This process runs the command of a runner on another machine, which has announced the load.
         return Box::pin(run_on(experiment, None, ui, stop)).await.map(Some);
     }
-    programs::of_servers(&experiment).iter().for_each(|line| ui.say(line));
+    for line in programs::of_servers(&experiment) {
+        ui.say(&line);
+    }
     let Experiment { subjects, profile, .. } = &experiment;
     let of_environment = experiment.sources.named_by_environment(subjects);
     // The last point of a sweep usually has its heaviest load.
@@ -108,27 +108,58 @@ async fn run_on(
     let forecast = experiment::preview::forecast(&experiment);
     // From here on the parts own the points, and free their traces once those are in the folder.
     let points = std::mem::take(&mut experiment.points);
-    let axes = &experiment.axes;
+    let whole = begin_journal(&experiment, machines.as_deref(), ui).await?;
+    let output = Rc::clone(&whole.output);
+    let testbed = set_up_testbed(&experiment, &points, &output, machines, ui, stop);
+
+    let (sweep, mut parts) = begin_parts(whole, &experiment.axes, points)?;
+    for remark in write_profiles(&experiment, sweep.as_ref(), &parts)? {
+        ui.say(&remark);
+    }
+    share_traces(&mut parts)?;
+    for part in &mut parts {
+        part.journal.warn(experiment.notes.clone());
+    }
+
+    let mut engine = Engine::new(&experiment, testbed);
+    let table = ui.open_table(forecast);
+    let measured = Box::pin(measure(&mut engine, &experiment.axes, &mut parts)).await;
+    drop(table);
+    // Stop every server that was started, also after an error.
+    engine.testbed.clear().await;
+    if let Err(error) = measured {
+        // A run that was given a wrong name has measured nothing, and leaves no folder.
+        if error.is::<crate::admission::Misnamed>() {
+            let _ = std::fs::remove_dir_all(&output.folder);
+        }
+        return Err(error);
+    }
+    ui.stop_logging();
+    // The user's code may have failed in a warm-up, of which no journal hears.
+    if let Some(failure) = engine.testbed.user_code.failure() {
+        for part in parts.iter_mut().filter(|part| part.journal.failures.is_empty()) {
+            part.journal.failures.push(failure.to_owned());
+        }
+    }
+    finish(&engine, sweep, &experiment.axes, parts)
+}
+
+/// Creates the run's folder with its log and its empty record, unless the baseline does not fit this load or machine.
+async fn begin_journal(
+    experiment: &Experiment,
+    machines: Option<&Machines>,
+    ui: &Ui,
+) -> anyhow::Result<Journal> {
     let short_id = short_id(experiment.seed);
     let id = RunFolder::id_of(jiff::Timestamp::now(), &experiment.profile.name, &short_id);
     let profile = secrets::shown(&experiment.profile)?;
-    let environment = match &machines {
+    let environment = match machines {
         Some(machines) => machines.environment().await?,
         None => environment::gather(&experiment.out).await,
     };
     experiment.gates.check_fit(&profile, &environment)?;
     let folder = RunFolder::create(&experiment.out, &id)?;
     ui.log_to(folder.log_file()?);
-    let provisioning = Provisioning {
-        via: experiment.sources.via,
-        given: &experiment.sources.given,
-        profile: &experiment.profile,
-        out: &experiment.out,
-    };
-    let mut servers = Servers::new(&provisioning, &short_id, folder.path(), ui, stop);
-    servers.keep_data_in(experiment.data_dir.clone());
-    servers.log_names = LogNames::of_sweep(axes, &points);
-    points.iter().for_each(|point| servers.size_for(&point.profile, &point.subjects));
     let record = Run {
         compared: experiment.compared.clone(),
         command: experiment.command.clone(),
@@ -139,38 +170,40 @@ async fn run_on(
         name: experiment.name.clone(),
         ..Run::default()
     };
-    let path = folder.path().to_owned();
-    let whole = Journal::begin(record, folder, short_id)?;
-    let (sweep, mut parts) = begin_parts(whole, axes, points)?;
-    for remark in write_profiles(&experiment, sweep.as_ref(), &parts)? {
-        ui.say(&remark);
-    }
-    share_traces(&mut parts)?;
-    parts.iter_mut().for_each(|part| part.journal.warn(experiment.notes.clone()));
-
-    let user_code = experiment.user_code.clone();
-    let testbed = Testbed::new(servers, machines, experiment.isolation, user_code, experiment.seed, ui, stop);
-    let mut engine = Engine::new(&experiment, testbed);
-    engine.testbed.whereabouts = experiment.whereabouts.clone();
-    engine.testbed.has_one_benchmark = matches!(&parts[..], [only] if only.point.subjects.len() == 1);
-    let table = ui.open_table(forecast);
-    let measured = Box::pin(measure(&mut engine, axes, &mut parts)).await;
-    drop(table);
-    // Stop every server that was started, also after an error.
-    engine.testbed.clear().await;
-    if measured.as_ref().is_err_and(anyhow::Error::is::<crate::admission::Misnamed>) {
-        let _ = std::fs::remove_dir_all(path);
-    }
-    measured?;
-    ui.stop_logging();
-    // A journal does not hear of a warm-up that failed.
-    for Part { journal, .. } in parts.iter_mut().filter(|part| part.journal.failures.is_empty()) {
-        journal.failures.extend(engine.testbed.user_code.failure().map(str::to_owned));
-    }
-    finish(&engine, sweep, axes, parts)
+    Journal::begin(record, folder, short_id)
 }
 
-/// Gives each point a record. The one point of a plain run takes the run's own; that of a sweep is returned.
+/// A testbed whose servers will be large enough for all `points`. None of them starts yet.
+fn set_up_testbed(
+    experiment: &Experiment,
+    points: &[Point],
+    output: &RunOutput,
+    machines: Option<Rc<Machines>>,
+    ui: &Ui,
+    stop: &CancellationToken,
+) -> Testbed {
+    let provisioning = Provisioning {
+        via: experiment.sources.via,
+        given: &experiment.sources.given,
+        profile: &experiment.profile,
+        out: &experiment.out,
+    };
+    let mut servers = Servers::new(&provisioning, &output.short_id, &output.folder, ui, stop);
+    servers.keep_data_in(experiment.data_dir.clone());
+    servers.log_names = LogNames::of_sweep(&experiment.axes, points);
+    for point in points {
+        servers.size_for(&point.profile, &point.subjects);
+    }
+    let user_code = experiment.user_code.clone();
+    let mut testbed =
+        Testbed::new(servers, machines, experiment.isolation, user_code, experiment.seed, ui, stop);
+    testbed.whereabouts = experiment.whereabouts.clone();
+    testbed.has_one_benchmark = matches!(points, [only] if only.subjects.len() == 1);
+    testbed
+}
+
+/// Gives each point a journal. The only point of a plain run takes `whole`. The points of a sweep get folders below it, and
+/// `whole` is returned beside them.
 fn begin_parts(
     whole: Journal,
     axes: &[Axis],
@@ -187,7 +220,7 @@ fn begin_parts(
     Ok((Some(whole), parts))
 }
 
-/// Writes what repeats the run and each of its points. Returns what the user should know of that.
+/// Writes the profiles that repeat the run and each of its points into their folders. Returns remarks for the user.
 fn write_profiles(
     experiment: &Experiment,
     sweep: Option<&Journal>,
@@ -209,10 +242,12 @@ fn write_profiles(
     writer.finish(&experiment.profile, &experiment.subjects, axes)
 }
 
-/// Writes one copy of a trace for all points that read it alike.
+/// Writes one copy of a trace for all points that read it alike, and has their profiles name that copy.
 fn share_traces(parts: &mut [Part]) -> anyhow::Result<()> {
     let mut copies = Vec::new();
-    for Part { point: Point { profile, .. }, journal } in parts {
+    for Part { point, journal } in parts {
+        let profile = &mut point.profile;
+        // What a point reads from a trace depends on its phases too.
         let reading = (profile.workload.trace.clone(), profile.phases.clone());
         if let Some((_, copy)) = copies.iter().find(|(known, _)| *known == reading) {
             profile.workload.trace.clone_from(copy);
@@ -224,32 +259,38 @@ fn share_traces(parts: &mut [Part]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Runs the first stage of all parts together, and then the later stages of each.
 async fn measure(
     engine: &mut Engine<'_, impl AnyTestbed>,
     axes: &[Axis],
     parts: &mut [Part],
 ) -> anyhow::Result<()> {
-    let labels = parts.iter().map(|part| sweep::label(axes, &part.point.values)).collect();
-    let mut schedule: Box<dyn Schedule> = match &engine.experiment.task {
-        Task::Rounds if let Some(curve) = &parts[0].point.curve => {
-            let rounds = Rounds::new(&engine.experiment.profile, &engine.experiment.gates, labels);
-            Box::new(Climbs::new(
-                curve.clone(),
-                rounds,
-                parts[0].point.wants_all_rounds(&engine.experiment.gates),
-            ))
-        }
-        Task::Rounds => Box::new(Rounds::new(&engine.experiment.profile, &engine.experiment.gates, labels)),
-        Task::Capacity(task) => Box::new(Searches::new(task.clone(), None)),
-    };
-    Box::pin(engine.stage(parts, &mut *schedule)).await?;
-    for at in 0..parts.len() {
+    let mut schedule = first_schedule(engine.experiment, axes, parts);
+    Box::pin(engine.run_stage(parts, &mut *schedule)).await?;
+    for index in 0..parts.len() {
         let is_over = engine.is_over(parts);
-        Box::pin(follow_up::run(engine, &mut parts[at], is_over)).await?;
+        Box::pin(follow_up::run(engine, &mut parts[index], is_over)).await?;
     }
     Ok(())
 }
 
+/// The schedule of a run's first stage: a search, rounds, or rounds with the climbs of a curve between them.
+fn first_schedule(experiment: &Experiment, axes: &[Axis], parts: &[Part]) -> Box<dyn Schedule> {
+    if let Task::Capacity(task) = &experiment.task {
+        return Box::new(Searches::new(task.clone(), None));
+    }
+    let labels = parts.iter().map(|part| sweep::label(axes, &part.point.values)).collect();
+    let rounds = Rounds::new(&experiment.profile, &experiment.gates, labels);
+    let point = &parts[0].point;
+    match &point.curve {
+        Some(curve) => {
+            Box::new(Climbs::new(curve.clone(), rounds, point.wants_all_rounds(&experiment.gates)))
+        }
+        None => Box::new(rounds),
+    }
+}
+
+/// Judges each part and draws its report. The journal of a `sweep` then sums its points up.
 fn finish(
     engine: &Engine<'_, impl AnyTestbed>,
     sweep: Option<Journal>,
@@ -257,17 +298,24 @@ fn finish(
     mut parts: Vec<Part>,
 ) -> anyhow::Result<RunReport> {
     // If a required subject is missing, no load ran and there is nothing to judge.
-    let gates = parts.iter().all(|part| part.journal.missing.is_empty()).then_some(&engine.experiment.gates);
+    let lacks_subject = parts.iter().any(|part| !part.journal.missing.is_empty());
+    let gates = if lacks_subject { None } else { Some(&engine.experiment.gates) };
     let Some(mut whole) = sweep else { return engine.finish(parts.remove(0), gates) };
+
     let mut points = Vec::new();
     for part in parts {
         let label = sweep::label(axes, &part.point.values);
-        let point = whole.take_part(engine.finish(part, gates)?, &label);
+        let point = whole.add_part(engine.finish(part, gates)?, &label);
         whole.record.environment = point.environment.clone();
         whole.record.calibration = point.calibration;
-        whole.warn(point.calibration.and_then(|_| engine.experiment.calibration_length().warning()));
-        let skipped = &mut whole.record.skipped;
-        skipped.extend(Vec::from_iter(point.skipped.iter().filter(|it| !skipped.contains(it)).cloned()));
+        if point.calibration.is_some() {
+            whole.warn(engine.experiment.calibration_length().warning());
+        }
+        for skipped in &point.skipped {
+            if !whole.record.skipped.contains(skipped) {
+                whole.record.skipped.push(skipped.clone());
+            }
+        }
         points.push(point);
     }
     sweep::sum_verdicts(&mut whole.record, &Vec::from_iter(&points));

@@ -37,39 +37,51 @@ impl Limit {
 
     /// Updates the distribution with the result of one trial.
     pub(super) fn tell(&mut self, rate: f64, held: bool) {
-        let rate = rate.ln();
-        let from = self.from;
+        let log_rate = rate.ln();
         let mut sum = 0.0;
         for (weights, spread) in self.weights.iter_mut().zip(SPREADS) {
             for (weight, candidate) in weights.iter_mut().zip(0_u32..) {
-                let above = from + f64::from(candidate) * STEP - rate;
-                // The logistic curve that is nearest to the normal one.
-                let holds = 1.0 / (1.0 + (-1.7 * above / spread).exp());
-                let holds = LUCKY + (1.0 - LUCKY - DISTURBED) * holds;
-                *weight *= if held { holds } else { 1.0 - holds };
+                let log_limit = self.from + f64::from(candidate) * STEP;
+                let chance = chance_to_hold(log_limit - log_rate, spread);
+                *weight *= if held { chance } else { 1.0 - chance };
                 sum += *weight;
             }
         }
         // Normalize, or the products of many small numbers would underflow.
-        self.weights.iter_mut().flatten().for_each(|weight| *weight /= sum);
+        for weight in self.weights.iter_mut().flatten() {
+            *weight /= sum;
+        }
     }
 
     /// The rate below which the limit lies with this probability.
     pub(super) fn quantile(&self, probability: f64) -> f64 {
-        let sum: f64 = self.weights.iter().flatten().sum();
-        let mut below = 0.0;
-        let count = self.weights[0].len();
-        let at = (0..count).find(|at| {
-            below += self.weights.iter().map(|weights| weights[*at]).sum::<f64>();
-            below >= probability * sum
-        });
+        let wanted_weight = probability * self.weights.iter().flatten().sum::<f64>();
+        let last = self.weights[0].len() - 1;
+        let mut candidate = 0;
+        let mut weight_so_far = self.weight_of(0);
+        while weight_so_far < wanted_weight && candidate < last {
+            candidate += 1;
+            weight_so_far += self.weight_of(candidate);
+        }
         #[expect(clippy::cast_precision_loss, reason = "a few thousand candidates")]
-        let at = at.unwrap_or(count - 1) as f64;
-        (self.from + at * STEP).exp()
+        let log_rate = self.from + candidate as f64 * STEP;
+        log_rate.exp()
+    }
+
+    /// The weight of the candidate with this index, under all spreads together.
+    fn weight_of(&self, candidate: usize) -> f64 {
+        self.weights.iter().map(|weights| weights[candidate]).sum()
     }
 
     /// The interval that contains the limit with a probability of 95 %.
     pub(super) fn interval95(&self) -> [f64; 2] {
         [self.quantile(0.025), self.quantile(0.975)]
     }
+}
+
+/// The probability that a trial holds. `margin` is the logarithm of the limit divided by the trial's rate.
+fn chance_to_hold(margin: f64, spread: f64) -> f64 {
+    // The logistic curve that is nearest to the normal one.
+    let undisturbed = 1.0 / (1.0 + (-1.7 * margin / spread).exp());
+    LUCKY + (1.0 - LUCKY - DISTURBED) * undisturbed
 }

@@ -32,13 +32,13 @@ pub(crate) mod schedule;
 
 pub(crate) use any_testbed::AnyTestbed;
 use journal::{Journal, summarized};
-pub use report::RunReport;
+pub(crate) use report::RunReport;
 use schedule::{Extent, Purpose, Schedule, Step, Turn};
 
 const INTERRUPTED: &str = "the run was interrupted";
 /// Why a hold that is due has no result. A killed run leaves this in its record.
 const ENDED_EARLY: &str = "the run ended early";
-/// The results in a terminal's table are renewed at most every so many times as long as that takes.
+/// After the results in a terminal's table are computed, they stay for at least so many times as long as that took.
 const RESULTS_PAUSES: u32 = 20;
 
 pub(crate) struct Engine<'s, S> {
@@ -63,70 +63,98 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         Self { experiment, testbed, calibration: None, built: None, trials_begun: 0, results_due: None }
     }
 
-    /// Tries the benchmarks of these parts for as long as the schedule asks.
-    pub(crate) async fn stage(
+    /// Runs one stage: it prepares the servers of these parts, and tries their benchmarks for as long as the schedule asks.
+    /// The first stage of a run also builds the servers and calibrates.
+    pub(crate) async fn run_stage(
         &mut self,
         parts: &mut [Part],
         schedule: &mut dyn Schedule,
     ) -> anyhow::Result<()> {
-        let mut benchmarks = self.benchmarks(parts);
-        let (profile, is_first) = (&self.experiment.profile, self.built.is_none());
-        // A server that recovers from a disk fault needs the cores that dozens of idle ones would take.
-        let is_one_at_a_time = is_first
-            && matches!(self.experiment.task, Task::Rounds)
-            && profile.trials == 1
-            && profile.breaks_disks();
-        // The machine is idle now. But servers are busy for a second or two after their start, so without a warm-up
-        // the calibration comes between their start and their first trial.
-        let calibrates_first = is_one_at_a_time || !profile.warm_up_limit().is_zero();
-        self.results_due = Some(self.testbed.now()).filter(|_| is_first && self.testbed.ui().has_table());
+        let mut benchmarks = self.possible_benchmarks(parts);
+        let is_first = self.built.is_none();
+        let is_one_at_a_time = is_first && self.runs_one_at_a_time();
+        let shows_results = is_first && self.testbed.ui().has_table();
+        self.results_due = if shows_results { Some(self.testbed.now()) } else { None };
         if is_first {
-            self.testbed.sweep().await;
-            if calibrates_first {
-                self.calibrate(&mut parts[0].journal).await;
-            }
-            Box::pin(self.testbed.prepare(&benchmarks, !is_one_at_a_time)).await;
-            if benchmarks.iter().any(|benchmark| self.testbed.lacks_version(benchmark)) {
-                benchmarks.retain(|benchmark| self.testbed.lacks_version(benchmark));
-            }
+            self.prepare_machine(&mut benchmarks, &mut parts[0].journal).await;
         }
-        let (built, mut ticks) = (*self.built.get_or_insert(self.testbed.now()), None);
+        let built = *self.built.get_or_insert(self.testbed.now());
+
+        let mut ticks_at_start = None;
         while !benchmarks.is_empty() {
-            let batch = benchmarks.drain(..if is_one_at_a_time { 1 } else { benchmarks.len() }).collect();
-            let ready = self.admit(batch, parts).await?;
+            let batch_size = if is_one_at_a_time { 1 } else { benchmarks.len() };
+            let ready = self.admit(benchmarks.drain(..batch_size).collect(), parts).await?;
             if self.is_over(parts) {
                 break;
             }
             if ready.is_empty() {
                 continue;
             }
-            ready.iter().for_each(|benchmark| self.testbed.ui().add_subject(&benchmark.request.name));
+            for benchmark in &ready {
+                self.testbed.ui().add_subject(&benchmark.request.name);
+            }
             // The count begins here: minutes of building servers would dilute the stolen share.
-            ticks = ticks.or_else(CpuTicks::now).filter(|_| self.testbed.is_this_machine());
+            if ticks_at_start.is_none() && self.testbed.is_this_machine() {
+                ticks_at_start = CpuTicks::now();
+            }
             if !schedule.orders_warm_ups() {
                 self.warm_up(&ready, parts).await;
             }
-            // A first run begins right after its build, which keeps the machine busy for some seconds more.
-            let is_due = !calibrates_first
-                || self.calibration.is_some_and(|found| calibrate::is_disturbed(found, profile));
-            if is_first && !is_one_at_a_time && is_due {
+            if is_first && !is_one_at_a_time && self.needs_late_calibration() {
                 self.calibrate(&mut parts[0].journal).await;
             }
-            Box::pin(self.follow(schedule, &ready, parts, built)).await?;
+            Box::pin(self.follow_schedule(schedule, &ready, parts, built)).await?;
             if is_one_at_a_time {
                 self.testbed.clear().await;
             }
         }
+
         for Part { journal, .. } in parts {
-            journal.take_candidates();
+            journal.keep_candidates();
             schedule.end(&mut journal.record);
             self.record_calibration(journal);
-            journal.record.environment.cpu_stolen_share = ticks.and_then(CpuTicks::stolen_since);
+            journal.record.environment.cpu_stolen_share = ticks_at_start.and_then(CpuTicks::stolen_since);
             self.save(journal)?;
         }
         Ok(())
     }
 
+    /// Whether each benchmark of the first stage has the machine to itself, from the start of its servers to their stop. A
+    /// server that recovers from a disk fault needs the cores that dozens of idle ones would take.
+    fn runs_one_at_a_time(&self) -> bool {
+        let Experiment { task, profile, .. } = self.experiment;
+        matches!(task, Task::Rounds) && profile.trials == 1 && profile.breaks_disks()
+    }
+
+    /// Whether the calibration comes before the servers start, while the machine is idle. Servers are busy for a second or
+    /// two after their start, so without a warm-up it comes between their start and their first trial instead.
+    fn calibrates_first(&self) -> bool {
+        self.runs_one_at_a_time() || !self.experiment.profile.warm_up_limit().is_zero()
+    }
+
+    /// Whether to calibrate just before the first trial. An earlier calibration may have been disturbed: a first run begins
+    /// right after its build, which keeps the machine busy for some seconds more.
+    fn needs_late_calibration(&self) -> bool {
+        let profile = &self.experiment.profile;
+        !self.calibrates_first()
+            || self.calibration.is_some_and(|found| calibrate::is_disturbed(found, profile))
+    }
+
+    /// Does what comes before a run's first stage: it removes the leftovers of killed runs, calibrates and builds the servers.
+    async fn prepare_machine(&mut self, benchmarks: &mut Vec<Benchmark>, journal: &mut Journal) {
+        self.testbed.sweep().await;
+        if self.calibrates_first() {
+            self.calibrate(journal).await;
+        }
+        let starts_early = !self.runs_one_at_a_time();
+        Box::pin(self.testbed.prepare(benchmarks, starts_early)).await;
+        // A version that cannot be had ends the run. Only those benchmarks go on, so that their admission says so.
+        if benchmarks.iter().any(|benchmark| self.testbed.lacks_version(benchmark)) {
+            benchmarks.retain(|benchmark| self.testbed.lacks_version(benchmark));
+        }
+    }
+
+    /// Saves a record with what is known of the servers by now.
     fn save(&self, journal: &mut Journal) -> anyhow::Result<()> {
         self.testbed.annotate(&mut journal.record);
         journal.save()
@@ -137,27 +165,23 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         self.testbed.is_stopped() || parts.iter().any(|part| !part.journal.missing.is_empty())
     }
 
-    /// Skips the subjects that cannot do what their load asks, before their servers are built.
-    fn benchmarks(&self, parts: &mut [Part]) -> Vec<Benchmark> {
-        let is_on_budget = matches!(self.experiment.task, Task::Rounds)
-            && self.experiment.profile.trials == Profile::AUTO_TRIALS;
+    /// One benchmark for each subject of each part. A subject that cannot do what its load asks is skipped here, before its
+    /// servers are built.
+    fn possible_benchmarks(&self, parts: &mut [Part]) -> Vec<Benchmark> {
+        let Experiment { task, profile, require, .. } = self.experiment;
+        let is_on_budget = matches!(task, Task::Rounds) && profile.trials == Profile::AUTO_TRIALS;
         let mut benchmarks = Vec::new();
-        for (at, Part { point, journal }) in parts.iter_mut().enumerate() {
+        for (index, Part { point, journal }) in parts.iter_mut().enumerate() {
             for request in &point.subjects {
                 if let Some(reason) = request.obstacle(&point.profile) {
-                    journal.skip(
-                        &request.name,
-                        Skip::Unable(reason),
-                        &self.experiment.require,
-                        self.testbed.ui(),
-                    );
+                    journal.skip(&request.name, Skip::Unable(reason), require, self.testbed.ui());
                     continue;
                 }
                 benchmarks.push(Benchmark {
-                    point: at,
+                    point: index,
                     request: request.clone(),
                     profile: point.profile.clone(),
-                    warm_up: WarmUpPlan::of(&point.profile, is_on_budget),
+                    warm_up: WarmUpPlan::from_profile(&point.profile, is_on_budget),
                     output: Rc::clone(&journal.output),
                 });
             }
@@ -165,7 +189,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         benchmarks
     }
 
-    /// Returns the benchmarks whose servers run and may get the load.
+    /// Starts the servers of each benchmark, and records its subject or why that is skipped. Returns the benchmarks that may
+    /// get the load.
     async fn admit(
         &mut self,
         benchmarks: Vec<Benchmark>,
@@ -173,12 +198,15 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     ) -> anyhow::Result<Vec<Benchmark>> {
         let mut ready = Vec::new();
         for benchmark in benchmarks {
-            let (Part { point, journal }, name) = (&mut parts[benchmark.point], &benchmark.request.name);
+            let Part { point, journal } = &mut parts[benchmark.point];
+            let name = &benchmark.request.name;
             let (admitted, warnings) = Box::pin(self.testbed.admit(&benchmark)).await?;
             journal.warn(warnings);
             match admitted {
                 Ok(mut subject) => {
-                    point.objective.iter().for_each(|objective| objective.describe(&mut subject));
+                    if let Some(objective) = &point.objective {
+                        objective.describe(&mut subject);
+                    }
                     let ignored = point.ignored_keys.iter().filter(|(subject, _)| subject == name);
                     subject.ignored_keys = ignored.map(|(_, key)| key.clone()).collect();
                     subject.allowances = self.experiment.allowances();
@@ -186,10 +214,13 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
                     journal.record.subjects.push(subject);
                     ready.push(benchmark);
                 }
-                Err(skip) if self.testbed.lacks_version(&benchmark) => {
-                    journal.skip(name, skip, std::slice::from_ref(name), self.testbed.ui())
+                Err(skip) => {
+                    // A subject whose version cannot be had counts as required.
+                    let lacks_version = self.testbed.lacks_version(&benchmark);
+                    let required =
+                        if lacks_version { std::slice::from_ref(name) } else { &self.experiment.require };
+                    journal.skip(name, skip, required, self.testbed.ui());
                 }
-                Err(skip) => journal.skip(name, skip, &self.experiment.require, self.testbed.ui()),
             }
             self.save(journal)?;
             if self.testbed.is_stopped() {
@@ -199,15 +230,16 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         Ok(ready)
     }
 
-    /// The last point goes first, since it usually has the heaviest load.
+    /// Warms the benchmarks up, and records that. The last point goes first, since it usually has the heaviest load.
     async fn warm_up(&mut self, benchmarks: &[Benchmark], parts: &mut [Part]) {
         for benchmark in benchmarks.chunk_by(|a, b| a.point == b.point).rev().flatten() {
             if let Some(warm_up) = Box::pin(self.testbed.warm_up(benchmark)).await {
-                parts[benchmark.point].journal.take_warm_up(&benchmark.request.name, warm_up);
+                parts[benchmark.point].journal.add_warm_up(&benchmark.request.name, warm_up);
             }
         }
     }
 
+    /// Measures the harness itself, and keeps the least disturbed result of the run. A short calibration is not repeated.
     async fn calibrate(&mut self, journal: &mut Journal) {
         let length = self.experiment.calibration_length();
         if length == calibrate::Length::Short && self.calibration.is_some() {
@@ -229,7 +261,9 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         }
     }
 
-    async fn follow(
+    /// Does each step that the schedule asks for, until it ends or a stop signal comes. The schedule's time counts from
+    /// when the servers were `built`.
+    async fn follow_schedule(
         &mut self,
         schedule: &mut dyn Schedule,
         benchmarks: &[Benchmark],
@@ -239,54 +273,63 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         schedule.begin(benchmarks, self.testbed.now() - built);
         while !self.testbed.is_stopped() {
             let records: Vec<_> = parts.iter().map(|part| &part.journal.record).collect();
-            match schedule.next(benchmarks, &records, self.testbed.now() - built) {
-                None => break,
-                Some(Step::Say(line)) => self.testbed.ui().say_stage(&line),
-                Some(Step::WarmUp(benchmark)) => {
-                    self.warm_up(&benchmarks[benchmark..=benchmark], parts).await
-                }
-                Some(Step::Report(why)) => {
+            let Some(step) = schedule.next(benchmarks, &records, self.testbed.now() - built) else { break };
+            match step {
+                Step::Say(line) => self.testbed.ui().say_stage(&line),
+                Step::WarmUp(index) => self.warm_up(std::slice::from_ref(&benchmarks[index]), parts).await,
+                Step::Report(why) => {
                     parts[0].journal.report_provisionally(&why, self.testbed.ui())?;
                 }
-                Some(Step::Try(turn)) => {
+                Step::Try(turn) => {
                     let benchmark = &benchmarks[turn.benchmark];
-                    let (name, journal) = (&benchmark.request.name, &mut parts[benchmark.point].journal);
-                    // The progress of the rounds counts towards their own total.
-                    self.trials_begun += usize::from(!matches!(turn.purpose, Purpose::Climb { .. }));
-                    let bar = bar(self.testbed.ui(), name, &turn, self.trials_begun, built);
-                    let (label, index) = match turn.purpose {
-                        Purpose::Round { round, .. } => (round.to_string(), round),
-                        Purpose::Climb { number } => (format!("curve-{number}"), 0),
-                        _ => (self.trials_begun.to_string(), 0),
-                    };
-                    let params = TrialParams {
-                        label,
-                        index,
-                        position: turn.position.try_into()?,
-                        is_warm_up: false,
-                        profile: &turn.profile,
-                    };
-                    let Some(mut result) =
-                        self.trial(benchmark, turn.needs_fresh_servers, &params, &bar).await
-                    else {
-                        bar.end(INTERRUPTED);
-                        break;
-                    };
-                    if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = &mut result {
-                        journal.complete(name, finished);
-                    }
-                    let (keep, line) = schedule.tell(benchmark, &turn, &result, &mut journal.record);
-                    show(&bar, &result, line.as_deref(), &journal.record);
-                    journal.take(name, &turn.purpose, result, keep);
-                    self.save(journal)?;
-                    self.show_results(journal);
+                    let journal = &mut parts[benchmark.point].journal;
+                    self.take_turn(&turn, benchmark, schedule, journal, built).await?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Draws the conclusion so far between two trials, where it disturbs none.
+    /// Runs one trial, and gives its result to the schedule, the user and the journal.
+    async fn take_turn(
+        &mut self,
+        turn: &Turn,
+        benchmark: &Benchmark,
+        schedule: &mut dyn Schedule,
+        journal: &mut Journal,
+        built: Instant,
+    ) -> anyhow::Result<()> {
+        let name = &benchmark.request.name;
+        // Climbs are not counted, so that the progress of the rounds counts towards their own total.
+        if !matches!(turn.purpose, Purpose::Climb { .. }) {
+            self.trials_begun += 1;
+        }
+        let bar = open_bar(self.testbed.ui(), name, turn, self.trials_begun, built);
+        let (label, index) = match turn.purpose {
+            Purpose::Round { round, .. } => (round.to_string(), round),
+            Purpose::Climb { number } => (format!("curve-{number}"), 0),
+            Purpose::Probe { .. } | Purpose::Hold { .. } => (self.trials_begun.to_string(), 0),
+        };
+        let position = turn.position.try_into()?;
+        let params = TrialParams { label, index, position, is_warm_up: false, profile: &turn.profile };
+        let Some(mut result) = self.run_trial(benchmark, turn.needs_fresh_servers, &params, &bar).await
+        else {
+            bar.end(INTERRUPTED);
+            return Ok(());
+        };
+
+        if let TrialResult::Whole(finished) | TrialResult::Interrupted(finished) = &mut result {
+            journal.complete(name, finished);
+        }
+        let (keep, verdict) = schedule.tell(benchmark, turn, &result, &mut journal.record);
+        close_bar(&bar, &result, verdict.as_deref(), &journal.record);
+        journal.add_trial(name, &turn.purpose, result, keep);
+        self.save(journal)?;
+        self.show_results(journal);
+        Ok(())
+    }
+
+    /// Puts the results so far into the terminal's table, if they are due. Call it between trials, where it disturbs none.
     fn show_results(&mut self, journal: &Journal) {
         let began = self.testbed.now();
         if self.results_due.is_some_and(|due| due <= began) {
@@ -295,25 +338,26 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
         }
     }
 
-    /// `None` if a stop signal came while its fresh servers started.
-    async fn trial(
+    /// Runs one trial, on fresh servers if it needs them. `None` if a stop signal came while those started.
+    async fn run_trial(
         &mut self,
         benchmark: &Benchmark,
         needs_fresh_servers: bool,
         params: &TrialParams<'_>,
         bar: &TrialBar,
     ) -> Option<TrialResult> {
-        // Fresh servers warm up with the load that they will get.
-        let fresh =
-            needs_fresh_servers.then(|| Benchmark { profile: params.profile.clone(), ..benchmark.clone() });
-        if needs_fresh_servers {
+        let mut result = if needs_fresh_servers {
             self.testbed.discard(benchmark).await;
-        }
-        let mut result = self.testbed.trial(fresh.as_ref().unwrap_or(benchmark), params, bar).await;
+            // Fresh servers warm up with the load that they will get.
+            let with_this_load = Benchmark { profile: params.profile.clone(), ..benchmark.clone() };
+            self.testbed.trial(&with_this_load, params, bar).await
+        } else {
+            self.testbed.trial(benchmark, params, bar).await
+        };
         match &mut result {
             TrialResult::Failed(_) if needs_fresh_servers && self.testbed.is_stopped() => return None,
             TrialResult::Interrupted(finished) => {
-                finished.result.trial.cut_short = Some(INTERRUPTED.to_owned())
+                finished.result.trial.cut_short = Some(INTERRUPTED.to_owned());
             }
             _ => {}
         }
@@ -321,11 +365,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     }
 
     /// Judges a part and draws its report. Without `gates`, neither they nor growth are checked.
-    pub(crate) fn finish(
-        &self,
-        Part { point, mut journal }: Part,
-        gates: Option<&Gates>,
-    ) -> anyhow::Result<RunReport> {
+    pub(crate) fn finish(&self, part: Part, gates: Option<&Gates>) -> anyhow::Result<RunReport> {
+        let Part { point, mut journal } = part;
         let is_interrupted = self.testbed.is_stopped();
         journal.close(is_interrupted);
         let judges_growth = gates.is_some() && point.profile.judge_growth;
@@ -334,7 +375,8 @@ impl<'s, S: AnyTestbed> Engine<'s, S> {
     }
 }
 
-fn bar(ui: &Ui, name: &str, turn: &Turn, number: usize, built: Instant) -> TrialBar {
+/// The progress bar of a trial of the subject `name`. `number` counts the trials of the run.
+fn open_bar(ui: &Ui, name: &str, turn: &Turn, number: usize, built: Instant) -> TrialBar {
     let planned = turn.profile.planned_duration();
     match turn.purpose {
         Purpose::Round { round, extent: Extent::Trials(total) } => {
@@ -356,15 +398,21 @@ fn bar(ui: &Ui, name: &str, turn: &Turn, number: usize, built: Instant) -> Trial
     }
 }
 
-fn show(bar: &TrialBar, result: &TrialResult, line: Option<&str>, record: &Run) {
-    let trial = match (result, line) {
-        (TrialResult::Failed(reason), _) => return bar.fail(reason),
-        (TrialResult::Whole(finished), Some(line)) if !finished.judged(record).is_broken() => {
-            return bar.end_routine(line);
-        }
-        (_, Some(line)) => return bar.end(line),
-        (TrialResult::Whole(finished) | TrialResult::Interrupted(finished), None) => finished.judged(record),
+/// Ends a trial's bar with its failure, with the schedule's `verdict` if there is one, or else with its figures.
+fn close_bar(bar: &TrialBar, result: &TrialResult, verdict: Option<&str>, record: &Run) {
+    let trial = match result {
+        TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => finished.judged(record),
+        TrialResult::Failed(reason) => return bar.fail(reason),
     };
+    if let Some(verdict) = verdict {
+        let is_routine = matches!(result, TrialResult::Whole(_)) && !trial.is_broken();
+        if is_routine {
+            bar.end_routine(verdict);
+        } else {
+            bar.end(verdict);
+        }
+        return;
+    }
     let disturbed = trial.phases.iter().filter(|phase| phase.measured && phase.is_disturbed());
     let disturbed: Vec<&str> = disturbed.map(|phase| phase.name.as_str()).collect();
     if !disturbed.is_empty() {

@@ -7,7 +7,7 @@ use queuebench_reports::record::{ContainerEngine, Environment};
 use queuebench_testcontainers::Storage;
 
 /// Collects what can be read about this machine without privileges, and leaves the rest empty.
-pub async fn gather(out: &Path) -> Environment {
+pub(crate) async fn gather(out: &Path) -> Environment {
     Environment {
         container_engine: container_engine().await,
         data_filesystem: Storage::of(out).map(|storage| storage.filesystem),
@@ -50,7 +50,7 @@ impl CpuTicks {
         let now = cpu::demand()?;
         let stolen = now.stolen.saturating_sub(self.0.stolen);
         let wanted = now.worked.saturating_sub(self.0.worked) + stolen;
-        (wanted > 0).then(|| stolen as f64 / wanted as f64)
+        if wanted == 0 { None } else { Some(stolen as f64 / wanted as f64) }
     }
 }
 

@@ -53,15 +53,15 @@ mod sweep;
 mod systems;
 mod usage;
 
-pub use gates::Gates;
+pub(crate) use gates::Gates;
 pub(crate) use isolation::Isolation;
-pub use probe::CapacityTask;
+pub(crate) use probe::CapacityTask;
 pub(crate) use request::{Kind, Remarks, Request};
 pub(crate) use usage::{Names, Usage};
 
 /// What is done with the subjects.
 #[derive(Clone, Debug)]
-pub enum Task {
+pub(crate) enum Task {
     /// The profile's trials, round by round.
     Rounds,
     /// A search for the highest rate that holds an objective.

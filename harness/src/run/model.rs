@@ -73,15 +73,17 @@ struct Findings(Vec<(&'static str, String)>);
 
 impl Findings {
     fn require(&mut self, holds: bool, kind: &'static str, details: impl std::fmt::Debug) {
-        self.0.extend((!holds).then(|| (kind, format!("{details:?}"))));
+        if !holds {
+            self.0.push((kind, format!("{details:?}")));
+        }
     }
 }
 
 impl Played {
-    fn of(case: &Case, is_drawn: bool) -> Self {
+    fn from_case(case: &Case, is_drawn: bool) -> Self {
         // Records are flushed, which costs nothing in memory.
         let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-        let baseline = case.baseline().map(|earlier| Self::of(&earlier, false));
+        let baseline = case.baseline().map(|earlier| Self::from_case(&earlier, false));
         let profile = folder.path().join("load.toml");
         std::fs::write(&profile, case.profile()).unwrap();
         let words = case.command(&profile, baseline.as_ref().map(|it| it.report.folder.as_path()));
@@ -126,7 +128,7 @@ fn run(
 
 fn findings(seed: u64) -> Findings {
     let (case, mut found) = (Case::draw(seed), Findings::default());
-    let played = Played::of(&case, seed.is_multiple_of(DRAWN_EVERY));
+    let played = Played::from_case(&case, seed.is_multiple_of(DRAWN_EVERY));
     expect::check(&case, &played, &mut found);
     outputs::check(&played, &mut found);
     limits::check(&played, &mut found);
@@ -138,7 +140,7 @@ fn findings(seed: u64) -> Findings {
 fn findings_of_rivals(seed: u64) -> Findings {
     let case = Case::draw_rivals(seed);
     let mut found = Findings::default();
-    answers::check(&case, &Played::of(&case, false), &mut found);
+    answers::check(&case, &Played::from_case(&case, false), &mut found);
     found
 }
 

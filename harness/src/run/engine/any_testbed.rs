@@ -27,9 +27,10 @@ pub(crate) trait AnyTestbed {
     /// Removes what killed runs have left.
     async fn sweep(&mut self);
 
+    /// Measures the harness's own cost and delay, with a load on no system.
     async fn calibrate(&mut self, request: Request<'_>) -> anyhow::Result<Option<Calibration>>;
 
-    /// Builds or pulls the servers.
+    /// Builds or pulls the servers. With `starts_early`, each starts as soon as it is there.
     async fn prepare(&mut self, benchmarks: &[Benchmark], starts_early: bool);
 
     /// Whether the benchmark names a version of its server that cannot be had. That ends the run, as with `--require`.
@@ -37,9 +38,12 @@ pub(crate) trait AnyTestbed {
         false
     }
 
+    /// Starts a benchmark's servers, and checks that they may get the load. Returns the subject's record without trials,
+    /// or why it is skipped.
     async fn admit(&mut self, benchmark: &Benchmark)
     -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)>;
 
+    /// Loads a benchmark's servers until they have settled. `None` if they got no such load.
     async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp>;
 
     /// Stops the servers that the run started for a benchmark, so that its next trial gets fresh ones.

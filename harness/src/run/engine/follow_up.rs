@@ -1,23 +1,26 @@
-//! The stages that follow from a point's first answer: the search for headroom, and the hold.
+//! The stages that follow a point's first trials: the search for headroom, and the soak test, which is called a *hold*.
 
-use queuebench_model::{Capacity, HoldResult, Verdict};
+use queuebench_model::{Capacity, HoldResult, Subject, Verdict};
 use queuebench_reports::conclusion::Curve;
+use queuebench_reports::gate::Slo;
 use queuebench_reports::hold::{HOLD_FOLDER, attach};
 use queuebench_reports::objective::HEADROOM_FOLDER;
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
-use super::journal::summarized;
+use super::journal::{Journal, summarized};
 use super::schedule::{Holds, Ladder, Schedule, Searches, lasted};
 use super::{AnyTestbed, ENDED_EARLY, Engine, Part};
 use crate::capacity::round_rate;
-use crate::profile::RateShape;
+use crate::profile::{Phase, RateShape};
+use crate::run::experiment::curve::{self, CurveTask};
 use crate::run::experiment::probe::hold_profile;
-use crate::run::experiment::{Point, Task, curve};
+use crate::run::experiment::{CapacityTask, Point, Task};
 
 /// The shares of a capacity that are held, until one lasts. A limit from short trials is often a little too high.
 const CAPACITY_SHARES: [f64; 4] = [1.0, 0.8, 0.5, 0.25];
 
-/// The same for the end of a curve. Each stands for the next rate of the ladder.
+/// The same for the highest rate of a curve that was kept up with. Each share is rounded down to a rate of the ladder, so
+/// the second is the next lower one.
 const CURVE_SHARES: [f64; 3] = [1.0, 0.99, 0.5];
 
 /// Runs all that the point asks for beyond its first stage. If the run `is_over`, it only notes the holds that are due.
@@ -30,7 +33,7 @@ pub(crate) async fn run(
         return Ok(());
     }
     let so_far = summarized(&part.journal.record);
-    let names = qualified(&part.point, &so_far);
+    let names = qualified_subjects(&part.point, &so_far);
     if names.is_empty() {
         return Ok(());
     }
@@ -39,63 +42,65 @@ pub(crate) async fn run(
             part.journal.report_provisionally("it has only the first trials", engine.testbed.ui())?;
         engine.testbed.ui().say(&format!("provisional summary: {headline}"));
     }
-    // From here on the record lacks these holds until they have run, however the run ends.
-    for (name, _) in part.point.holds.iter().filter(|(name, _)| names.contains(&name.as_str())) {
-        part.journal.subject(name).stages.holds = vec![HoldResult::not_run(ENDED_EARLY)];
+    // From here on the record says that these holds are missing until they have run, however the run ends.
+    for (name, _length) in &part.point.holds {
+        if names.contains(&name.as_str()) {
+            part.journal.subject(name).stages.holds = vec![HoldResult::not_run(ENDED_EARLY)];
+        }
     }
     part.journal.save()?;
     if is_over {
         return Ok(());
     }
-    let mut found = match &so_far.capacity {
+
+    let mut capacities = match &so_far.capacity {
         Some(search) => search.subjects.clone(),
         None => search_headroom(engine, part, &names).await?,
     };
     if !engine.testbed.is_stopped() {
-        hold(engine, part, &names, &mut found).await?;
+        run_holds(engine, part, &names, &mut capacities).await?;
     }
     match &mut part.journal.record.capacity {
-        Some(search) => search.subjects = found,
+        Some(search) => search.subjects = capacities,
         None => {
-            for found in found {
-                part.journal.subject(&found.subject).headroom = Some((found.highest_per_s, found.limited_by));
+            for Capacity { subject, highest_per_s, limited_by, .. } in capacities {
+                part.journal.subject(&subject).headroom = Some((highest_per_s, limited_by));
             }
         }
     }
     part.journal.save()
 }
 
-/// The subjects that get a hold: those that met the objective, have a capacity, or finished their rounds.
-fn qualified<'r>(point: &Point, so_far: &'r Run) -> Vec<&'r str> {
-    match (&point.objective, &so_far.capacity) {
-        (Some(objective), _) => objective.met_by(so_far),
-        (_, Some(search)) => search
-            .subjects
-            .iter()
-            .filter(|it| it.highest_per_s.is_some())
-            .map(|it| it.subject.as_str())
-            .collect(),
-        _ => {
-            let whole = so_far.subjects.iter().filter(|it| !it.trials.is_empty() && it.cut_short().is_none());
-            whole.map(|it| it.name.as_str()).collect()
-        }
+/// The subjects that go on to the later stages: those that met the objective, have a capacity, or finished their rounds.
+fn qualified_subjects<'r>(point: &Point, so_far: &'r Run) -> Vec<&'r str> {
+    if let Some(objective) = &point.objective {
+        return objective.met_by(so_far);
     }
+    if let Some(search) = &so_far.capacity {
+        let with_capacity = search.subjects.iter().filter(|it| it.highest_per_s.is_some());
+        return with_capacity.map(|it| it.subject.as_str()).collect();
+    }
+    let finished = so_far.subjects.iter().filter(|it| !it.trials.is_empty() && it.cut_short().is_none());
+    finished.map(|it| it.name.as_str()).collect()
 }
 
-/// Runs a stage in a folder below that of `whole`, for which all that it proves counts too.
-async fn stage(
+/// Runs a stage in a `folder` below that of `whole`, and returns its record. All that it proves counts for `whole` too.
+async fn run_in_folder(
     engine: &mut Engine<'_, impl AnyTestbed>,
     whole: &mut Part,
     point: Point,
     folder: &str,
     schedule: &mut dyn Schedule,
 ) -> anyhow::Result<Run> {
-    let mut parts = [Part { journal: whole.journal.begin_part(&point, "", folder)?, point }];
-    Box::pin(engine.stage(&mut parts, schedule)).await?;
-    let [part] = parts;
-    Ok(whole.journal.take_part(engine.finish(part, None)?, folder))
+    let journal = whole.journal.begin_part(&point, "", folder)?;
+    let mut part = Part { point, journal };
+    Box::pin(engine.run_stage(std::slice::from_mut(&mut part), schedule)).await?;
+    let report = engine.finish(part, None)?;
+    Ok(whole.journal.add_part(report, folder))
 }
 
+/// Searches how far above the objective's rate each subject that has `met` it still does so. Returns nothing if the point
+/// asks for no headroom.
 async fn search_headroom(
     engine: &mut Engine<'_, impl AnyTestbed>,
     part: &mut Part,
@@ -104,119 +109,175 @@ async fn search_headroom(
     let (Some(mut task), Some(objective)) = (part.point.headroom.clone(), &part.point.objective) else {
         return Ok(Vec::new());
     };
-    engine
-        .testbed
-        .ui()
-        .say(&format!("the objective is met by {}; searching for the headroom", met.join(", ")));
+    let ui = engine.testbed.ui();
+    ui.say(&format!("the objective is met by {}; searching for the headroom", met.join(", ")));
     task.time_limit = task.time_limit.saturating_mul(met.len().try_into()?);
     let mut point = part.point.follow_up(part.point.profile.clone(), met);
     point.profile.settle_in(&objective.phase);
     point.profile.phases.retain(|phase| phase.name == objective.phase);
 
     let mut schedule = Searches::new(task, Some(objective.rate_per_s));
-    let search = stage(engine, part, point, HEADROOM_FOLDER, &mut schedule).await?;
-    part.journal.warn(search.subjects.iter().filter_map(|it| {
-        let text = format!("{} broke its guarantee {}.", it.name, it.broken_elsewhere.as_deref()?);
-        Some(Warning::new(WarningCode::BrokenAboveTheLoad, Some(&it.name), text))
-    }));
-    Ok(search.capacity.into_iter().flat_map(|it| it.subjects).filter(|it| !it.probes.is_empty()).collect())
+    let record = run_in_folder(engine, part, point, HEADROOM_FOLDER, &mut schedule).await?;
+    for subject in &record.subjects {
+        if let Some(how) = &subject.broken_elsewhere {
+            let text = format!("{} broke its guarantee {how}.", subject.name);
+            part.journal.warn([Warning::new(WarningCode::BrokenAboveTheLoad, Some(&subject.name), text)]);
+        }
+    }
+    let mut capacities = record.capacity.map(|search| search.subjects).unwrap_or_default();
+    capacities.retain(|capacity| !capacity.probes.is_empty());
+    Ok(capacities)
 }
 
-/// Holds each subject at the most that it claims, and lowers in `found` the rates that do not last.
-async fn hold(
+/// What the holds of a point check.
+#[derive(Clone, Copy)]
+enum Claim<'a> {
+    /// The highest rate of its curve that each subject kept up with.
+    EndOfCurve(&'a CurveTask),
+    /// The rate that a search has found for each subject.
+    Capacity(&'a CapacityTask),
+    /// The user's own load, or the headroom above it.
+    OwnLoad,
+}
+
+impl<'a> Claim<'a> {
+    fn at_point(task: &'a Task, point: &'a Point) -> Self {
+        match (task, &point.curve) {
+            (Task::Capacity(search), _) => Self::Capacity(search),
+            // An objective has a rate of its own to check.
+            (Task::Rounds, Some(curve)) if point.objective.is_none() => Self::EndOfCurve(curve),
+            (Task::Rounds, _) => Self::OwnLoad,
+        }
+    }
+
+    /// The phase that a hold draws out; `None` if the load has no such phase.
+    fn phase(self, point: &Point) -> Option<Phase> {
+        match self {
+            Self::EndOfCurve(curve) => Some(curve.phase().clone()),
+            Self::Capacity(search) => search.probe(&point.profile, search.bounds.from_per_s).phases.pop(),
+            Self::OwnLoad => point.held_phase().cloned(),
+        }
+    }
+
+    /// The conditions that a hold must meet.
+    fn conditions(self, point: &'a Point) -> &'a [Slo] {
+        match (self, &point.objective) {
+            (Self::Capacity(search), _) => &search.slo,
+            (Self::OwnLoad, Some(objective)) => &objective.conditions,
+            (Self::OwnLoad, None) | (Self::EndOfCurve(_), _) => &[],
+        }
+    }
+
+    /// The falling rates at which a subject is held. `None` is the phase's own load. `highest_per_s` is what a search found.
+    fn rates(self, subject: &Subject, phase: &Phase, highest_per_s: Option<f64>) -> Vec<Option<f64>> {
+        let mut rates_per_s = match (self, &phase.rate) {
+            (Self::EndOfCurve(_), _) => rates_of_curve(&Curve::reported(&subject.curve)),
+            (Self::Capacity(_), _) => highest_per_s.map(rates_of_capacity).unwrap_or_default(),
+            (Self::OwnLoad, Some(RateShape::Constant(own))) => rates_of_headroom(highest_per_s, own.get()),
+            (Self::OwnLoad, _) => return vec![None],
+        };
+        rates_per_s.dedup();
+        rates_per_s.into_iter().map(Some).collect()
+    }
+}
+
+/// Holds each of the subjects `names` at the most that it claims, and lowers the `capacities` that do not last.
+async fn run_holds(
     engine: &mut Engine<'_, impl AnyTestbed>,
     part: &mut Part,
     names: &[&str],
-    found: &mut [Capacity],
+    capacities: &mut [Capacity],
 ) -> anyhow::Result<()> {
     let Part { point, journal } = &mut *part;
-    // An objective has a rate of its own to check.
-    let curve = point.curve.as_ref().filter(|_| point.objective.is_none());
-    let (slo, phase) = match &engine.experiment.task {
-        Task::Rounds if let Some(curve) = curve => (&[][..], Some(curve.phase().clone())),
-        Task::Capacity(task) => {
-            (&task.slo[..], task.probe(&point.profile, task.bounds.from_per_s).phases.pop())
-        }
-        Task::Rounds => {
-            (point.objective.as_ref().map_or(&[][..], |it| &it.conditions), point.held_phase().cloned())
-        }
-    };
-    let Some(phase) = phase else { return Ok(()) };
-    let has_faults = point.profile.has_faults();
+    let claim = Claim::at_point(&engine.experiment.task, point);
+    let Some(phase) = claim.phase(point) else { return Ok(()) };
     let mut ladders = Vec::new();
-    for (subject, length) in
-        point.holds.iter().filter(|(subject, _)| names.contains(&subject.as_str())).cloned()
-    {
-        let highest = found.iter().find(|it| it.subject == subject).and_then(|it| it.highest_per_s);
-        let mut rates_per_s = match (&engine.experiment.task, &phase.rate) {
-            _ if curve.is_some() => rates_of_curve(&Curve::reported(&journal.subject(&subject).curve)),
-            (Task::Capacity(_), _) => highest.into_iter().flat_map(rates_of_capacity).map(Some).collect(),
-            (_, Some(RateShape::Constant(own))) => rates_of_headroom(highest, own.get()).map(Some).collect(),
-            _ => vec![None],
-        };
-        rates_per_s.dedup();
-        if !rates_per_s.is_empty() && journal.subject(&subject).broken_elsewhere.as_deref().is_none() {
-            ladders.push(Ladder { subject, length, rates_per_s });
+    for (name, length) in point.holds.iter().filter(|(name, _)| names.contains(&name.as_str())) {
+        let highest_per_s = capacities.iter().find(|it| it.subject == *name).and_then(|it| it.highest_per_s);
+        let subject = journal.subject(name);
+        let rates_per_s = claim.rates(subject, &phase, highest_per_s);
+        if rates_per_s.is_empty() || subject.broken_elsewhere.is_some() {
+            // It claims nothing, so no hold is missing.
+            subject.stages.holds.clear();
         } else {
-            journal.subject(&subject).stages.holds = Vec::new();
+            ladders.push(Ladder { subject: name.clone(), length: *length, rates_per_s });
         }
     }
     let Some(longest) = ladders.iter().map(|ladder| ladder.length).max() else { return Ok(()) };
-    let held: Vec<&str> =
-        names.iter().copied().filter(|name| ladders.iter().any(|ladder| ladder.subject == *name)).collect();
-    let (profile, mut schedule) = match curve {
-        Some(curve) => {
-            let profile =
-                hold_profile(&curve::settled(&point.profile), &phase, Some(curve.first_per_s), longest);
-            (profile, Holds::of_curve(phase, ladders))
-        }
-        None => {
-            (hold_profile(&point.profile, &phase, None, longest), Holds::new(slo, has_faults, phase, ladders))
-        }
+    let mut held = names.to_vec();
+    held.retain(|name| ladders.iter().any(|ladder| ladder.subject == *name));
+
+    let (profile, mut schedule) = if let Claim::EndOfCurve(curve) = claim {
+        let profile = hold_profile(&curve::settled(&point.profile), &phase, Some(curve.first_per_s), longest);
+        (profile, Holds::of_curve(phase, ladders))
+    } else {
+        let profile = hold_profile(&point.profile, &phase, None, longest);
+        (profile, Holds::new(claim.conditions(point), point.profile.has_faults(), phase, ladders))
     };
     let point = point.follow_up(profile, &held);
-    let hold = stage(engine, part, point, HOLD_FOLDER, &mut schedule).await?;
-    attach(&mut part.journal.record, &hold);
-    for skipped in &hold.skipped {
-        let cause = format!("it was skipped ({})", skipped.reason.lines().next().unwrap_or_default());
-        part.journal.subject(&skipped.subject).stages.holds = vec![HoldResult::not_run(&cause)];
-    }
-    for subject in &hold.subjects {
-        let holds = subject.stages.holds.clone();
-        // A first hold that lasts or never began leaves the result of the search as it is.
-        let is_lowered =
-            holds.first().is_some_and(|it| it.rate_per_s.is_some() && it.verdict != Some(Verdict::Met));
-        for found in found.iter_mut().filter(|it| is_lowered && it.subject == subject.name) {
-            let (highest_per_s, limited_by) = lasted(&holds);
-            found.highest_per_s = highest_per_s;
-            found.limited_by = limited_by;
-            found.limit_ci95 = None;
-        }
-        let whole = part.journal.subject(&subject.name);
-        whole.stages.holds = holds;
-        if !subject.curve.holds.is_empty() {
-            whole.curve.holds.clone_from(&subject.curve.holds);
-        }
-    }
+    let of_holds = run_in_folder(engine, part, point, HOLD_FOLDER, &mut schedule).await?;
+    record_holds(&mut part.journal, &of_holds);
+    lower_capacities(capacities, &of_holds);
     Ok(())
 }
 
-fn rates_of_capacity(highest: f64) -> impl Iterator<Item = f64> {
+/// Copies the results from the record of the holds to that of their point.
+fn record_holds(journal: &mut Journal, of_holds: &Run) {
+    attach(&mut journal.record, of_holds);
+    for skipped in &of_holds.skipped {
+        let cause = format!("it was skipped ({})", skipped.reason.lines().next().unwrap_or_default());
+        journal.subject(&skipped.subject).stages.holds = vec![HoldResult::not_run(&cause)];
+    }
+    for held in &of_holds.subjects {
+        let subject = journal.subject(&held.name);
+        subject.stages.holds.clone_from(&held.stages.holds);
+        if !held.curve.holds.is_empty() {
+            subject.curve.holds.clone_from(&held.curve.holds);
+        }
+    }
+}
+
+/// Replaces each capacity whose first hold failed with the rate that lasted, if any did.
+fn lower_capacities(capacities: &mut [Capacity], of_holds: &Run) {
+    for capacity in capacities {
+        let Some(held) = of_holds.subject(&capacity.subject) else { continue };
+        let Some(first) = held.stages.holds.first() else { continue };
+        // A first hold that lasted or never began leaves the result of the search as it is.
+        if first.rate_per_s.is_none() || first.verdict == Some(Verdict::Met) {
+            continue;
+        }
+        (capacity.highest_per_s, capacity.limited_by) = lasted(&held.stages.holds);
+        capacity.limit_ci95 = None;
+    }
+}
+
+/// The capacity itself, and then its rounded shares.
+fn rates_of_capacity(highest_per_s: f64) -> Vec<f64> {
     CAPACITY_SHARES
-        .into_iter()
-        .map(move |share| if share < 1.0 { round_rate(highest * share) } else { highest })
+        .map(|share| if share < 1.0 { round_rate(highest_per_s * share) } else { highest_per_s })
+        .into()
 }
 
 /// The highest rate that was kept up with, the next lower one of the ladder, and about half of the first.
-fn rates_of_curve(measured: &Curve) -> Vec<Option<f64>> {
-    let Some(kept_per_s) = measured.last_kept().map(|point| point.offered_per_s) else { return Vec::new() };
-    let up_to = |share: f64| Some(curve::ladder().rfind(|rung| rung.per_s <= share * kept_per_s)?.per_s);
-    CURVE_SHARES.into_iter().map(up_to).filter(Option::is_some).collect()
+fn rates_of_curve(measured: &Curve) -> Vec<f64> {
+    let Some(kept) = measured.last_kept() else { return Vec::new() };
+    let mut rates_per_s = Vec::new();
+    for share in CURVE_SHARES {
+        if let Some(rung) = curve::ladder().rfind(|rung| rung.per_s <= share * kept.offered_per_s) {
+            rates_per_s.push(rung.per_s);
+        }
+    }
+    rates_per_s
 }
 
-/// A hold at the headroom's rate proves the lower one too, so most subjects need a single hold.
-fn rates_of_headroom(highest: Option<f64>, own: f64) -> impl Iterator<Item = f64> {
-    let between =
-        highest.filter(|highest| *highest > 2.0 * own).map(|highest| round_rate((highest * own).sqrt()));
-    highest.filter(|highest| *highest > own).into_iter().chain(between).chain([own])
+/// The headroom's rate, one between if that is far above, and the user's own. A hold at a higher rate proves the lower ones
+/// too, so most subjects need a single hold.
+fn rates_of_headroom(highest_per_s: Option<f64>, own_per_s: f64) -> Vec<f64> {
+    match highest_per_s {
+        Some(highest) if highest > 2.0 * own_per_s => {
+            vec![highest, round_rate((highest * own_per_s).sqrt()), own_per_s]
+        }
+        Some(highest) if highest > own_per_s => vec![highest, own_per_s],
+        _ => vec![own_per_s],
+    }
 }

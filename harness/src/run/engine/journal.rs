@@ -51,7 +51,8 @@ pub(crate) struct Journal {
 impl Journal {
     /// Saves the empty record at once, so that a killed run leaves one that renders.
     pub(crate) fn begin(mut record: Run, folder: RunFolder, short_id: String) -> anyhow::Result<Self> {
-        let (started_at, started_ns) = (jiff::Timestamp::now(), clock::now());
+        let started_at = jiff::Timestamp::now();
+        let started_ns = clock::now();
         record.started_at = started_at.to_string();
         record.partial = true;
         let mut journal = Self {
@@ -72,7 +73,7 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Begins a part in `parent/name` below this folder.
+    /// Begins the journal of a point of a sweep, or of a later stage. Its folder is `parent/name` below this one's.
     pub(crate) fn begin_part(&self, point: &Point, parent: &str, name: &str) -> anyhow::Result<Self> {
         let whole = &self.record;
         let record = Run {
@@ -86,12 +87,15 @@ impl Journal {
             ..Run::default()
         };
         let folder = RunFolder::create(&self.folder.path().join(parent), name)?;
-        Ok(Self { writes_all: self.writes_all, ..Self::begin(record, folder, short_id(whole.seed))? })
+        let mut part = Self::begin(record, folder, short_id(whole.seed))?;
+        part.writes_all = self.writes_all;
+        Ok(part)
     }
 
-    /// An admitted subject.
+    /// The record of an admitted subject.
     pub(crate) fn subject(&mut self, name: &str) -> &mut Subject {
-        self.record.subjects.iter_mut().find(|it| it.name == name).expect("only admitted systems are tried")
+        let subject = self.record.subjects.iter_mut().find(|subject| subject.name == name);
+        subject.expect("only admitted systems are tried")
     }
 
     /// Adds each warning once.
@@ -103,76 +107,96 @@ impl Journal {
         }
     }
 
-    /// Lists a subject as skipped. `required` names subjects and servers.
+    /// Lists a subject as skipped. It is also missing if `required` names it, or a server of its that is absent.
     pub(crate) fn skip(&mut self, name: &str, skip: Skip, required: &[String], ui: &Ui) {
-        let is_required = |name: &str| required.iter().any(|it| it == name);
         let (Skip::Unable(reason) | Skip::Absent { reason, .. } | Skip::Refused(reason)) = &skip;
         ui.say(&format!("skipping {name}: {reason}"));
-        let not_started = |reason| Skipped { subject: name.to_owned(), reason, is_unable: false };
-        let (skipped, is_missed) = match skip {
-            Skip::Unable(reason) => (Skipped::unable(name, &reason), is_required(name)),
-            Skip::Absent { servers, reason } => {
-                (not_started(reason), is_required(name) || servers.into_iter().any(is_required))
+        let is_required = required.iter().any(|it| it == name);
+        let is_missing = match &skip {
+            Skip::Unable(_) => is_required,
+            Skip::Absent { servers, .. } => {
+                is_required || required.iter().any(|it| servers.contains(&it.as_str()))
             }
-            Skip::Refused(reason) => {
-                self.failures.push(format!("{name} got no load: {reason}"));
-                (not_started(reason), false)
+            Skip::Refused(_) => false,
+        };
+        if let Skip::Refused(_) = skip {
+            self.failures.push(format!("{name} got no load: {reason}"));
+        }
+        let skipped = match skip {
+            Skip::Unable(reason) => Skipped::unable(name, &reason),
+            Skip::Absent { reason, .. } | Skip::Refused(reason) => {
+                Skipped { subject: name.to_owned(), reason, is_unable: false }
             }
         };
-        if is_missed {
+        if is_missing {
             self.missing.push(skipped.clone());
         }
         self.record.skipped.push(skipped);
     }
 
-    /// Every trial passes here before anything judges it, so that no stage blames a server for its own policy.
+    /// Adds to a trial what its shards cannot know: the ranks of its latencies, and whether a loss is the server's own
+    /// policy, such as a limit on its length. Every trial passes here before anything judges it.
     pub(crate) fn complete(&mut self, name: &str, finished: &mut Finished) {
         let Finished { result, histograms, .. } = finished;
         result.trial.take_ranks(&result.subject, histograms, result.groups.into());
-        let policy = admission::explain_loss(self.subject(name), &mut finished.result.trial);
-        self.warn(policy);
+        let policy_warning = admission::explain_loss(self.subject(name), &mut result.trial);
+        self.warn(policy_warning);
     }
 
-    /// Takes the result of any trial. `keep` decides only about its figures: a broken promise always counts.
-    pub(crate) fn take(&mut self, name: &str, purpose: &Purpose, result: TrialResult, keep: Keep) {
+    /// Records the result of any trial. `keep` decides only about its figures: a broken guarantee always counts.
+    pub(crate) fn add_trial(&mut self, name: &str, purpose: &Purpose, result: TrialResult, mut keep: Keep) {
         let finished = match result {
-            TrialResult::Failed(_) if keep == Keep::Nothing => return,
-            TrialResult::Failed(reason) => {
-                self.subject(name).add_not_verified_elsewhere(&format!("{purpose} failed: {reason}"));
-                self.subject(name).stages.failed_trials += 1;
-                self.subject(name).stages.failed_rounds +=
-                    usize::from(matches!(purpose, Purpose::Round { .. }));
-                return self.failures.push(format!("{name} {purpose}: {reason}"));
-            }
             TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => *finished,
+            TrialResult::Failed(reason) => {
+                if keep != Keep::Nothing {
+                    self.add_failure(name, purpose, &reason);
+                }
+                return;
+            }
         };
         self.shares_of_others.extend(conditions::share_of_others(finished.trial()));
+
         // A climb overloads a store on purpose, which can leave too many open requests to decide its history.
+        let is_climb = matches!(purpose, Purpose::Climb { .. });
         let is_undecided =
             finished.result.store.as_ref().is_some_and(|store| store.consistency == Verdict::Undecided);
-        if !(is_undecided && matches!(purpose, Purpose::Climb { .. })) {
-            self.take_consistency(name, &finished);
+        if !(is_climb && is_undecided) {
+            self.add_store_verdict(name, &finished);
         }
+
         // A trial that was interrupted during its warm-up has no measurements.
-        let keep =
-            if finished.trial().phases.iter().any(|phase| phase.measured) { keep } else { Keep::Nothing };
-        if keep != Keep::Always || !matches!(purpose, Purpose::Round { .. }) {
-            self.take_violation(name, &format!("its {purpose}"), &finished);
+        if !finished.trial().phases.iter().any(|phase| phase.measured) {
+            keep = Keep::Nothing;
         }
-        if keep == Keep::InPlaceOfCandidates {
-            self.candidates.retain(|(subject, _)| subject != name);
+        // A round that is kept shows its violations by itself.
+        let is_kept_round = keep == Keep::Always && matches!(purpose, Purpose::Round { .. });
+        if !is_kept_round {
+            self.add_any_violation(name, &format!("its {purpose}"), &finished);
         }
         match keep {
-            Keep::Always => self.take_figures(name, finished),
-            Keep::AsCandidate | Keep::InPlaceOfCandidates => {
-                self.candidates.push((name.to_owned(), finished))
+            Keep::Always => self.add_figures(name, finished),
+            Keep::AsCandidate => self.candidates.push((name.to_owned(), finished)),
+            Keep::InPlaceOfCandidates => {
+                self.candidates.retain(|(subject, _)| subject != name);
+                self.candidates.push((name.to_owned(), finished));
             }
             Keep::Nothing => {}
         }
     }
 
-    /// Records a promise that a subject broke in a trial outside the rounds.
-    pub(crate) fn take_violation(&mut self, name: &str, trial: &str, finished: &Finished) {
+    /// Records a trial that gave no result.
+    fn add_failure(&mut self, name: &str, purpose: &Purpose, reason: &str) {
+        let subject = self.subject(name);
+        subject.add_not_verified_elsewhere(&format!("{purpose} failed: {reason}"));
+        subject.stages.failed_trials += 1;
+        if matches!(purpose, Purpose::Round { .. }) {
+            subject.stages.failed_rounds += 1;
+        }
+        self.failures.push(format!("{name} {purpose}: {reason}"));
+    }
+
+    /// Records a guarantee that a subject broke outside the rounds. `trial` says where, like `its warm-up`.
+    fn add_any_violation(&mut self, name: &str, trial: &str, finished: &Finished) {
         let delivery = &finished.judged(&self.record).delivery;
         if delivery.verdict == DeliveryVerdict::Violated {
             let how = delivery.violations.join("; ");
@@ -180,26 +204,30 @@ impl Journal {
         }
     }
 
-    fn take_consistency(&mut self, name: &str, finished: &Finished) {
+    /// Records whether the history of a store's trial was linearizable, with a warning if it was not.
+    fn add_store_verdict(&mut self, name: &str, finished: &Finished) {
         let Some(store) = &finished.result.store else { return };
         add_consistency(&mut self.record, Some(store.consistency.word()));
-        if store.consistency != Verdict::Linearizable {
-            let findings = store.findings.join("; ");
-            let text = format!("of {} operations on {} keys: {findings}", store.operations, store.keys);
-            let is_violated = store.consistency == Verdict::Violated;
-            let code = if is_violated {
-                WarningCode::ConsistencyViolated
-            } else {
-                WarningCode::ConsistencyUndecided
-            };
-            self.warn([Warning::new(code, Some(name), text)]);
+        if store.consistency == Verdict::Linearizable {
+            return;
         }
+        let code = if store.consistency == Verdict::Violated {
+            WarningCode::ConsistencyViolated
+        } else {
+            WarningCode::ConsistencyUndecided
+        };
+        let findings = store.findings.join("; ");
+        let text = format!("of {} operations on {} keys: {findings}", store.operations, store.keys);
+        self.warn([Warning::new(code, Some(name), text)]);
     }
 
-    fn take_figures(&mut self, name: &str, Finished { result, histograms, warnings, .. }: Finished) {
+    /// Makes a trial one of those that give its subject's figures.
+    fn add_figures(&mut self, name: &str, finished: Finished) {
+        let Finished { result, histograms, warnings, .. } = finished;
         let subject = self.subject(name);
-        // A shard reads nothing of a given store's flushing, so the class stays what the user stated.
-        if !(result.store.is_some() && subject.flushing == Some(When::Unknown)) {
+        // A shard cannot read how a store of the user's flushes, so its durability stays what the user stated.
+        let is_users_store = result.store.is_some() && subject.flushing == Some(When::Unknown);
+        if !is_users_store {
             subject.durability = result.durability;
         }
         if subject.version.is_empty() {
@@ -209,18 +237,20 @@ impl Journal {
             subject.quote_server(&key, &value);
         }
         subject.trials.push(result.trial);
-        self.warn(warnings.into_iter().map(|text| Warning::new(WarningCode::Subject, Some(name), text)));
+        for text in warnings {
+            self.warn([Warning::new(WarningCode::Subject, Some(name), text)]);
+        }
         let begun_s = clock::seconds(result.started_ns.saturating_sub(self.started_ns));
-        for known in [&mut self.histograms, &mut self.unsaved] {
-            known.merge_at(begun_s, &histograms).expect("all of a run's histograms have the same range");
+        for sum in [&mut self.histograms, &mut self.unsaved] {
+            sum.merge_at(begun_s, &histograms).expect("all of a run's histograms have the same range");
         }
     }
 
-    /// Ends a stage: its remaining candidates give the figures.
-    pub(crate) fn take_candidates(&mut self) {
+    /// Ends a stage: the candidates that no later trial has replaced now give the figures.
+    pub(crate) fn keep_candidates(&mut self) {
         for (name, mut finished) in std::mem::take(&mut self.candidates) {
             finished.result.trial.index = self.subject(&name).trials.len().try_into().unwrap_or(u32::MAX);
-            self.take_figures(&name, finished);
+            self.add_figures(&name, finished);
         }
     }
 
@@ -235,39 +265,46 @@ impl Journal {
         Ok(())
     }
 
-    /// Draws the page between trials, where it disturbs none, and returns its headline.
+    /// Draws the page from the trials so far, and returns its headline. Call it between trials, where it disturbs none.
     pub(crate) fn report_provisionally(&self, why: &str, ui: &Ui) -> anyhow::Result<String> {
         let mut run = summarized(&self.record);
-        for warning in run.warnings.iter_mut().filter(|warning| warning.is(WarningCode::Partial)) {
-            warning.text = format!("This report is provisional: {why}.");
+        for warning in &mut run.warnings {
+            if warning.is(WarningCode::Partial) {
+                warning.text = format!("This report is provisional: {why}.");
+            }
         }
         let run = run.into();
         if self.writes_all {
-            let say = if self.folder.path().join(REPORT_FILE).exists() { Ui::say_routine } else { Ui::say };
+            let is_first_page = !self.folder.path().join(REPORT_FILE).exists();
             let path = self.folder.write(REPORT_FILE, render::html(&run, &self.histograms)?.as_bytes())?;
-            say(ui, &format!("provisional report: {}", path.display()));
+            let line = format!("provisional report: {}", path.display());
+            if is_first_page {
+                ui.say(&line);
+            } else {
+                ui.say_routine(&line);
+            }
         }
         Ok(answer(&run).headline)
     }
 
-    /// Notes that no trial follows.
+    /// Notes that no trial follows. The record stays partial if anything that was planned is missing from it.
     pub(crate) fn close(&mut self, has_ended_early: bool) {
         self.record.finished_at = Some(jiff::Timestamp::now().to_string());
-        let is_cut = self.record.subjects.iter().any(|subject| subject.cut_short().is_some());
-        self.record.partial = has_ended_early || is_cut || !self.failures.is_empty();
-        self.warn(
-            self.failures.clone().into_iter().map(|text| Warning::new(WarningCode::TrialFailed, None, text)),
-        );
+        let is_cut_short = self.record.subjects.iter().any(|subject| subject.cut_short().is_some());
+        self.record.partial = has_ended_early || is_cut_short || !self.failures.is_empty();
+        for failure in self.failures.clone() {
+            self.warn([Warning::new(WarningCode::TrialFailed, None, failure)]);
+        }
     }
 
-    /// Fills in statistics and verdicts.
+    /// Fills in the record's statistics, its warnings about the machine, and the results of the gates.
     pub(crate) fn judge(&mut self, gates: &Gates, judges_growth: bool, is_interrupted: bool) {
         let record = &mut self.record;
         record.warnings.extend(record.subjects.iter().flat_map(remote::clock_warnings));
         summarize(record);
-        record.warnings.extend(conditions::of_machine(record, &self.shares_of_others));
+        record.warnings.extend(conditions::machine_warning(record, &self.shares_of_others));
         add_stall_warnings(record, &self.histograms);
-        let error = gates.judge_run(record).err();
+        let gate_error = gates.judge_run(record).err();
         // The record has these gates now, and `report --forget-gate` takes them from there.
         for subject in &mut record.subjects {
             subject.allowances.retain(|text| !record.gates.iter().any(|result| result.gate == *text));
@@ -275,10 +312,11 @@ impl Journal {
         if judges_growth {
             judge_growth(record);
         }
-        if !is_interrupted {
-            self.failures.extend(error.as_ref().map(ToString::to_string));
+        // An interrupted run may lack the figures of a gate, which is no failure of its own.
+        if !is_interrupted && let Some(error) = &gate_error {
+            self.failures.push(error.to_string());
         }
-        leave_out_unreached(record, is_interrupted, error.is_some());
+        leave_out_unreached(record, is_interrupted, gate_error.is_some());
     }
 
     /// Gives the folder its final name and draws the report, which compares the run with any baseline.
@@ -300,11 +338,14 @@ impl Journal {
         Ok(RunReport { run, folder: folder.path().to_owned(), interrupted, failures: self.failures, missing })
     }
 
-    /// Takes over all that a finished part proved or failed at, and returns its record.
-    pub(crate) fn take_part(&mut self, part: RunReport, label: &str) -> Run {
-        // Among parts, the latest means nothing.
+    /// Adds all that a finished part proved or failed at to this journal, and returns the part's record. `label` names
+    /// the part in its failures.
+    pub(crate) fn add_part(&mut self, part: RunReport, label: &str) -> Run {
+        // Every finished folder gets a link `latest` beside it, which means nothing among parts.
         let _ = std::fs::remove_file(part.folder.with_file_name("latest"));
-        self.failures.extend(part.failures.iter().map(|failure| format!("{label}: {failure}")));
+        for failure in &part.failures {
+            self.failures.push(format!("{label}: {failure}"));
+        }
         for missing in part.missing.into_iter().map(Skipped::from) {
             if !self.missing.contains(&missing) {
                 self.missing.push(missing);
@@ -312,28 +353,32 @@ impl Journal {
         }
         let run = Run::from(part.run);
         add_consistency(&mut self.record, run.verdicts.consistency.as_deref());
+        let folder_name = part.folder.file_name().unwrap_or_default().to_string_lossy();
         for subject in &mut self.record.subjects {
-            let Some(later) = run.subject(&subject.name) else { continue };
-            subject.count_stage(later, &part.folder.file_name().unwrap_or_default().to_string_lossy());
-            if let Some(text) = &later.broken_elsewhere {
+            let Some(in_part) = run.subject(&subject.name) else { continue };
+            subject.count_stage(in_part, &folder_name);
+            if let Some(text) = &in_part.broken_elsewhere {
                 subject.add_broken_elsewhere(text);
             }
-            if let Some(text) = &later.not_verified_elsewhere {
+            if let Some(text) = &in_part.not_verified_elsewhere {
                 subject.add_not_verified_elsewhere(text);
             }
         }
         run
     }
 
-    pub(crate) fn take_warm_up(&mut self, name: &str, warm_up: WarmUp) {
+    /// Records how long a warm-up took, and what went wrong in it. Its figures are not kept.
+    pub(crate) fn add_warm_up(&mut self, name: &str, warm_up: WarmUp) {
         let WarmUp { took_s, is_settled, is_conclusive, broken, outages } = warm_up;
-        self.subject(name).stages.add_outages(Stage::WarmUp, false, &outages);
-        self.subject(name).warm_up = Some(((took_s * 10.0).round() / 10.0, is_settled));
+        let rounded_s = (took_s * 10.0).round() / 10.0;
+        let subject = self.subject(name);
+        subject.stages.add_outages(Stage::WarmUp, false, &outages);
+        subject.warm_up = Some((rounded_s, is_settled));
         if let Some(mut finished) = broken {
             self.complete(name, &mut finished);
             let trial = finished.judged(&self.record);
             self.subject(name).count_trial(Stage::WarmUp, false, &trial);
-            self.take_violation(name, "its warm-up", &finished);
+            self.add_any_violation(name, "its warm-up", &finished);
         } else if !is_settled && is_conclusive {
             let text = format!(
                 "{name} had not settled after {took_s:.0} s of load, so its first trials may be slower than \
@@ -344,7 +389,7 @@ impl Journal {
     }
 }
 
-/// A record with its statistics.
+/// A copy of an unfinished record, with its statistics filled in.
 pub(crate) fn summarized(record: &Run) -> Run {
     let mut run = record.clone();
     summarize(&mut run);

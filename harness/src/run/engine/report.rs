@@ -14,39 +14,34 @@ use crate::exit::Exit;
 
 /// How a run ended.
 #[derive(Debug)]
-pub struct RunReport {
+pub(crate) struct RunReport {
     /// The record.
-    pub run: Run,
+    pub(crate) run: Run,
     /// The run's folder.
-    pub folder: PathBuf,
+    pub(crate) folder: PathBuf,
     /// Ended by a stop signal.
-    pub interrupted: bool,
+    pub(crate) interrupted: bool,
     /// Trials that gave no result, each in a sentence.
-    pub failures: Vec<String>,
+    pub(crate) failures: Vec<String>,
     /// Subjects that could not be started and are required, or need a server that is.
-    pub missing: Vec<Skipped>,
+    pub(crate) missing: Vec<Skipped>,
 }
 
 impl RunReport {
-    /// Whether a capacity search found a rate for every subject; true if the run was no search.
-    pub fn objective_held(&self) -> bool {
-        let mut searched = self.run.capacity.iter().flat_map(|search| &search.subjects);
-        searched.all(|subject| subject.highest_per_s.is_some())
-    }
-
     /// The same as [`Self::summary`], led by the comparison with a baseline.
     pub(crate) fn summary_against(&self, baseline: &Run) -> String {
         let page = self.folder.join(REPORT_FILE);
         terminal_with_baseline(&self.run, baseline, Some(&page), crate::ui::width())
     }
 
-    /// The answer and its table, for a terminal.
+    /// The summary and its table, for a terminal. `sweep` is the one in the run's folder, if there is any.
     pub(crate) fn summary(&self, sweep: Option<&Sweep>) -> String {
-        let (page, width) = (self.folder.join(REPORT_FILE), crate::ui::width());
-        sweep.map_or_else(
-            || summary_within(&self.run, Some(&page), width),
-            |sweep| sweep.terminal(&page, width),
-        )
+        let page = self.folder.join(REPORT_FILE);
+        let width = crate::ui::width();
+        match sweep {
+            Some(sweep) => sweep.terminal(&page, width),
+            None => summary_within(&self.run, Some(&page), width),
+        }
     }
 
     /// A line for each gate, failed trial and missing subject.
@@ -59,7 +54,7 @@ impl RunReport {
         gates.into_iter().map(|gate| gate.to_string()).chain(failures).chain(missing)
     }
 
-    /// `sweep` is the one in its folder, if there is any.
+    /// What the run shows. `sweep` is the one in its folder, if there is any.
     pub(crate) fn conclusion(&self, sweep: Option<&Sweep>) -> Conclusion {
         match sweep {
             Some(sweep) => sweep.conclusion().clone(),
@@ -75,9 +70,13 @@ impl RunReport {
             Ending::Incomplete | Ending::NotVerified => Exit::Failed,
             Ending::Done => Exit::Done,
         };
-        let missing = (!self.missing.is_empty()).then_some(Exit::Missing);
-        Exit::worst(
-            [concluded].into_iter().chain(missing).chain(self.interrupted.then_some(Exit::Interrupted)),
-        )
+        let mut reasons = vec![concluded];
+        if !self.missing.is_empty() {
+            reasons.push(Exit::Missing);
+        }
+        if self.interrupted {
+            reasons.push(Exit::Interrupted);
+        }
+        Exit::worst(reasons)
     }
 }

@@ -50,9 +50,13 @@ pub(crate) trait Schedule {
     fn end(&self, record: &mut Run);
 }
 
+/// What a schedule tells the engine to do.
 pub(crate) enum Step {
+    /// Run a trial.
     Try(Box<Turn>),
+    /// Tell the user how far the schedule is.
     Say(String),
+    /// Warm up the benchmark with this index.
     WarmUp(usize),
     /// Draw a provisional page, which gives this reason.
     Report(String),
@@ -70,31 +74,25 @@ pub(crate) struct Turn {
     pub(crate) needs_fresh_servers: bool,
 }
 
+/// Why a trial runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Purpose {
     /// `round` counts from 0.
-    Round {
-        round: u32,
-        extent: Extent,
-    },
-    Probe {
-        rate_per_s: f64,
-        kind: ProbeKind,
-    },
+    Round { round: u32, extent: Extent },
+    /// A trial of a search for the highest rate.
+    Probe { rate_per_s: f64, kind: ProbeKind },
     /// A trial of the curve. `number` counts those of its subject, from 1.
-    Climb {
-        number: u32,
-    },
-    /// Without a rate, the phase keeps its own.
-    Hold {
-        rate_per_s: Option<f64>,
-    },
+    Climb { number: u32 },
+    /// A soak test. Without a rate, the phase keeps its own.
+    Hold { rate_per_s: Option<f64> },
 }
 
 /// How long the rounds go on.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Extent {
+    /// So many trials in all. It is 0 if the progress should show no total.
     Trials(usize),
+    /// At most so long.
     Budget(Duration),
 }
 
@@ -104,6 +102,7 @@ pub(crate) enum Keep {
     Always,
     /// Until a later trial replaces it.
     AsCandidate,
+    /// As a candidate that replaces the subject's earlier ones.
     InPlaceOfCandidates,
     Nothing,
 }

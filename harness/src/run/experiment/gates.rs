@@ -6,16 +6,16 @@ use queuebench_reports::run::Run;
 
 /// Conditions, and the earlier run that some of them compare with.
 #[derive(Clone, Debug, Default)]
-pub struct Gates {
+pub(crate) struct Gates {
     /// The gates; all must hold.
-    pub gates: Vec<Gate>,
+    pub(crate) gates: Vec<Gate>,
     /// The run that `baseline` refers to in the gates.
-    pub baseline: Option<record::Run>,
+    pub(crate) baseline: Option<record::Run>,
 }
 
 impl Gates {
     /// Whether there are no gates.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.gates.is_empty()
     }
 
@@ -28,7 +28,7 @@ impl Gates {
     ///
     /// # Errors
     /// Names the first gate that does not fit.
-    pub fn check_names(&self, subjects: &[&str], phases: &[&str]) -> Result<(), GateError> {
+    pub(crate) fn check_names(&self, subjects: &[&str], phases: &[&str]) -> Result<(), GateError> {
         self.gates.iter().try_for_each(|gate| gate.check_names(subjects, phases))
     }
 
@@ -36,7 +36,11 @@ impl Gates {
     ///
     /// # Errors
     /// Lists the differences.
-    pub fn check_fit(&self, profile: &serde_json::Value, environment: &Environment) -> Result<(), GateError> {
+    pub(crate) fn check_fit(
+        &self,
+        profile: &serde_json::Value,
+        environment: &Environment,
+    ) -> Result<(), GateError> {
         let Some(baseline) = self.baseline.as_ref().map(Run::decode) else { return Ok(()) };
         let to_come = Run {
             profile: profile.clone().into(),
@@ -79,7 +83,7 @@ impl Gates {
     /// # Errors
     /// When a gate does not apply to this run, for instance because its subject was skipped, or when the baseline does
     /// not match. The run then counts as failed.
-    pub fn judge(&self, run: &mut record::Run) -> Result<Vec<GateResult>, GateError> {
+    pub(crate) fn judge(&self, run: &mut record::Run) -> Result<Vec<GateResult>, GateError> {
         if self.is_empty() { Ok(Vec::new()) } else { run.judge_with(|run| self.judge_run(run)) }
     }
 

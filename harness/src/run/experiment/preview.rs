@@ -197,7 +197,7 @@ fn parts(experiment: &Experiment) -> Vec<Part> {
             Part::about(times(round_length(points), rounds), &purpose)
         }
     };
-    let warm_up = WarmUpPlan::of(profile, is_auto && matches!(experiment.task, Task::Rounds)).limit;
+    let warm_up = WarmUpPlan::from_profile(profile, is_auto && matches!(experiment.task, Task::Rounds)).limit;
     let searches = points
         .iter()
         .filter_map(|point| Some(times(point.headroom.as_ref()?.time_limit, point.subjects.len())));

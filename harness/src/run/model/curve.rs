@@ -36,7 +36,7 @@ fn a_curve_ends_within_one_step_below_the_capacity() {
                 gate: Some(Gate::NoneRejected),
                 ..case(&[Truth { capacity_per_s, refuses, ..SOUND }])
             };
-            let played = Played::of(&case, false);
+            let played = Played::from_case(&case, false);
             let curve = curve(&played, 0);
             let [kept, behind] = [0, 1].map(|at| curve["falls_behind_between_per_s"][at].as_f64().unwrap());
             assert!(kept <= capacity_per_s && capacity_per_s < behind && behind <= 1.5 * kept, "{curve}");
@@ -62,7 +62,7 @@ fn a_curve_ends_within_one_step_below_the_capacity() {
 fn subjects_meet_at_equal_rates_and_the_answer_names_the_fastest_and_the_strongest() {
     let quick = Truth { name: "nats", capacity_per_s: 3_500.0, ..SOUND };
     let strong = Truth { name: "kafka", capacity_per_s: 60_000.0, round_trip_ms: 4.0, ..SOUND };
-    let played = Played::of(&case(&[quick, strong]), true);
+    let played = Played::from_case(&case(&[quick, strong]), true);
     let [of_quick, of_strong] = [0, 1].map(|subject| rates(&curve(&played, subject)));
     assert_eq!(of_quick, [200.0, 500.0, 1e3, 2e3, 3e3, 4e3]);
     assert_eq!(of_strong, [&of_quick[..], &[5e3, 1e4, 2e4, 5e4, 7e4]].concat());
@@ -97,7 +97,7 @@ fn subjects_meet_at_equal_rates_and_the_answer_names_the_fastest_and_the_stronge
 
 #[test]
 fn neither_the_rounds_nor_the_first_climb_give_a_point_of_the_curve() {
-    let played = Played::of(&case(&[SOUND]), false);
+    let played = Played::from_case(&case(&[SOUND]), false);
     let subject = played.report.run.subjects[0].decode();
     let round_s = subject.trials[0].phases.iter().find(|phase| phase.measured).unwrap().length_s();
     let at_own_rate = Vec::from_iter(subject.curve.steps.iter().filter(|step| step.offered_per_s == 200.0));
@@ -112,7 +112,7 @@ fn neither_the_rounds_nor_the_first_climb_give_a_point_of_the_curve() {
 #[test]
 fn a_short_curve_has_a_column_for_the_highest_rate_that_most_subjects_keep() {
     let subjects = [("redis", 800.0), ("nats", 1_600.0), ("kafka", 4_500.0)];
-    let played = Played::of(
+    let played = Played::from_case(
         &case(&subjects.map(|(name, capacity_per_s)| Truth { name, capacity_per_s, ..SOUND })),
         true,
     );
@@ -123,7 +123,7 @@ fn a_short_curve_has_a_column_for_the_highest_rate_that_most_subjects_keep() {
 #[test]
 fn a_rate_that_lasts_only_a_few_seconds_is_not_the_throughput() {
     let tires = Truth { capacity_per_s: 7_500.0, lasting_share: 0.5, fresh_s: 3, ..SOUND };
-    let played = Played::of(&case(&[tires]), true);
+    let played = Played::from_case(&case(&[tires]), true);
     let curve = curve(&played, 0);
     assert_eq!(curve["falls_behind_between_per_s"], json!([3e3, 4e3]), "{curve}");
     let headline = answer(&played.report.run).headline;
@@ -134,7 +134,7 @@ fn a_rate_that_lasts_only_a_few_seconds_is_not_the_throughput() {
 
 #[test]
 fn a_rate_that_the_checks_passed_over_is_not_the_throughput() {
-    let played = Played::of(&case(&[Truth { capacity_per_s: 5_500.0, ..SOUND }]), false);
+    let played = Played::from_case(&case(&[Truth { capacity_per_s: 5_500.0, ..SOUND }]), false);
     let mut run = played.report.run.clone();
     run.subjects[0].edit(|subject| {
         let lasted = subject.curve.checks[0];
@@ -147,7 +147,7 @@ fn a_rate_that_the_checks_passed_over_is_not_the_throughput() {
 
 #[test]
 fn many_duplicates_on_the_curve_are_in_the_answer() {
-    let played = Played::of(&case(&[SOUND]), false);
+    let played = Played::from_case(&case(&[SOUND]), false);
     let mut run = played.report.run.clone();
     assert!(!answer(&run).headline.contains("duplicates"));
     run.subjects[0].edit(|subject| {
@@ -161,7 +161,7 @@ fn many_duplicates_on_the_curve_are_in_the_answer() {
 #[test]
 fn a_hold_lowers_a_rate_that_does_not_last_and_fails_nothing() {
     let case = Case { hold: Some("60s"), ..case(&[Truth { lasting_share: 0.7, ..SOUND }]) };
-    let played = Played::of(&case, true);
+    let played = Played::from_case(&case, true);
     let held: Vec<_> = played
         .tried
         .iter()
@@ -184,7 +184,7 @@ fn only_a_broken_promise_on_the_curve_fails_the_run() {
         (Harm::Neighbour, 0, "△ Busy machine: Other work disturbed"),
     ] {
         let mishap = Mishap { harm, stage: Stage::Curve, spared: 0, subject: 0, point: None };
-        let played = Played::of(&Case { mishaps: vec![mishap], ..case(&[SOUND]) }, false);
+        let played = Played::from_case(&Case { mishaps: vec![mishap], ..case(&[SOUND]) }, false);
         let said = queuebench_reports::terminal::summary_within(&played.report.run, None, 400);
         let (top, _) = said.split_once("───").unwrap();
         assert!(played.exit_code() == exit_code && top.contains(wanted), "{}: {top}", played.exit_code());

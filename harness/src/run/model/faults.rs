@@ -27,7 +27,7 @@ fn the_cost_of_two_pauses_is_that_of_the_time_in_which_either_lasts() {
             subjects: vec![Truth { name: "redis+nats", ..SOUND }],
             mishaps: Vec::new(),
         };
-        let played = Played::of(&case, false);
+        let played = Played::from_case(&case, false);
         let is_cost = |finding: &&Finding| finding.kind() == FindingKind::FaultCost;
         let costs: Vec<_> = played.conclusion.findings.iter().filter(is_cost).collect();
         assert_eq!(costs.len(), outages_s.len(), "{costs:?}");

@@ -34,7 +34,7 @@ struct Real {
 }
 
 impl Real {
-    fn of(case: &Case, played: &Played, name: &str, points: &[usize]) -> Self {
+    fn at_points(case: &Case, played: &Played, name: &str, points: &[usize]) -> Self {
         let is_meant = |tried: &&Tried| {
             tried.subject == name && points.contains(&tried.point) && !tried.had(Harm::Crash)
         };
@@ -78,7 +78,7 @@ pub(super) fn check(case: &Case, played: &Played, found: &mut Findings) {
     }
     for truth in &case.subjects {
         for point in &points {
-            let real = Real::of(case, played, truth.name, &[*point]);
+            let real = Real::at_points(case, played, truth.name, &[*point]);
             check_findings(&json, truth, played.sweep.as_ref().map(|_| *point), real, found);
             if let (Some(page), None) = (&page, &played.sweep) {
                 check_ledger(page, truth.name, real, found);
@@ -129,7 +129,7 @@ struct Reader<'r> {
 
 impl Reader<'_> {
     fn real(&self, points: &[usize]) -> Real {
-        Real::of(self.case, self.played, self.truth.name, points)
+        Real::at_points(self.case, self.played, self.truth.name, points)
     }
 
     /// Reads `NAME VERB 5 of 425` at the top: both numbers, and the rest of the sentence.
@@ -261,7 +261,7 @@ fn check_points(case: &Case, played: &Played, markdown: &str, found: &mut Findin
         let row = table.lines().nth(2 + point).unwrap_or_default();
         for (index, truth) in case.subjects.iter().enumerate() {
             let cell = row.split(" | ").nth(1 + index).unwrap_or_default();
-            let real = Real::of(case, played, truth.name, &[point]);
+            let real = Real::at_points(case, played, truth.name, &[point]);
             let lost = cell.split_whitespace().find_map(number).unwrap_or(0);
             found.require(
                 lost == real.lost || cell.contains("not verified"),

@@ -31,7 +31,7 @@ fn case(mode: Mode, truth: Truth, mishap: Option<(Harm, Stage)>) -> Case {
 /// Looks for each text in the terminal's summary, the answer's details and the list of runs.
 #[track_caller]
 fn assert_says(case: &Case, exit_code: u8, wanted: &[&str]) {
-    let played = Played::of(case, false);
+    let played = Played::from_case(case, false);
     let listed = stored::to_text(&stored::stored(played.folder.path()).unwrap().runs);
     let run = &played.report.run;
     let all = [terminal::summary_within(run, None, 400), answer(run).details.join(" "), listed].join("\n");

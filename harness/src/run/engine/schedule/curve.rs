@@ -41,8 +41,9 @@ const CLIMBS_MAX: u32 = 150;
 /// After so many whole climbs, a subject only completes the rates that it has. On a noisy machine the ends keep moving,
 /// and each move would add rates for all.
 const SEARCHING_CLIMBS_MAX: u32 = 7;
-/// The most checks of a subject. After so many that failed, each further one halves the rate.
+/// The most checks of a subject.
 const CHECKS_MAX: usize = 6;
+/// After so many checks that failed, each further one halves the rate.
 const CLOSE_CHECKS_MAX: usize = 3;
 /// One of the first checks goes at most two steps below the one that failed.
 const CHECK_SHARE_MIN: f64 = 0.625;
@@ -75,6 +76,7 @@ pub(crate) struct Climbs {
     is_report_wanted: bool,
 }
 
+/// How far the climbs of one benchmark are.
 #[derive(Clone, Default)]
 struct Climber {
     is_warm: bool,
@@ -104,54 +106,62 @@ impl Climbs {
         }
     }
 
+    /// Whether any of the first three rounds, which every run needs, is still to come.
     fn has_early_rounds_left(&self) -> bool {
         !self.are_rounds_over && !self.rounds.has_finished(TRIALS_MIN)
     }
 
-    /// The next climb of a benchmark; `None` if it lacks no trial.
-    fn climb(&mut self, benchmarks: &[Benchmark], record: &Run, at: usize) -> Option<Step> {
-        let Benchmark { request, profile, .. } = &benchmarks[at];
-        if self.climbers[at].has_ended {
+    /// The next climb of the benchmark with this index; `None` if it lacks no trial at any rate.
+    fn next_climb(&mut self, benchmarks: &[Benchmark], record: &Run, index: usize) -> Option<Step> {
+        let Benchmark { request, profile, .. } = &benchmarks[index];
+        if self.climbers[index].has_ended {
             return None;
         }
-        let curve_of = |subject: &Subject| Curve::of(&subject.curve.steps);
-        let counts = |subject: &&Subject| subject.name == request.name || !is_yardstick(subject, record);
-        let all: Vec<Curve> = record.subjects.iter().filter(counts).map(curve_of).collect();
         let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
-        let own = curve_of(subject);
-        let mut rates_per_s = lacking(&own, &all, self.task.first_per_s);
+        let own = Curve::of(&subject.curve.steps);
+        let own_and_rivals: Vec<Curve> = record
+            .subjects
+            .iter()
+            .filter(|other| other.name == subject.name || !is_yardstick(other, record))
+            .map(|other| Curve::of(&other.curve.steps))
+            .collect();
+        let mut rates_per_s = rates_without_enough_trials(&own, &own_and_rivals, self.task.first_per_s);
         if is_yardstick(subject, record) {
-            rates_per_s.retain(|per_s| serves_a_yardstick(&own, *per_s));
+            rates_per_s.retain(|per_s| yardstick_needs_rate(&own, *per_s));
         }
-        if profile.shards == 1 && self.climbers[at].climbs >= SEARCHING_CLIMBS_MAX {
+        if profile.shards == 1 && self.climbers[index].climbs >= SEARCHING_CLIMBS_MAX {
             rates_per_s.retain(|per_s| own.at(*per_s).is_some_and(|point| point.trials < TRIALS_MIN));
         }
         // Shards cannot agree to end a climb early.
         if profile.shards > 1 {
             rates_per_s.truncate(1);
         }
-        rates_per_s.first()?;
-        Some(self.order(at, self.task.climb(profile, &rates_per_s), false))
+        if rates_per_s.is_empty() {
+            return None;
+        }
+        self.climbers[index].is_checking = false;
+        Some(self.order_climb(index, self.task.climb(profile, &rates_per_s)))
     }
 
-    /// The next check of a benchmark; `None` if a rate has lasted, or there is none to try.
-    fn check(&mut self, benchmarks: &[Benchmark], record: &Run, at: usize) -> Option<Step> {
-        let Benchmark { request, profile, .. } = &benchmarks[at];
+    /// The next check of the benchmark with this index; `None` if a rate has lasted, or there is none to try.
+    fn next_check(&mut self, benchmarks: &[Benchmark], record: &Run, index: usize) -> Option<Step> {
+        let Benchmark { request, profile, .. } = &benchmarks[index];
         let subject = record.subjects.iter().find(|subject| subject.name == request.name)?;
-        if self.climbers[at].has_ended || is_yardstick(subject, record) {
+        if self.climbers[index].has_ended || is_yardstick(subject, record) {
             return None;
         }
         let per_s = rate_to_check(&subject.curve)?;
-        Some(self.order(at, self.task.check(profile, per_s), true))
+        self.climbers[index].is_checking = true;
+        Some(self.order_climb(index, self.task.check(profile, per_s)))
     }
 
-    fn order(&mut self, at: usize, profile: Profile, is_check: bool) -> Step {
-        let climber = &mut self.climbers[at];
+    /// Counts a climb or a check of the benchmark with this index, and returns the step that runs it.
+    fn order_climb(&mut self, index: usize, profile: Profile) -> Step {
+        let climber = &mut self.climbers[index];
         climber.climbs += 1;
-        climber.is_checking = is_check;
         Step::Try(Box::new(Turn {
-            benchmark: at,
-            position: at,
+            benchmark: index,
+            position: index,
             purpose: Purpose::Climb { number: climber.climbs },
             profile,
             needs_fresh_servers: false,
@@ -159,59 +169,70 @@ impl Climbs {
     }
 
     /// The next step of the rounds. A benchmark's first trial comes after its warm-up.
-    fn round(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
-        if self.are_rounds_over || !self.wants_all_rounds && self.rounds.has_finished(TRIALS_MIN) {
+    fn next_of_rounds(
+        &mut self,
+        benchmarks: &[Benchmark],
+        records: &[&Run],
+        elapsed: Duration,
+    ) -> Option<Step> {
+        let has_enough_rounds = !self.wants_all_rounds && self.rounds.has_finished(TRIALS_MIN);
+        if self.are_rounds_over || has_enough_rounds {
             return None;
         }
-        let step = self.rounds.next(benchmarks, records, elapsed.saturating_sub(self.climbed));
-        self.are_rounds_over = step.is_none();
-        if let Some(Step::Try(turn)) = &step {
-            let benchmark = turn.benchmark;
-            self.due = Some(benchmark);
-            if !std::mem::replace(&mut self.climbers[benchmark].is_warm, true) {
-                self.steps.extend(step);
-                return Some(Step::WarmUp(benchmark));
+        let Some(step) = self.rounds.next(benchmarks, records, elapsed.saturating_sub(self.climbed)) else {
+            self.are_rounds_over = true;
+            return None;
+        };
+        if let Step::Try(turn) = &step {
+            let index = turn.benchmark;
+            self.due = Some(index);
+            if !self.climbers[index].is_warm {
+                self.climbers[index].is_warm = true;
+                self.steps.push_back(step);
+                return Some(Step::WarmUp(index));
             }
         }
-        step
+        Some(step)
     }
 
-    fn choose(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
+    /// The first of these that is left: the climb after a round's trial, the early rounds, further climbs in turns, the
+    /// checks, and the later rounds.
+    fn choose_step(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         let record = records.first()?;
-        if let Some(climb) = self.due.take().and_then(|benchmark| self.climb(benchmarks, record, benchmark)) {
+        if let Some(index) = self.due.take()
+            && let Some(climb) = self.next_climb(benchmarks, record, index)
+        {
             return Some(climb);
         }
         if self.has_early_rounds_left()
-            && let Some(step) = self.round(benchmarks, records, elapsed)
+            && let Some(step) = self.next_of_rounds(benchmarks, records, elapsed)
         {
             return Some(step);
         }
         for _ in benchmarks {
+            let index = self.turns % benchmarks.len();
             self.turns += 1;
-            if let Some(climb) = self.climb(benchmarks, record, (self.turns - 1) % benchmarks.len()) {
+            if let Some(climb) = self.next_climb(benchmarks, record, index) {
                 return Some(climb);
             }
         }
-        let check = (0..benchmarks.len()).find_map(|at| self.check(benchmarks, record, at));
-        check.or_else(|| self.round(benchmarks, records, elapsed))
+        for index in 0..benchmarks.len() {
+            if let Some(check) = self.next_check(benchmarks, record, index) {
+                return Some(check);
+            }
+        }
+        self.next_of_rounds(benchmarks, records, elapsed)
     }
 
-    /// Notes a climb in its subject's record, and returns the line for the user.
-    fn take_climb(
+    /// Notes a climb or a check in its subject's record, and returns the line for the user.
+    fn record_climb(
         &mut self,
         benchmark: &Benchmark,
         turn: &Turn,
-        trial: Result<&Trial, &str>,
+        trial: &Trial,
         subject: &mut Subject,
-    ) -> Option<String> {
+    ) -> String {
         let climber = &mut self.climbers[turn.benchmark];
-        let trial = match trial {
-            Ok(trial) => trial,
-            Err(reason) => {
-                climber.fail(subject, format!("its trials failed ({reason})"));
-                return None;
-            }
-        };
         if climber.climbs == 1 {
             self.is_report_wanted = true;
         }
@@ -223,32 +244,30 @@ impl Climbs {
             subject.count_trial(Stage::Curve, false, trial);
         }
         subject.curve.add_errors(&trial.rejections);
-        let doubt = trial.outcome().cause().map(str::to_owned).filter(|_| !is_overload);
-        if let Some(cause) = trial.cut_short.clone() {
-            climber.end(subject, cause);
+
+        if let Some(cause) = &trial.cut_short {
+            climber.end(subject, cause.clone());
         } else if !trial.delivery.violations.is_empty() {
             climber.end(subject, "it broke its guarantee".to_owned());
         } else if let Some(per_s) = dead_at(trial, &steps, subject) {
             steps.clear();
-            climber.end(
-                subject,
-                format!("every request failed at {}, which it had kept up with", per_second(per_s)),
-            );
-        } else if let Some(cause) = doubt {
+            let cause = format!("every request failed at {}, which it had kept up with", per_second(per_s));
+            climber.end(subject, cause);
+        } else if !is_overload && let Some(doubt) = trial.outcome().cause() {
             steps.clear();
-            climber.fail(subject, format!("its trials are not verified ({cause})"));
+            climber.fail(subject, format!("its trials are not verified ({doubt})"));
         } else if steps.is_empty() {
             climber.fail(subject, "its trials measured nothing".to_owned());
         } else if climber.climbs >= CLIMBS_MAX {
             climber.end(subject, format!("its end moved for {CLIMBS_MAX} trials"));
         }
-        if let (true, [check]) = (climber.is_checking, &steps[..]) {
-            subject.curve.checks.push(*check);
-            return Some(format!(
-                "{} for {}",
-                line(&steps),
-                Span(Duration::from_secs_f64(check.length_s.round()))
-            ));
+
+        if climber.is_checking
+            && let [check] = steps[..]
+        {
+            subject.curve.checks.push(check);
+            let length = Span(Duration::from_secs_f64(check.length_s.round()));
+            return format!("{} for {length}", describe_steps(&steps));
         }
         // Kafka is slower in its first climb than in later ones, whatever the warm-up has sent. So
         // that climb only shows the second where to go. With several shards, a climb is a single step.
@@ -257,11 +276,12 @@ impl Climbs {
             subject.curve.steps.clear();
         }
         subject.curve.steps.extend(&steps);
-        Some(line(&steps))
+        describe_steps(&steps)
     }
 }
 
 impl Climber {
+    /// Counts a trial without a result. After too many, the subject's curve ends with this `cause`.
     fn fail(&mut self, subject: &mut Subject, cause: String) {
         self.failures += 1;
         if self.failures >= FAILURES_MAX {
@@ -269,6 +289,7 @@ impl Climber {
         }
     }
 
+    /// Gives the subject no further climb, and records why.
     fn end(&mut self, subject: &mut Subject, cause: String) {
         self.has_ended = true;
         subject.curve.ended_early = Some(cause);
@@ -287,6 +308,7 @@ impl Schedule for Climbs {
     }
 
     fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
+        // If the last step was a climb, it has just ended.
         if let Some(begun) = self.climb_begun.take() {
             self.climbed += elapsed.saturating_sub(begun);
             if elapsed >= self.report_due {
@@ -298,8 +320,10 @@ impl Schedule for Climbs {
                 return Some(Step::Report("it has only the first trials".to_owned()));
             }
         }
-        let step = self.steps.pop_front().or_else(|| self.choose(benchmarks, records, elapsed))?;
-        if matches!(&step, Step::Try(turn) if matches!(turn.purpose, Purpose::Climb { .. })) {
+        let step = self.steps.pop_front().or_else(|| self.choose_step(benchmarks, records, elapsed))?;
+        if let Step::Try(turn) = &step
+            && let Purpose::Climb { .. } = turn.purpose
+        {
             self.climb_begun = Some(elapsed);
         }
         Some(step)
@@ -314,18 +338,23 @@ impl Schedule for Climbs {
     ) -> (Keep, Option<String>) {
         let trial = match result {
             TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => Ok(finished.judged(record)),
-            TrialResult::Failed(reason) => Err(reason.as_str()),
+            TrialResult::Failed(reason) => Err(reason),
         };
-        let trial = trial.as_deref().map_err(|reason| *reason);
         let subject = record.subjects.iter_mut().find(|subject| subject.name == benchmark.request.name);
         let subject = subject.expect("only admitted systems are tried");
-        if matches!(turn.purpose, Purpose::Climb { .. }) {
-            return (Keep::Nothing, self.take_climb(benchmark, turn, trial, subject));
+        if let Purpose::Climb { .. } = turn.purpose {
+            return match trial {
+                Ok(trial) => (Keep::Nothing, Some(self.record_climb(benchmark, turn, &trial, subject))),
+                Err(reason) => {
+                    self.climbers[turn.benchmark].fail(subject, format!("its trials failed ({reason})"));
+                    (Keep::Nothing, None)
+                }
+            };
         }
-        // A round gives no points, since its phases begin otherwise than the steps of a climb.
-        if !matches!(result, TrialResult::Whole(_))
-            || trial.is_ok_and(|trial| trial.outcome().cause().is_some())
-        {
+        // A round gives the curve no points, since its phases begin otherwise than the steps of a climb.
+        let is_whole = matches!(result, TrialResult::Whole(_));
+        let is_verified = trial.is_ok_and(|trial| trial.outcome().cause().is_none());
+        if !(is_whole && is_verified) {
             // The run reports that already, and climbs would fare no better.
             self.climbers[turn.benchmark].fail(subject, "its trials gave no sound result".to_owned());
         }
@@ -337,18 +366,21 @@ impl Schedule for Climbs {
     }
 }
 
+/// Whether the subject is a queue in our own process, in a run that also has a server.
 fn is_yardstick(subject: &Subject, record: &Run) -> bool {
     subject.is_embedded() && !record.subjects.iter().all(Subject::is_embedded)
 }
 
 /// Nobody is ranked against a yardstick, so it needs no fine rates below its end, and no trials in place of disturbed ones.
-fn serves_a_yardstick(own: &Curve, per_s: f64) -> bool {
+fn yardstick_needs_rate(own: &Curve, per_s: f64) -> bool {
+    let is_coarse = coarse_up_to(per_s) == per_s;
     let is_near_end = own.last_kept().is_some_and(|kept| per_s >= kept.offered_per_s);
-    (coarse_up_to(per_s) == per_s || is_near_end)
-        && own.at(per_s).is_none_or(|point| point.trials < TRIALS_MIN)
+    let lacks_trials = own.at(per_s).is_none_or(|point| point.trials < TRIALS_MIN);
+    (is_coarse || is_near_end) && lacks_trials
 }
 
-/// The rate of a subject's next check.
+/// The rate of a subject's next check: first the highest that it kept up with, and a lower one after each check that
+/// failed. `None` if it needs no further check.
 fn rate_to_check(record: &CurveRecord) -> Option<f64> {
     let Some(last) = record.checks.last() else {
         return Curve::reported(record).last_kept().map(|point| point.offered_per_s);
@@ -360,19 +392,24 @@ fn rate_to_check(record: &CurveRecord) -> Option<f64> {
     if last.disturbed && record.checks.iter().filter(|check| check.disturbed).count() == 1 {
         return Some(last.offered_per_s);
     }
+    // Just below the last rate is the next lower one of the ladder.
     let share = if record.checks.len() < CLOSE_CHECKS_MAX { 0.99 } else { 0.5 };
     // It seldom keeps more than it delivered while it was behind. But an overload can make a server far slower.
-    let most_per_s =
-        (share * last.offered_per_s).min(last.delivered_per_s.max(CHECK_SHARE_MIN * last.offered_per_s));
+    let likely_per_s = last.delivered_per_s.max(CHECK_SHARE_MIN * last.offered_per_s);
+    let most_per_s = likely_per_s.min(share * last.offered_per_s);
     ladder().rfind(|rung| rung.per_s <= most_per_s).map(|rung| rung.per_s)
 }
 
 /// The phases of a climb up to the last step that the subject kept up with.
 fn kept_phases<'t>(profile: &Profile, trial: &'t Trial, steps: &[RateStep]) -> &'t [Phase] {
     let Some(kept) = steps.iter().rfind(|step| step.kept_up) else { return &[] };
-    let planned = steps_of(profile);
-    let is_last = |phase: &Phase| planned.contains(&(phase.name.as_str(), kept.offered_per_s));
-    trial.phases.iter().position(is_last).map_or(&[], |last| &trial.phases[..=last])
+    let planned_steps = steps_of(profile);
+    for (index, phase) in trial.phases.iter().enumerate() {
+        if planned_steps.contains(&(phase.name.as_str(), kept.offered_per_s)) {
+            return &trial.phases[..=index];
+        }
+    }
+    &[]
 }
 
 /// The first rate of a climb, if the subject kept up with it before and has now failed every request.
@@ -383,64 +420,81 @@ fn dead_at(trial: &Trial, steps: &[RateStep], subject: &Subject) -> Option<f64> 
     let mut measured = trial.phases.iter().filter(|phase| phase.measured);
     let is_dead = measured.all(|phase| phase.acknowledged() == 0 && phase.ended() > 0);
     let was_kept = subject.curve.steps.iter().any(|step| step.kept_up && step.offered_per_s >= per_s);
-    (is_dead && was_kept).then_some(per_s)
+    if is_dead && was_kept { Some(per_s) } else { None }
 }
 
-/// The rates at which `own` lacks trials, rising. `all` are the curves so far whose ends it must meet.
-fn lacking(own: &Curve, all: &[Curve], first_per_s: f64) -> Vec<f64> {
-    let rate = |point: Option<&CurvePoint>| point.map(|point| point.offered_per_s);
-    let mut lowest = first_per_s;
-    let mut fine = Vec::new();
-    for curve in all {
-        match (rate(curve.last_kept()), rate(curve.first_behind())) {
-            (Some(kept), Some(behind)) => {
-                lowest = lowest.min(coarse_up_to(kept * LOWEST_SHARE_OF_KEPT));
-                fine.push(coarse_up_to(kept)..=behind);
+/// The rates of the ladder at which the curve `own` needs another trial, rising. It must be comparable with each of
+/// `curves` around the rate where that one ends.
+fn rates_without_enough_trials(own: &Curve, curves: &[Curve], first_per_s: f64) -> Vec<f64> {
+    let mut lowest_per_s = first_per_s;
+    let mut fine_ranges = Vec::new();
+    for curve in curves {
+        let Some(behind) = curve.first_behind() else { continue };
+        let start_per_s = match curve.last_kept() {
+            Some(kept) => {
+                fine_ranges.push(coarse_up_to(kept.offered_per_s)..=behind.offered_per_s);
+                kept.offered_per_s * LOWEST_SHARE_OF_KEPT
             }
-            (None, Some(behind)) => lowest = lowest.min(coarse_up_to(behind * LOWEST_SHARE_OF_MISSED)),
-            (_, None) => {}
+            None => behind.offered_per_s * LOWEST_SHARE_OF_MISSED,
+        };
+        lowest_per_s = lowest_per_s.min(coarse_up_to(start_per_s));
+    }
+    let highest_per_s = match (own.first_behind(), own.last_kept()) {
+        (Some(behind), _) => behind.offered_per_s,
+        (None, Some(kept)) => kept.offered_per_s * REACH,
+        (None, None) => first_per_s * REACH,
+    };
+
+    let mut rates_per_s = Vec::new();
+    for rung in ladder() {
+        let is_wanted = rung.is_coarse || fine_ranges.iter().any(|range| range.contains(&rung.per_s));
+        let is_in_reach = (lowest_per_s..=highest_per_s).contains(&rung.per_s);
+        if is_wanted && is_in_reach && own.at(rung.per_s).is_none_or(needs_another_trial) {
+            rates_per_s.push(rung.per_s);
         }
     }
-    let highest = rate(own.first_behind()).unwrap_or(rate(own.last_kept()).unwrap_or(first_per_s) * REACH);
+    rates_per_s
+}
+
+fn needs_another_trial(point: &CurvePoint) -> bool {
+    if point.is_surely_behind() {
+        return false;
+    }
     // On a machine that is never calm, further trials would only take time.
-    let may_get_calm = |point: &CurvePoint| {
-        point.calm_trials < TRIALS_MIN && point.trials - point.calm_trials <= DISTURBED_MAX
-    };
-    let lacks_trials = |per_s: &f64| {
-        own.at(*per_s).is_none_or(|point| {
-            !point.is_surely_behind() && (point.trials < TRIALS_MIN || may_get_calm(point))
-        })
-    };
-    let rungs =
-        ladder().filter(|rung| rung.is_coarse || fine.iter().any(|range| range.contains(&rung.per_s)));
-    rungs
-        .map(|rung| rung.per_s)
-        .filter(|per_s| (lowest..=highest).contains(per_s))
-        .filter(lacks_trials)
-        .collect()
+    let disturbed_trials = point.trials - point.calm_trials;
+    point.trials < TRIALS_MIN || (point.calm_trials < TRIALS_MIN && disturbed_trials <= DISTURBED_MAX)
 }
 
-/// The whole steps of a trial.
+/// The planned steps of a climb that ran to their end.
 fn measured_steps(benchmark: &Benchmark, profile: &Profile, trial: &Trial) -> Vec<RateStep> {
-    let whole =
-        &trial.phases[..trial.phases.len().saturating_sub(usize::from(trial.cut_short.clone().is_some()))];
-    let step = |(name, per_s): (&str, f64)| {
-        judge(benchmark, profile, trial, whole.iter().position(|phase| phase.name == name)?, per_s)
+    let whole_phases = match trial.phases.split_last() {
+        Some((_, earlier)) if trial.cut_short.is_some() => earlier,
+        _ => &trial.phases[..],
     };
-    steps_of(profile).into_iter().filter_map(step).collect()
+    let mut steps = Vec::new();
+    for (name, per_s) in steps_of(profile) {
+        if let Some(index) = whole_phases.iter().position(|phase| phase.name == name)
+            && let Some(step) = phase_as_step(benchmark, profile, trial, index, per_s)
+        {
+            steps.push(step);
+        }
+    }
+    steps
 }
 
-/// The phase at an index of a trial, as a step at the rate `offered_per_s`. Random arrivals miss that rate a little.
-pub(super) fn judge(
+/// The phase with this index as a step of a curve, which says whether the subject kept up. The step has the planned rate
+/// `offered_per_s`, since random arrivals miss that a little.
+pub(super) fn phase_as_step(
     benchmark: &Benchmark,
     profile: &Profile,
     trial: &Trial,
     index: usize,
     offered_per_s: f64,
 ) -> Option<RateStep> {
-    let groups =
-        Some(profile.workload.groups.into()).filter(|groups| benchmark.has_consumers() && *groups > 0);
-    let mut step = RateStep { offered_per_s, ..rate_step(trial, trial.phases.get(index)?, groups)? };
+    let is_consumed = benchmark.has_consumers() && profile.workload.groups > 0;
+    let groups = if is_consumed { Some(profile.workload.groups.into()) } else { None };
+    let mut step = rate_step(trial, trial.phases.get(index)?, groups)?;
+    step.offered_per_s = offered_per_s;
     let worker_limit_per_s = profile.worker_limit_per_s().unwrap_or(f64::INFINITY);
     if !step.kept_up && offered_per_s >= WORKERS_BUSY_SHARE * worker_limit_per_s {
         step.limited_by = Some(StepLimit::Workers);
@@ -448,21 +502,23 @@ pub(super) fn judge(
     Some(step)
 }
 
-/// What the steps of one trial showed.
-pub(super) fn line(steps: &[RateStep]) -> String {
-    let rates = |applies: fn(&&RateStep) -> bool| {
-        let all = steps.iter().filter(applies);
-        all.map(|step| per_second(step.offered_per_s)).collect::<Vec<_>>().join(", ")
-    };
-    let parts = [
-        ("kept up with", rates(|step| step.kept_up)),
-        ("inconclusive at", rates(|step| step.undecided)),
-        ("fell behind at", rates(|step| !step.kept_up && !step.undecided)),
-    ];
-    let said: Vec<String> = parts
-        .iter()
-        .filter(|(_, rates)| !rates.is_empty())
-        .map(|(words, rates)| format!("{words} {rates}"))
-        .collect();
-    if said.is_empty() { "no step counts".to_owned() } else { said.join("; ") }
+/// What the steps of one trial showed, like `kept up with 1,000/s, 2,000/s; fell behind at 5,000/s`.
+pub(super) fn describe_steps(steps: &[RateStep]) -> String {
+    let mut parts = Vec::new();
+    for (words, rates) in [
+        ("kept up with", list_rates(steps, |step| step.kept_up)),
+        ("inconclusive at", list_rates(steps, |step| step.undecided)),
+        ("fell behind at", list_rates(steps, |step| !step.kept_up && !step.undecided)),
+    ] {
+        if !rates.is_empty() {
+            parts.push(format!("{words} {rates}"));
+        }
+    }
+    if parts.is_empty() { "no step counts".to_owned() } else { parts.join("; ") }
+}
+
+/// The rates of the steps that are `wanted`, with commas between them.
+fn list_rates(steps: &[RateStep], wanted: fn(&RateStep) -> bool) -> String {
+    let rates = steps.iter().filter(|step| wanted(step)).map(|step| per_second(step.offered_per_s));
+    rates.collect::<Vec<_>>().join(", ")
 }

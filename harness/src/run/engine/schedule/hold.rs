@@ -1,24 +1,25 @@
-//! One long trial for each subject. If a rate fails its hold, the subject gets another at a lower one.
+//! The soak tests, called *holds*: one long trial for each subject. If a subject fails at a rate, it gets another hold at
+//! a lower one.
 
 use std::time::Duration;
 
 use queuebench_model::{
-    Capacity, CapacityLimit, CapacitySearch, HoldResult, Probe, ProbeKind, RateStep, Stage, Subject, Verdict,
+    Capacity, CapacityLimit, CapacitySearch, HoldResult, Probe, ProbeKind, RateStep, Stage, Trial, Verdict,
 };
 use queuebench_reports::gate::Slo;
-use queuebench_reports::objective::Assessment;
 use queuebench_reports::run::Run;
 
-use super::probe::{self, Judged};
+use super::probe::{self, JudgedProbe};
 use super::{Keep, Purpose, Schedule, Step, Turn, curve};
-use crate::profile::Phase;
+use crate::profile::{Phase, Profile};
 use crate::run::engine::{ENDED_EARLY, INTERRUPTED};
 use crate::run::experiment::probe::hold_profile;
 use crate::run::testbed::benchmark::{Benchmark, TrialResult};
 
-/// What one subject is held at.
+/// The rates at which one subject is held, until one of them lasts.
 pub(crate) struct Ladder {
     pub(crate) subject: String,
+    /// The length of each hold.
     pub(crate) length: Duration,
     /// Falling. `None` is the phase's own load.
     pub(crate) rates_per_s: Vec<Option<f64>>,
@@ -29,19 +30,28 @@ pub(crate) struct Holds {
     slo: Vec<Slo>,
     /// Whether the short trials had faults, which a hold has not.
     has_faults: bool,
+    /// The phase that a hold draws out.
     phase: Phase,
     /// Whether the rates are those of a curve, so that a subject must keep up with them.
     checks_curve: bool,
-    /// The rates that are left, and the trials so far.
-    ladders: Vec<(Ladder, Vec<Probe>)>,
+    /// One for each benchmark.
+    subjects: Vec<HeldSubject>,
+}
+
+struct HeldSubject {
+    /// It has only the rates that are still to be tried.
+    ladder: Ladder,
+    /// The holds so far that were judged by an objective.
+    probes: Vec<Probe>,
 }
 
 impl Holds {
     pub(crate) fn new(slo: &[Slo], has_faults: bool, phase: Phase, ladders: Vec<Ladder>) -> Self {
-        let ladders = ladders.into_iter().map(|ladder| (ladder, Vec::new())).collect();
-        Self { slo: slo.to_vec(), has_faults, phase, checks_curve: false, ladders }
+        let subjects = ladders.into_iter().map(|ladder| HeldSubject { ladder, probes: Vec::new() }).collect();
+        Self { slo: slo.to_vec(), has_faults, phase, checks_curve: false, subjects }
     }
 
+    /// Holds that check the end of each subject's curve.
     pub(crate) fn of_curve(phase: Phase, ladders: Vec<Ladder>) -> Self {
         Self { checks_curve: true, ..Self::new(&[], false, phase, ladders) }
     }
@@ -49,22 +59,21 @@ impl Holds {
 
 impl Schedule for Holds {
     fn begin(&mut self, benchmarks: &[Benchmark], _: Duration) {
-        self.ladders.retain(|(ladder, _)| {
-            benchmarks.iter().any(|benchmark| benchmark.request.name == ladder.subject)
-        });
+        // A subject that was skipped has no benchmark.
+        self.subjects
+            .retain(|held| benchmarks.iter().any(|benchmark| benchmark.request.name == held.ladder.subject));
     }
 
     fn next(&mut self, benchmarks: &[Benchmark], _: &[&Run], _: Duration) -> Option<Step> {
-        let benchmark = self.ladders.iter().position(|(ladder, _)| !ladder.rates_per_s.is_empty())?;
-        let (ladder, _) = &self.ladders[benchmark];
+        let index = self.subjects.iter().position(|held| !held.ladder.rates_per_s.is_empty())?;
+        let ladder = &self.subjects[index].ladder;
         let rate_per_s = ladder.rates_per_s[0];
-        let mut profile =
-            hold_profile(&benchmarks[benchmark].profile, &self.phase, rate_per_s, ladder.length);
+        let mut profile = hold_profile(&benchmarks[index].profile, &self.phase, rate_per_s, ladder.length);
         // The benchmark has the load of the longest hold, whose deadline is long enough.
-        profile.drain_deadline = benchmarks[benchmark].profile.drain_deadline;
+        profile.drain_deadline = benchmarks[index].profile.drain_deadline;
         Some(Step::Try(Box::new(Turn {
-            benchmark,
-            position: benchmark,
+            benchmark: index,
+            position: index,
             purpose: Purpose::Hold { rate_per_s },
             profile,
             needs_fresh_servers: true,
@@ -78,110 +87,151 @@ impl Schedule for Holds {
         result: &TrialResult,
         record: &mut Run,
     ) -> (Keep, Option<String>) {
-        let (ladder, probes) = &mut self.ladders[turn.benchmark];
-        let mut rates = std::mem::take(&mut ladder.rates_per_s);
-        let mut hold = HoldResult { rate_per_s: rates.remove(0), ..HoldResult::default() };
-        let (trial, is_interrupted) = match result {
-            TrialResult::Whole(finished) => (finished.judged(record), false),
-            TrialResult::Interrupted(finished) => (finished.judged(record), true),
+        let held = &mut self.subjects[turn.benchmark];
+        // This hold is the subject's last, unless its verdict puts the lower rates back.
+        let mut lower_rates = std::mem::take(&mut held.ladder.rates_per_s);
+        let rate_per_s = lower_rates.remove(0);
+        let trial = match result {
+            TrialResult::Whole(finished) | TrialResult::Interrupted(finished) => finished.judged(record),
             TrialResult::Failed(_) => {
-                (hold.verdict, hold.reasons) =
-                    (Some(Verdict::NotJudged), vec!["the trial failed".to_owned()]);
-                add(&mut record.subjects[turn.benchmark], hold);
+                record.subjects[turn.benchmark].stages.holds.push(failed_hold(rate_per_s));
                 return (Keep::InPlaceOfCandidates, None);
             }
         };
         let trial = &*trial;
-        // A trial that ended before its first phase has no place for the cause.
-        let cut = trial.cut_short.clone().or_else(|| is_interrupted.then(|| INTERRUPTED.to_owned()));
-        if let (Some(phase), Some(plan)) =
-            (trial.phases.iter().rfind(|it| it.measured), turn.profile.phases.last())
-        {
-            hold.rate_per_s = hold.rate_per_s.or(phase.offered_per_s);
-            hold.length_s =
-                if cut.is_some() { phase.end_s - phase.start_s } else { plan.duration.0.as_secs_f64() };
-        }
-        (hold.verdict, hold.reasons) = (cut.as_ref().map(|_| Verdict::CutShort), Vec::from_iter(cut.clone()));
-        let (mut told, mut is_overload) = (None, false);
-        let subject = &mut record.subjects[turn.benchmark];
+        let is_interrupted = matches!(result, TrialResult::Interrupted(_));
+        let mut hold = unjudged_hold(rate_per_s, &turn.profile, trial, is_interrupted);
+        let is_whole = hold.verdict != Some(Verdict::CutShort);
+
+        let mut line_for_user = None;
+        let mut is_overload = false;
         if self.checks_curve
-            && cut.is_none()
-            && let Some(step) = hold.rate_per_s.and_then(|per_s| {
-                curve::judge(benchmark, &turn.profile, trial, trial.phases.len().checked_sub(1)?, per_s)
-            })
+            && is_whole
+            && let Some(per_s) = hold.rate_per_s
+            && let Some(last_phase) = trial.phases.len().checked_sub(1)
+            && let Some(step) = curve::phase_as_step(benchmark, &turn.profile, trial, last_phase, per_s)
         {
             is_overload = !step.kept_up;
+            // No lower rate mends a broken guarantee.
             if is_overload && trial.delivery.violations.is_empty() {
-                ladder.rates_per_s = rates;
+                held.ladder.rates_per_s = lower_rates;
             }
-            subject.curve.holds.push(RateStep { length_s: hold.length_s, ..step });
-            told = Some(curve::line(&[step]));
+            record.subjects[turn.benchmark].curve.holds.push(RateStep { length_s: hold.length_s, ..step });
+            line_for_user = Some(curve::describe_steps(&[step]));
         } else if !self.slo.is_empty() && !trial.phases.is_empty() {
-            let step = (hold.rate_per_s.unwrap_or_default(), ProbeKind::Confirmation);
             let mut slo = self.slo.clone();
             slo.retain(|condition| !condition.metric().needs_event(self.has_faults));
-            let Judged { finding: Assessment { verdict, reasons, miss }, probe, line } =
-                probe::judge(&slo, benchmark, &turn.profile, step, trial, record);
-            is_overload = verdict != Verdict::Met && !rates.is_empty();
-            // No lower rate mends a broken promise.
+            let per_s = hold.rate_per_s.unwrap_or_default();
+            let JudgedProbe { assessment, probe, line } =
+                probe::judge(&slo, benchmark, &turn.profile, per_s, ProbeKind::Confirmation, trial, record);
+            is_overload = assessment.verdict != Verdict::Met && !lower_rates.is_empty();
             if is_overload && probe.violations.is_empty() && !is_interrupted {
-                ladder.rates_per_s = rates;
+                held.ladder.rates_per_s = lower_rates;
             }
-            (hold.verdict, hold.reasons, hold.missed) = (Some(verdict), reasons, miss.conditions);
-            probes.push(probe);
-            told = Some(line);
+            hold.verdict = Some(assessment.verdict);
+            hold.reasons = assessment.reasons;
+            hold.missed = assessment.miss.conditions;
+            held.probes.push(probe);
+            line_for_user = Some(line);
         }
+
         let subject = &mut record.subjects[turn.benchmark];
         subject.count_trial(Stage::Holds, is_overload, trial);
-        add(subject, hold);
-        if let Some(cause) = trial
-            .outcome()
-            .cause()
-            .filter(|_| ladder.rates_per_s.is_empty() && cut.is_none() && !(self.checks_curve && is_overload))
+        subject.stages.holds.push(hold);
+        // The subject's result rests on its last hold. One that fell behind its curve is expected to leave doubts.
+        let is_last = held.ladder.rates_per_s.is_empty();
+        let fell_behind_curve = self.checks_curve && is_overload;
+        if is_last
+            && is_whole
+            && !fell_behind_curve
+            && let Some(doubt) = trial.outcome().cause()
         {
-            subject.add_not_verified_elsewhere(&format!("in its soak test, {cause}"));
+            subject.add_not_verified_elsewhere(&format!("in its soak test, {doubt}"));
         }
-        (Keep::InPlaceOfCandidates, told)
+        (Keep::InPlaceOfCandidates, line_for_user)
     }
 
     fn end(&self, record: &mut Run) {
-        let mut subjects = Vec::new();
-        for (ladder, probes) in &self.ladders {
+        let mut capacities = Vec::new();
+        let mut rates_per_s = Vec::new();
+        for HeldSubject { ladder, probes } in &self.subjects {
+            rates_per_s.extend(probes.iter().map(|probe| probe.offered_per_s));
             let Some(subject) = record.subjects.iter_mut().find(|it| it.name == ladder.subject) else {
                 continue;
             };
             if !ladder.rates_per_s.is_empty() {
-                add(subject, HoldResult::not_run(ENDED_EARLY));
+                subject.stages.holds.push(HoldResult::not_run(ENDED_EARLY));
             }
-            let (highest_per_s, limited_by) = lasted(&subject.stages.holds.clone());
-            let (subject, probes) = (subject.name.clone(), probes.clone());
-            subjects.push(Capacity { subject, highest_per_s, limit_ci95: None, limited_by, probes });
+            let (highest_per_s, limited_by) = lasted(&subject.stages.holds);
+            capacities.push(Capacity {
+                subject: subject.name.clone(),
+                highest_per_s,
+                limit_ci95: None,
+                limited_by,
+                probes: probes.clone(),
+            });
         }
-        // Subjects that were held at their own rates must not be ranked as if they had one load.
-        let rates = || self.ladders.iter().flat_map(|(_, probes)| probes).map(|probe| probe.offered_per_s);
-        record.capacity =
-            rates().reduce(f64::min).zip(rates().reduce(f64::max)).map(|bounds| CapacitySearch {
+        // Judged holds are recorded as a search. Subjects that were held at their own rates are then not ranked as if
+        // they had one load.
+        rates_per_s.sort_by(f64::total_cmp);
+        record.capacity = match (rates_per_s.first(), rates_per_s.last()) {
+            (Some(&lowest), Some(&highest)) => Some(CapacitySearch {
                 slo: self.slo.iter().map(ToString::to_string).collect(),
-                bounds_per_s: bounds.into(),
+                bounds_per_s: [lowest, highest],
                 precision: 0.0,
                 confirmations: 1,
-                subjects,
-            });
+                subjects: capacities,
+            }),
+            _ => None,
+        };
     }
 }
 
-fn add(subject: &mut Subject, hold: HoldResult) {
-    subject.stages.holds = [subject.stages.holds.clone(), vec![hold]].concat();
+fn failed_hold(rate_per_s: Option<f64>) -> HoldResult {
+    HoldResult {
+        rate_per_s,
+        verdict: Some(Verdict::NotJudged),
+        reasons: vec!["the trial failed".to_owned()],
+        ..HoldResult::default()
+    }
 }
 
-/// The rate that lasted through its hold, and why it is no higher.
+/// The rate and the length of a hold. It has a verdict only if it was cut short.
+fn unjudged_hold(
+    rate_per_s: Option<f64>,
+    profile: &Profile,
+    trial: &Trial,
+    is_interrupted: bool,
+) -> HoldResult {
+    let mut hold = HoldResult { rate_per_s, ..HoldResult::default() };
+    let is_cut_short = trial.cut_short.is_some() || is_interrupted;
+    if is_cut_short {
+        hold.verdict = Some(Verdict::CutShort);
+        // A trial that ended before its first phase has no place for the cause.
+        hold.reasons = vec![trial.cut_short.clone().unwrap_or_else(|| INTERRUPTED.to_owned())];
+    }
+    if let Some(measured) = trial.phases.iter().rfind(|phase| phase.measured)
+        && let Some(planned) = profile.phases.last()
+    {
+        hold.rate_per_s = rate_per_s.or(measured.offered_per_s);
+        hold.length_s =
+            if is_cut_short { measured.end_s - measured.start_s } else { planned.duration.0.as_secs_f64() };
+    }
+    hold
+}
+
+/// The rate that lasted through its hold, and why it is no higher. `holds` are those of one subject, in their order.
 pub(crate) fn lasted(holds: &[HoldResult]) -> (Option<f64>, CapacityLimit) {
-    let highest = holds.last().filter(|it| it.verdict == Some(Verdict::Met)).and_then(|it| it.rate_per_s);
-    let limit = match holds.iter().filter_map(|it| it.verdict).rfind(|it| *it != Verdict::Met) {
+    let highest_per_s = match holds.last() {
+        Some(last) if last.verdict == Some(Verdict::Met) => last.rate_per_s,
+        _ => None,
+    };
+    let last_failure = holds.iter().filter_map(|hold| hold.verdict).rfind(|verdict| *verdict != Verdict::Met);
+    let limit = match last_failure {
         None => CapacityLimit::UpperBound,
         Some(Verdict::Missed) => CapacityLimit::Slo,
-        Some(Verdict::CutShort) if highest.is_none() => CapacityLimit::Time,
+        Some(Verdict::CutShort) if highest_per_s.is_none() => CapacityLimit::Time,
         Some(_) => CapacityLimit::Harness,
     };
-    (highest, limit)
+    (highest_per_s, limit)
 }

@@ -8,38 +8,48 @@ use queuebench_reports::run::Run;
 use crate::profile::Profile;
 use crate::run::testbed::benchmark::Benchmark;
 
-/// A probe or a hold, judged.
-pub(super) struct Judged {
-    pub(super) finding: Assessment,
+/// A trial of a search or a soak test, with its verdict.
+pub(super) struct JudgedProbe {
+    pub(super) assessment: Assessment,
+    /// The trial and its verdict as the record has them.
     pub(super) probe: Probe,
-    /// The same for the user.
+    /// The verdict for the user, like `✓ it carried the load`.
     pub(super) line: String,
 }
 
-/// Judges the trial as a run of that one trial would be judged, by the conditions that it can measure.
+/// Judges the last phase of a trial as a run of that one trial would be judged.
 pub(super) fn judge(
     slo: &[Slo],
     benchmark: &Benchmark,
     profile: &Profile,
-    (rate_per_s, kind): (f64, ProbeKind),
+    rate_per_s: f64,
+    kind: ProbeKind,
     trial: &Trial,
     record: &Run,
-) -> Judged {
+) -> JudgedProbe {
+    // Such a trial has no fault or other event, so it cannot measure the conditions about one.
     let slo: Vec<Slo> = slo.iter().filter(|it| !it.metric().needs_event(false)).cloned().collect();
-    let name = profile.phases.last().map(|phase| phase.name.clone()).unwrap_or_default();
-    let phase = trial.phases.iter().find(|phase| phase.name == name);
-    let subject = record.subjects.iter().filter(|subject| subject.name == benchmark.request.name);
-    let run = Run {
-        partial: false,
-        compared: if benchmark.has_consumers() { "queues" } else { "kv" }.to_owned(),
-        profile: serde_json::json!(profile).into(),
-        subjects: subject.map(|subject| subject.with_only(trial.clone())).collect(),
-        ..Run::default()
+    let phase_name = profile.phases.last().map(|phase| phase.name.clone()).unwrap_or_default();
+    let phase = trial.phases.iter().find(|phase| phase.name == phase_name);
+    let objective = Objective {
+        conditions: slo.clone(),
+        phase: phase_name,
+        rate_per_s,
+        worker_limit_per_s: profile.worker_limit_per_s(),
     };
-    let worker_limit_per_s = profile.worker_limit_per_s();
-    let finding =
-        Objective { conditions: slo.clone(), phase: name, rate_per_s, worker_limit_per_s }.judge_trial(run);
-    let holds = finding.verdict == Verdict::Met;
+    let assessment = objective.judge_trial(run_of_one_trial(benchmark, profile, trial, record));
+    let holds = assessment.verdict == Verdict::Met;
+    let reason = if holds {
+        None
+    } else {
+        Some([&assessment.reasons[..], &trial.delivery.violations].concat().join("; "))
+    };
+    let line = match &reason {
+        None if slo.is_empty() => "✓ it carried the load".to_owned(),
+        None => format!("✓ {}", slo.iter().map(Slo::words).collect::<Vec<_>>().join(", ")),
+        Some(reason) if assessment.verdict == Verdict::Missed => format!("✗ {reason}"),
+        Some(reason) => format!("? {reason}"),
+    };
     let probe = Probe {
         kind,
         offered_per_s: rate_per_s,
@@ -50,13 +60,19 @@ pub(super) fn judge(
         lost: trial.delivery.lost,
         violations: trial.delivery.violations.clone(),
         holds,
-        reason: (!holds).then(|| [&finding.reasons[..], &trial.delivery.violations].concat().join("; ")),
+        reason,
     };
-    let line = match &probe.reason {
-        None if slo.is_empty() => "✓ it carried the load".to_owned(),
-        None => format!("✓ {}", slo.iter().map(Slo::words).collect::<Vec<_>>().join(", ")),
-        Some(reason) if finding.verdict == Verdict::Missed => format!("✗ {reason}"),
-        Some(reason) => format!("? {reason}"),
-    };
-    Judged { finding, probe, line }
+    JudgedProbe { assessment, probe, line }
+}
+
+/// A record that has only the benchmark's subject, with only this trial.
+fn run_of_one_trial(benchmark: &Benchmark, profile: &Profile, trial: &Trial, record: &Run) -> Run {
+    let subject = record.subjects.iter().filter(|subject| subject.name == benchmark.request.name);
+    Run {
+        partial: false,
+        compared: if benchmark.has_consumers() { "queues" } else { "kv" }.to_owned(),
+        profile: serde_json::json!(profile).into(),
+        subjects: subject.map(|subject| subject.with_only(trial.clone())).collect(),
+        ..Run::default()
+    }
 }

@@ -40,190 +40,238 @@ const SHORT_TRIAL: Duration = Duration::from_secs(5);
 const SHORT_TRIALS_MIN: usize = 6;
 
 pub(crate) struct Rounds {
-    /// `None` for `auto`, which has a single point.
-    fixed: Option<u32>,
+    /// The number of rounds. `None` for `auto`, which has a single point.
+    fixed_rounds: Option<u32>,
     budget: Span,
     gates: Gates,
-    /// Of each point; empty in a plain run.
-    labels: Vec<String>,
-    /// The rounds that have been planned.
-    planned: u32,
-    /// What is left of the last of them.
+    /// What sets each point of a sweep apart, like `consumers = 4`. The one label of a plain run is empty.
+    point_labels: Vec<String>,
+    planned_rounds: u32,
+    /// What is left of the latest round.
     steps: VecDeque<Step>,
-    /// When it began, and its number of trials.
-    last: (Duration, usize),
-    /// Whether it was only for the subjects that lack calm trials.
-    catches_up: bool,
+    latest_round_began: Duration,
+    latest_round_trials: usize,
+    /// Whether the latest round was only for the subjects that lack calm trials.
+    is_catching_up: bool,
     /// The benchmarks of all batches so far.
     benchmarks_begun: usize,
     /// The comparisons that were open when the budget ran out.
-    left_open: Option<String>,
+    left_open: Vec<String>,
+}
+
+/// A further round of `auto`.
+struct WantedRound {
+    /// The indices of its benchmarks.
+    benchmarks: Vec<usize>,
+    /// The main reason for it, for the user.
+    reason: String,
 }
 
 impl Rounds {
-    pub(crate) fn new(profile: &Profile, gates: &Gates, labels: Vec<String>) -> Self {
+    pub(crate) fn new(profile: &Profile, gates: &Gates, point_labels: Vec<String>) -> Self {
+        let is_auto = profile.trials == Profile::AUTO_TRIALS;
         Self {
-            fixed: Some(profile.trials).filter(|trials| *trials != Profile::AUTO_TRIALS),
+            fixed_rounds: if is_auto { None } else { Some(profile.trials) },
             budget: profile.budget,
             gates: gates.clone(),
-            labels,
-            planned: 0,
+            point_labels,
+            planned_rounds: 0,
             steps: VecDeque::new(),
-            last: Default::default(),
-            catches_up: false,
+            latest_round_began: Duration::ZERO,
+            latest_round_trials: 0,
+            is_catching_up: false,
             benchmarks_begun: 0,
-            left_open: None,
+            left_open: Vec::new(),
         }
     }
 
-    /// Whether all trials of so many rounds have been ordered.
+    /// Whether the engine has been given all trials of so many rounds.
     pub(super) fn has_finished(&self, rounds: usize) -> bool {
-        self.planned as usize >= rounds + usize::from(!self.steps.is_empty())
+        let planned = self.planned_rounds as usize;
+        // The steps that are left belong to the last planned round.
+        if self.steps.is_empty() { planned >= rounds } else { planned > rounds }
     }
 
-    /// The benchmarks of the next round; `None` if there is none.
-    fn choose(&mut self, benchmarks: &[Benchmark], record: &Run, elapsed: Duration) -> Option<Vec<usize>> {
-        if self.planned >= self.fixed.unwrap_or(ROUNDS_MAX) {
+    /// The indices of the benchmarks that get the next round; `None` if there is no further round.
+    fn choose_benchmarks(
+        &mut self,
+        benchmarks: &[Benchmark],
+        record: &Run,
+        elapsed: Duration,
+    ) -> Option<Vec<usize>> {
+        if self.planned_rounds >= self.fixed_rounds.unwrap_or(ROUNDS_MAX) {
             return None;
         }
-        if self.fixed.is_some() || (self.planned as usize) < TRIALS_MIN {
+        if self.fixed_rounds.is_some() || (self.planned_rounds as usize) < TRIALS_MIN {
             return Some((0..benchmarks.len()).collect());
         }
         let so_far = summarized(record);
         let open_gates = self.gates.open_results(&so_far);
-        let (mut next, mut why) = wanted(&benchmarks.first()?.profile, &so_far, &open_gates)?;
-        let (left, (begun, trials)) = (self.budget.0.saturating_sub(elapsed), self.last);
-        let each_ns = elapsed.saturating_sub(begun).as_nanos() / trials.max(1) as u128;
-        // The time of one more trial is kept for stopping the servers and drawing the report.
-        let fits = |round: &[usize]| left.as_nanos() >= each_ns * (round.len() as u128 + 1);
+        let mut round = wanted_round(&benchmarks.first()?.profile, &so_far, &open_gates)?;
+
         // One unlucky subject would make the disturbed trials of all count. It gets every second round to itself,
-        // and what is left at the end.
-        let mut behind = behind_in_calm_trials(&so_far);
-        behind.retain(|at| next.contains(at));
-        self.catches_up = !behind.is_empty() && (!self.catches_up || !fits(&next));
-        if self.catches_up {
-            (why, next) = (too_few_calm(&so_far, &behind), behind);
+        // and what is left of the budget at the end.
+        let mut unlucky = behind_in_calm_trials(&so_far);
+        unlucky.retain(|index| round.benchmarks.contains(index));
+        let is_their_turn = !self.is_catching_up || !self.fits_budget(round.benchmarks.len(), elapsed);
+        self.is_catching_up = !unlucky.is_empty() && is_their_turn;
+        if self.is_catching_up {
+            round = WantedRound { reason: too_few_calm_trials(&so_far, &unlucky), benchmarks: unlucky };
         }
-        if !fits(&next) {
-            self.left_open = listed(described(&open_gates).chain(named(&undecided(&so_far))));
+
+        if !self.fits_budget(round.benchmarks.len(), elapsed) {
+            self.left_open = gate_names(&open_gates);
+            self.left_open.extend(comparison_names(&undecided(&so_far)));
             return None;
         }
-        self.steps.push_back(Step::Say(format!("{why}; {} s left", left.as_secs())));
-        Some(next)
+        let left = self.budget.0.saturating_sub(elapsed);
+        self.steps.push_back(Step::Say(format!("{}; {} s left", round.reason, left.as_secs())));
+        Some(round.benchmarks)
     }
 
-    fn plan(&mut self, benchmarks: &[Benchmark], chosen: &[usize]) {
-        let (round, done) = (self.planned, self.planned as usize);
-        // After 3, 6, 12, … rounds.
-        if self.labels.len() == 1 && done.is_multiple_of(TRIALS_MIN) && (done / TRIALS_MIN).is_power_of_two()
-        {
+    /// Whether the budget has room for so many trials, if they take as long as those of the latest round.
+    fn fits_budget(&self, trials: usize, elapsed: Duration) -> bool {
+        let latest_round = elapsed.saturating_sub(self.latest_round_began);
+        let trial_ns = latest_round.as_nanos() / self.latest_round_trials.max(1) as u128;
+        let left = self.budget.0.saturating_sub(elapsed);
+        // The time of one more trial is kept for stopping the servers and drawing the report.
+        left.as_nanos() >= trial_ns * (trials as u128 + 1)
+    }
+
+    /// Queues the steps of a round in which each of the `chosen` benchmarks gets one trial.
+    fn plan_round(&mut self, benchmarks: &[Benchmark], chosen: &[usize]) {
+        let round = self.planned_rounds;
+        if self.is_report_due() {
             self.steps.push_back(Step::Report(format!("it has the first {round} rounds")));
         }
-        // Benchmarks that run one at a time come in batches, whose number is not known here.
-        let earlier = self.benchmarks_begun - benchmarks.len();
-        let total = |rounds| {
-            if earlier == 0 && (rounds, benchmarks.len()) != (1, 1) {
-                rounds as usize * benchmarks.len()
-            } else {
-                0
-            }
-        };
-        let extent = self.fixed.map(total).map_or(Extent::Budget(self.budget.0), Extent::Trials);
-        let mut points: Vec<_> =
+        let in_earlier_batches = self.benchmarks_begun - benchmarks.len();
+        let extent = self.extent(benchmarks.len());
+        let mut chosen_by_point: Vec<&[usize]> =
             chosen.chunk_by(|a, b| benchmarks[*a].point == benchmarks[*b].point).collect();
         // No point should always follow the same neighbour.
         if round % 2 == 1 {
-            points.reverse();
+            chosen_by_point.reverse();
         }
-        for point in points {
-            let label = &self.labels[benchmarks[point[0]].point];
-            let rounds = self.fixed.filter(|_| !label.is_empty());
-            self.steps
-                .extend(rounds.map(|rounds| Step::Say(format!("round {} of {rounds}, {label}", round + 1))));
-            for position in 0..point.len() {
-                let benchmark = point[(position + done) % point.len()];
-                let (purpose, profile) =
-                    (Purpose::Round { round, extent }, benchmarks[benchmark].profile.clone());
+        for of_point in chosen_by_point {
+            let label = &self.point_labels[benchmarks[of_point[0]].point];
+            if let Some(rounds) = self.fixed_rounds
+                && !label.is_empty()
+            {
+                self.steps.push_back(Step::Say(format!("round {} of {rounds}, {label}", round + 1)));
+            }
+            for position in 0..of_point.len() {
+                // The order rotates, so that each round has another subject first.
+                let benchmark = of_point[(position + round as usize) % of_point.len()];
                 self.steps.push_back(Step::Try(Box::new(Turn {
                     benchmark,
-                    position: earlier + position,
-                    purpose,
-                    profile,
+                    position: in_earlier_batches + position,
+                    purpose: Purpose::Round { round, extent },
+                    profile: benchmarks[benchmark].profile.clone(),
                     needs_fresh_servers: false,
                 })));
             }
         }
-        self.planned += 1;
+        self.planned_rounds += 1;
+    }
+
+    /// A run with one point gets a provisional page after 3, 6, 12, … rounds.
+    fn is_report_due(&self) -> bool {
+        let done = self.planned_rounds as usize;
+        self.point_labels.len() == 1
+            && done.is_multiple_of(TRIALS_MIN)
+            && (done / TRIALS_MIN).is_power_of_two()
+    }
+
+    /// What the progress shows as the end of the rounds, if the present batch has so many benchmarks.
+    fn extent(&self, benchmarks: usize) -> Extent {
+        let Some(rounds) = self.fixed_rounds else { return Extent::Budget(self.budget.0) };
+        let trials = rounds as usize * benchmarks;
+        // Benchmarks that run one at a time come in batches, whose number is not known here.
+        let may_have_more_batches = self.benchmarks_begun > benchmarks || trials == 1;
+        Extent::Trials(if may_have_more_batches { 0 } else { trials })
     }
 }
 
 impl Schedule for Rounds {
     fn begin(&mut self, benchmarks: &[Benchmark], _: Duration) {
-        self.planned = 0;
+        self.planned_rounds = 0;
         self.benchmarks_begun += benchmarks.len();
     }
 
     fn next(&mut self, benchmarks: &[Benchmark], records: &[&Run], elapsed: Duration) -> Option<Step> {
         if self.steps.is_empty() {
-            let chosen = self.choose(benchmarks, records.first()?, elapsed)?;
-            self.last = (elapsed, chosen.len());
-            self.plan(benchmarks, &chosen);
+            let chosen = self.choose_benchmarks(benchmarks, records.first()?, elapsed)?;
+            self.latest_round_began = elapsed;
+            self.latest_round_trials = chosen.len();
+            self.plan_round(benchmarks, &chosen);
         }
         self.steps.pop_front()
     }
 
     fn end(&self, record: &mut Run) {
-        record.warnings.extend(self.left_open.as_ref().map(|names| {
-            let or_baseline =
-                if self.gates.baseline.is_some() { ", or a baseline with more trials," } else { "" };
-            let text = format!(
-                "The budget of {} ran out before these comparisons were decided: {names}. A longer \
-                 --budget{or_baseline} may decide them.",
-                self.budget
-            );
-            Warning::new(WarningCode::BudgetSpent, None, text)
-        }));
+        if self.left_open.is_empty() {
+            return;
+        }
+        let or_baseline =
+            if self.gates.baseline.is_some() { ", or a baseline with more trials," } else { "" };
+        let text = format!(
+            "The budget of {} ran out before these comparisons were decided: {}. A longer \
+             --budget{or_baseline} may decide them.",
+            self.budget,
+            self.left_open.join("; ")
+        );
+        record.warnings.push(Warning::new(WarningCode::BudgetSpent, None, text));
     }
 }
 
-/// The subjects that need another trial, and the main reason; `None` if none does.
-fn wanted(profile: &Profile, so_far: &Run, open_gates: &[GateResult]) -> Option<(Vec<usize>, String)> {
+/// A round for the subjects that lack calm trials, or are part of an open gate or comparison; `None` if there are none.
+fn wanted_round(profile: &Profile, so_far: &Run, open_gates: &[GateResult]) -> Option<WantedRound> {
     let is_short = profile.planned_duration() < SHORT_TRIAL;
-    let wanted = if is_short { SHORT_TRIALS_MIN } else { TRIALS_MIN };
-    let mut next = short_of_calm_trials(so_far, wanted);
-    let has_open_gate = |at: &usize| open_gates.iter().any(|open| open.subject == so_far.subjects[*at].name);
-    next.extend((0..so_far.subjects.len()).filter(has_open_gate));
-    let mut why = listed(described(open_gates)).map(|gates| format!("still inconclusive: {gates}"));
-    for (state, pairs) in [
+    let calm_trials = if is_short { SHORT_TRIALS_MIN } else { TRIALS_MIN };
+    let mut benchmarks = short_of_calm_trials(so_far, calm_trials);
+    for (index, subject) in so_far.subjects.iter().enumerate() {
+        if open_gates.iter().any(|gate| gate.subject == subject.name) {
+            benchmarks.push(index);
+        }
+    }
+
+    // The user hears only the first reason.
+    let mut reason = None;
+    if !open_gates.is_empty() {
+        reason = Some(format!("still inconclusive: {}", gate_names(open_gates).join("; ")));
+    }
+    for (state, comparisons) in [
         ("still inconclusive", undecided(so_far)),
         ("still inconclusive", far_apart(so_far)),
         ("not yet within a factor of 2", imprecise(so_far)),
     ] {
-        next.extend(pairs.iter().flat_map(|pair| pair.subjects));
-        why = why.or_else(|| Some(format!("{state}: {}", listed(named(&pairs))?)));
+        benchmarks.extend(comparisons.iter().flat_map(|comparison| comparison.subjects));
+        if reason.is_none() && !comparisons.is_empty() {
+            reason = Some(format!("{state}: {}", comparison_names(&comparisons).join("; ")));
+        }
     }
-    next.sort_unstable();
-    next.dedup();
-    let why = why.unwrap_or_else(|| too_few_calm(so_far, &next));
-    (!next.is_empty()).then_some((next, why))
+    if benchmarks.is_empty() {
+        return None;
+    }
+    benchmarks.sort_unstable();
+    benchmarks.dedup();
+    let reason = reason.unwrap_or_else(|| too_few_calm_trials(so_far, &benchmarks));
+    Some(WantedRound { benchmarks, reason })
 }
 
-fn too_few_calm(run: &Run, subjects: &[usize]) -> String {
-    let names: Vec<&str> = subjects.iter().map(|at| run.subjects[*at].name.as_str()).collect();
+/// The reason for a round of the subjects with these indices.
+fn too_few_calm_trials(run: &Run, subjects: &[usize]) -> String {
+    let names: Vec<&str> = subjects.iter().map(|index| run.subjects[*index].name.as_str()).collect();
     format!("too few undisturbed trials yet: {}", names.join(", "))
 }
 
-fn named(pairs: &[Undecided]) -> impl Iterator<Item = String> {
-    pairs.iter().map(|pair| pair.what.clone())
+fn comparison_names(comparisons: &[Undecided]) -> Vec<String> {
+    comparisons.iter().map(|comparison| comparison.what.clone()).collect()
 }
 
-fn described(results: &[GateResult]) -> impl Iterator<Item = String> {
+fn gate_names(results: &[GateResult]) -> Vec<String> {
     results
         .iter()
         .map(|result| format!("the gate {} for {} in {}", result.gate, result.subject, result.phase))
-}
-
-fn listed(comparisons: impl Iterator<Item = String>) -> Option<String> {
-    let all = Vec::from_iter(comparisons);
-    (!all.is_empty()).then(|| all.join("; "))
+        .collect()
 }

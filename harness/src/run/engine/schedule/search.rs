@@ -6,7 +6,7 @@ use queuebench_model as model;
 use queuebench_model::{Capacity, CapacitySearch, LoadVerdict, Metric, Probe, ProbeKind, Stage};
 use queuebench_reports::run::Run;
 
-use super::probe::{self, Judged};
+use super::probe::{self, JudgedProbe};
 use super::{Keep, Purpose, Schedule, Step, Turn};
 use crate::capacity::{Search, Verdict};
 use crate::run::experiment::CapacityTask;
@@ -20,11 +20,12 @@ const FAILURES_MAX: u32 = 2;
 /// The searches of all benchmarks, which take turns.
 pub(crate) struct Searches {
     task: CapacityTask,
-    /// A rate that is known to hold.
+    /// In a search for headroom, the rate of the objective, which is known to hold.
     above_per_s: Option<f64>,
     subjects: Vec<SubjectSearch>,
     /// The turns so far, also those of subjects whose search had ended.
     turns: usize,
+    /// When the search began, as the engine counts the time.
     begun: Duration,
 }
 
@@ -41,48 +42,68 @@ impl Searches {
     pub(crate) fn new(task: CapacityTask, above_per_s: Option<f64>) -> Self {
         Self { task, above_per_s, subjects: Vec::new(), turns: 0, begun: Duration::ZERO }
     }
+
+    /// The next trial of the benchmark with this index; `None` if its search has ended.
+    fn next_probe(&self, benchmarks: &[Benchmark], index: usize, position: usize) -> Option<Turn> {
+        let subject = &self.subjects[index];
+        // A subject that broke its guarantee has missed the objective, and so has no headroom.
+        let has_broken_guarantee = subject.probes.iter().any(|probe| !probe.violations.is_empty());
+        if self.above_per_s.is_some() && has_broken_guarantee {
+            return None;
+        }
+        if subject.failures >= FAILURES_MAX {
+            return None;
+        }
+        let (rate_per_s, kind) = subject.search.next()?;
+        // A server keeps the memory that it took at a higher rate.
+        let limits_memory = self.task.slo.iter().any(|slo| slo.metric() == Metric::RssPeak);
+        let follows_overload = subject.probes.last().is_some_and(|last| !last.holds);
+        Some(Turn {
+            benchmark: index,
+            position,
+            purpose: Purpose::Probe { rate_per_s, kind },
+            profile: self.task.probe(&benchmarks[index].profile, rate_per_s),
+            needs_fresh_servers: limits_memory && follows_overload,
+        })
+    }
 }
 
 impl Schedule for Searches {
     fn begin(&mut self, benchmarks: &[Benchmark], elapsed: Duration) {
-        let bounds = self.task.bounds;
-        let begin = |benchmark: &Benchmark| SubjectSearch {
-            name: benchmark.request.name.clone(),
-            search: self.above_per_s.map_or_else(|| Search::new(bounds), |rate| Search::above(bounds, rate)),
-            probes: Vec::new(),
-            kept_per_s: None,
-            failures: 0,
-        };
-        (self.subjects, self.begun) = (benchmarks.iter().map(begin).collect(), elapsed);
+        self.begun = elapsed;
+        self.subjects.clear();
+        for benchmark in benchmarks {
+            let search = match self.above_per_s {
+                Some(rate) => Search::above(self.task.bounds, rate),
+                None => Search::new(self.task.bounds),
+            };
+            self.subjects.push(SubjectSearch {
+                name: benchmark.request.name.clone(),
+                search,
+                probes: Vec::new(),
+                kept_per_s: None,
+                failures: 0,
+            });
+        }
     }
 
     fn next(&mut self, benchmarks: &[Benchmark], _: &[&Run], elapsed: Duration) -> Option<Step> {
         if elapsed >= self.begun + self.task.time_limit.mul_f64(SEARCHING_SHARE) {
-            self.subjects.iter_mut().for_each(|subject| subject.search.skip_to_confirmation());
-        }
-        // So many turns include a whole round.
-        (0..2 * benchmarks.len()).find_map(|_| {
-            let (round, position) = (self.turns / benchmarks.len(), self.turns % benchmarks.len());
-            self.turns += 1;
-            let benchmark = (position + round) % benchmarks.len();
-            let subject = &self.subjects[benchmark];
-            // A subject that broke its promise has missed the objective, and so has no headroom.
-            if self.above_per_s.is_some() && subject.probes.iter().any(|probe| !probe.violations.is_empty()) {
-                return None;
+            for subject in &mut self.subjects {
+                subject.search.skip_to_confirmation();
             }
-            let (rate_per_s, kind) = subject.search.next().filter(|_| subject.failures < FAILURES_MAX)?;
-            let profile = self.task.probe(&benchmarks[benchmark].profile, rate_per_s);
-            // A server keeps the memory that it took at a higher rate.
-            let needs_fresh_servers = self.task.slo.iter().any(|slo| slo.metric() == Metric::RssPeak)
-                && subject.probes.last().is_some_and(|last| !last.holds);
-            Some(Step::Try(Box::new(Turn {
-                benchmark,
-                position,
-                purpose: Purpose::Probe { rate_per_s, kind },
-                profile,
-                needs_fresh_servers,
-            })))
-        })
+        }
+        // The order rotates from round to round, so it takes the turns of two rounds to be sure of asking everyone.
+        for _ in 0..2 * benchmarks.len() {
+            let round = self.turns / benchmarks.len();
+            let position = self.turns % benchmarks.len();
+            self.turns += 1;
+            let index = (position + round) % benchmarks.len();
+            if let Some(turn) = self.next_probe(benchmarks, index, position) {
+                return Some(Step::Try(Box::new(turn)));
+            }
+        }
+        None
     }
 
     fn tell(
@@ -93,79 +114,110 @@ impl Schedule for Searches {
         record: &mut Run,
     ) -> (Keep, Option<String>) {
         let subject = &mut self.subjects[turn.benchmark];
-        let told = match (result, subject.search.next()) {
-            (TrialResult::Whole(finished), Some(step)) => {
+        let mut line_for_user = None;
+        // The search has not moved since it chose this trial, so it still names the trial's rate.
+        let keep = match (result, subject.search.next()) {
+            (TrialResult::Whole(finished), Some((rate_per_s, kind))) => {
                 let trial = &*finished.judged(record);
-                let Judged { probe, line, finding } =
-                    probe::judge(&self.task.slo, benchmark, &turn.profile, step, trial, record);
+                let JudgedProbe { probe, line, assessment } =
+                    probe::judge(&self.task.slo, benchmark, &turn.profile, rate_per_s, kind, trial, record);
+                line_for_user = Some(line);
                 let recorded = &mut record.subjects[turn.benchmark];
                 recorded.count_trial(Stage::Probes, !probe.holds, trial);
-                let why = trial.cut_short.clone().or_else(|| probe.reason.clone());
-                let keep = subject.take(probe, finding.verdict);
-                let is_open = finding.verdict > model::Verdict::Missed && subject.search.found().0.is_none();
-                recorded.stages.open_search = why.filter(|_| is_open).map(|why| (finding.verdict, why));
-                (keep, Some(line))
+                let reason = trial.cut_short.clone().or_else(|| probe.reason.clone());
+                let keep = subject.add_probe(probe, assessment.verdict);
+
+                // Without a rate that held, the report must say whether the last trial missed or was only unclear.
+                let is_unclear = assessment.verdict > model::Verdict::Missed;
+                let (highest_per_s, _) = subject.search.found();
+                recorded.stages.open_search = match reason {
+                    Some(reason) if is_unclear && highest_per_s.is_none() => {
+                        Some((assessment.verdict, reason))
+                    }
+                    _ => None,
+                };
+                keep
             }
             (TrialResult::Failed(_), _) => {
                 subject.failures += 1;
-                (if subject.failures < FAILURES_MAX { Keep::Nothing } else { Keep::Always }, None)
+                // Only the failure that ends the search is recorded.
+                if subject.failures < FAILURES_MAX { Keep::Nothing } else { Keep::Always }
             }
             // Half a trial says nothing about its rate.
             (TrialResult::Whole(finished) | TrialResult::Interrupted(finished), _) => {
                 let trial = finished.judged(record);
                 record.subjects[turn.benchmark].count_trial(Stage::Probes, true, &trial);
-                (if subject.kept_per_s.is_none() { Keep::AsCandidate } else { Keep::Nothing }, None)
+                if subject.kept_per_s.is_none() { Keep::AsCandidate } else { Keep::Nothing }
             }
         };
         // A killed run keeps what was found.
         self.end(record);
-        told
+        (keep, line_for_user)
     }
 
     fn end(&self, record: &mut Run) {
+        if self.subjects.is_empty() {
+            record.capacity = None;
+            return;
+        }
         let CapacityTask { slo, bounds, .. } = &self.task;
-        record.capacity = (!self.subjects.is_empty()).then(|| CapacitySearch {
+        record.capacity = Some(CapacitySearch {
             slo: slo.iter().map(ToString::to_string).collect(),
             bounds_per_s: [self.above_per_s.unwrap_or(bounds.floor_per_s()), bounds.to_per_s],
             precision: bounds.precision,
             confirmations: bounds.confirmations,
-            subjects: self.subjects.iter().map(SubjectSearch::found).collect(),
+            subjects: self.subjects.iter().map(SubjectSearch::capacity_so_far).collect(),
         });
     }
 }
 
 impl SubjectSearch {
-    fn take(&mut self, probe: Probe, verdict: model::Verdict) -> Keep {
-        let (rate, confirms) = (probe.offered_per_s, |probe: &Probe| probe.kind == ProbeKind::Confirmation);
-        let has_held = self.probes.iter().any(|earlier| earlier.holds);
-        // A search that is interrupted reports the highest rate that held.
-        let is_better =
-            |kept: f64| if probe.holds { !has_held || rate > kept } else { !has_held && rate < kept };
-        let keep = if confirms(&probe)
-            && self.kept_per_s == Some(rate)
-            && self.probes.last().is_some_and(confirms)
-        {
-            Keep::AsCandidate
-        } else if confirms(&probe) || self.kept_per_s.is_none_or(is_better) {
-            self.kept_per_s = Some(rate);
-            Keep::InPlaceOfCandidates
+    /// Moves the search on by a judged trial, and returns what to keep of that trial's figures.
+    fn add_probe(&mut self, probe: Probe, verdict: model::Verdict) -> Keep {
+        let keep = self.what_to_keep(&probe);
+        if keep == Keep::InPlaceOfCandidates {
+            self.kept_per_s = Some(probe.offered_per_s);
+        }
+        let for_search = if probe.holds {
+            Verdict::Held
+        } else if verdict == model::Verdict::Missed && probe.load_verdict != LoadVerdict::GeneratorLimited {
+            Verdict::Broke
         } else {
-            Keep::Nothing
-        };
-        self.search.tell(match probe.load_verdict {
-            _ if probe.holds => Verdict::Held,
-            LoadVerdict::GeneratorLimited => Verdict::HarnessLimited,
-            _ if verdict == model::Verdict::Missed => Verdict::Broke,
             // The subject may well carry this rate.
-            _ => Verdict::HarnessLimited,
-        });
+            Verdict::HarnessLimited
+        };
+        self.search.tell(for_search);
         self.probes.push(probe);
         keep
     }
 
-    fn found(&self) -> Capacity {
+    /// Whether a new trial gives the subject's figures, so that an interrupted search reports the highest rate that held.
+    fn what_to_keep(&self, probe: &Probe) -> Keep {
+        let rate_per_s = probe.offered_per_s;
+        if probe.kind == ProbeKind::Confirmation {
+            let follows_confirmation =
+                self.probes.last().is_some_and(|last| last.kind == ProbeKind::Confirmation);
+            let confirms_again = follows_confirmation && self.kept_per_s == Some(rate_per_s);
+            return if confirms_again { Keep::AsCandidate } else { Keep::InPlaceOfCandidates };
+        }
+        let Some(kept_per_s) = self.kept_per_s else { return Keep::InPlaceOfCandidates };
+        let any_has_held = self.probes.iter().any(|earlier| earlier.holds);
+        let is_better = if any_has_held {
+            probe.holds && rate_per_s > kept_per_s
+        } else {
+            probe.holds || rate_per_s < kept_per_s
+        };
+        if is_better { Keep::InPlaceOfCandidates } else { Keep::Nothing }
+    }
+
+    fn capacity_so_far(&self) -> Capacity {
         let (highest_per_s, limited_by) = self.search.found();
-        let (subject, probes) = (self.name.clone(), self.probes.clone());
-        Capacity { subject, highest_per_s, limit_ci95: self.search.interval95(), limited_by, probes }
+        Capacity {
+            subject: self.name.clone(),
+            highest_per_s,
+            limit_ci95: self.search.interval95(),
+            limited_by,
+            probes: self.probes.clone(),
+        }
     }
 }

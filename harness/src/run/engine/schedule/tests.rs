@@ -18,7 +18,7 @@ fn benchmarks(points: &[usize]) -> Vec<Benchmark> {
     let benchmark = |&point| Benchmark {
         point,
         request: SubjectRequest::new("memory", &profile, None).unwrap(),
-        warm_up: WarmUpPlan::of(&profile, false),
+        warm_up: WarmUpPlan::from_profile(&profile, false),
         profile: profile.clone(),
         output: Default::default(),
     };
