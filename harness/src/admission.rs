@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use crate::envelope::is_of_a_run;
 use crate::profile::Profile;
 use crate::shard::recorded_durability;
-use crate::subject::service::check_names;
+use crate::subject::service::{ServiceConfig, check_names};
 use crate::subject::{ClientSettings, Deployment, SubjectRequest};
 
 pub(crate) mod rows;
@@ -75,92 +75,39 @@ pub(crate) async fn admit(
 ) -> Admission {
     let mut admission = Admission::default();
     if is_given && let Some(findings) = store::examine_subject(config, profile).await {
-        admission.judge(&findings, request);
-        admission.version = store::version(&findings);
-        // No store shows whether it flushes: etcd has `--unsafe-no-fsync`, and kine leaves it to its database.
-        let asked = request.durability.map(|_| queuebench_queue::Durability::PowerLoss);
-        admission
-            .note_durability(&[Proof { flushing: Flushing::Unread, asked, ..Proof::default() }], request);
+        admission.judge_store(&findings, request);
     }
     if let Ok(ClientSettings::Service { config, queue }) = ClientSettings::from_json(config) {
-        let observed = Observed {
-            group: config.group.as_deref(),
-            results: config.results.as_deref(),
-            results_key: config.results_key.as_deref(),
-            dead_letters: config.dead_letters(),
-        };
-        match in_time(service::examine(&queue, observed)).await {
-            Ok(findings) => admission.judge(&findings, request),
-            Err(reason) => admission.refusal = Some(reason),
-        }
-        // A trial reports a broker that does not answer.
-        if admission.refusal.is_none()
-            && let Ok(Err(error @ QueueError::Failed { .. })) =
-                tokio::time::timeout(TIME_LIMIT, check_names(&config, &queue)).await
-        {
-            admission.refusal = Some(error.to_string());
-            admission.is_misnamed = true;
-        }
+        admission.examine_service(&config, &queue, request).await;
     }
-    let Some(queue) = queue_of(config) else { return admission };
-    // Each topic of a queue that the user named may exist.
-    let topics = if is_given && !guest::is_named_after(&queue, PROBE) { profile.queues() } else { 1 };
-    let mut all = Vec::new();
-    for topic in 0..topics {
-        let mut queue = queue.clone();
-        queue.among(topic);
-        match examine(&queue).await {
-            Ok(findings) => all.extend(findings),
-            // On our own servers nobody can be harmed, and a trial reports an error that lasts.
-            Err(reason) => return Admission { refusal: is_given.then_some(reason), ..admission },
-        }
-    }
-    for findings in &mut all {
-        if is_given {
-            if profile.has_long_transaction() {
-                findings
-                    .hazards
-                    .push("a long-transaction holds back vacuum in the whole database".to_owned());
-            }
-            admission.judge(findings, request);
-        } else {
-            // We started and counted the members, and they have no policy but those of the user's settings.
-            if let Replication::Stated(count) = findings.proof.replication {
-                findings.proof.replication = Replication::Synchronous(count);
-            }
-            findings.dropping_policies.get_or_insert_default();
-        }
-        for &name in &findings.unused {
-            admission.unused.push(name.to_owned());
-            if request.overrides.contains_key(name) {
-                admission.warn(
-                    WarningCode::ServerCaution,
-                    request,
-                    &format!("the setting `{name}` has no effect here"),
-                );
-            }
-        }
-    }
-    admission.note_durability(&all.iter().map(|findings| findings.proof).collect::<Vec<_>>(), request);
-    admission.lists_leftovers = all.iter().all(|findings| findings.leftovers.is_some());
-    let mut policies: Vec<_> =
-        all.iter().flat_map(|findings| findings.dropping_policies.clone()).flatten().collect();
-    for part in request.parts() {
-        if let Ok(Some(settings)) = part.request.server_settings() {
-            policies.extend(settings.dropping_silently());
-        }
-    }
-    policies.dedup();
-    if !policies.is_empty() {
-        admission.settings.insert(POLICIES.to_owned(), policies.join("; ").into());
-    } else if all.iter().any(|findings| findings.dropping_policies.is_none()) {
-        admission.settings.insert(POLICIES.to_owned(), UNKNOWN.into());
+    if let Some(queue) = queue_of(config) {
+        admission.examine_queue(&queue, request, profile, is_given).await;
     }
     admission
 }
 
+/// The queue of a subject's settings, if the subject is one.
 pub(crate) fn queue_of(config: &Value) -> Option<QueueConfig> {
     ClientSettings::from_json(config).ok()?.into_queue()
+}
+
+/// The findings of each server for each of the first `topics` of a queue.
+async fn examine_topics(queue: &QueueConfig, topics: u16) -> Result<Vec<Findings>, String> {
+    let mut all = Vec::new();
+    for topic in 0..topics {
+        let mut queue = queue.clone();
+        queue.among(topic);
+        all.extend(examine(&queue).await?);
+    }
+    Ok(all)
+}
+
+/// We have started and counted its members, and it has no policy but those of the user's settings.
+fn add_what_we_know_of_own_server(findings: &mut Findings) {
+    if let Replication::Stated(count) = findings.proof.replication {
+        findings.proof.replication = Replication::Synchronous(count);
+    }
+    findings.dropping_policies.get_or_insert_default();
 }
 
 /// The findings of each server of a queue.
@@ -168,9 +115,12 @@ pub(crate) async fn examine(queue: &QueueConfig) -> Result<Vec<Findings>, String
     in_time(guest::examine(queue, is_of_a_run)).await
 }
 
+/// Waits for a server's answers, for at most [`TIME_LIMIT`]. An error is a sentence for the user.
 async fn in_time<T>(examining: impl Future<Output = Result<T, QueueError>>) -> Result<T, String> {
-    let examined = tokio::time::timeout(TIME_LIMIT, examining).await;
-    examined.map_err(|_| format!("no answer within {TIME_LIMIT:?}"))?.map_err(|error| error.to_string())
+    match tokio::time::timeout(TIME_LIMIT, examining).await {
+        Ok(answer) => answer.map_err(|error| error.to_string()),
+        Err(_elapsed) => Err(format!("no answer within {TIME_LIMIT:?}")),
+    }
 }
 
 /// Why a run refuses the server.
@@ -178,36 +128,154 @@ pub(crate) fn refusal(findings: &Findings, allows_harm: bool) -> Option<String> 
     if !findings.obstacles.is_empty() {
         return Some(findings.obstacles.join("; "));
     }
-    let is_refused = !allows_harm && !findings.hazards.is_empty();
-    is_refused.then(|| format!("{}; --allow-harm runs it anyway", findings.hazards.join("; ")))
+    if !allows_harm && !findings.hazards.is_empty() {
+        return Some(format!("{}; --allow-harm runs it anyway", findings.hazards.join("; ")));
+    }
+    None
 }
 
 /// The names of what other runs have on the server, if there are any.
 pub(crate) fn leftovers(findings: &Findings) -> Option<String> {
     let names = findings.leftovers.as_ref().filter(|names| !names.is_empty())?;
-    Some(match names.split_at(names.len().min(NAMES_MAX)) {
-        (all, []) => all.join(", "),
-        (first, rest) => format!("{} and {} more", first.join(", "), rest.len()),
-    })
+    if names.len() <= NAMES_MAX {
+        return Some(names.join(", "));
+    }
+    Some(format!("{} and {} more", names[..NAMES_MAX].join(", "), names.len() - NAMES_MAX))
 }
 
 impl Admission {
-    fn judge(&mut self, findings: &Findings, request: &SubjectRequest) {
-        let allows_harm = Deployment::allows_harm(request);
-        self.refusal = self.refusal.take().or_else(|| refusal(findings, allows_harm));
-        for text in findings.cautions.iter().chain(findings.hazards.iter().filter(|_| allows_harm)) {
-            self.warn(WarningCode::ServerCaution, request, text);
+    /// Decides about a store that the run did not start.
+    fn judge_store(&mut self, findings: &Findings, request: &SubjectRequest) {
+        self.judge(findings, request);
+        self.version = store::version(findings);
+        // No store shows whether it flushes: etcd has `--unsafe-no-fsync`, and kine leaves it to its database.
+        let is_stated = request.durability.is_some();
+        let asked = if is_stated { Some(queuebench_queue::Durability::PowerLoss) } else { None };
+        self.note_durability(&[Proof { flushing: Flushing::Unread, asked, ..Proof::default() }], request);
+    }
+
+    /// Asks the broker of a user's service whether the load may go there, and whether it has the names that the user gave.
+    async fn examine_service(
+        &mut self,
+        config: &ServiceConfig,
+        queue: &QueueConfig,
+        request: &SubjectRequest,
+    ) {
+        let observed = Observed {
+            group: config.group.as_deref(),
+            results: config.results.as_deref(),
+            results_key: config.results_key.as_deref(),
+            dead_letters: config.dead_letters(),
+        };
+        match in_time(service::examine(queue, observed)).await {
+            Ok(findings) => self.judge(&findings, request),
+            Err(reason) => self.refusal = Some(reason),
         }
-        if let Some(names) = leftovers(findings) {
-            self.warn(
-                WarningCode::Leftovers,
-                request,
-                &format!("a run that was killed, or is still under way, left {names} on the server; delete them if no run uses them"),
-            );
+        if self.refusal.is_some() {
+            return;
+        }
+        // Only the broker's own refusal counts here. A trial reports a broker that does not answer.
+        let checked = tokio::time::timeout(TIME_LIMIT, check_names(config, queue)).await;
+        if let Ok(Err(error @ QueueError::Failed { .. })) = checked {
+            self.refusal = Some(error.to_string());
+            self.is_misnamed = true;
         }
     }
 
-    /// A composite is as durable as its weakest part.
+    /// Asks the servers of a queue about themselves, and notes their durability and their policies. Only servers that
+    /// the user has given can be refused.
+    async fn examine_queue(
+        &mut self,
+        queue: &QueueConfig,
+        request: &SubjectRequest,
+        profile: &Profile,
+        is_given: bool,
+    ) {
+        // Each topic of a queue that the user named may exist.
+        let topics = if is_given && !guest::is_named_after(queue, PROBE) { profile.queues() } else { 1 };
+        let mut all = match examine_topics(queue, topics).await {
+            Ok(all) => all,
+            Err(reason) => {
+                // On our own servers nobody can be harmed, and a trial reports an error that lasts.
+                self.refusal = if is_given { Some(reason) } else { None };
+                return;
+            }
+        };
+        for findings in &mut all {
+            if is_given {
+                if profile.has_long_transaction() {
+                    findings
+                        .hazards
+                        .push("a long-transaction holds back vacuum in the whole database".to_owned());
+                }
+                self.judge(findings, request);
+            } else {
+                add_what_we_know_of_own_server(findings);
+            }
+            self.note_unused_settings(findings, request);
+        }
+        let proofs: Vec<Proof> = all.iter().map(|findings| findings.proof).collect();
+        self.note_durability(&proofs, request);
+        self.lists_leftovers = all.iter().all(|findings| findings.leftovers.is_some());
+        self.note_dropping_policies(&all, request);
+    }
+
+    /// Turns one server's findings into a refusal, unless there is one already, and into warnings.
+    fn judge(&mut self, findings: &Findings, request: &SubjectRequest) {
+        let allows_harm = Deployment::allows_harm(request);
+        if self.refusal.is_none() {
+            self.refusal = refusal(findings, allows_harm);
+        }
+        for caution in &findings.cautions {
+            self.warn(WarningCode::ServerCaution, request, caution);
+        }
+        if allows_harm {
+            for hazard in &findings.hazards {
+                self.warn(WarningCode::ServerCaution, request, hazard);
+            }
+        }
+        if let Some(names) = leftovers(findings) {
+            let text = format!(
+                "a run that was killed, or is still under way, left {names} on the server; delete them if no run uses them"
+            );
+            self.warn(WarningCode::Leftovers, request, &text);
+        }
+    }
+
+    /// Notes the settings that have no effect on this server, and warns of those that the user has set.
+    fn note_unused_settings(&mut self, findings: &Findings, request: &SubjectRequest) {
+        for &name in &findings.unused {
+            self.unused.push(name.to_owned());
+            if request.overrides.contains_key(name) {
+                self.warn(
+                    WarningCode::ServerCaution,
+                    request,
+                    &format!("the setting `{name}` has no effect here"),
+                );
+            }
+        }
+    }
+
+    /// Notes the policies by which the servers drop messages: those that they report, and those in the user's settings.
+    fn note_dropping_policies(&mut self, all: &[Findings], request: &SubjectRequest) {
+        let mut policies = Vec::new();
+        for findings in all {
+            policies.extend(findings.dropping_policies.iter().flatten().cloned());
+        }
+        for part in request.parts() {
+            if let Ok(Some(settings)) = part.request.server_settings() {
+                policies.extend(settings.dropping_silently());
+            }
+        }
+        policies.dedup();
+        if !policies.is_empty() {
+            self.settings.insert(POLICIES.to_owned(), policies.join("; ").into());
+        } else if all.iter().any(|findings| findings.dropping_policies.is_none()) {
+            self.settings.insert(POLICIES.to_owned(), UNKNOWN.into());
+        }
+    }
+
+    /// Notes what an acknowledgement survives, from one proof for each server. A composite is as durable as its weakest part.
     fn note_durability(&mut self, proofs: &[Proof], request: &SubjectRequest) {
         let Some(replication) = proofs.iter().map(|proof| proof.replication).min() else { return };
         let (waits_for_replica, replicas) = match replication {
@@ -236,6 +304,7 @@ impl Admission {
         }
     }
 
+    /// Adds a warning about the subject, once.
     pub(crate) fn warn(&mut self, code: WarningCode, request: &SubjectRequest, text: &str) {
         let warning = warning(code, &request.name, text);
         if !self.warnings.contains(&warning) {

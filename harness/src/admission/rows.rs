@@ -13,7 +13,7 @@ use super::PROBE;
 /// How long a server may take to answer at all.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Each row is a topic and its text.
+/// Connects to a running server, and describes it in rows of a topic and its text.
 pub(crate) async fn of_server(server: Server, external: &External) -> anyhow::Result<Vec<(String, String)>> {
     let options = StartOptions {
         external: Some(external.clone()),
@@ -22,16 +22,8 @@ pub(crate) async fn of_server(server: Server, external: &External) -> anyhow::Re
     };
     let version = start(server, options).await?.version().to_owned();
     let mut rows = Vec::new();
-    let spec = QueueSpec { durability: Durability::ProcessCrash, ..QueueSpec::new(PROBE, &external.address) };
-    if let Some(fresh) = QueueConfig::fresh(server.name(), &spec) {
-        let (mut config, name) = (json!(fresh), server.name());
-        guest::complete(
-            name,
-            &mut config[name],
-            Choices { named: &[], is_given: true, delays: false, groups: 1 },
-        );
-        QueueConfig::admit(name, &mut config[name], &external.credentials);
-        let findings = super::examine(&serde_json::from_value(config)?).await.map_err(anyhow::Error::msg)?;
+    if let Some(queue) = default_queue(server, external)? {
+        let findings = super::examine(&queue).await.map_err(anyhow::Error::msg)?;
         rows.extend(findings.iter().flat_map(rows_of));
     }
     if let Some(findings) = super::store::examine_server(server, external).await {
@@ -43,10 +35,27 @@ pub(crate) async fn of_server(server: Server, external: &External) -> anyhow::Re
     Ok(rows.into_iter().map(|(topic, text)| (topic.to_owned(), text)).collect())
 }
 
+/// The queue that a run without any settings would use on this server; `None` if the server has no queues.
+fn default_queue(server: Server, external: &External) -> anyhow::Result<Option<QueueConfig>> {
+    let name = server.name();
+    let spec = QueueSpec { durability: Durability::ProcessCrash, ..QueueSpec::new(PROBE, &external.address) };
+    let Some(fresh) = QueueConfig::fresh(name, &spec) else { return Ok(None) };
+    let mut config = json!(fresh);
+    guest::complete(
+        name,
+        &mut config[name],
+        Choices { named: &[], is_given: true, delays: false, groups: 1 },
+    );
+    QueueConfig::admit(name, &mut config[name], &external.credentials);
+    Ok(Some(serde_json::from_value(config)?))
+}
+
 fn rows_of(findings: &Findings) -> Vec<(&'static str, String)> {
     let mut rows = findings.facts.clone();
     rows.dedup();
-    if let Value::String(class) = json!(findings.proof.asked.and(findings.proof.class())) {
+    if findings.proof.asked.is_some()
+        && let Value::String(class) = json!(findings.proof.class())
+    {
         rows.push(("durability", class));
         if findings.proof.flushing == Flushing::Unread {
             rows.push((
@@ -55,9 +64,17 @@ fn rows_of(findings: &Findings) -> Vec<(&'static str, String)> {
             ));
         }
     }
-    rows.extend(findings.dropping_policies.iter().flatten().map(|policy| ("drops", policy.clone())));
-    rows.extend(super::leftovers(findings).map(|names| ("leftovers", names)));
-    rows.extend(findings.cautions.iter().map(|text| ("caution", text.clone())));
-    rows.extend(super::refusal(findings, false).map(|reason| ("refused", reason)));
+    for policy in findings.dropping_policies.iter().flatten() {
+        rows.push(("drops", policy.clone()));
+    }
+    if let Some(names) = super::leftovers(findings) {
+        rows.push(("leftovers", names));
+    }
+    for caution in &findings.cautions {
+        rows.push(("caution", caution.clone()));
+    }
+    if let Some(reason) = super::refusal(findings, false) {
+        rows.push(("refused", reason));
+    }
     rows
 }

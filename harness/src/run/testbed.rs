@@ -72,8 +72,14 @@ pub(crate) enum Skip {
     Refused(String),
 }
 
-fn is_same(a: &SubjectRequest, b: &SubjectRequest) -> bool {
+/// Whether both are the same subject on the same servers. A sweep can give a subject other servers at each point.
+fn is_same_deployment(a: &SubjectRequest, b: &SubjectRequest) -> bool {
     a.name == b.name && a.deployments() == b.deployments()
+}
+
+/// Whether a server that runs as a process of this machine has ended.
+fn has_ended(server: &Running) -> bool {
+    server.provisioner() == Provisioner::Native && server.pids().is_empty()
 }
 
 impl Testbed {
@@ -86,7 +92,6 @@ impl Testbed {
         ui: &Ui,
         stop: &CancellationToken,
     ) -> Self {
-        let (ui, stop) = (ui.clone(), stop.clone());
         Self {
             servers,
             machines,
@@ -94,8 +99,8 @@ impl Testbed {
             has_one_benchmark: false,
             isolation,
             user_code,
-            ui,
-            stop,
+            ui: ui.clone(),
+            stop: stop.clone(),
             seed,
             started: Vec::new(),
             warm: Vec::new(),
@@ -107,34 +112,33 @@ impl Testbed {
     /// subject gets `~2`, and so on.
     fn file_stem(&self, request: &SubjectRequest) -> String {
         let plain = request.plain_name();
-        let earlier = self.started.iter().take_while(|other| other.name != request.name);
-        let alike: BTreeSet<&str> =
-            earlier.filter(|other| other.plain_name() == plain).map(|other| other.name.as_str()).collect();
-        if alike.is_empty() { plain } else { format!("{plain}~{}", alike.len() + 1) }
+        let earlier_namesakes: BTreeSet<&str> = self
+            .started
+            .iter()
+            .take_while(|other| other.name != request.name)
+            .filter(|other| other.plain_name() == plain)
+            .map(|other| other.name.as_str())
+            .collect();
+        if earlier_namesakes.is_empty() { plain } else { format!("{plain}~{}", earlier_namesakes.len() + 1) }
     }
 
-    /// Starts and examines the servers of a benchmark. Returns the subject as the record describes it, and what the reader
-    /// should know about it.
+    /// Starts the servers of a benchmark, and checks that they may get its load. Returns the subject's record without
+    /// trials, or why it is skipped, and in both cases the warnings about it. An error ends the whole run.
     pub(crate) async fn admit(
         &mut self,
         benchmark: &Benchmark,
     ) -> anyhow::Result<(Result<Subject, Skip>, Vec<Warning>)> {
         let Benchmark { request, profile, .. } = benchmark;
+        // Load machines bring their own servers, and report on them.
         let started = match &self.machines {
             Some(machines) => machines.probe(request, profile).await?.map(Some),
             None => self.servers.start_for(request).await.map(|()| None),
         };
         let probed = match started {
             Ok(probed) => probed,
-            Err(reason) if self.servers.refused_settings(request) => {
-                return Ok((Err(Skip::Refused(reason)), Vec::new()));
-            }
-            Err(reason) => {
-                let servers = self.servers.absent(request).collect();
-                return Ok((Err(Skip::Absent { servers, reason }), Vec::new()));
-            }
+            Err(reason) => return Ok((Err(self.skip_after_failed_start(request, reason)), Vec::new())),
         };
-        if !self.started.iter().any(|known| is_same(known, request)) {
+        if !self.started.iter().any(|known| is_same_deployment(known, request)) {
             self.started.push(request.clone());
         }
         if let Err(skip) = self.servers.obtain_upgrades(benchmark).await {
@@ -144,6 +148,7 @@ impl Testbed {
             Ok(deployment) => deployment,
             Err(reason) => return Ok((Err(Skip::Refused(reason)), Vec::new())),
         };
+
         // Wrong settings are found before the first trial.
         let config = configure_at(request, profile, &self.servers.endpoints(request), admission::PROBE)?.json;
         let (admission, usage_lock) = match &probed {
@@ -151,27 +156,22 @@ impl Testbed {
             None => external::examine(self, benchmark, &config).await,
         };
         self.usage_locks.extend(usage_lock);
-        let mut warnings = admission.warnings.clone();
-        // Beside another service, or after a point of a sweep, the run still has something to report.
-        if let Some(reason) =
-            admission.refusal.clone().filter(|_| admission.is_misnamed && self.has_one_benchmark)
+        // A wrong name ends the run, unless another service or point of a sweep leaves something to report.
+        if admission.is_misnamed
+            && self.has_one_benchmark
+            && let Some(reason) = admission.refusal
         {
             return Err(admission::Misnamed(reason).into());
         }
-        warnings.iter().for_each(|warning| self.ui.say(&warning.text));
+        let mut warnings = admission.warnings.clone();
+        for warning in &warnings {
+            self.ui.say(&warning.text);
+        }
         if let Some(reason) = admission.refusal {
             return Ok((Err(Skip::Refused(reason)), warnings));
         }
-        // The requested class, until a trial reports the client's promise.
-        let durability = match request.backend.is_embedded() {
-            true => Durability::Volatile,
-            false => crate::shard::recorded_durability(Deployment::of(request).durability),
-        };
-        let provisioner = self.servers.provisioner(request);
-        let mut subject = Subject::new(&request.name, request.backend.name(), provisioner, durability);
-        subject.version = self.servers.version(request);
-        subject.settings = visible_settings(&config);
-        subject.load_platform = self.whereabouts.as_ref().map(|here| here.platform.clone());
+
+        let mut subject = self.new_subject(request, &config);
         if let Some(probed) = probed {
             probed.describe(&mut subject);
         }
@@ -181,19 +181,43 @@ impl Testbed {
             subject.withdraw_flushing();
         }
         subject.deployment = deployment;
-        subject.setup = setup::of(&self.servers, benchmark, &config);
-        warnings.extend(conditions::of(&self.servers, benchmark));
+        subject.setup = setup::describe(&self.servers, benchmark, &config);
+        warnings.extend(conditions::benchmark_warnings(&self.servers, benchmark));
         warnings.extend(self.servers.upgrade_warnings(benchmark));
         Ok((Ok(subject), warnings))
     }
 
+    fn skip_after_failed_start(&self, request: &SubjectRequest, reason: String) -> Skip {
+        if self.servers.refused_settings(request) {
+            Skip::Refused(reason)
+        } else {
+            Skip::Absent { servers: self.servers.absent(request).collect(), reason }
+        }
+    }
+
+    /// Begins the record of a subject whose servers run, and whose client has the settings `config`.
+    fn new_subject(&self, request: &SubjectRequest, config: &serde_json::Value) -> Subject {
+        // This is the durability that was asked for. The first trial replaces it with what the client guarantees.
+        let durability = if request.backend.is_embedded() {
+            Durability::Volatile
+        } else {
+            crate::shard::recorded_durability(Deployment::of(request).durability)
+        };
+        let provisioner = self.servers.provisioner(request);
+        let mut subject = Subject::new(&request.name, request.backend.name(), provisioner, durability);
+        subject.version = self.servers.version(request);
+        subject.settings = visible_settings(config);
+        subject.load_platform = self.whereabouts.as_ref().map(|here| here.platform.clone());
+        subject
+    }
+
     /// Warms up a benchmark, unless another benchmark of its subject has warmed up the same servers.
     pub(crate) async fn warm_up(&mut self, benchmark: &Benchmark) -> Option<WarmUp> {
-        if self.warm.iter().any(|known| is_same(known, &benchmark.request)) {
+        if self.warm.iter().any(|known| is_same_deployment(known, &benchmark.request)) {
             return None;
         }
         self.warm.push(benchmark.request.clone());
-        warm_up::passes(self, benchmark, &self.started, "warm", &self.stop).await
+        warm_up::run_passes(self, benchmark, &self.started, "warm", &self.stop).await
     }
 
     /// Runs one trial on sound servers. It discards those that the trial may have ruined, so that the next trial does not
@@ -205,19 +229,21 @@ impl Testbed {
         bar: &TrialBar,
     ) -> TrialResult {
         let request = &benchmark.request;
-        if let Err(reason) = self.renew(benchmark, bar).await {
+        if let Err(reason) = self.ready_servers(benchmark, bar).await {
             return TrialResult::Failed(reason);
         }
         let limits = self.servers.watch_limits(request).with_counters().await;
-        let finished = Box::pin(trial_process::pass(self, benchmark, params, bar)).await;
+        let finished = Box::pin(trial_process::run_pass(self, benchmark, params, bar)).await;
         let finished = limits.explain(finished).await;
         let is_interrupted = self.stop.is_cancelled();
-        let is_full = self.servers.reserves.take_reached().is_some();
-        if is_full
-            || !finished.as_ref().is_ok_and(|finished| self.is_sound(request, params.profile, finished))
-        {
+        let filled_machine = self.servers.reserves.take_reached().is_some();
+        let keeps_servers = match &finished {
+            Ok(finished) => !filled_machine && self.left_servers_sound(request, params.profile, finished),
+            Err(_) => false,
+        };
+        if !keeps_servers {
             self.servers.discard(request).await;
-            self.warm.retain(|known| !is_same(known, request));
+            self.warm.retain(|known| !is_same_deployment(known, request));
         }
         match finished {
             Ok(finished) if is_interrupted => TrialResult::Interrupted(Box::new(finished)),
@@ -226,20 +252,21 @@ impl Testbed {
         }
     }
 
-    async fn renew(&mut self, benchmark: &Benchmark, bar: &TrialBar) -> Result<(), String> {
+    /// Readies the servers for a trial. In place of discarded ones it starts fresh ones, and warms them up.
+    async fn ready_servers(&mut self, benchmark: &Benchmark, bar: &TrialBar) -> Result<(), String> {
         if self.machines.is_some() {
             return Ok(());
         }
-        let is_absent = self.servers.absent(&benchmark.request).next().is_some();
-        if is_absent {
+        let lacks_server = self.servers.absent(&benchmark.request).next().is_some();
+        if lacks_server {
             bar.remark("starting fresh servers, so that no earlier trial affects this one");
             self.servers.forget_failures();
         }
         // Also if they run: another subject may have renewed a server that lacks what this one needs.
         self.servers.start_for(&benchmark.request).await?;
-        if is_absent {
+        if lacks_server {
             self.warm.push(benchmark.request.clone());
-            warm_up::passes(self, benchmark, &[], "warm", &self.stop).await;
+            warm_up::run_passes(self, benchmark, &[], "warm", &self.stop).await;
         }
         self.make_room(&benchmark.request, bar).await
     }
@@ -256,12 +283,14 @@ impl Testbed {
             self.servers.discard(started).await;
         }
         self.servers.start_for(request).await?;
-        self.servers
-            .shortage(request)
-            .map_or(Ok(()), |shortage| Err(format!("it got no load, because {shortage}")))
+        match self.servers.shortage(request) {
+            Some(shortage) => Err(format!("it got no load, because {shortage}")),
+            None => Ok(()),
+        }
     }
 
-    fn is_sound(&self, request: &SubjectRequest, profile: &Profile, finished: &Finished) -> bool {
+    /// Whether the next trial may use the servers that this one has used.
+    fn left_servers_sound(&self, request: &SubjectRequest, profile: &Profile, finished: &Finished) -> bool {
         // Damage to files can stay hidden until a later trial.
         let damages_files = profile.timeline().into_iter().any(|fault| {
             fault.cuts_power() || fault.is(FaultKind::FullDisk) || fault.is(FaultKind::FailingDisk)
@@ -271,8 +300,6 @@ impl Testbed {
             && trial.delivery.verdict != DeliveryVerdict::Violated
             && !matches!(trial.doubt, Some(Doubt::Unreadable(_)))
             && !trial.lost_server_or_queue();
-        let has_ended =
-            |server: &Running| server.provisioner() == Provisioner::Native && server.pids().is_empty();
         let lost_member = self.servers.breakable(request).iter().flat_map(|set| set.members()).any(has_ended);
         // Each trial begins on the old release, with data that no other has touched.
         let was_upgraded = !trial.upgrades.is_empty();

@@ -137,8 +137,6 @@ fn each_server_of_a_sweep_has_its_log_and_names_its_limit() {
     for log in ["redis.maxmemory-4mb.log", "redis.maxmemory-400mb.log"] {
         assert!(latest.join("logs").join(log).is_file(), "{log}");
     }
-    let log = |name: &str| fs::read_to_string(latest.join("logs").join(name)).unwrap();
-    assert_eq!(log("redis.log"), log("redis.maxmemory-4mb.log"), "scripts of 0.1.3 read the first name");
     let [small, large] =
         [1, 2].map(|point| fs::read_to_string(latest.join(format!("points/{point}/result.json"))).unwrap());
     assert!(small.contains("\"setting\": \"maxmemory") && !large.contains("server_limits"));

@@ -43,16 +43,7 @@ const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Serves the runner on standard input and output, until it is gone or `stop` is cancelled.
 pub(crate) async fn serve(is_in_pod: bool, stop: CancellationToken) -> anyhow::Result<()> {
-    let mut _deletion = None;
-    if is_in_pod {
-        let (mut pod, stop) = (pod::join().await?, stop.clone());
-        _deletion = Some(AbortOnDropHandle::new(tokio::spawn(async move {
-            let _ = pod.read_u8().await;
-            stop.cancel();
-            // The pod lives as long as this connection.
-            std::future::pending::<()>().await;
-        })));
-    }
+    let _pod = if is_in_pod { Some(stay_in_pod(stop.clone()).await?) } else { None };
     CommandFolder::remove_old();
     let mut folder = tempfile::Builder::new();
     folder.prefix(NAME_PREFIX).permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
@@ -68,6 +59,17 @@ pub(crate) async fn serve(is_in_pod: bool, stop: CancellationToken) -> anyhow::R
     agent.serve().await
 }
 
+/// Keeps the pod alive until the handle is dropped, and cancels `stop` when the pod is being deleted.
+async fn stay_in_pod(stop: CancellationToken) -> anyhow::Result<AbortOnDropHandle<()>> {
+    let mut connection = pod::join().await?;
+    Ok(AbortOnDropHandle::new(tokio::spawn(async move {
+        let _ = connection.read_u8().await;
+        stop.cancel();
+        // The pod lives as long as this connection.
+        std::future::pending::<()>().await;
+    })))
+}
+
 struct Agent {
     /// The profile's files, and the last shard's results.
     folder: TempDir,
@@ -80,11 +82,16 @@ struct Agent {
 }
 
 impl Agent {
+    /// Answers one request after another. Once it follows a whole command, it does nothing else.
     async fn serve(&mut self) -> anyhow::Result<()> {
         loop {
-            let next = self.stop.run_until_cancelled(timeout(IDLE_LIMIT, self.runner.requests.recv())).await;
-            let next = next.context(self.stop_reason)?.ok().context("the runner has gone silent")?;
-            let Some((request, body)) = next.transpose()? else { return Ok(()) };
+            let next = timeout(IDLE_LIMIT, self.runner.requests.recv());
+            let (request, body) = match self.stop.run_until_cancelled(next).await {
+                None => bail!(self.stop_reason),
+                Some(Err(_elapsed)) => bail!("the runner has gone silent"),
+                Some(Ok(None)) => return Ok(()),
+                Some(Ok(Some(frame))) => frame?,
+            };
             let reply = match request {
                 Request::Describe => Ok(Reply::Environment(Box::new(environment::of_machine()))),
                 Request::Examine(at) => Box::pin(subjects::examine(&at)).await.map(Reply::Examined),
@@ -93,7 +100,7 @@ impl Agent {
                     self.subjects.probe(&target, &profile).await.map(Box::new).map(Reply::Probed)
                 }
                 Request::Chunk { path, offset } => {
-                    self.store(&path, offset, &body)?;
+                    self.store_chunk(&path, offset, &body)?;
                     continue;
                 }
                 Request::Launch(command) => {
@@ -103,17 +110,20 @@ impl Agent {
                     folder.launch(&command, self.is_in_pod).inspect_err(|_| folder.remove())?;
                     return self.follow(&folder, false).await;
                 }
-                Request::Follow { name, is_guest } => match CommandFolder::named(&name)? {
-                    folder if folder.exists() => return self.follow(&folder, is_guest).await,
-                    _ => Err(anyhow::anyhow!(
+                Request::Follow { name, is_guest } => {
+                    let folder = CommandFolder::named(&name)?;
+                    if folder.exists() {
+                        return self.follow(&folder, is_guest).await;
+                    }
+                    Err(anyhow::anyhow!(
                         "it has no run {name}. Check the name and the machine; a run goes when it is fetched, or a day after its end"
-                    )),
-                },
+                    ))
+                }
                 Request::Discard { target, profile, trial_id } => {
                     self.subjects.discard(&target, &profile, trial_id).await.map(|()| Reply::Done)
                 }
                 Request::Flush => Ok(Reply::Done),
-                Request::Start(start) => Box::pin(self.trial(*start)).await,
+                Request::Start(start) => Box::pin(self.run_shard(*start)).await,
                 Request::Fetch { name } => self.send_file(&self.results.join(name), &|| Ok(())),
                 Request::Look { .. } | Request::StopCommand { .. } | Request::Remove => {
                     Err(anyhow::anyhow!("it follows no command"))
@@ -131,13 +141,15 @@ impl Agent {
         CommandFolder(self.folder.path().to_owned()).files(PathBuf::new())
     }
 
+    /// Points the profile's paths, which are the runner's, at the copies on this machine.
     fn use_copies(&self, profile: &mut Profile) {
         for path in profile.input_files_mut() {
             *path = self.files().copy_of(path);
         }
     }
 
-    fn store(&self, of_runner: &Path, offset: u64, chunk: &[u8]) -> anyhow::Result<()> {
+    /// Writes a part of the copy of one of the runner's files.
+    fn store_chunk(&self, of_runner: &Path, offset: u64, chunk: &[u8]) -> anyhow::Result<()> {
         let path = self.files().copy_of(of_runner);
         let stored = fs::create_dir_all(path.parent().unwrap_or(&path))
             .and_then(|()| File::options().create(true).write(true).truncate(false).open(&path))
@@ -145,25 +157,28 @@ impl Agent {
         stored.with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// Calls `between` after each chunk, since a large file may take minutes.
-    fn send_file(&self, path: &Path, between: &dyn Fn() -> anyhow::Result<()>) -> anyhow::Result<Reply> {
-        let unreadable = || format!("cannot read {}", path.display());
+    /// Sends a file in chunks, and returns the reply that ends it. It calls `after_chunk` after each, since a large file
+    /// may take minutes.
+    fn send_file(&self, path: &Path, after_chunk: &dyn Fn() -> anyhow::Result<()>) -> anyhow::Result<Reply> {
         let file = match File::open(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Reply::Absent),
-            file => file.with_context(unreadable)?,
+            opened => opened.with_context(|| format!("cannot read {}", path.display()))?,
         };
         loop {
             let mut chunk = Vec::new();
-            if (&file).take(CHUNK_BYTES).read_to_end(&mut chunk).with_context(unreadable)? == 0 {
+            let read = (&file).take(CHUNK_BYTES).read_to_end(&mut chunk);
+            read.with_context(|| format!("cannot read {}", path.display()))?;
+            if chunk.is_empty() {
                 return Ok(Reply::Done);
             }
             self.runner.send(Reply::Chunk, chunk)?;
-            between()?;
+            after_chunk()?;
         }
     }
 
     /// Runs one shard. However it ends, the shard gets the time to remove what it created.
-    async fn trial(&mut self, Start { spec, shard, target, offsets_ns }: Start) -> anyhow::Result<Reply> {
+    async fn run_shard(&mut self, start: Start) -> anyhow::Result<Reply> {
+        let Start { spec, shard, target, offsets_ns } = start;
         let mut spec: ShardSpec = serde_json::from_value(spec)?;
         self.use_copies(&mut spec.profile);
         spec.profile.fix_pacing_slack();
@@ -177,8 +192,12 @@ impl Agent {
         process.send(&Input::Clocks { offsets_ns }).await;
         self.results = process.out().to_owned();
 
-        let (mut cpu, mut sample) = (CpuWatch::new(process.pid()), interval(Sampler::INTERVAL));
-        let (mut deadline, mut failure) = (Instant::now() + SILENCE_LIMIT, None);
+        // Passes the runner's orders to the shard and the shard's events back, until the shard ends. After a failure the
+        // shard is told to stop, and the deadline is then for its end.
+        let mut cpu = CpuWatch::new(process.pid());
+        let mut sample_tick = interval(Sampler::INTERVAL);
+        let mut deadline = Instant::now() + SILENCE_LIMIT;
+        let mut failure = None;
         loop {
             let problem = tokio::select! {
                 biased;
@@ -188,12 +207,14 @@ impl Agent {
                 }
                 request = self.runner.requests.recv(), if failure.is_none() => {
                     deadline = Instant::now() + SILENCE_LIMIT;
-                    match &request {
-                        Some(Ok((Request::Input(input), _))) => process.send(input).await,
-                        Some(Ok((Request::Stop, _))) => process.terminate(),
-                        _ => {}
+                    match request {
+                        Some(Ok((request, _))) => {
+                            pass_to_shard(request, &mut process).await;
+                            None
+                        }
+                        Some(Err(error)) => Some(error.to_string()),
+                        None => Some("the runner is gone".to_owned()),
                     }
-                    request.map_or(Some("the runner is gone".to_owned()), |it| it.err().map(|it| it.to_string()))
                 }
                 () = sleep_until(deadline) => match &failure {
                     None => Some(format!("it heard nothing from the runner for {SILENCE_LIMIT:?} and stopped its load")),
@@ -202,22 +223,35 @@ impl Agent {
                 event = events.recv() => {
                     let Some((_, Some(update))) = event else { break };
                     cpu.observe(&update.event);
-                    (!self.runner.try_send(Reply::Event(update))).then(|| "the runner reads no events".to_owned())
+                    let is_sent = self.runner.try_send(Reply::Event(update));
+                    if is_sent { None } else { Some("the runner reads no events".to_owned()) }
                 }
-                _ = sample.tick() => {
+                _ = sample_tick.tick() => {
                     cpu.sample();
                     None
                 }
             };
             if failure.is_none() && problem.is_some() {
-                (deadline, failure) = (Instant::now() + STOP_LIMIT, problem);
+                failure = problem;
+                deadline = Instant::now() + STOP_LIMIT;
                 process.terminate();
             }
         }
-        let (cpu, ended) = (cpu.finish(spec.profile.window_ns()), process.wait().await);
-        match failure {
-            Some(failure) => bail!(failure),
-            None => ended.map(|()| Reply::Ended(cpu)),
+        let cpu_use = cpu.finish(spec.profile.window_ns());
+        let ended = process.wait().await;
+        if let Some(failure) = failure {
+            bail!(failure);
         }
+        ended?;
+        Ok(Reply::Ended(cpu_use))
+    }
+}
+
+/// Any other request only shows that the runner is still there.
+async fn pass_to_shard(request: Request, process: &mut ShardProcess) {
+    match request {
+        Request::Input(input) => process.send(&input).await,
+        Request::Stop => process.terminate(),
+        _ => {}
     }
 }

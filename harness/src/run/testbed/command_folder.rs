@@ -17,6 +17,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use queuebench_reports::folder::RunFolder;
@@ -44,26 +45,35 @@ impl CommandFolder {
 
     /// Tidies up after this user's commands that did not end by themselves. Their runs stay for a day too.
     pub(super) fn remove_old() {
-        let names =
-            fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten().map(|entry| entry.file_name());
-        for folder in names.filter_map(|name| Self::named(name.to_str()?).ok()) {
-            let Ok(found) = fs::symlink_metadata(&folder.0) else { continue };
-            let is_ours = found.is_dir() && found.uid() == rustix::process::geteuid().as_raw();
-            if is_ours && folder.exists() && folder.has_no_process().unwrap_or(false) {
-                let lease = fs::metadata(folder.0.join("lease")).and_then(|lease| lease.modified());
-                let last_change = lease
-                    .into_iter()
-                    .chain(fs::metadata(folder.0.join("ending")).and_then(|it| it.modified()))
-                    .max();
-                if last_change.and_then(|time| time.elapsed().ok()) > Some(KEEPING) {
-                    folder.remove()
-                } else {
-                    folder.forget_files()
-                }
+        let Ok(entries) = fs::read_dir(std::env::temp_dir()) else { return };
+        for entry in entries.flatten() {
+            let name = entry.file_name();
+            let Some(Ok(folder)) = name.to_str().map(Self::named) else { continue };
+            if !folder.is_abandoned() {
+                continue;
+            }
+            if folder.time_unchanged().is_some_and(|time| time > KEEPING) {
+                folder.remove();
+            } else {
+                folder.forget_files();
             }
         }
     }
 
+    /// Whether this is the folder of one of this user's commands, whose process has ended.
+    fn is_abandoned(&self) -> bool {
+        let Ok(found) = fs::symlink_metadata(&self.0) else { return false };
+        let is_ours = found.is_dir() && found.uid() == rustix::process::geteuid().as_raw();
+        is_ours && self.exists() && self.has_no_process().unwrap_or(false)
+    }
+
+    /// The time since an agent renewed the lease or the command ended, whichever came later.
+    fn time_unchanged(&self) -> Option<Duration> {
+        let changes = ["lease", "ending"].map(|name| fs::metadata(self.0.join(name))?.modified());
+        changes.into_iter().flatten().max()?.elapsed().ok()
+    }
+
+    /// The command holds a lock on the file `command` for as long as it lives.
     fn has_no_process(&self) -> io::Result<bool> {
         Ok(File::open(self.0.join("command"))?.try_lock_shared().is_ok())
     }
@@ -88,13 +98,16 @@ impl CommandFolder {
         let said = File::create(self.0.join("said"))?;
         let program = crate::program::path().context("cannot find the current executable")?;
         let mut process = std::process::Command::new(program);
-        process.arg("command").arg(&self.0).args(is_in_pod.then_some("--in-pod")).envs(files.variables());
+        process.arg("command").arg(&self.0).envs(files.variables());
+        if is_in_pod {
+            process.arg("--in-pod");
+        }
         process.stdin(input).stdout(said.try_clone()?).stderr(said).process_group(0);
         // Tokio reaps it, should it end before this agent.
         tokio::process::Command::from(process).spawn().map(drop).context("cannot start the command")
     }
 
-    /// The command's words may have a password.
+    /// Empties the file of the command, whose words may have a password.
     pub(crate) fn forget_command(&self) -> io::Result<()> {
         File::create(self.0.join("command")).map(drop)
     }
@@ -117,9 +130,12 @@ impl CommandFolder {
         fs::read_to_string(self.0.join(name)).ok()?.parse().ok()
     }
 
-    /// The first reason stays.
+    /// Tells the command to stop. If it was told before, the first reason stays.
     pub(crate) fn ask_to_stop(&self, reason: &str) -> anyhow::Result<()> {
-        self.why_to_stop().map_or_else(|| self.write("stop", reason.as_bytes()), |_| Ok(()))
+        if self.why_to_stop().is_some() {
+            return Ok(());
+        }
+        self.write("stop", reason.as_bytes())
     }
 
     pub(crate) fn why_to_stop(&self) -> Option<String> {
@@ -145,34 +161,51 @@ impl CommandFolder {
 
     /// What the runner must know, which has seen `heard` bytes of the output.
     pub(super) fn state(&self, heard: u64) -> anyhow::Result<State> {
-        // In this order, all that the command wrote before it ended is seen.
-        let has_died = self.has_no_process()?;
-        let ending = match fs::read(self.0.join("ending")) {
-            Ok(text) => Some(serde_json::from_slice(&text)?),
-            Err(_) => has_died.then(|| Ending::Failed {
-                message: "its process was killed, perhaps for lack of memory".to_owned(),
-                is_usage: false,
-            }),
-        };
-        let (mut file, mut said) = (File::open(self.0.join("said"))?, Vec::new());
+        // The ending is read first. If there is one, the output and the files that are read after it are complete.
+        let ending = self.ending()?;
+        let has_ended = ending.is_some();
+
+        let mut file = File::open(self.0.join("said"))?;
         file.seek(SeekFrom::Start(heard))?;
+        let mut said = Vec::new();
         let has_more = file.take(SAID_BYTES_MAX).read_to_end(&mut said)? as u64 == SAID_BYTES_MAX;
-        if ending.is_none() || has_more {
-            let whole_lines = said.iter().rposition(|byte| *byte == b'\n').map(|last| last + 1);
-            said.truncate(whole_lines.unwrap_or(if has_more { said.len() } else { 0 }));
+        // An unfinished line waits for the next look, unless it fills a look by itself.
+        if !has_ended || has_more {
+            match said.iter().rposition(|byte| *byte == b'\n') {
+                Some(last_line_end) => said.truncate(last_line_end + 1),
+                None if has_more => {}
+                None => said.clear(),
+            }
         }
-        let run = match self.run().map(|run| list(&run, ending.is_some())).transpose() {
+
+        let run = match self.run().map(|run| list_files(&run, has_ended)).transpose() {
+            Ok(listing) => listing,
             // The run has renamed a file or a folder meanwhile.
-            Err(_) if ending.is_none() => None,
-            run => run?,
+            Err(_) if !has_ended => None,
+            Err(error) => return Err(error.into()),
         };
         Ok(State {
             heard: heard + said.len() as u64,
             said: String::from_utf8_lossy(&said).into_owned(),
             run,
             metrics: fs::read_to_string(self.0.join("metrics")).ok(),
-            ending: ending.filter(|_| !has_more),
+            // The runner stops looking once it has the ending, so that comes with the last of the output.
+            ending: if has_more { None } else { ending },
         })
+    }
+
+    /// How the command has ended; `None` while it runs.
+    fn ending(&self) -> anyhow::Result<Option<Ending>> {
+        // In this order, a command that ends between the two steps does not pass for killed.
+        let has_died = self.has_no_process()?;
+        match fs::read(self.0.join("ending")) {
+            Ok(text) => Ok(Some(serde_json::from_slice(&text)?)),
+            Err(_) if has_died => Ok(Some(Ending::Failed {
+                message: "its process was killed, perhaps for lack of memory".to_owned(),
+                is_usage: false,
+            })),
+            Err(_) => Ok(None),
+        }
     }
 
     /// `None` until the run has its first record.
@@ -182,26 +215,27 @@ impl CommandFolder {
 
     /// A reader sees the old content or the new.
     fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
-        let (path, temporary) = (self.0.join(name), self.0.join(format!("{name}.{}", std::process::id())));
-        let written = fs::write(&temporary, content).and_then(|()| fs::rename(&temporary, &path));
-        written.with_context(|| format!("cannot write {}", path.display()))
+        crate::whole_file::write(&self.0.join(name), content)
     }
 }
 
-fn list(run: &RunFolder, has_ended: bool) -> io::Result<Listing> {
+/// The size and age of each file of a run that the runner should have by now.
+fn list_files(run: &RunFolder, has_ended: bool) -> io::Result<Listing> {
     let mut files = BTreeMap::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(run.path().join(&folder))? {
             let entry = entry?;
-            let (name, found) = (folder.join(entry.file_name()), entry.metadata()?);
-            if found.is_dir() && (has_ended || !FETCHED_LAST.iter().any(|last| name.ends_with(last))) {
-                folders.push(name);
+            let name = folder.join(entry.file_name());
+            let found = entry.metadata()?;
+            if found.is_dir() {
+                let is_fetched_last = FETCHED_LAST.iter().any(|last| name.ends_with(last));
+                if has_ended || !is_fetched_last {
+                    folders.push(name);
+                }
             } else if found.is_file() && !is_being_written(&name) {
-                files.insert(
-                    name.display().to_string(),
-                    Version { bytes: found.len(), modified: found.modified()? },
-                );
+                let version = Version { bytes: found.len(), modified: found.modified()? };
+                files.insert(name.display().to_string(), version);
             }
         }
     }

@@ -5,7 +5,8 @@ use crate::run::experiment::secrets;
 use crate::subject::{Deployment, SubjectRequest};
 use crate::ui::Ui;
 
-/// Fails for a setting that is not in effect.
+/// Asks a subject's servers which values the user's settings have there, and returns that for the record, without
+/// secrets. The keys of a composite's children begin with the child's name. Fails for a setting that is not in effect.
 pub(crate) async fn read_back(
     servers: &Servers,
     request: &SubjectRequest,
@@ -26,7 +27,7 @@ pub(crate) async fn read_back(
         let applied = settings.read_back(first).await?;
         deployment.applied = applied.values;
         deployment.left_out = settings.left_out();
-        // The run began by listing the others.
+        // The run began by listing the other settings that are left out.
         if let Some(dropped) = applied.dropped {
             ui.say(&format!("{} leaves out {dropped}", request.name));
             deployment.left_out.push(dropped);
@@ -37,10 +38,15 @@ pub(crate) async fn read_back(
     }
     for child in request.children() {
         let of_child = Box::pin(read_back(servers, &child, ui)).await?;
-        let named = |(key, value): (String, String)| (format!("{}.{key}", child.name), value);
-        deployment.server_settings.extend(of_child.server_settings.into_iter().map(named));
-        deployment.applied.extend(of_child.applied.into_iter().map(named));
-        deployment.left_out.extend(of_child.left_out.iter().map(|line| format!("{}: {line}", child.name)));
+        for (key, value) in of_child.server_settings {
+            deployment.server_settings.insert(format!("{}.{key}", child.name), value);
+        }
+        for (key, value) in of_child.applied {
+            deployment.applied.insert(format!("{}.{key}", child.name), value);
+        }
+        for line in of_child.left_out {
+            deployment.left_out.push(format!("{}: {line}", child.name));
+        }
     }
     Ok(deployment)
 }

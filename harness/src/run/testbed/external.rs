@@ -16,7 +16,8 @@ use super::benchmark::Benchmark;
 use crate::admission::{self, Admission};
 use crate::profile::Profile;
 use crate::shard::ShardSpec;
-use crate::subject::SubjectRequest;
+use crate::store;
+use crate::subject::{ClientSettings, SubjectRequest};
 use crate::trial::subscription;
 
 /// How long removing one queue of a failed trial may take.
@@ -28,36 +29,41 @@ pub(super) fn given_servers(testbed: &Testbed, request: &SubjectRequest) -> Vec<
     servers.iter().filter_map(|server| server.external_access()).map(External::shown).collect()
 }
 
-/// Examines the subject's servers from this machine.
+/// Asks the subject's servers from this machine whether they can take the load. For an external server that cannot list
+/// its queues, it also returns a lock, by which a later run learns if this one was killed.
 pub(super) async fn examine(
     testbed: &Testbed,
-    Benchmark { request, profile, output, .. }: &Benchmark,
+    benchmark: &Benchmark,
     config: &serde_json::Value,
 ) -> (Admission, Option<UsageLock>) {
-    let given = given_servers(testbed, request);
-    let admitting = Box::pin(admission::admit(config, request, profile, !given.is_empty()));
+    let Benchmark { request, profile, output, .. } = benchmark;
+    let addresses = given_servers(testbed, request);
+    let is_external = !addresses.is_empty();
+    let admitting = Box::pin(admission::admit(config, request, profile, is_external));
     let mut admission = testbed.stop.run_until_cancelled(admitting).await.unwrap_or_default();
-    if !given.is_empty() && !admission.lists_leftovers && request.backend.traits().may_leave_data {
-        let folder = StartOptions::default().cache_dir.join("visits");
-        let server = format!("{:016x}", xxh3_64(given.concat().as_bytes()));
-        for prefix in UsageLock::abandoned(&folder, &server) {
-            admission.warn(
-                WarningCode::Leftovers,
-                request,
-                &format!("a killed run may have left names that begin with {prefix} on the server"),
-            );
-        }
-        let prefix = format!("{RUN_PREFIX}{}-{}-", output.short_id, request.plain_name());
-        // A run works without a cache that it can write.
-        return (admission, UsageLock::begin(&folder, &server, &prefix).ok());
+    let needs_lock = is_external && !admission.lists_leftovers && request.backend.traits().may_leave_data;
+    if !needs_lock {
+        return (admission, None);
     }
-    (admission, None)
+
+    let folder = StartOptions::default().cache_dir.join("visits");
+    let server = format!("{:016x}", xxh3_64(addresses.concat().as_bytes()));
+    for prefix in UsageLock::take_abandoned(&folder, &server) {
+        let text = format!("a killed run may have left names that begin with {prefix} on the server");
+        admission.warn(WarningCode::Leftovers, request, &text);
+    }
+    let prefix = format!("{RUN_PREFIX}{}-{}-", output.short_id, request.plain_name());
+    // A run works without a cache that it can write.
+    (admission, UsageLock::begin(&folder, &server, &prefix).ok())
 }
 
-/// Removes the queues of a trial whose processes failed, and so may not have done it.
+/// Removes the queues of a trial whose processes failed, and so may not have done it. A server that the run started needs
+/// none of that, since it is discarded.
 pub(super) async fn clean_up(testbed: &Testbed, request: &SubjectRequest, spec: &ShardSpec, name: &str) {
+    if request.backend.server_kinds().is_empty() {
+        return;
+    }
     let removed = match &testbed.machines {
-        _ if request.backend.server_kinds().is_empty() => return,
         Some(machines) => machines.discard(request, spec, name).await,
         None if given_servers(testbed, request).is_empty() => return,
         None => discard_queues(&spec.config, &spec.profile, spec.trial_id, name).await,
@@ -74,15 +80,15 @@ pub(super) async fn discard_queues(
     trial_id: u64,
     name: &str,
 ) -> anyhow::Result<()> {
-    if let Ok(crate::subject::ClientSettings::Store { config: store, access }) =
-        crate::subject::ClientSettings::from_json(config)
-        && store.prefix == name
+    if let Ok(ClientSettings::Store { config: store_config, access }) = ClientSettings::from_json(config)
+        && store_config.prefix == name
     {
-        let target = crate::store::Target::new(store, access);
-        let removed = tokio::task::spawn_blocking(move || crate::store::remove_keys(&target));
+        let target = store::Target::new(store_config, access);
+        let removed = tokio::task::spawn_blocking(move || store::remove_keys(&target));
         return removed.await?.map_err(anyhow::Error::msg);
     }
-    let (Some(queue), workload) = (admission::queue_of(config), &profile.workload) else { return Ok(()) };
+    let Some(queue) = admission::queue_of(config) else { return Ok(()) };
+    let workload = &profile.workload;
     for topic in 0..profile.queues() {
         let mut queue = queue.clone();
         queue.among(topic);
@@ -103,6 +109,7 @@ pub(super) struct UsageLock {
 }
 
 impl UsageLock {
+    /// Writes and locks a note in `folder` that this run creates names with `prefix` on the server with this hash.
     fn begin(folder: &Path, server: &str, prefix: &str) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         let path = folder.join(format!("{server}.{prefix}"));
@@ -112,16 +119,24 @@ impl UsageLock {
         Ok(Self { path, _locked: file })
     }
 
-    /// The prefixes that killed runs used on this server. Each is returned once.
-    fn abandoned(folder: &Path, server: &str) -> Vec<String> {
-        let notes = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        let take = |path: PathBuf| {
-            // A note is empty until it is locked.
-            let prefix = fs::read_to_string(&path).ok().filter(|prefix| !prefix.is_empty())?;
-            File::open(&path).ok()?.try_lock().ok()?;
-            fs::remove_file(&path).ok().map(|()| prefix)
-        };
-        notes.filter(|path| path.file_stem().is_some_and(|stem| stem == server)).filter_map(take).collect()
+    /// Removes the notes that killed runs have left for this server, and returns their prefixes.
+    fn take_abandoned(folder: &Path, server: &str) -> Vec<String> {
+        let Ok(notes) = fs::read_dir(folder) else { return Vec::new() };
+        let mut prefixes = Vec::new();
+        for note in notes.flatten() {
+            let path = note.path();
+            if path.file_stem().is_none_or(|stem| stem != server) {
+                continue;
+            }
+            // A note is empty until its run has locked it.
+            let prefix = fs::read_to_string(&path).unwrap_or_default();
+            let is_abandoned =
+                !prefix.is_empty() && File::open(&path).is_ok_and(|file| file.try_lock().is_ok());
+            if is_abandoned && fs::remove_file(&path).is_ok() {
+                prefixes.push(prefix);
+            }
+        }
+        prefixes
     }
 }
 

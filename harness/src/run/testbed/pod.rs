@@ -23,22 +23,27 @@ const RECONNECT_LIMIT: Duration = Duration::from_secs(90);
 /// Ends when no agent has been there for a while. The first may take `start_timeout` longer.
 pub(crate) async fn hold(start_timeout: Duration, stop: &CancellationToken) -> anyhow::Result<()> {
     let listener = UnixListener::bind(SOCKET).with_context(|| format!("cannot create {SOCKET}"))?;
-    let until_gone = async |mut agent: UnixStream| {
-        if stop.run_until_cancelled(agent.read_u8()).await.is_none() {
-            let _ = agent.shutdown().await;
-            // The pod's grace period bounds this.
-            let _ = agent.read_u8().await;
-        }
-    };
     let mut agents = FuturesUnordered::new();
     let mut patience = start_timeout.saturating_add(RECONNECT_LIMIT);
     loop {
         let is_idle = agents.is_empty();
         tokio::select! {
-            agent = listener.accept() => agents.push(until_gone(agent?.0)),
+            accepted = listener.accept() => {
+                let (agent, _address) = accepted?;
+                agents.push(until_gone(agent, stop));
+            }
             Some(()) = agents.next() => patience = RECONNECT_LIMIT,
             _ = stop.run_until_cancelled(sleep(patience)), if is_idle => return Ok(()),
         }
+    }
+}
+
+/// Returns when an agent has closed its connection. After `stop`, it first tells the agent by ending the agent's input.
+async fn until_gone(mut agent: UnixStream, stop: &CancellationToken) {
+    if stop.run_until_cancelled(agent.read_u8()).await.is_none() {
+        let _ = agent.shutdown().await;
+        // The pod's grace period bounds this.
+        let _ = agent.read_u8().await;
     }
 }
 

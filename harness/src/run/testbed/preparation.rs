@@ -5,11 +5,13 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use queuebench_testcontainers::Server;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::benchmark::Benchmark;
 use super::{Testbed, external, warm_up};
+use crate::subject::SubjectRequest;
 
 /// How often the runner looks for a subject whose servers are built. With all servers cached, no poll takes place.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -28,37 +30,63 @@ pub(crate) async fn prepare(testbed: &mut Testbed, benchmarks: &[Benchmark], sta
     if !Box::pin(testbed.servers.obtain_releases(&subjects)).await {
         return;
     }
-    let (builds, stop) = (testbed.servers.builds(&subjects), testbed.stop.clone());
-    let (built, all_built) = (RefCell::new(Vec::new()), CancellationToken::new());
+
+    let builds = testbed.servers.builds(&subjects);
+    let stop = testbed.stop.clone();
+    let progress = BuildProgress::default();
     let building = async {
-        let builds = builds.into_iter().map(async |build| build.await.map(|it| built.borrow_mut().push(it)));
-        let results = stop.run_until_cancelled(join_all(builds)).await;
-        all_built.cancel();
-        results.into_iter().flatten().filter_map(Result::err)
+        let builds = builds.into_iter().map(async |build| {
+            let server = build.await?;
+            progress.built.borrow_mut().push(server);
+            Ok(())
+        });
+        let results = stop.run_until_cancelled(join_all(builds)).await.unwrap_or_default();
+        progress.has_ended.cancel();
+        results.into_iter().filter_map(Result::err)
     };
-    let loading = async {
-        let mut waiting: Vec<_> = benchmarks
-            .iter()
-            .filter(|it| starts_early && !it.request.backend.server_kinds().is_empty())
-            .collect();
-        while all_built.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
-            let is_built = |it: &&Benchmark| {
-                it.request.backend.server_kinds().iter().all(|it| built.borrow().contains(it))
-            };
-            let Some(benchmark @ Benchmark { request, .. }) =
-                waiting.iter().position(is_built).map(|at| waiting.remove(at))
-            else {
-                continue;
-            };
-            match testbed.servers.start_for(request).await {
-                // A server of somebody else gets no load before it is examined.
-                Ok(()) if !external::given_servers(testbed, request).is_empty() => {}
-                Ok(()) => _ = warm_up::passes(testbed, benchmark, &subjects, "early", &all_built).await,
-                // The builds may have taken the cores that the server needed. It gets a second start after them.
-                Err(_) => testbed.servers.forget_failures(),
-            }
-        }
-    };
-    let (failures, ()) = join(building, Box::pin(loading)).await;
+    let early_benchmarks = if starts_early { benchmarks } else { &[] };
+    let loading = Box::pin(warm_up_while_building(testbed, early_benchmarks, &subjects, &progress));
+    let (failures, ()) = join(building, loading).await;
     testbed.servers.record_failures(failures);
+}
+
+#[derive(Default)]
+struct BuildProgress {
+    /// The kinds of servers that are ready to start.
+    built: RefCell<Vec<Server>>,
+    /// Cancelled when the last build has ended.
+    has_ended: CancellationToken,
+}
+
+impl BuildProgress {
+    fn has_servers_of(&self, benchmark: &Benchmark) -> bool {
+        let built = self.built.borrow();
+        benchmark.request.backend.server_kinds().iter().all(|server| built.contains(server))
+    }
+}
+
+/// Starts and warms up one benchmark after another, each once its servers are built. Returns after the last build.
+async fn warm_up_while_building(
+    testbed: &mut Testbed,
+    benchmarks: &[Benchmark],
+    subjects: &[SubjectRequest],
+    progress: &BuildProgress,
+) {
+    let mut waiting: Vec<_> =
+        benchmarks.iter().filter(|benchmark| !benchmark.request.backend.server_kinds().is_empty()).collect();
+    while progress.has_ended.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
+        let Some(index) = waiting.iter().position(|benchmark| progress.has_servers_of(benchmark)) else {
+            continue;
+        };
+        let benchmark = waiting.remove(index);
+        if testbed.servers.start_for(&benchmark.request).await.is_err() {
+            // The builds may have taken the cores that the server needed. It gets a second start after them.
+            testbed.servers.forget_failures();
+            continue;
+        }
+        // A server of somebody else gets no load before it is examined.
+        if external::given_servers(testbed, &benchmark.request).is_empty() {
+            warm_up::run_passes(testbed, benchmark, subjects, "early", &progress.has_ended).await;
+        }
+    }
 }

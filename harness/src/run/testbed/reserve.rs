@@ -52,7 +52,8 @@ struct Trend {
 #[error("{0}")]
 pub(super) struct Shortage(String);
 
-/// Waits for `load`, and cancels its `stop` at a reserve. The trial then has the figures up to that moment.
+/// Waits for `load`, and ends it by `stop` if the disk or the memory is down to its reserve. The trial then has the figures
+/// up to that moment.
 pub(super) async fn guard(
     servers: &Servers,
     request: &SubjectRequest,
@@ -69,6 +70,7 @@ pub(super) async fn guard(
     stop.cancel();
     bar.warn(&format!("ending the load, because {shortage}"));
     servers.reserves.reached.set(Some(shortage.clone()));
+    // The load needs a moment to end, in which the servers may go on taking memory.
     let kill_servers = async {
         servers.reserves.until_memory_runs_out().await;
         bar.warn("killing the servers, because the memory is still running out");
@@ -92,30 +94,29 @@ pub(super) async fn guard(
     Ok(finished)
 }
 
-/// The most that consumers fetch at once from a backlog, which they do when its load ends.
+/// The most bytes that all consumers fetch at once when they begin to work off a backlog. It is 0 if no phase builds one.
 fn first_fetch_bytes(profile: &Profile) -> u64 {
+    let prefetch = match profile.consumer() {
+        Some(consumer) => u64::from(consumer.prefetch()),
+        None => crate::trial::subscription(0, 0, 0).prefetch as u64,
+    };
+    let backlog_phases = profile.phases.iter().filter(|phase| !profile.consumes_in(phase));
+    let message_bytes = backlog_phases.filter_map(|phase| profile.message_bytes(phase)).max().unwrap_or(0);
     let load = &profile.workload;
-    let prefetch = profile
-        .consumer()
-        .map_or(crate::trial::subscription(0, 0, 0).prefetch as u64, |it| it.prefetch().into());
-    let waiting = profile.phases.iter().filter(|phase| !profile.consumes_in(phase));
-    let bytes = waiting.filter_map(|phase| profile.message_bytes(phase)).max().unwrap_or(0);
-    [load.consumers, load.reading_groups(), load.topics]
-        .map(u64::from)
-        .into_iter()
-        .fold(prefetch * bytes, u64::saturating_mul)
+    let consumers = u64::from(load.consumers) * u64::from(load.reading_groups()) * u64::from(load.topics);
+    (prefetch * message_bytes).saturating_mul(consumers)
 }
 
 impl Reserves {
     /// `out` is the folder of the runs.
     pub(super) fn new(out: &Path) -> Self {
         let out = Space::Disk { folder: out.to_owned(), flag: "--out" };
-        let others = Space::memory().into_iter().chain([out]).filter_map(Reserve::of).collect();
+        let others = Space::memory().into_iter().chain([out]).filter_map(Reserve::in_space).collect();
         Self { of_data: None, others, reached: Cell::new(None) }
     }
 
     pub(super) fn keep_data_in(&mut self, folder: Option<&Path>) {
-        self.of_data = Reserve::of(Space::data(folder));
+        self.of_data = Reserve::in_space(Space::data(folder));
     }
 
     /// The shortage that ended the last load, if one did. The caller must free the space.
@@ -123,33 +124,38 @@ impl Reserves {
         self.reached.take()
     }
 
-    fn all(&self, keeps_data: bool) -> impl Iterator<Item = &Reserve> {
-        self.of_data.iter().filter(move |_| keeps_data).chain(&self.others)
+    /// The reserves that matter to a subject. That of the data's disk does so only if it `keeps_data` there.
+    fn watched(&self, keeps_data: bool) -> impl Iterator<Item = &Reserve> {
+        let of_data = if keeps_data { self.of_data.as_ref() } else { None };
+        of_data.into_iter().chain(&self.others)
     }
 
-    /// A space that is at its reserve already. The disk of the data matters only to a subject that `keeps_data` there.
+    /// A space that is at its reserve already.
     pub(super) fn shortage(&self, keeps_data: bool) -> Option<Shortage> {
-        self.all(keeps_data).find_map(|it| it.check(it.space.room()?, &mut Trend::default()))
+        self.watched(keeps_data)
+            .find_map(|reserve| reserve.check(reserve.space.room()?, &mut Trend::default()))
     }
 
     /// Returns when half of a reserve of memory is gone. Soon after, the kernel would kill a process of its own choice.
     async fn until_memory_runs_out(&self) {
-        let runs_out =
-            |it: &Reserve| it.is_memory() && it.space.room().is_some_and(|room| room.free < it.bytes / 2);
-        while !self.others.iter().any(runs_out) {
+        while !self.others.iter().any(|reserve| reserve.is_memory() && reserve.is_half_gone()) {
             tokio::time::sleep(INTERVAL / 10).await;
         }
     }
 
     /// Returns when the load must end.
     async fn until_short(&self, keeps_data: bool, fetch_bytes: u64) -> Shortage {
-        let mut watched: Vec<_> =
-            self.all(keeps_data).map(|it| (it, Trend { fetch_bytes, ..Trend::default() })).collect();
+        let mut watched: Vec<_> = self
+            .watched(keeps_data)
+            .map(|reserve| (reserve, Trend { fetch_bytes, ..Trend::default() }))
+            .collect();
         loop {
-            if let Some(shortage) =
-                watched.iter_mut().find_map(|(it, trend)| it.check(it.space.room()?, trend))
-            {
-                return shortage;
+            for (reserve, trend) in &mut watched {
+                if let Some(room) = reserve.space.room()
+                    && let Some(shortage) = reserve.check(room, trend)
+                {
+                    return shortage;
+                }
             }
             tokio::time::sleep(INTERVAL).await;
         }
@@ -157,30 +163,40 @@ impl Reserves {
 }
 
 impl Reserve {
-    fn of(space: Space) -> Option<Self> {
+    /// `None` if the size of the space cannot be read.
+    fn in_space(space: Space) -> Option<Self> {
         Some(Self { bytes: space.room()?.reserve(), space })
+    }
+
+    fn is_half_gone(&self) -> bool {
+        self.space.room().is_some_and(|room| room.free < self.bytes / 2)
     }
 
     fn is_memory(&self) -> bool {
         !matches!(self.space, Space::Disk { .. })
     }
 
-    /// Adds a look to `trend`.
-    fn check(&self, Room { total, free }: Room, trend: &mut Trend) -> Option<Shortage> {
-        let until_ended = trend.recent.back().map_or(0, |then| then.saturating_sub(free));
+    /// Adds the present `room` to `trend`. Returns a shortage if a load that ended now would come down to the reserve.
+    fn check(&self, room: Room, trend: &mut Trend) -> Option<Shortage> {
+        let Room { total, free } = room;
+        // While it ends, the load may take as much again as during the last few looks.
+        let needed_to_end = trend.recent.back().map_or(0, |earlier_free| earlier_free.saturating_sub(free));
         trend.recent.push_front(free);
         trend.recent.truncate(LOOKAHEAD);
         let taken = trend.free_at_start.get_or_insert(free).saturating_sub(free);
-        let to_drain = if self.is_memory() { FETCH_COPIES * taken.min(trend.fetch_bytes) } else { 0 };
-        if free.saturating_sub(until_ended + to_drain) > self.bytes {
+        let needed_to_drain = if self.is_memory() { FETCH_COPIES * taken.min(trend.fetch_bytes) } else { 0 };
+        if free.saturating_sub(needed_to_end + needed_to_drain) > self.bytes {
             return None;
         }
-        let [free, total] = [free, total].map(|bytes| rough_size(bytes as f64));
         let remedy = match &self.space {
             Space::Disk { flag, .. } => format!("; `{flag}` chooses another"),
-            _ if to_drain > until_ended => ", which the consumers need to fetch the backlog".to_owned(),
+            _ if needed_to_drain > needed_to_end => {
+                ", which the consumers need to fetch the backlog".to_owned()
+            }
             Space::Memory | Space::Cgroup(_) => String::new(),
         };
+        let free = rough_size(free as f64);
+        let total = rough_size(total as f64);
         Some(Shortage(format!("{} was nearly full ({free} of {total} free{remedy})", self.space)))
     }
 }

@@ -88,6 +88,13 @@ impl From<containers::StartError> for Failure {
     }
 }
 
+impl Failure {
+    /// One that is not the server's own, and so has no log.
+    fn with_reason(reason: String) -> Self {
+        Self { reason, log: None, has_run: false, lacks_tool: false }
+    }
+}
+
 /// What was started for a subject.
 enum Started {
     One(Box<containers::Running>),
@@ -95,6 +102,10 @@ enum Started {
 }
 
 impl Entry {
+    fn new(backend: containers::Server, deployment: Deployment, server: Result<Started, Failure>) -> Self {
+        Self { backend, deployment, server, users: BTreeSet::new() }
+    }
+
     fn serves(&self, part: &Part) -> bool {
         self.backend == part.server && self.deployment == part.deployment
     }
@@ -141,7 +152,11 @@ impl Servers {
             via: provisioning.via,
             given: provisioning.given.to_vec(),
             takes_external: true,
-            store_via: provisioning.profile.degrades_links().then_some(containers::Via::Native),
+            store_via: if provisioning.profile.degrades_links() {
+                Some(containers::Via::Native)
+            } else {
+                None
+            },
             breakable_disks: provisioning.profile.breaks_disks(),
             cuttable: provisioning.profile.cuts(),
             run_label: run_label.to_owned(),
@@ -160,7 +175,9 @@ impl Servers {
 
     /// Makes the servers that start from now on large enough for this load, too.
     pub(crate) fn size_for(&mut self, profile: &Profile, subjects: &[SubjectRequest]) {
-        subjects.iter().for_each(|subject| subject.raise_needs(profile, &mut self.needs));
+        for subject in subjects {
+            subject.raise_needs(profile, &mut self.needs);
+        }
     }
 
     /// Starts every server itself, whatever the environment names.
@@ -181,7 +198,7 @@ impl Servers {
     /// Adds to a record what is known of the servers' data and starts. Call it before the statistics.
     pub(crate) fn annotate(&self, run: &mut Run) {
         self.facts.annotate(run, &self.logs.with_file_name("log.txt"));
-        facts::name_shared(run, &Vec::from_iter(self.running.iter().map(|entry| &entry.users)));
+        facts::mark_shared_servers(run, &Vec::from_iter(self.running.iter().map(|entry| &entry.users)));
     }
 
     /// Removes the leftovers of killed runs, so that they do not disturb this one.
@@ -200,23 +217,33 @@ impl Servers {
         }
         let stores = requests.iter().filter(|request| request.backend.is_store());
         for backend in stores.flat_map(|request| request.backend.server_kinds()) {
-            let options = with_own_program(*backend, self.options(*backend));
+            let options = with_own_program(*backend, self.users_options(*backend));
             let ways = containers::survey(*backend, &options).await;
-            let open = |way: &containers::ProvisionerStatus| {
-                way.provisioner == containers::Provisioner::Docker && way.availability.is_open()
-            };
-            if options.external.is_none() && !ways.iter().any(open) {
+            let has_container = ways
+                .iter()
+                .any(|way| way.provisioner == containers::Provisioner::Docker && way.availability.is_open());
+            if options.external.is_none() && !has_container {
                 self.store_via = Some(containers::Via::Native);
             }
         }
     }
 
-    /// A server's options from the environment, with its address if one was given.
-    fn options(&self, backend: containers::Server) -> containers::StartOptions {
-        let options = containers::StartOptions::from_env(backend);
-        let given = self.given.iter().rev().find(|(server, _)| *server == backend);
-        let external = given.map(|(_, at)| at.clone()).or(options.external).filter(|_| self.takes_external);
-        containers::StartOptions { external, ..options }
+    /// A server's options from the environment, with the address that the user has given for it, if any.
+    fn users_options(&self, backend: containers::Server) -> containers::StartOptions {
+        let mut options = containers::StartOptions::from_env(backend);
+        if let Some((_, address)) = self.given.iter().rfind(|(server, _)| *server == backend) {
+            options.external = Some(address.clone());
+        }
+        if !self.takes_external {
+            options.external = None;
+        }
+        options
+    }
+
+    /// Shows the user each step of a build or a pull.
+    fn progress(&self) -> containers::Progress {
+        let ui = self.ui.clone();
+        containers::Progress::new(move |text| ui.say(text))
     }
 
     /// How the nodes of a cluster subject are started: as children, unless containers are asked for.
@@ -246,30 +273,26 @@ impl Servers {
     ) -> Vec<impl Future<Output = Result<containers::Server, Box<Entry>>> + use<>> {
         let mut wanted: Vec<(containers::Server, Deployment)> = Vec::new();
         for Part { server, deployment, .. } in requests.iter().flat_map(SubjectRequest::parts) {
+            // `obtain_releases` has got those that name their release.
             if !deployment.setup.names_release() && wanted.iter().all(|(known, _)| *known != server) {
                 wanted.push((server, deployment));
             }
         }
         if wanted.len() < 2 {
-            wanted.clear();
+            return Vec::new();
         }
-        let build = |(backend, deployment): (containers::Server, Deployment)| {
-            let ui = self.ui.clone();
-            let progress = containers::Progress::new(move |text| ui.say(text));
-            let options = containers::StartOptions { progress, ..self.options_for(backend, &deployment, "") };
-            async move {
+        let mut builds = Vec::new();
+        for (backend, deployment) in wanted {
+            let mut options = self.options_for(backend, &deployment, "");
+            options.progress = self.progress();
+            builds.push(async move {
                 match containers::prepare(backend, &options).await {
                     Ok(()) => Ok(backend),
-                    Err(error) => Err(Box::new(Entry {
-                        backend,
-                        deployment,
-                        server: Err(error.into()),
-                        users: BTreeSet::new(),
-                    })),
+                    Err(error) => Err(Box::new(Entry::new(backend, deployment, Err(error.into())))),
                 }
-            }
-        };
-        wanted.into_iter().map(build).collect()
+            });
+        }
+        builds
     }
 
     /// Records the builds that failed, so that they are not tried again.
@@ -288,7 +311,7 @@ impl Servers {
     /// Why a server cannot be started, in a sentence.
     pub(crate) async fn start_for(&mut self, request: &SubjectRequest) -> Result<(), String> {
         if self.keeps_data(request) {
-            self.facts.keeps_data(&request.name, self.data_folder()).await;
+            self.facts.note_data_folder(&request.name, self.data_folder()).await;
         }
         if let Err(Failure { reason, log, lacks_tool, .. }) = self.start_missing(request).await {
             if lacks_tool {
@@ -296,165 +319,172 @@ impl Servers {
             }
             self.facts.failed.insert(request.name.clone(), log);
             // The reason outlives the name that the folder has during the run.
-            return Err(
-                reason.replace(&*self.logs.to_string_lossy(), &facts::finished(&self.logs).to_string_lossy())
-            );
+            let final_logs = facts::final_path(&self.logs);
+            return Err(reason.replace(&*self.logs.to_string_lossy(), &final_logs.to_string_lossy()));
         }
-        let is_its_own = self.started_for(request);
-        for entry in self.running.iter_mut().filter(|entry| is_its_own(entry)) {
-            entry.users.insert(request.name.clone());
+        let parts = self.parts_that_we_started(request);
+        for entry in &mut self.running {
+            if parts.iter().any(|part| entry.serves(part)) {
+                entry.users.insert(request.name.clone());
+            }
         }
-        let replaced = self.of(request).find_map(containers::Running::container_failure).map(str::to_owned);
-        self.facts.replaced.extend(replaced.map(|failure| (request.name.clone(), failure)));
+        let container_failure = self.members_for(request).find_map(containers::Running::container_failure);
+        if let Some(failure) = container_failure.map(str::to_owned) {
+            self.facts.replaced.insert(request.name.clone(), failure);
+        }
         Ok(())
     }
 
+    /// Starts each of the subject's servers that has not been tried yet, and makes sure that they can serve it. A server
+    /// that has failed before fails again without a new attempt.
     async fn start_missing(&mut self, request: &SubjectRequest) -> Result<(), Failure> {
         let parts = request.parts();
         for part in &parts {
             if self.find(part).is_none() {
                 let server = Box::pin(self.start(part, request)).await;
-                let deployment = part.deployment.clone();
-                self.running.push(Entry { backend: part.server, deployment, server, users: BTreeSet::new() });
+                self.running.push(Entry::new(part.server, part.deployment.clone(), server));
                 self.named.push(part.server);
             }
             if let Some(Err(failure)) = self.find(part) {
                 return Err(failure.clone());
             }
         }
-        let usable = async {
-            self.check_age(request)?;
-            for part in &parts {
-                self.install_extensions(part).await?;
-            }
-            Ok(())
-        };
-        usable.await.map_err(|reason| Failure { reason, log: None, has_run: false, lacks_tool: false })
+        self.check_age(request).map_err(Failure::with_reason)?;
+        for part in &parts {
+            self.install_extensions(part).await.map_err(Failure::with_reason)?;
+        }
+        Ok(())
     }
 
     /// Installs on the subject's primary the extensions that the subject needs.
     async fn install_extensions(&self, part: &Part) -> Result<(), String> {
         let Some(primary) = self.first_of(part) else { return Ok(()) };
-        let ui = self.ui.clone();
-        let progress = containers::Progress::new(move |text| ui.say(text));
-        let options = containers::StartOptions { progress, ..Default::default() };
-        let installed = self
-            .stop
-            .run_until_cancelled(containers::Extension::install_all(
-                &part.request.server_extensions(),
-                primary,
-                &options,
-            ))
-            .await;
+        let options = containers::StartOptions { progress: self.progress(), ..Default::default() };
+        let extensions = part.request.server_extensions();
+        let installing = containers::Extension::install_all(&extensions, primary, &options);
+        let installed = self.stop.run_until_cancelled(installing).await;
         installed.ok_or("interrupted")?.map_err(|error| error.to_string())
     }
 
+    /// How to start or reach one server of a subject. The subject's own `deployment` goes before what the user has said
+    /// about all servers of that kind. `subject` becomes part of the name of its log.
     fn options_for(
         &self,
         backend: containers::Server,
         deployment: &Deployment,
         subject: &str,
     ) -> containers::StartOptions {
-        let Deployment { at, image, program, replicas, durability, .. } = deployment.clone();
-        let given = self.options(backend);
-        let own_address = at.and_then(|address| containers::External::at_for(backend, &address));
-        let via = match (&own_address, &image, &program) {
-            (Some(_), ..) => containers::Via::Auto,
-            (_, Some(_), _) => containers::Via::Docker,
-            (.., Some(_)) => containers::Via::Native,
-            _ if self.releases.native.contains(&backend) && given.external.is_none() => {
-                containers::Via::Native
-            }
-            _ => self
-                .store_via
-                .filter(|_| backend.has_members() && given.external.is_none())
-                .unwrap_or(self.via),
-        };
-        let external = own_address.or(given.external).filter(|_| via == containers::Via::Auto);
-        let flushed = if durability == Durability::PowerLoss && durability != backend.default_durability() {
-            "-flushed"
+        let mut options = self.users_options(backend);
+        let own_address =
+            deployment.at.as_ref().and_then(|address| containers::External::at_for(backend, address));
+        options.via = if own_address.is_some() {
+            containers::Via::Auto
         } else {
-            ""
+            self.via_for(backend, deployment, options.external.is_some())
         };
-        let is_first = !self.named.contains(&backend) && !deployment.setup.names_release();
-        let options = containers::StartOptions {
-            // An external server is either up or not. Ours has to start first, and its replicas share the cores.
-            time_limit: if external.is_some() {
-                EXTERNAL_LIMIT
-            } else {
-                given.time_limit + TIME_FOR_A_REPLICA * u32::from(replicas).saturating_sub(1)
-            },
-            via,
-            external,
-            // The variable names an image of the usual release.
-            image: image.or(given.image.filter(|_| !deployment.setup.names_release())),
-            program,
-            durability,
-            cuttable: self.cuttable,
-            breakable_disk: self.breakable_disks,
-            run_label: self.run_label.clone(),
-            log_dir: Some(self.logs.clone()),
-            name: Some(if is_first { format!("{backend}{flushed}") } else { format!("{backend}.{subject}") }),
-            ..given
+        // Whoever asks for a container or a process does not want the server at an address.
+        options.external =
+            if options.via == containers::Via::Auto { own_address.or(options.external) } else { None };
+        // An external server is either up or not. Ours has to start first, and its replicas share the cores.
+        options.time_limit = if options.external.is_some() {
+            EXTERNAL_LIMIT
+        } else {
+            options.time_limit + TIME_FOR_A_REPLICA * u32::from(deployment.replicas).saturating_sub(1)
         };
+        // The variable of the environment names an image of the usual release.
+        if deployment.image.is_some() || deployment.setup.names_release() {
+            options.image.clone_from(&deployment.image);
+        }
+        options.program.clone_from(&deployment.program);
+        options.durability = deployment.durability;
+        options.cuttable = self.cuttable;
+        options.breakable_disk = self.breakable_disks;
+        options.run_label.clone_from(&self.run_label);
+        options.log_dir = Some(self.logs.clone());
+        options.name = Some(self.usual_name(backend, deployment, subject));
         with_own_program(backend, options)
     }
 
+    /// Whether a server is to be a container or a process. `is_given` says that the user has named an address for its kind.
+    fn via_for(
+        &self,
+        backend: containers::Server,
+        deployment: &Deployment,
+        is_given: bool,
+    ) -> containers::Via {
+        if deployment.image.is_some() {
+            containers::Via::Docker
+        } else if deployment.program.is_some() {
+            containers::Via::Native
+        } else if is_given {
+            self.via
+        } else if self.releases.native.contains(&backend) {
+            containers::Via::Native
+        } else if backend.has_members() {
+            self.store_via.unwrap_or(self.via)
+        } else {
+            self.via
+        }
+    }
+
+    /// The first server of a kind is named after that kind, and any other after its subject too.
+    fn usual_name(&self, backend: containers::Server, deployment: &Deployment, subject: &str) -> String {
+        if self.named.contains(&backend) || deployment.setup.names_release() {
+            return format!("{backend}.{subject}");
+        }
+        let flushes_on_request = deployment.durability == Durability::PowerLoss
+            && backend.default_durability() != Durability::PowerLoss;
+        if flushes_on_request { format!("{backend}-flushed") } else { backend.to_string() }
+    }
+
+    /// Starts or reaches the servers of one part of a subject, and shows the user how that went.
     async fn start(&self, part: &Part, request: &SubjectRequest) -> Result<Started, Failure> {
         let backend = part.server;
         let deployment = &part.deployment;
-        let mut user = request.plain_name();
+        let mut subject = request.plain_name();
         if part.child().is_some_and(|child| child != backend.name()) {
-            user = format!("{user}.{}", part.request.plain_name());
+            subject = format!("{subject}.{}", part.request.plain_name());
         }
-        let mut options = self.options_for(backend, deployment, &user);
+        let mut options = self.options_for(backend, deployment, &subject);
         let verb = if options.external.is_some() { "connecting to" } else { "starting" };
         let step = self.ui.step(&format!("{verb} {}", deployment.setup.fork.unwrap_or(backend.name())));
         options.progress = step.progress();
-        let usual = options.name.clone();
         options.name = options.name.map(|usual| self.log_names.take(usual, backend, request));
-        let names = options.name.clone().zip(usual);
-        let nodes = match options.external {
-            Some(_) => 1,
-            None => deployment.replicas.into(),
-        };
+        let nodes = if options.external.is_some() { 1 } else { deployment.replicas.into() };
         let mut needs = part.request.with_client_settings(self.needs());
         needs.setup = deployment.setup.clone();
         let starting = async {
-            let started = match nodes {
-                1 if !backend.has_members() => {
-                    containers::start_with(backend, options, needs).await.map(Box::new).map(Started::One)
-                }
-                _ => containers::start_cluster_with(backend, nodes, &options, needs)
-                    .await
-                    .map(Box::new)
-                    .map(Started::Cluster),
-            };
-            started.map_err(Failure::from)
+            if nodes == 1 && !backend.has_members() {
+                let server = containers::start_with(backend, options, needs).await?;
+                Ok(Started::One(Box::new(server)))
+            } else {
+                let cluster = containers::start_cluster_with(backend, nodes, &options, needs).await?;
+                Ok(Started::Cluster(Box::new(cluster)))
+            }
         };
-        let started = tokio::select! {
+        let started: Result<Started, Failure> = tokio::select! {
             started = starting => started,
-            () = self.stop.cancelled() => Err(Failure { reason: "interrupted".to_owned(), log: None, has_run: false, lacks_tool: false }),
+            () = self.stop.cancelled() => Err(Failure::with_reason("interrupted".to_owned())),
         };
-        if let Some((name, usual)) = names {
-            self.log_names.link(&self.logs, &name, &usual, nodes);
-        }
         match &started {
             Ok(started) => {
                 let members = started.set().members();
-                let text = members.first().map(ui::server_line).unwrap_or_default();
-                let of = if members.len() > 1 { format!(", {} nodes", members.len()) } else { String::new() };
-                step.done(&format!("{text}{of}"));
+                let first = members.first().map(ui::server_line).unwrap_or_default();
+                let count =
+                    if members.len() > 1 { format!(", {} nodes", members.len()) } else { String::new() };
+                step.done(&format!("{first}{count}"));
             }
             Err(failure) => step.fail(&failure.reason),
         }
         started
     }
 
+    /// The part's servers, or why they did not start; `None` if they have not been tried.
     fn find(&self, part: &Part) -> Option<&Result<Started, Failure>> {
         self.running.iter().find(|entry| entry.serves(part)).map(|entry| &entry.server)
     }
 
+    /// The part's servers, if they run.
     fn set_of(&self, part: &Part) -> Option<ServerSet<'_>> {
         self.find(part)?.as_ref().ok().map(Started::set)
     }
@@ -469,12 +499,9 @@ impl Servers {
         self.set_of(part).filter(|set| set.members().iter().any(|member| member.external_access().is_none()))
     }
 
-    fn sets<'a>(&'a self, request: &SubjectRequest) -> impl Iterator<Item = ServerSet<'a>> {
-        request.parts().into_iter().filter_map(|part| self.set_of(&part))
-    }
-
-    fn of<'a>(&'a self, request: &SubjectRequest) -> impl Iterator<Item = &'a containers::Running> {
-        self.sets(request).flat_map(ServerSet::members)
+    /// All running servers of a subject: each member of each of its parts.
+    fn members_for<'a>(&'a self, request: &SubjectRequest) -> impl Iterator<Item = &'a containers::Running> {
+        request.parts().into_iter().filter_map(|part| self.set_of(&part)).flat_map(ServerSet::members)
     }
 
     /// The names of the servers that `request` needs and that are not running.
@@ -484,21 +511,23 @@ impl Servers {
 
     /// Whether a server with the user's settings did not come up. That is an error, and no reason to skip a subject.
     pub(crate) fn refused_settings(&self, request: &SubjectRequest) -> bool {
-        let has_run = |part: &Part| matches!(self.find(part), Some(Err(Failure { has_run: true, .. })));
-        request.parts().iter().any(|part| part.deployment.setup.configures() && has_run(part))
+        request.parts().iter().any(|part| {
+            let failed_while_running = matches!(self.find(part), Some(Err(Failure { has_run: true, .. })));
+            part.deployment.setup.configures() && failed_while_running
+        })
     }
 
     pub(crate) fn endpoints(&self, request: &SubjectRequest) -> Endpoints<'_> {
-        Endpoints { running: self.of(request).collect(), external: Vec::new() }
+        Endpoints { running: self.members_for(request).collect(), external: Vec::new() }
     }
 
     pub(crate) fn pids(&self, request: &SubjectRequest) -> Vec<i32> {
-        self.of(request).flat_map(containers::Running::pids).collect()
+        self.members_for(request).flat_map(containers::Running::pids).collect()
     }
 
     /// The cores of each server that is confined to some.
     pub(crate) fn cores(&self, request: &SubjectRequest) -> Vec<&containers::Cores> {
-        self.of(request).filter_map(containers::Running::cores).collect()
+        self.members_for(request).filter_map(containers::Running::cores).collect()
     }
 
     /// The servers that we started, and so may inject faults into.
@@ -511,13 +540,18 @@ impl Servers {
         &self,
         request: &SubjectRequest,
     ) -> Vec<(Option<String>, ServerSet<'_>)> {
-        let named = |part: &Part| Some((part.child().map(str::to_owned), self.breakable_of(part)?));
-        request.parts().iter().filter_map(named).collect()
+        let mut children = Vec::new();
+        for part in request.parts() {
+            if let Some(set) = self.breakable_of(&part) {
+                children.push((part.child().map(str::to_owned), set));
+            }
+        }
+        children
     }
 
     /// The version that the servers report; our own for an embedded subject.
     pub(crate) fn version(&self, request: &SubjectRequest) -> String {
-        let mut versions: Vec<_> = self.of(request).map(|s| s.version().to_owned()).collect();
+        let mut versions: Vec<_> = self.members_for(request).map(|s| s.version().to_owned()).collect();
         // Members of a cluster are of one version.
         versions.dedup();
         if versions.is_empty() && !request.backend.finds_own_server() {
@@ -527,40 +561,38 @@ impl Servers {
         }
     }
 
+    /// How the record says that the subject was started.
     pub(crate) fn provisioner(&self, request: &SubjectRequest) -> Provisioner {
+        let backend = request.backend;
+        let of_servers: Vec<_> = self.members_for(request).map(containers::Running::provisioner).collect();
         // A composite's servers are all started the same way unless one is external, which then counts.
-        let own = request.backend.has_own_processes();
-        // A subject with processes of our own is labelled by those, whatever servers they use.
-        let in_containers =
-            request.backend == Backend::Cluster && self.nodes_via() == containers::Via::Docker;
-        let mut found = match own {
-            _ if in_containers => Provisioner::Docker,
-            _ if request.backend.finds_own_server() => Provisioner::External,
-            true => Provisioner::Native,
-            false => Provisioner::Embedded,
-        };
-        for server in self.of(request) {
-            let one = match server.provisioner() {
-                containers::Provisioner::Docker => Provisioner::Docker,
-                containers::Provisioner::Native => Provisioner::Native,
-                containers::Provisioner::External => Provisioner::External,
-            };
-            if found != Provisioner::External && !own || one == Provisioner::External {
-                found = one;
-            }
+        if backend.finds_own_server() || of_servers.contains(&containers::Provisioner::External) {
+            return Provisioner::External;
         }
-        found
+        // A subject with processes of our own is labelled by those, whatever servers they use.
+        if backend == Backend::Cluster && self.nodes_via() == containers::Via::Docker {
+            return Provisioner::Docker;
+        }
+        if backend.has_own_processes() {
+            return Provisioner::Native;
+        }
+        match of_servers.last() {
+            Some(containers::Provisioner::Docker) => Provisioner::Docker,
+            Some(_) => Provisioner::Native,
+            None => Provisioner::Embedded,
+        }
     }
 
     /// Stops the servers that were started for `request`, so that [`start_for`](Self::start_for) starts fresh ones.
     pub(crate) async fn discard(&mut self, request: &SubjectRequest) {
-        self.stop_where(self.started_for(request)).await;
+        let parts = self.parts_that_we_started(request);
+        self.stop_where(|entry| parts.iter().any(|part| entry.serves(part))).await;
     }
 
-    fn started_for(&self, request: &SubjectRequest) -> impl Fn(&Entry) -> bool + use<> {
-        let mut ours = request.parts();
-        ours.retain(|part| self.breakable_of(part).is_some());
-        move |entry| ours.iter().any(|part| entry.serves(part))
+    fn parts_that_we_started(&self, request: &SubjectRequest) -> Vec<Part> {
+        let mut parts = request.parts();
+        parts.retain(|part| self.breakable_of(part).is_some());
+        parts
     }
 
     /// Stops all of them.
@@ -568,6 +600,7 @@ impl Servers {
         self.stop_where(|_| true).await;
     }
 
+    /// Forgets the entries that are meant, and stops those of their servers that we started.
     async fn stop_where(&mut self, is_meant: impl Fn(&Entry) -> bool) {
         for entry in self.running.extract_if(.., |entry| is_meant(entry)).collect::<Vec<_>>() {
             let stopped = match entry.server {

@@ -1,5 +1,6 @@
 //! Describes how the harness has set a subject up: what it is, ids, changed defaults, and a fixed heap.
 
+use indexmap::IndexSet;
 use queuebench_model::{DurabilityFacts, Setup, Subject};
 use queuebench_queue::{ClientKind, QueueConfig};
 use queuebench_testcontainers::Running;
@@ -10,38 +11,49 @@ use crate::admission::queue_of;
 use crate::profile::{MessageIds, Profile};
 use crate::subject::{Backend, Deployment, Family, Replicas, SubjectRequest};
 
-pub(super) fn of(
-    servers: &Servers,
-    Benchmark { request, profile, .. }: &Benchmark,
-    config: &serde_json::Value,
-) -> Setup {
+/// The setup of a benchmark whose servers run, and whose client has the settings `config`.
+pub(super) fn describe(servers: &Servers, benchmark: &Benchmark, config: &serde_json::Value) -> Setup {
+    let Benchmark { request, profile, .. } = benchmark;
     let servers = servers.endpoints(request).running;
     let queue = queue_of(config);
-    let of_servers = servers.iter().flat_map(|server| server.changed_defaults());
-    let changed: indexmap::IndexSet<_> =
-        of_servers.chain(queue.iter().flat_map(|queue| queue.changed_defaults())).collect();
+
+    // Replicas have the same changes, which the set lists once.
+    let mut changed_defaults = IndexSet::new();
+    for server in &servers {
+        changed_defaults.extend(server.changed_defaults());
+    }
+    if let Some(queue) = &queue {
+        changed_defaults.extend(queue.changed_defaults());
+    }
+    changed_defaults.extend(super::shipped::changed_defaults(config));
+
     let ids = if request.backend.traits().chooses_ids { request.message_ids(profile, config) } else { None };
     Setup {
         description: description(request, profile),
         has_ids: ids.map(|ids| ids == MessageIds::Unique || request.abilities(profile).assigns_ids),
-        changed_defaults: changed.into_iter().chain(super::shipped::changed_defaults(config)).collect(),
+        changed_defaults: changed_defaults.into_iter().collect(),
         raised_limits: raised_limits(&servers, request, profile),
         clients: queue.iter().flat_map(client_names).collect(),
         fixed_heap_bytes: servers.iter().filter_map(|server| server.fixed_heap_bytes()).reduce(|a, b| a + b),
     }
 }
 
-/// Leaves out a limit that the user set.
+/// The servers' limits that the run has raised to fit the load, each as `key=default`. A limit that the user set is not one.
 fn raised_limits(servers: &[&Running], request: &SubjectRequest, profile: &Profile) -> Vec<String> {
     let load = &profile.workload;
-    let of_topic =
+    let clients_of_topic =
         usize::from(load.producers) + usize::from(load.consumers) * usize::from(load.reading_groups());
-    let clients = of_topic * usize::from(load.topics) * usize::from(profile.shards);
-    let chosen = request.overrides.get(Deployment::SERVER_SETTINGS);
-    let raised = servers.iter().flat_map(|server| server.raised_limits(profile.longest_message(), clients));
-    let ours = raised.filter(|(key, _)| chosen.is_none_or(|settings| settings.get(key).is_none()));
-    let all: indexmap::IndexSet<_> = ours.map(|(key, default)| format!("{key}={default}")).collect();
-    all.into_iter().collect()
+    let clients = clients_of_topic * usize::from(load.topics) * usize::from(profile.shards);
+    let users_settings = request.overrides.get(Deployment::SERVER_SETTINGS);
+    let mut raised = IndexSet::new();
+    for server in servers {
+        for (key, default) in server.raised_limits(profile.longest_message(), clients) {
+            if users_settings.is_none_or(|settings| settings.get(&key).is_none()) {
+                raised.insert(format!("{key}={default}"));
+            }
+        }
+    }
+    raised.into_iter().collect()
 }
 
 /// What the subject is. A queue's client says that itself.
@@ -78,12 +90,12 @@ fn description(request: &SubjectRequest, profile: &Profile) -> Option<String> {
 }
 
 /// Each kind of client that the queue uses, once.
-fn client_names(queue: &QueueConfig) -> indexmap::IndexSet<String> {
-    let name = |kind| match kind {
-        ClientKind::Tuned => "tuned".to_owned(),
-        ClientKind::Stock => "stock".to_owned(),
-    };
-    queue.client_kinds().into_iter().map(name).collect()
+fn client_names(queue: &QueueConfig) -> IndexSet<String> {
+    let names = queue.client_kinds().into_iter().map(|kind| match kind {
+        ClientKind::Tuned => "tuned",
+        ClientKind::Stock => "stock",
+    });
+    names.map(str::to_owned).collect()
 }
 
 /// Records the members of a store, so that a single one is not ranked as if it replicated.
@@ -98,7 +110,8 @@ pub(super) fn describe_members(
     let members = servers.endpoints(request).running;
     let is_given = members.iter().any(|member| member.external_access().is_some());
     subject.set_durability_facts(DurabilityFacts {
-        waits_for_flush: (!is_given).then_some(true),
+        // Nobody knows how a store of the user's is set up.
+        waits_for_flush: if is_given { None } else { Some(true) },
         waits_for_replica: true,
         replicas: members.len(),
         is_stated: false,

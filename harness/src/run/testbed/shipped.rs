@@ -15,12 +15,17 @@ const DEFAULTS: [(&str, &str, u64); 7] = [
 ];
 
 /// Each changed setting of a subject's configuration, like `partitions=64 (shipped: 16)`.
-pub(super) fn changed_defaults(config: &Value) -> impl Iterator<Item = String> {
-    DEFAULTS.into_iter().filter_map(move |(kind, key, default)| {
+pub(super) fn changed_defaults(config: &Value) -> Vec<String> {
+    let mut changed = Vec::new();
+    for (kind, key, default) in DEFAULTS {
+        let Some(value) = config[kind][key].as_u64() else { continue };
+        // Only the queue in memory has a size.
         let has_effect = key != "queue_size" || config[kind]["queue"] == "memory";
-        let value = config[kind][key].as_u64().filter(|value| *value != default && has_effect)?;
-        Some(format!("{key}={value} (shipped: {default})"))
-    })
+        if value != default && has_effect {
+            changed.push(format!("{key}={value} (shipped: {default})"));
+        }
+    }
+    changed
 }
 
 #[cfg(all(test, feature = "servers", feature = "pipeline"))]
@@ -49,7 +54,7 @@ mod tests {
 
     #[test]
     fn the_quick_health_checks_of_a_run_are_named() {
-        let changed: Vec<_> = changed_defaults(&json!({ "cluster": ClusterConfig::default() })).collect();
+        let changed = changed_defaults(&json!({ "cluster": ClusterConfig::default() }));
         let wanted = [
             "health_interval_ms=500 (shipped: 5000)",
             "health_timeout_ms=500 (shipped: 2000)",

@@ -1,4 +1,5 @@
-//! One pass of a profile over one subject: prepares the trial's process, runs it and collects its result.
+//! A *pass* is one go of a profile over one subject: a trial, or a part of a warm-up. This module prepares its processes,
+//! runs them and collects their result.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use self::companions::Companions;
 use super::benchmark::{Benchmark, RunOutput};
 use super::{Testbed, external, reserve};
-use crate::metrics::Metrics;
+use crate::metrics::TrialMetrics;
 use crate::plan::mix;
 use crate::profile::Profile;
 use crate::run::trial::extension::LoadExtension;
@@ -48,40 +49,42 @@ pub(crate) struct TrialParams<'a> {
     pub(crate) profile: &'a Profile,
 }
 
-/// Runs one pass to its end.
-pub(crate) async fn pass(
+/// Runs one pass. It ends early if it would fill this machine's disk or memory.
+pub(crate) async fn run_pass(
     testbed: &Testbed,
     benchmark: &Benchmark,
     pass: &TrialParams<'_>,
     bar: &TrialBar,
 ) -> anyhow::Result<Finished> {
     let stop = testbed.stop.child_token();
-    let load = Box::pin(run(testbed, benchmark, pass, bar, &stop));
+    let load = Box::pin(run_with_companions(testbed, benchmark, pass, bar, &stop));
     let finished = match testbed.machines {
         Some(_) => load.await,
         None => reserve::guard(&testbed.servers, &benchmark.request, pass.profile, load, &stop, bar).await,
     };
-    aftermath::name_ended(finished, testbed.servers.endpoints(&benchmark.request).running).await
+    aftermath::note_ended_servers(finished, testbed.servers.endpoints(&benchmark.request).running).await
 }
 
-async fn run(
+/// Starts what the pass needs beside the servers, runs its load, stops those again, and keeps the files that matter.
+async fn run_with_companions(
     testbed: &Testbed,
-    Benchmark { request, output, .. }: &Benchmark,
+    benchmark: &Benchmark,
     pass: &TrialParams<'_>,
     bar: &TrialBar,
     stop: &CancellationToken,
 ) -> anyhow::Result<Finished> {
-    let name = format!("qb-{}-{}-{}", output.short_id, short_name(request), pass.label);
-    let folder = format!("{}-{}", testbed.file_stem(request), pass.label);
+    let Benchmark { request, output, .. } = benchmark;
+    let queue_name = format!("qb-{}-{}-{}", output.short_id, short_name(request), pass.label);
+    let file_name = format!("{}-{}", testbed.file_stem(request), pass.label);
     let logs = output.folder.join("logs");
     let (companions, config) =
-        Companions::start(testbed, request, pass.profile, &name, &logs, &folder, bar).await?;
+        Companions::start(testbed, request, pass.profile, &queue_name, &logs, &file_name, bar).await?;
+
     let trial_id = trial_id(output, request, &pass.label);
-    let mut spec = ShardSpec {
-        index: pass.index,
-        position: pass.position,
-        ..ShardSpec::new(request, config, pass.profile.clone(), load_seed(testbed.seed, pass.index), trial_id)
-    };
+    let seed = load_seed(testbed.seed, pass.index);
+    let mut spec = ShardSpec::new(request, config, pass.profile.clone(), seed, trial_id);
+    spec.index = pass.index;
+    spec.position = pass.position;
     if testbed.machines.is_none() {
         spec.profile.fix_pacing_slack();
     }
@@ -89,14 +92,14 @@ async fn run(
     if shards == 1 {
         spec.profile.gather_workers();
     }
-    let scratch = output.folder.join("shards").join(&folder);
-    let load = Load { testbed, request, pass, companions: &companions, name: &name, shards, bar, stop };
+    let scratch = output.folder.join("shards").join(&file_name);
+    let load = Load { testbed, request, pass, companions: &companions, name: &queue_name, shards, bar, stop };
     let finished = Box::pin(load.run(&mut spec, &scratch)).await;
 
     let mut finished = companions.stop(finished).await?;
-    aftermath::keep_evidence(&mut finished, &spec, shards, &output.folder, &folder);
+    aftermath::keep_evidence(&mut finished, &spec, shards, &output.folder, &file_name);
     if finished.result.store.is_some() {
-        keep_history(output, &scratch, &folder)?;
+        keep_history(output, &scratch, &file_name)?;
     }
     // The shards' results are now in the record and the merged histograms.
     let _ = std::fs::remove_dir_all(&scratch);
@@ -109,7 +112,7 @@ struct Load<'a> {
     request: &'a SubjectRequest,
     pass: &'a TrialParams<'a>,
     companions: &'a Companions,
-    /// That of what it creates on the servers.
+    /// The name of the queues or keys that it creates on the servers.
     name: &'a str,
     shards: u16,
     bar: &'a TrialBar,
@@ -117,6 +120,7 @@ struct Load<'a> {
 }
 
 impl<'a> Load<'a> {
+    /// Runs the shards, which write to `scratch`, and watches the servers and the machine meanwhile.
     async fn run(&self, spec: &mut ShardSpec, scratch: &Path) -> anyhow::Result<Finished> {
         let Self { testbed, request, pass, companions, name, shards, bar, stop } = *self;
         let servers = &testbed.servers;
@@ -131,9 +135,7 @@ impl<'a> Load<'a> {
         // A short load is not worth the second that the idle rate takes.
         let is_long = !pass.is_warm_up && pass.profile.planned_duration() >= LONG_LOAD;
         let device = servers.data_device(request, is_long && remote.is_none()).await;
-        let begin = if pass.is_warm_up { Metrics::begin_warm_up } else { Metrics::begin_trial };
-        let has_consumers = request.backend.traits().has_consumers;
-        let metrics = testbed.ui.metrics().map(|all| begin(all, &spec.subject, has_consumers, &spec.profile));
+        let metrics = self.begin_metrics(spec);
         let context = TrialContext {
             bar,
             metrics: metrics.as_ref(),
@@ -149,9 +151,12 @@ impl<'a> Load<'a> {
             cores: Cores::beside(&servers.cores(request)),
         };
         // This machine's disturbance says nothing about shards on others.
-        let start_meter =
-            || Meter::start(own_servers(testbed, request, pass.profile, pids()), spec.profile.window_ns());
-        let meter = testbed.machines.is_none().then(start_meter).transpose().context("starting the meter")?;
+        let meter = if testbed.machines.is_none() {
+            let server_pids = all_server_pids(testbed, request, pass.profile, pids());
+            Some(Meter::start(server_pids, spec.profile.window_ns()).context("starting the meter")?)
+        } else {
+            None
+        };
         let mut finished = match run_shards(spec, shards, scratch, &context).await {
             Ok(finished) => finished,
             Err(failure) => {
@@ -173,7 +178,19 @@ impl<'a> Load<'a> {
         Ok(finished)
     }
 
-    /// Leaves in `spec` the faults that can hit this subject.
+    /// Begins the series of this pass, if the run has `--metrics`.
+    fn begin_metrics(&self, spec: &ShardSpec) -> Option<TrialMetrics> {
+        let metrics = self.testbed.ui.metrics()?;
+        let has_consumers = self.request.backend.traits().has_consumers;
+        Some(if self.pass.is_warm_up {
+            metrics.begin_warm_up(&spec.subject, has_consumers, &spec.profile)
+        } else {
+            metrics.begin_trial(&spec.subject, has_consumers, &spec.profile)
+        })
+    }
+
+    /// Returns the faults that the runner will inject, and what extends the load until they are over. The profile in `spec`
+    /// loses those faults that could wipe a server but cannot hit this subject.
     async fn plan_faults(
         &self,
         spec: &mut ShardSpec,
@@ -202,15 +219,16 @@ impl<'a> Load<'a> {
     }
 
     /// Adds what the runner has seen of the machine.
-    fn add_usage(&self, Finished { result, usage, warnings, .. }: &mut Finished, spec: &ShardSpec) {
+    fn add_usage(&self, finished: &mut Finished, spec: &ShardSpec) {
+        let Finished { result, usage, warnings, .. } = finished;
         if let Some(here) = &self.testbed.whereabouts {
             warnings.extend(judge_throttling(&mut result.trial, &here.machine));
         }
         name_children(&mut result.trial, self.request);
         usage.fill(&mut result.trial, result.started_ns);
         usage.list_missing(&mut result.trial, spec.embedded);
-        let of_disk = result.trial.not_measured.obstacle(Gauge::DiskWrites);
-        if let Some(obstacle @ (Obstacle::NoDevice | Obstacle::SharedDisk)) = of_disk {
+        let why_no_disk_writes = result.trial.not_measured.obstacle(Gauge::DiskWrites);
+        if let Some(obstacle @ (Obstacle::NoDevice | Obstacle::SharedDisk)) = why_no_disk_writes {
             self.bar.note(&format!("the system's disk writes are not known: {}", obstacle.words()));
         }
     }
@@ -223,38 +241,43 @@ impl<'a> Load<'a> {
             result.durability = queuebench_model::Durability::NodeLoss;
         }
         result.durability = testbed.servers.class_with_upgrades(request, pass.profile, result.durability);
-        if timeline.exceeds(result.durability) || timeline.hits_replicas() && companions.may_lose_in_failover
-        {
+        let has_lossy_failover = timeline.hits_replicas() && companions.may_lose_in_failover;
+        if timeline.exceeds(result.durability) || has_lossy_failover {
             result.trial.add_fact(Fact::FaultBeyondPromise);
         }
     }
 }
 
-/// The trial knows the children of a composite only by their backends.
+/// Gives the children of a composite the names that the user chose. The trial knows them only by their backends.
 fn name_children(trial: &mut queuebench_model::Trial, request: &SubjectRequest) {
     for (holding, child) in trial.holdings.iter_mut().zip(request.children()) {
         holding.child = child.name;
     }
 }
 
-/// The subject's processes and those of the run's other servers; `None` if the subject may have more than `known`.
-fn own_servers(
+/// The processes of all servers of the run: `of_subject`, and those of the other subjects. The meter takes any further
+/// process for a stranger, so this is `None` if the subject may have processes that are not listed.
+fn all_server_pids(
     testbed: &Testbed,
     request: &SubjectRequest,
     profile: &Profile,
-    mut known: Vec<i32>,
+    of_subject: Vec<i32>,
 ) -> Option<Vec<i32>> {
     let running = testbed.servers.endpoints(request).running;
-    let is_unseen =
-        request.backend.finds_own_server() || running.iter().any(|server| server.pids().is_empty());
+    if request.backend.finds_own_server() || running.iter().any(|server| server.pids().is_empty()) {
+        return None;
+    }
     // A container that a fault restarts has new processes, which do not descend from this one.
     let is_native =
         !running.is_empty() && running.iter().all(|server| server.provisioner() == Provisioner::Native);
-    if is_unseen || !is_native && profile.has_faults() {
+    if !is_native && profile.has_faults() {
         return None;
     }
-    known.extend(testbed.started.iter().flat_map(|other| testbed.servers.pids(other)));
-    Some(known)
+    let mut pids = of_subject;
+    for started in &testbed.started {
+        pids.extend(testbed.servers.pids(started));
+    }
+    Some(pids)
 }
 
 /// The history of a store's trial stays with the run, for `queuebench verify`.
@@ -267,18 +290,25 @@ fn keep_history(output: &RunOutput, scratch: &Path, name: &str) -> anyhow::Resul
 
 /// An id that differs between the passes of a run, and between runs.
 fn trial_id(output: &RunOutput, request: &SubjectRequest, label: &str) -> u64 {
-    let hash = |text: &str| text.bytes().fold(0, |hash, byte| mix(hash, u64::from(byte)));
-    mix(mix(xxhash_rust::xxh3::xxh3_64(output.id.as_bytes()), hash(&request.name)), hash(label))
+    let of_run = xxhash_rust::xxh3::xxh3_64(output.id.as_bytes());
+    let of_subject = mix(of_run, hash_text(&request.name));
+    mix(of_subject, hash_text(label))
 }
 
-/// A subject's part in the names of its queues. PostgreSQL has the tightest limit on those.
+fn hash_text(text: &str) -> u64 {
+    text.bytes().fold(0, |hash, byte| mix(hash, u64::from(byte)))
+}
+
+/// A subject's part in the names of its queues. PostgreSQL has the tightest limit on those, so a long name ends in a hash.
 fn short_name(request: &SubjectRequest) -> String {
     const LONGEST: usize = 16;
+    const HASH_DIGITS: usize = 6;
     let name = request.plain_name();
     if name.len() <= LONGEST {
         return name;
     }
-    format!("{}-{:06x}", &name[..LONGEST - 7], xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> 40)
+    let hash = format!("{:016x}", xxhash_rust::xxh3::xxh3_64(name.as_bytes()));
+    format!("{}-{}", &name[..LONGEST - HASH_DIGITS - 1], &hash[..HASH_DIGITS])
 }
 
 /// Each round draws its load anew, alike for all subjects. Otherwise an interval would show none of the load's chance.

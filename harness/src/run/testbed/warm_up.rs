@@ -49,12 +49,14 @@ impl SteadyStateDetector {
         Self { stable_passes_wanted, ..Self::default() }
     }
 
-    /// Records the figures of one pass.
+    /// Records the response time and the CPU per message of one pass.
     fn record(&mut self, figures: [f64; 2]) {
         self.stable_passes += 1;
-        for (level, now) in self.levels.get_or_insert([f64::INFINITY; 2]).iter_mut().zip(figures) {
-            if now < IMPROVEMENT_RATIO * *level {
-                (*level, self.stable_passes) = (now, 0);
+        let levels = self.levels.get_or_insert([f64::INFINITY; 2]);
+        for (level, figure) in levels.iter_mut().zip(figures) {
+            if figure < IMPROVEMENT_RATIO * *level {
+                *level = figure;
+                self.stable_passes = 0;
             }
         }
     }
@@ -81,11 +83,17 @@ pub(crate) struct WarmUpPlan {
 
 impl WarmUpPlan {
     /// A warm-up that the profile does not set must leave most of a budget to the rounds.
-    pub(crate) fn of(profile: &Profile, has_budget: bool) -> Self {
-        let is_on_budget = has_budget && profile.warm_up.is_none();
-        let most = if is_on_budget { profile.budget.0 / BUDGET_PARTS } else { Duration::MAX };
-        let is_only_for_faults = profile.warm_up.is_none() && (profile.trials as usize) < TRIALS_MIN;
-        Self { limit: profile.warm_up_limit().min(most), is_brief: is_on_budget || is_only_for_faults }
+    pub(crate) fn from_profile(profile: &Profile, has_budget: bool) -> Self {
+        let mut limit = profile.warm_up_limit();
+        if profile.warm_up.is_some() {
+            return Self { limit, is_brief: false };
+        }
+        if has_budget {
+            limit = limit.min(profile.budget.0 / BUDGET_PARTS);
+        }
+        // Too few trials for a comparison of speed.
+        let is_only_for_faults = (profile.trials as usize) < TRIALS_MIN;
+        Self { limit, is_brief: has_budget || is_only_for_faults }
     }
 }
 
@@ -97,30 +105,35 @@ pub(crate) struct WarmUp {
     pub(crate) is_conclusive: bool,
     /// The pass in which the subject broke its promise.
     pub(crate) broken: Option<Box<Finished>>,
-    /// Those of its other passes.
+    /// The outages in its other passes.
     pub(crate) outages: Vec<queuebench_model::UnplannedOutage>,
 }
 
-/// Runs passes until the subject has settled, the limit is reached or `enough` is cancelled. `others` get a warm-up too.
-/// `None` if the subject keeps no servers between trials, or a pass failed.
-pub(crate) async fn passes(
+/// Runs passes until the subject has settled, the limit is reached or `enough` is cancelled. Returns `None` if the subject
+/// keeps no servers between trials, or a pass failed.
+///
+/// `others` are the subjects that get a warm-up too. `label` is part of the names of the passes' queues.
+pub(crate) async fn run_passes(
     testbed: &Testbed,
     benchmark: &Benchmark,
     others: &[SubjectRequest],
     label: &str,
     enough: &CancellationToken,
 ) -> Option<WarmUp> {
-    let (request, WarmUpPlan { limit, is_brief }) = (&benchmark.request, &benchmark.warm_up);
+    let request = &benchmark.request;
+    let WarmUpPlan { limit, is_brief } = benchmark.warm_up;
     if limit.is_zero() || request.backend.server_kinds().is_empty() || testbed.stop.is_cancelled() {
         return None;
     }
     let profile = &warm_up_profile(&benchmark.profile)?;
-    let bar = testbed.ui.work_on(&request.name, format!("{}, warming up", request.name), *limit);
-    let stable_passes = if *is_brief { fewest_stable_passes(request, others) } else { STABLE_PASSES };
-    let (begun, mut settling) = (Instant::now(), SteadyStateDetector::new(stable_passes));
-    let (mut passes, mut broken) = (0, None);
+    let bar = testbed.ui.work_on(&request.name, format!("{}, warming up", request.name), limit);
+    let stable_passes = if is_brief { fewest_stable_passes(request, others) } else { STABLE_PASSES };
+    let mut settling = SteadyStateDetector::new(stable_passes);
+    let begun = Instant::now();
+    let mut passes = 0;
+    let mut broken = None;
     let mut outages = Vec::new();
-    while (passes == 0 || !settling.is_settled() && begun.elapsed() < *limit) && !enough.is_cancelled() {
+    while !enough.is_cancelled() {
         let pass = TrialParams {
             label: format!("{label}-{passes}"),
             index: 0,
@@ -128,52 +141,55 @@ pub(crate) async fn passes(
             is_warm_up: true,
             profile,
         };
-        let finished = Box::pin(trial_process::pass(testbed, benchmark, &pass, &bar)).await;
-        // The trials will hit the same failure and report it.
-        let finished = finished.inspect_err(|failure| bar.fail(&with_causes(&**failure))).ok()?;
+        let finished = match Box::pin(trial_process::run_pass(testbed, benchmark, &pass, &bar)).await {
+            Ok(finished) => finished,
+            Err(failure) => {
+                // The trials will hit the same failure and report it.
+                bar.fail(&with_causes(&*failure));
+                return None;
+            }
+        };
         let trial = finished.trial();
         if trial.delivery.verdict == DeliveryVerdict::Violated {
             broken = Some(Box::new(finished));
             break;
         }
         outages.extend_from_slice(&trial.outages);
-        if let Some(cause) = trial.cut_short.clone() {
-            bar.fail(&cause);
+        if let Some(cause) = &trial.cut_short {
+            bar.fail(cause);
             return None;
         }
-        if !(trial.phases.iter().any(|phase| phase.is_disturbed()) && settling.excuse()) {
-            settling.record(figures(trial));
+        let is_disturbed = trial.phases.iter().any(|phase| phase.is_disturbed());
+        let is_ignored = is_disturbed && settling.excuse();
+        if !is_ignored {
+            settling.record(response_and_cpu(trial));
         }
-        let history = format!("histories/{}-{label}-{passes}.jsonl", testbed.file_stem(request));
         // Only stores write a history, and that of a warm-up pass is not needed.
+        let history = format!("histories/{}-{label}-{passes}.jsonl", testbed.file_stem(request));
         let _ = std::fs::remove_file(benchmark.output.folder.join(history));
         passes += 1;
+        if settling.is_settled() || begun.elapsed() >= limit {
+            break;
+        }
     }
-    let (took_s, is_settled) = (begun.elapsed().as_secs_f64(), settling.is_settled());
-    bar.end_routine(&format!(
-        "{} after {took_s:.0} s of load",
-        if is_settled { "settled" } else { "not settled" }
-    ));
-    Some(WarmUp {
-        took_s,
-        is_settled,
-        is_conclusive: passes >= STABLE_PASSES && !enough.is_cancelled(),
-        broken,
-        outages,
-    })
+
+    let took_s = begun.elapsed().as_secs_f64();
+    let is_settled = settling.is_settled();
+    let state = if is_settled { "settled" } else { "not settled" };
+    bar.end_routine(&format!("{state} after {took_s:.0} s of load"));
+    let is_conclusive = passes >= STABLE_PASSES && !enough.is_cancelled();
+    Some(WarmUp { took_s, is_settled, is_conclusive, broken, outages })
 }
 
 /// The fewest passes without an improvement that show a subject to be warm. `all` are the subjects of the run.
 fn fewest_stable_passes(request: &SubjectRequest, all: &[SubjectRequest]) -> u32 {
     let servers = request.backend.server_kinds();
-    let is_plain = |it: &SubjectRequest| it.overrides.keys().all(|key| key == "message_ids");
-    let is_warmed_by_another =
-        |server: &Server| all.iter().any(|other| other.backend.name() == server.name() && is_plain(other));
-    if servers.len() > 1
+    // A composite with the usual settings shares its servers with the subjects that are named after them.
+    let is_warmed_by_others = servers.len() > 1
         && !request.backend.has_own_processes()
         && request.overrides.is_empty()
-        && servers.iter().all(is_warmed_by_another)
-    {
+        && servers.iter().all(|server| all.iter().any(|other| is_usual_subject_of(other, *server)));
+    if is_warmed_by_others {
         0
     } else if servers.iter().any(|server| server.warms_up_in_stages()) {
         STABLE_PASSES
@@ -182,8 +198,13 @@ fn fewest_stable_passes(request: &SubjectRequest, all: &[SubjectRequest]) -> u32
     }
 }
 
+/// Whether the subject is `server` alone, with no setting that could give it a server of its own.
+fn is_usual_subject_of(request: &SubjectRequest, server: Server) -> bool {
+    request.backend.name() == server.name() && request.overrides.keys().all(|key| key == "message_ids")
+}
+
 /// The geometric mean of the phases' p95 response times, and the CPU time per message.
-fn figures(trial: &Trial) -> [f64; 2] {
+fn response_and_cpu(trial: &Trial) -> [f64; 2] {
     let logarithms: Vec<f64> =
         trial.phases.iter().map(|phase| phase.response_us.p95).filter(|us| *us > 0.0).map(f64::ln).collect();
     #[expect(clippy::cast_precision_loss, reason = "a handful of phases")]
@@ -194,38 +215,49 @@ fn figures(trial: &Trial) -> [f64; 2] {
 
 /// The measured phases, shortened and at constant rates. `None` if no phase qualifies or the profile has users.
 fn warm_up_profile(base: &Profile) -> Option<Profile> {
-    let measured = base.phases.iter().filter(|phase| phase.measured).count();
-    let longest = PASS_DURATION.checked_div(u32::try_from(measured).ok()?)?.max(PHASE_SHARE_MIN);
-    // A backlog of jobs warms no server up, and each pass would wait for it.
+    let measured: Vec<&Phase> = base.phases.iter().filter(|phase| phase.measured).collect();
+    if measured.is_empty() || !base.users.is_empty() {
+        return None;
+    }
+    let longest = (PASS_DURATION / u32::try_from(measured.len()).ok()?).max(PHASE_SHARE_MIN);
+    // A backlog of jobs warms no server up, and each pass would wait for it. So no phase may outrun the workers, as a
+    // closed one would.
     let most_per_s = base.worker_limit_per_s().unwrap_or(f64::INFINITY);
-    let skips_closed = most_per_s.is_finite()
-        && base.phases.iter().any(|phase| phase.measured && phase.model == Model::Open);
-    let steady = |phase: &Phase| -> Option<Phase> {
+    let skips_closed = most_per_s.is_finite() && measured.iter().any(|phase| phase.model == Model::Open);
+
+    let mut phases = Vec::new();
+    for phase in measured {
         let rate = match &phase.rate {
             None if phase.model == Model::Closed && !skips_closed => None,
-            None | Some(RateShape::Trace(_)) => return None,
-            Some(_) if phase.only_consumes() => return None,
-            Some(RateShape::Constant(rate)) => Some(*rate),
-            Some(RateShape::Ramp { from, to }) => Some(if from > to { *from } else { *to }),
-            Some(RateShape::Steps(steps)) => steps.last().copied(),
-            Some(RateShape::Spike { base, .. }) => Some(*base),
+            Some(shape) if !phase.only_consumes() => {
+                let Some(rate) = steady_rate(shape) else { continue };
+                Some(RateShape::Constant(Rate::per_second(rate.get().min(most_per_s))))
+            }
+            _ => continue,
         };
-        Some(Phase {
-            rate: rate.map(|rate| RateShape::Constant(Rate::per_second(rate.get().min(most_per_s)))),
-            duration: Span(phase.duration.0.min(longest)),
-            consumers: Consumers::Running,
-            ..phase.clone()
-        })
-    };
-    let phases: Vec<Phase> = base.phases.iter().filter(|phase| phase.measured).filter_map(steady).collect();
-    let is_usable = !phases.is_empty() && base.users.is_empty();
-    is_usable.then(|| {
-        let mut profile = base.clone();
-        (profile.phases, profile.judge_growth) = (phases, false);
-        profile.drain_before_each_phase();
-        profile.clear_timeline();
-        profile
-    })
+        let duration = Span(phase.duration.0.min(longest));
+        phases.push(Phase { rate, duration, consumers: Consumers::Running, ..phase.clone() });
+    }
+    if phases.is_empty() {
+        return None;
+    }
+    let mut profile = base.clone();
+    profile.phases = phases;
+    profile.judge_growth = false;
+    profile.drain_before_each_phase();
+    profile.clear_timeline();
+    Some(profile)
+}
+
+/// The constant rate that stands for a shape in a warm-up. A trace has none.
+fn steady_rate(shape: &RateShape) -> Option<Rate> {
+    match shape {
+        RateShape::Constant(rate) => Some(*rate),
+        RateShape::Ramp { from, to } => Some(if from > to { *from } else { *to }),
+        RateShape::Steps(steps) => steps.last().copied(),
+        RateShape::Spike { base, .. } => Some(*base),
+        RateShape::Trace(_) => None,
+    }
 }
 
 #[cfg(test)]

@@ -15,18 +15,20 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(10);
 const LAST_WORD_LIMIT: Duration = Duration::from_secs(1);
 
 impl Agent {
-    /// Ends with the stream.
+    /// Shows the command's folder to the runner until the stream ends. If the runner was killed, the command is told to stop,
+    /// unless that runner was only a guest of a command that another has started.
     pub(super) async fn follow(&mut self, folder: &CommandFolder, is_guest: bool) -> anyhow::Result<()> {
         let served = self.show(folder).await;
-        if !is_guest
-            && folder.exists()
-            && matches!(timeout(LAST_WORD_LIMIT, &mut self.runner.ended).await, Ok(Ok(())))
-        {
-            folder.ask_to_stop("its runner was killed")?;
+        if !is_guest && folder.exists() {
+            let last_word = timeout(LAST_WORD_LIMIT, &mut self.runner.ended).await;
+            if let Ok(Ok(())) = last_word {
+                folder.ask_to_stop("its runner was killed")?;
+            }
         }
         served
     }
 
+    /// Answers the runner's requests about the folder, until it falls silent or has the folder removed.
     async fn show(&mut self, folder: &CommandFolder) -> anyhow::Result<()> {
         folder.renew_lease()?;
         self.runner.send(Reply::Following(folder.0.clone()), Vec::new())?;
@@ -35,7 +37,8 @@ impl Agent {
             if self.stop.is_cancelled() {
                 folder.ask_to_stop(self.stop_reason)?;
             }
-            let reply = match request?.0 {
+            let (request, _body) = request?;
+            let reply = match request {
                 Request::Look { .. } if !folder.exists() => Ok(Reply::Absent),
                 Request::Look { heard } => {
                     folder.renew_lease().and_then(|()| folder.state(heard)).map(Box::new).map(Reply::State)
@@ -54,8 +57,8 @@ impl Agent {
                 }
                 _ => continue,
             };
-            self.runner
-                .send(reply.unwrap_or_else(|error| Reply::Failed(with_causes(&*error))), Vec::new())?;
+            let reply = reply.unwrap_or_else(|error| Reply::Failed(with_causes(&*error)));
+            self.runner.send(reply, Vec::new())?;
         }
         Ok(())
     }

@@ -27,10 +27,11 @@ impl CpuWatch {
         self.sampler.sample();
     }
 
+    /// Notes when the shard's load starts, and for how long it is throttled in each phase.
     pub(super) fn observe(&mut self, event: &Event) {
-        if matches!(event, Event::Phase { .. } | Event::Waiting { .. } | Event::Draining { .. })
-            && let Some(before) = self.throttled_before.take()
-        {
+        let ends_phase =
+            matches!(event, Event::Phase { .. } | Event::Waiting { .. } | Event::Draining { .. });
+        if ends_phase && let Some(before) = self.throttled_before.take() {
             self.throttled_s.push(clock::seconds(throttled().saturating_sub(before)));
         }
         match event {

@@ -35,21 +35,22 @@ impl Packet {
         [&token[..], &self.sent.to_be_bytes(), &self.theirs.to_be_bytes()].concat()
     }
 
-    /// `None` if what came is not of this trial.
+    /// The next packet and its sender; `None` if what came is not a packet of this trial.
     fn receive(socket: &UdpSocket, token: &Token) -> io::Result<Option<(Self, SocketAddr)>> {
         // One more byte shows a packet that is too long.
         let mut bytes = [0; PACKET_BYTES + 1];
         let (length, sender) = socket.recv_from(&mut bytes)?;
-        let Some((&[sent, theirs], [])) = bytes[..length].strip_prefix(token).map(<[u8]>::as_chunks) else {
-            return Ok(None);
-        };
+        let Some(times) = bytes[..length].strip_prefix(token) else { return Ok(None) };
+        // Exactly two numbers follow the token.
+        let (&[sent, theirs], []) = times.as_chunks() else { return Ok(None) };
         Ok(Some((Self { sent: Nanos::from_be_bytes(sent), theirs: Nanos::from_be_bytes(theirs) }, sender)))
     }
 }
 
 /// Answers pings on a thread, until the guard is dropped.
 pub(super) fn open_port(token: Token) -> io::Result<(Port, DropGuard)> {
-    let (socket, closing) = (bind()?, CancellationToken::new());
+    let socket = bind()?;
+    let closing = CancellationToken::new();
     let port = Port { addresses: own_addresses(), number: socket.local_addr()?.port(), token };
     let guard = closing.clone().drop_guard();
     std::thread::Builder::new().spawn(move || {
@@ -66,23 +67,29 @@ pub(super) fn open_port(token: Token) -> io::Result<(Port, DropGuard)> {
     Ok((port, guard))
 }
 
-/// The peer's clock minus ours; `None` if it does not answer.
+/// The peer's clock minus ours; `None` if it does not answer. The first ping goes to all of its addresses, and the later
+/// ones to the address that has answered.
 pub(super) fn ping(port: &Port) -> Option<Offset> {
-    let (socket, begun) = (bind().ok()?, Instant::now());
-    let (mut addresses, mut offsets) = (ways_to(&port.addresses, &own_addresses()), Vec::new());
-    let mut is_due = true;
+    let socket = bind().ok()?;
+    let begun = Instant::now();
+    let mut addresses = ways_to(&port.addresses, &own_addresses());
+    let mut offsets = Vec::new();
+    let mut is_ping_due = true;
     while offsets.len() < PINGS && begun.elapsed() < TIME_LIMIT {
-        for address in addresses.iter().filter(|_| is_due) {
-            let ping = Packet { sent: clock::now(), theirs: 0 };
-            // This machine may have no route to some of them.
-            let _ = socket.send_to(&ping.encode(&port.token), (*address, port.number));
+        if is_ping_due {
+            for address in &addresses {
+                let ping = Packet { sent: clock::now(), theirs: 0 };
+                // This machine may have no route to some of them.
+                let _ = socket.send_to(&ping.encode(&port.token), (*address, port.number));
+            }
         }
-        is_due = match Packet::receive(&socket, &port.token) {
-            Ok(Some((Packet { sent, theirs: theirs @ 1.. }, sender))) => {
-                offsets.push(Offset::of_ping(sent, theirs, clock::now()));
+        is_ping_due = match Packet::receive(&socket, &port.token) {
+            Ok(Some((answer, sender))) if answer.theirs != 0 => {
+                offsets.push(Offset::of_ping(answer.sent, answer.theirs, clock::now()));
                 addresses = vec![sender.ip().to_canonical()];
                 true
             }
+            // That was not the answer, which may still come.
             Ok(_) => false,
             Err(error) if is_silence(&error) => true,
             Err(_) => break,
@@ -97,17 +104,18 @@ fn is_silence(error: &io::Error) -> bool {
 
 /// A free port for both families of addresses, or for IPv4 where the kernel has no other.
 fn bind() -> io::Result<UdpSocket> {
-    let for_both = || -> io::Result<UdpSocket> {
-        let socket = rustix::net::socket(AddressFamily::INET6, SocketType::DGRAM, None)?;
-        // macOS cannot set this flag together with the socket.
-        rustix::io::fcntl_setfd(&socket, rustix::io::FdFlags::CLOEXEC)?;
-        sockopt::set_ipv6_v6only(&socket, false)?;
-        rustix::net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)))?;
-        Ok(socket.into())
-    };
-    let socket = for_both().or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
+    let socket = bind_both_families().or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
     socket.set_read_timeout(Some(PATIENCE))?;
     Ok(socket)
+}
+
+fn bind_both_families() -> io::Result<UdpSocket> {
+    let socket = rustix::net::socket(AddressFamily::INET6, SocketType::DGRAM, None)?;
+    // macOS cannot set this flag together with the socket.
+    rustix::io::fcntl_setfd(&socket, rustix::io::FdFlags::CLOEXEC)?;
+    sockopt::set_ipv6_v6only(&socket, false)?;
+    rustix::net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)))?;
+    Ok(socket.into())
 }
 
 /// Where to ping a peer. An address that both machines have, like that of Docker's bridge, would not lead to it.

@@ -35,16 +35,20 @@ pub(super) struct Runner {
 }
 
 impl Runner {
+    /// Tells the runner this agent's version, and starts the threads that write and read the stream.
     pub(super) fn greet() -> io::Result<Self> {
         // `Stdout` would split frames at line ends.
         let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         writeln!(output, "{GREETING}{VERSION}")?;
+
         let (replies, outgoing) = sync_channel(QUEUED_MAX);
+        let (done, written) = sync_channel(1);
+        std::thread::Builder::new().spawn(move || done.send(write_replies(output, &outgoing)))?;
+
         let (incoming, requests) = mpsc::channel(QUEUED_MAX);
-        let ((done, written), pongs) = (sync_channel(1), replies.clone());
-        std::thread::Builder::new().spawn(move || done.send(write(output, &outgoing)))?;
         let (end, ended) = oneshot::channel();
-        std::thread::Builder::new().spawn(move || match read(&incoming, &pongs) {
+        let pongs = replies.clone();
+        std::thread::Builder::new().spawn(move || match read_requests(&incoming, &pongs) {
             Ok(rest) if rest.ends_with(LAST_WORD) => _ = end.send(()),
             Ok(_) => {}
             Err(error) => _ = incoming.blocking_send(Err(error)),
@@ -70,7 +74,8 @@ impl Drop for Runner {
     }
 }
 
-fn write(mut output: File, outgoing: &Receiver<Outgoing>) -> io::Result<()> {
+/// Writes each reply as a frame, and a heartbeat whenever there has been none for a while.
+fn write_replies(mut output: File, outgoing: &Receiver<Outgoing>) -> io::Result<()> {
     let mut encoder = Encoder::default();
     loop {
         let (reply, body) = match outgoing.recv_timeout(HEARTBEAT) {
@@ -82,11 +87,17 @@ fn write(mut output: File, outgoing: &Receiver<Outgoing>) -> io::Result<()> {
     }
 }
 
-/// Returns the decoder with what follows the last frame.
-fn read(incoming: &mpsc::Sender<Incoming>, pongs: &SyncSender<Outgoing>) -> io::Result<Decoder> {
-    let (mut input, mut decoder) = (io::stdin().lock(), Decoder::default());
+/// Reads standard input to its end. It answers questions about the clock itself, and passes all other requests on. Returns
+/// the decoder, which has what follows the last frame.
+fn read_requests(incoming: &mpsc::Sender<Incoming>, pongs: &SyncSender<Outgoing>) -> io::Result<Decoder> {
+    let mut input = io::stdin().lock();
+    let mut decoder = Decoder::default();
     let mut open_port = None;
-    while let bytes @ [_, ..] = input.fill_buf()? {
+    loop {
+        let bytes = input.fill_buf()?;
+        if bytes.is_empty() {
+            return Ok(decoder);
+        }
         let length = bytes.len();
         decoder.feed(bytes);
         input.consume(length);
@@ -97,9 +108,10 @@ fn read(incoming: &mpsc::Sender<Incoming>, pongs: &SyncSender<Outgoing>) -> io::
             }
         }
     }
-    Ok(decoder)
 }
 
+/// Answers a question about the clock, which the runner has `sent` at that time. `open_port` keeps the port for the
+/// pings of other agents open.
 fn answer(
     sent: Nanos,
     question: Question,

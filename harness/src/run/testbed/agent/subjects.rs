@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use anyhow::Context as _;
+use anyhow::bail;
 use queuebench_testcontainers::{External, Needs, Running, StartOptions, start_with};
 use serde_json::Value;
 
@@ -20,17 +20,19 @@ use crate::subject::{Deployment, Endpoints, Part, configure_at};
 pub(super) struct Subjects(HashMap<String, Vec<Running>>);
 
 impl Subjects {
+    /// Reaches a subject's servers, and examines them as external ones.
     pub(super) async fn probe(&mut self, target: &Target, profile: &Profile) -> anyhow::Result<Probed> {
         let config = self.configure(target, profile).await?;
         let versions: Vec<_> = self.0[&target.request.name].iter().map(Running::version).collect();
         Ok(Probed {
             load_platform: None,
-            version: (!versions.is_empty()).then(|| versions.join(" + ")),
+            version: if versions.is_empty() { None } else { Some(versions.join(" + ")) },
             settings: visible_settings(&config),
             admission: admit(&config, &target.request, profile, true).await,
         })
     }
 
+    /// Removes the queues of a failed trial.
     pub(super) async fn discard(
         &mut self,
         target: &Target,
@@ -40,6 +42,7 @@ impl Subjects {
         discard_queues(&self.configure(target, profile).await?, profile, trial_id, &target.queue).await
     }
 
+    /// The settings of the subject's client. The first call for a subject connects to its servers.
     pub(super) async fn configure(&mut self, target: &Target, profile: &Profile) -> anyhow::Result<Value> {
         let name = &target.request.name;
         if !self.0.contains_key(name) {
@@ -50,21 +53,24 @@ impl Subjects {
     }
 }
 
+/// Describes the server at a value of `--at`, for `queuebench backends`.
 pub(super) async fn examine(at: &str) -> anyhow::Result<Vec<(String, String)>> {
     let (server, external) = server_at(at).map_err(anyhow::Error::msg)?;
     rows::of_server(server, &external).await
 }
 
+/// Connects to each of a subject's servers: at its own address, at the runner's `--at`, or at that of this environment.
 async fn reach(Target { request, addresses, .. }: &Target) -> anyhow::Result<Vec<Running>> {
     let mut servers = Vec::new();
     for Part { server, deployment, request, .. } in request.parts() {
         let Deployment { at, durability, .. } = deployment;
+        let address = at.as_ref().or(addresses.get(server.name()));
         let external =
-            at.as_ref().or(addresses.get(server.name())).and_then(|at| External::at_for(server, at));
-        let variable = server.address_variable().unwrap_or("address");
-        let missing =
-            || format!("{server} has no address: give --at {server}=ADDRESS, or a Secret with {variable}");
-        let external = Some(external.or_else(|| External::from_env(server)).with_context(missing)?);
+            address.and_then(|at| External::at_for(server, at)).or_else(|| External::from_env(server));
+        if external.is_none() {
+            let variable = server.address_variable().unwrap_or("address");
+            bail!("{server} has no address: give --at {server}=ADDRESS, or a Secret with {variable}");
+        }
         let options =
             StartOptions { external, durability, time_limit: EXTERNAL_LIMIT, ..StartOptions::default() };
         servers.push(

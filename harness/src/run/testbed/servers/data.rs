@@ -29,15 +29,19 @@ impl Servers {
 
     /// Begins to watch for the machine's limits, before a trial of `request`.
     pub(crate) fn watch_limits(&self, request: &SubjectRequest) -> LimitWatch<'_> {
-        LimitWatch::start(self.of(request), self.plain_data_folder(request))
+        LimitWatch::start(self.members_for(request), self.plain_data_folder(request))
     }
 
-    /// `None` if this machine keeps none of the subject's data, or keeps it on a disk that faults can break.
+    /// The folder of the subject's data. `None` if this machine keeps none of it, or keeps it on a disk that faults can break.
     fn plain_data_folder(&self, request: &SubjectRequest) -> Option<PathBuf> {
-        (self.facts.with_data.contains(&request.name) && !self.breakable_disks).then(|| self.data_folder())
+        if self.breakable_disks || !self.facts.with_data.contains(&request.name) {
+            return None;
+        }
+        Some(self.data_folder())
     }
 
-    /// The disk under the subject's data. Call it while no load runs.
+    /// The disk under the subject's data. If it `may_wait`, it measures anew how much the disk writes when idle, so call it
+    /// while no load runs.
     pub(crate) async fn data_device(&self, request: &SubjectRequest, may_wait: bool) -> Option<Device> {
         let folder = self.plain_data_folder(request)?;
         let mut device = self.device.lock().take().or_else(|| Device::under(&folder))?;

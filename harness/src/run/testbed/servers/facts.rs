@@ -36,45 +36,37 @@ struct Data {
 }
 
 impl Facts {
-    /// Call it before the subject's servers start: the first call measures the disk.
-    pub(super) async fn keeps_data(&mut self, subject: &str, folder: PathBuf) {
+    /// Notes that a subject's servers keep their data in `folder`. Call it before they start: the first call measures the disk.
+    pub(super) async fn note_data_folder(&mut self, subject: &str, folder: PathBuf) {
         self.with_data.insert(subject.to_owned());
-        if self.data.is_none() {
-            let measure =
-                || Data { storage: Storage::of(&folder), flush: Storage::flush_time(&folder).ok(), folder };
-            self.data = tokio::task::spawn_blocking(measure).await.ok();
+        if self.data.is_some() {
+            return;
         }
+        let measuring = tokio::task::spawn_blocking(move || {
+            let storage = Storage::of(&folder);
+            let flush = Storage::flush_time(&folder).ok();
+            Data { folder, storage, flush }
+        });
+        self.data = measuring.await.ok();
     }
 
-    /// A second call adds nothing twice. `run_log` has the reason for every skipped subject.
+    /// Writes the facts into a record. A second call adds nothing twice. `run_log` has the reason for every skipped subject.
     pub(super) fn annotate(&self, run: &mut Run, run_log: &Path) {
-        let mut warnings = Vec::from_iter(self.describe_data(run));
+        self.describe_data(run);
+        let mut warnings = Vec::new();
+        warnings.extend(self.data_in_memory());
         for (subject, failure) in &self.replaced {
             let text = format!("{subject} ran as a native server, because its container failed: {failure}");
             warnings.push(Warning::new(WarningCode::ContainerFailed, Some(subject), text));
         }
-        let skipped = run.skipped.iter().map(|skipped| &skipped.subject);
-        let (without_tool, others): (Vec<_>, Vec<_>) =
-            skipped.partition(|subject| self.without_tool.contains(*subject));
-        if let [first, rest @ ..] = &without_tool[..] {
-            let names = without_tool.iter().map(|subject| subject.as_str()).collect::<Vec<_>>().join(", ");
-            let (verb, subject) =
-                if rest.is_empty() { ("was", Some(first.as_str())) } else { ("were", None) };
-            let text = format!("{names} {verb} {LACKS_TOOL}");
-            warnings.push(Warning::new(WarningCode::Skipped, subject, text));
-        }
+        let (without_tool, others): (Vec<&str>, Vec<&str>) = run
+            .skipped
+            .iter()
+            .map(|skipped| skipped.subject.as_str())
+            .partition(|subject| self.without_tool.contains(*subject));
+        warnings.extend(lack_of_tool(&without_tool));
         for subject in others {
-            let failed = self.failed.get(subject);
-            let is_named =
-                run.command.split([' ', ',', '=', '\'']).any(|word| word.eq_ignore_ascii_case(subject));
-            if failed.is_some() || is_named {
-                let log = failed.and_then(Option::as_deref).unwrap_or(run_log);
-                warnings.push(Warning::new(
-                    WarningCode::Skipped,
-                    Some(subject),
-                    format!("{subject} was skipped: see {}", finished(log).display()),
-                ));
-            }
+            warnings.extend(self.pointer_to_log(subject, &run.command, run_log));
         }
         // The list of subjects without a tool may have grown since the last call.
         run.warnings.retain(|known| !known.text.contains(LACKS_TOOL));
@@ -85,20 +77,36 @@ impl Facts {
         }
     }
 
-    fn describe_data(&self, run: &mut Run) -> Option<Warning> {
+    /// Says where to read why a subject was skipped, if its server failed or the user's `command` names it.
+    fn pointer_to_log(&self, subject: &str, command: &str, run_log: &Path) -> Option<Warning> {
+        let is_named = command.split([' ', ',', '=', '\'']).any(|word| word.eq_ignore_ascii_case(subject));
+        let log = match self.failed.get(subject) {
+            Some(Some(server_log)) => server_log,
+            Some(None) => run_log,
+            None if is_named => run_log,
+            None => return None,
+        };
+        let text = format!("{subject} was skipped: see {}", final_path(log).display());
+        Some(Warning::new(WarningCode::Skipped, Some(subject), text))
+    }
+
+    /// Records the file system under the servers' data, and takes back the durability that it cannot give.
+    fn describe_data(&self, run: &mut Run) {
         // Without a server of ours, this machine's disk says nothing.
         run.environment.data_filesystem = None;
-        let Data { folder, storage, flush } = self.data.as_ref()?;
+        let Some(Data { storage, flush, .. }) = &self.data else { return };
         run.environment.data_filesystem = storage.as_ref().map(|storage| storage.filesystem.clone());
-        let memory = storage.as_ref().filter(|storage| storage.is_memory);
+        let is_in_memory = storage.as_ref().is_some_and(|storage| storage.is_memory);
         for subject in run.subjects.iter_mut().filter(|subject| self.with_data.contains(&subject.name)) {
             if let Some(flush) = flush {
+                // To a tenth of a microsecond.
                 subject.flush_time_us = Some((flush.as_secs_f64() * 1e7).round() / 10.0);
             }
-            if memory.is_some() {
+            if is_in_memory {
                 subject.withdraw_flushing();
             }
-            // RabbitMQ has the class unasked, so no refusal has kept it from this system.
+            // Outside Linux a broker's flush may not reach the disk. A run refuses to ask for `power-loss` there, but
+            // RabbitMQ claims it unasked.
             let has_broker =
                 subject.backend.parse().is_ok_and(|it: Backend| !it.is_store() && it != Backend::Cluster);
             if has_broker
@@ -109,37 +117,63 @@ impl Facts {
                 subject.durability = Durability::ProcessCrash;
             }
         }
+    }
+
+    fn data_in_memory(&self) -> Option<Warning> {
+        let data = self.data.as_ref()?;
+        let memory = data.storage.as_ref().filter(|storage| storage.is_memory)?;
         let text = format!(
             "The servers kept their data in memory ({} at {}). A flush costs nothing there, and saves nothing from a \
              power cut. `--data-dir` chooses a folder on a disk.",
-            memory?.filesystem,
-            folder.display()
+            memory.filesystem,
+            data.folder.display()
         );
         Some(Warning::new(WarningCode::DataInMemory, None, text))
     }
 }
 
-/// Marks each measured subject that is among the `users` of a server together with others.
-pub(super) fn name_shared(run: &mut Run, users: &[&BTreeSet<String>]) {
-    for subject in run.subjects.iter_mut().filter(|subject| !subject.trials.is_empty()) {
-        let together = users.iter().copied().filter(|names| names.contains(&subject.name)).flatten();
-        let others: BTreeSet<_> = together.map(String::as_str).filter(|name| *name != subject.name).collect();
-        if !others.is_empty() {
-            subject.shares_server_with = others.into_iter().map(str::to_owned).collect();
-            let warning = Warning::of_shared_server(subject);
-            run.warnings
-                .retain(|known| !known.is(WarningCode::MemoryShared) || known.subject != warning.subject);
-            run.warnings.push(warning);
-        }
+/// One warning for all subjects that were skipped because this machine lacks a tool.
+fn lack_of_tool(subjects: &[&str]) -> Option<Warning> {
+    match subjects {
+        [] => None,
+        [only] => Some(Warning::new(WarningCode::Skipped, Some(only), format!("{only} was {LACKS_TOOL}"))),
+        _ => Some(Warning::new(
+            WarningCode::Skipped,
+            None,
+            format!("{} were {LACKS_TOOL}", subjects.join(", ")),
+        )),
     }
 }
 
-/// Where a file of the run's folder is once the run has ended. A runner keeps that folder elsewhere, so its paths begin there.
-pub(super) fn finished(path: &Path) -> PathBuf {
-    fn final_name(part: &OsStr) -> Option<&str> {
-        part.to_str()?.strip_prefix('.')?.strip_suffix(".partial")
+/// Marks each measured subject that has shared a server with others. `users` has the names of each server's subjects.
+pub(super) fn mark_shared_servers(run: &mut Run, users: &[&BTreeSet<String>]) {
+    for subject in run.subjects.iter_mut().filter(|subject| !subject.trials.is_empty()) {
+        let mut others = BTreeSet::new();
+        for of_server in users.iter().filter(|of_server| of_server.contains(&subject.name)) {
+            others.extend(of_server.iter().cloned());
+        }
+        others.remove(&subject.name);
+        if others.is_empty() {
+            continue;
+        }
+        subject.shares_server_with = others.into_iter().collect();
+        // It replaces the warning of an earlier call, which may have named fewer subjects.
+        let warning = Warning::of_shared_server(subject);
+        run.warnings
+            .retain(|known| !(known.is(WarningCode::MemoryShared) && known.subject == warning.subject));
+        run.warnings.push(warning);
     }
-    let moves = RunnerFiles::of_process().is_some();
-    let parts = path.iter().skip_while(|part| moves && final_name(part).is_none());
+}
+
+/// Where a file of the run's folder is once the run has ended, and the folder has its final name.
+pub(super) fn final_path(path: &Path) -> PathBuf {
+    // A runner on another machine keeps the folder elsewhere, so its paths begin with the folder's name.
+    let folder_moves = RunnerFiles::of_process().is_some();
+    let parts = path.iter().skip_while(|part| folder_moves && final_name(part).is_none());
     parts.map(|part| final_name(part).map_or(part, AsRef::as_ref)).collect()
+}
+
+/// `NAME`, if this is the folder of an unfinished run, `.NAME.partial`.
+fn final_name(part: &OsStr) -> Option<&str> {
+    part.to_str()?.strip_prefix('.')?.strip_suffix(".partial")
 }

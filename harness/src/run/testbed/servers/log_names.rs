@@ -1,9 +1,7 @@
-//! Gives each server that a run starts a log of its own, named after what sets it apart. Up to 0.1.3 a swept
-//! server's log had the name that it has without a sweep, so that name leads to it too.
+//! Gives each server that a run starts a log of its own, named after what sets it apart.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use queuebench_reports::sweep::Axis;
 use queuebench_testcontainers::Server;
@@ -16,9 +14,16 @@ const VALUE_CHARS: usize = 40;
 
 #[derive(Default)]
 pub(crate) struct LogNames {
-    /// The swept values that choose these servers of a subject, like `hz-20`.
-    labels: Vec<(String, Deployment, String)>,
+    labels: Vec<Label>,
     taken: RefCell<BTreeSet<String>>,
+}
+
+/// Sets the servers that a subject has at some points of a sweep apart from those at other points.
+struct Label {
+    subject: String,
+    deployment: Deployment,
+    /// The swept values that choose these servers, like `hz-20`.
+    text: String,
 }
 
 impl LogNames {
@@ -26,22 +31,18 @@ impl LogNames {
         let mut labels = Vec::new();
         for point in points {
             for subject in &point.subjects {
-                let deployment = Deployment::of(subject);
-                let has_same_servers = |other: &&Point| {
-                    other
-                        .subjects
-                        .iter()
-                        .any(|its| its.name == subject.name && Deployment::of(its) == deployment)
-                };
-                let sharing: Vec<_> = points.iter().filter(has_same_servers).collect();
+                let sharing: Vec<&Point> =
+                    points.iter().filter(|other| has_servers_of(other, subject)).collect();
+                // A value chooses these servers if all points that share them have it.
                 let mut parts = Vec::new();
                 for (index, (axis, value)) in axes.iter().zip(&point.values).enumerate() {
                     if axis.values.len() > 1 && sharing.iter().all(|other| other.values[index] == *value) {
-                        parts.push(plain(&format!("{}-{value}", setting_of(&axis.key))));
+                        parts.push(fit_for_file_name(&format!("{}-{value}", setting_of(&axis.key))));
                     }
                 }
                 if !parts.is_empty() {
-                    labels.push((subject.name.clone(), deployment, parts.join(".")));
+                    let deployment = Deployment::of(subject);
+                    labels.push(Label { subject: subject.name.clone(), deployment, text: parts.join(".") });
                 }
             }
         }
@@ -52,10 +53,10 @@ impl LogNames {
     pub(super) fn take(&self, usual: String, server: Server, request: &SubjectRequest) -> String {
         let deployment = Deployment::of(request);
         let label =
-            self.labels.iter().find(|(subject, its, _)| *subject == request.name && *its == deployment);
+            self.labels.iter().find(|label| label.subject == request.name && label.deployment == deployment);
         let wanted = match label {
-            Some((.., label)) if request.name == server.name() => format!("{server}.{label}"),
-            Some((.., label)) => format!("{server}.{}.{label}", request.plain_name()),
+            Some(label) if request.name == server.name() => format!("{server}.{}", label.text),
+            Some(label) => format!("{server}.{}.{}", request.plain_name(), label.text),
             None => usual,
         };
         let mut name = wanted.clone();
@@ -66,23 +67,12 @@ impl LogNames {
         }
         name
     }
+}
 
-    /// Gives the logs of a server called `name` their `usual` names too, unless another server has those. A link can be
-    /// missing where the file system has none, and no run fails for that.
-    pub(super) fn link(&self, folder: &Path, name: &str, usual: &str, nodes: usize) {
-        if !self.taken.borrow_mut().insert(usual.to_owned()) {
-            return;
-        }
-        let mut endings = vec![".log".to_owned()];
-        endings.extend((0..=nodes).map(|node| format!("-{node}.log")));
-        for ending in endings {
-            // A single server has only the first of these files, and a cluster only the others.
-            let _ = std::fs::hard_link(
-                folder.join(format!("{name}{ending}")),
-                folder.join(format!("{usual}{ending}")),
-            );
-        }
-    }
+/// Whether the point has this subject, on the same servers.
+fn has_servers_of(point: &Point, subject: &SubjectRequest) -> bool {
+    let deployment = Deployment::of(subject);
+    point.subjects.iter().any(|other| other.name == subject.name && Deployment::of(other) == deployment)
 }
 
 /// A swept key without the tables that it is in. A server's setting may have dots of its own.
@@ -91,9 +81,9 @@ fn setting_of(key: &str) -> &str {
     of_server.or_else(|| key.rsplit_once('.')).map_or(key, |(_, setting)| setting)
 }
 
-fn plain(text: &str) -> String {
-    let plain = |c: char| if c.is_ascii_alphanumeric() || "._".contains(c) { c } else { '-' };
-    text.chars().map(plain).take(VALUE_CHARS).collect()
+fn fit_for_file_name(text: &str) -> String {
+    let chars = text.chars().take(VALUE_CHARS);
+    chars.map(|c| if c.is_ascii_alphanumeric() || "._".contains(c) { c } else { '-' }).collect()
 }
 
 #[cfg(test)]
@@ -119,22 +109,5 @@ mod tests {
         let redis = "redis".parse().unwrap();
         let taken = [0, 2, 3].map(|point| names.take("redis".to_owned(), redis, &points[point].subjects[0]));
         assert_eq!(taken, ["redis.hz-10", "redis.hz-20", "redis.hz-20.2"]);
-    }
-
-    #[test]
-    fn the_usual_name_leads_to_the_logs_of_the_first_server() {
-        let folder = tempfile::tempdir().unwrap();
-        let names = LogNames::default();
-        for (name, ending, usual) in
-            [("redis.hz-10", "", "redis"), ("redis.hz-20", "", "redis"), ("nats.a", "-2", "nats")]
-        {
-            let log = folder.path().join(format!("{name}{ending}.log"));
-            std::fs::write(&log, "").unwrap();
-            names.link(folder.path(), name, usual, 3);
-            // The server goes on writing.
-            std::fs::write(&log, name).unwrap();
-        }
-        let read = |file: &str| std::fs::read_to_string(folder.path().join(file)).unwrap();
-        assert_eq!([read("redis.log"), read("nats-2.log")], ["redis.hz-10", "nats.a"]);
     }
 }

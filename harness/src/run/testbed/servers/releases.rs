@@ -1,17 +1,16 @@
 //! Gets the versions and forks that subjects ask for, before any server gets load.
 
-use std::collections::BTreeSet;
-
 use queuebench_testcontainers::{self as containers, Provisioner, Server, Via};
 
 use super::{Entry, Failure, Servers};
 use crate::subject::{Deployment, Part, SubjectRequest};
 
-/// What getting them has shown.
+/// What getting the releases has shown.
 #[derive(Default)]
 pub(super) struct Releases {
     /// One release of each of these had no image. All then run as child processes, so that only the release differs.
     pub(super) native: Vec<Server>,
+    /// The servers whose `version` cannot be had.
     lacking: Vec<(Server, Deployment)>,
 }
 
@@ -24,17 +23,14 @@ impl Servers {
                 continue;
             }
             let Part { server, deployment, request, .. } = part;
-            let (ui, mut needs) = (self.ui.clone(), self.needs());
+            let mut needs = self.needs();
             needs.setup = deployment.setup.clone();
-            let progress = containers::Progress::new(move |text| ui.say(text));
-            let options = containers::StartOptions { progress, ..self.options_for(server, &deployment, "") };
+            let mut options = self.options_for(server, &deployment, "");
+            options.progress = self.progress();
             let had_choice = options.via == Via::Auto;
             match self.stop.run_until_cancelled(containers::prepare_with(server, options, needs)).await {
                 Some(Ok(Provisioner::Native)) if had_choice => {
-                    self.releases.native.push(server);
-                    if request.backend.is_store() {
-                        self.store_via = Some(Via::Native);
-                    }
+                    self.note_release_without_image(server, &request)
                 }
                 Some(Ok(_)) => {}
                 Some(Err(error)) => {
@@ -43,12 +39,7 @@ impl Servers {
                         failure.reason = format!("version {version} cannot be had: {}", failure.reason);
                         self.releases.lacking.push((server, deployment.clone()));
                     }
-                    self.running.push(Entry {
-                        backend: server,
-                        deployment,
-                        server: Err(failure),
-                        users: BTreeSet::new(),
-                    });
+                    self.running.push(Entry::new(server, deployment, Err(failure)));
                     if !self.releases.lacking.is_empty() {
                         return false;
                     }
@@ -59,17 +50,28 @@ impl Servers {
         true
     }
 
-    /// Whether the subject's `version` could not be had, or did not start. A subject with limits may also fail to start
-    /// because the machine cannot set them, which only skips it.
+    /// Makes all servers of this kind start as child processes. If the subject is a store, so do all stores.
+    pub(super) fn note_release_without_image(&mut self, server: Server, request: &SubjectRequest) {
+        self.releases.native.push(server);
+        if request.backend.is_store() {
+            self.store_via = Some(Via::Native);
+        }
+    }
+
+    /// Whether the subject's `version` could not be had, or did not start.
     pub(crate) fn lacks_version(&self, request: &SubjectRequest) -> bool {
-        let is_lacking = |part: Part| {
-            let setup = &part.deployment.setup;
-            let has_limits = setup.cores.is_some() || setup.memory_bytes.is_some();
-            setup.version.is_some()
-                && self.find(&part).is_some_and(Result::is_err)
-                && (!has_limits || self.releases.lacking.contains(&(part.server, part.deployment)))
-        };
-        !self.stop.is_cancelled() && request.parts().into_iter().any(is_lacking)
+        !self.stop.is_cancelled() && request.parts().into_iter().any(|part| self.part_lacks_version(part))
+    }
+
+    fn part_lacks_version(&self, part: Part) -> bool {
+        let setup = &part.deployment.setup;
+        let has_failed = self.find(&part).is_some_and(Result::is_err);
+        if setup.version.is_none() || !has_failed {
+            return false;
+        }
+        // A server with limits may also fail to start because the machine cannot set them, which only skips it.
+        let has_limits = setup.cores.is_some() || setup.memory_bytes.is_some();
+        !has_limits || self.releases.lacking.contains(&(part.server, part.deployment))
     }
 
     /// Refuses a started server that is too old for a built-in client. Users' own clients may need less.
@@ -77,7 +79,11 @@ impl Servers {
         if !request.backend.traits().has_built_in_client {
             return Ok(());
         }
-        let mut started = self.of(request).filter(|it| it.external_access().is_none());
-        started.find_map(|it| it.backend().too_old(it.version())).map_or(Ok(()), Err)
+        for server in self.members_for(request).filter(|server| server.external_access().is_none()) {
+            if let Some(reason) = server.backend().too_old(server.version()) {
+                return Err(reason);
+            }
+        }
+        Ok(())
     }
 }

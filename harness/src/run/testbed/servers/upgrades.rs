@@ -11,8 +11,18 @@ use crate::run::testbed::Skip;
 use crate::run::testbed::benchmark::Benchmark;
 use crate::subject::SubjectRequest;
 
+/// A subject's running servers of one kind that the profile upgrades.
+struct Upgraded {
+    target: Target,
+    /// The release that they report.
+    first: Release,
+    /// The releases that follow.
+    path: Vec<Release>,
+}
+
 impl Servers {
-    /// A container cannot become a child process. So if a later release has no image, the first one starts without too.
+    /// Gets the later releases of all upgrades, to learn which have no image. A container cannot become a child process, so
+    /// the first release of such a server must start without an image too.
     pub(crate) async fn choose_upgrade_via(&mut self, benchmarks: &[Benchmark]) {
         for Benchmark { request, profile, .. } in benchmarks {
             let timeline = profile.timeline();
@@ -32,10 +42,7 @@ impl Servers {
                     // The subject's admission reports a release that cannot be had.
                     let prepared = containers::prepare_with(target.server, options, needs);
                     if let Some(Ok(Provisioner::Native)) = self.stop.run_until_cancelled(prepared).await {
-                        self.releases.native.push(target.server);
-                        if request.backend.is_store() {
-                            self.store_via = Some(Via::Native);
-                        }
+                        self.note_release_without_image(target.server, request);
                     }
                 }
             }
@@ -43,32 +50,35 @@ impl Servers {
     }
 
     /// Checks the upgrades against the version that the started servers report, and pulls or installs their releases.
-    pub(crate) async fn obtain_upgrades(
-        &mut self,
-        Benchmark { request, profile, .. }: &Benchmark,
-    ) -> Result<(), Skip> {
-        let timeline = profile.timeline();
-        for (target, ..) in self.upgraded(request, profile) {
-            target.checked_path(profile).map_err(Skip::Refused)?;
+    pub(crate) async fn obtain_upgrades(&mut self, benchmark: &Benchmark) -> Result<(), Skip> {
+        let Benchmark { request, profile, .. } = benchmark;
+        for upgraded in self.upgraded(request, profile) {
+            upgraded.target.checked_path(profile).map_err(Skip::Refused)?;
         }
-        let mut lacking = None;
-        'sets: for (child, set) in self.breakable_children(request) {
+        let obtained = self.obtain_later_releases(request, profile).await;
+        if let Err(Skip::Absent { .. }) = obtained {
+            self.without_upgrade.push(request.name.clone());
+        }
+        obtained
+    }
+
+    async fn obtain_later_releases(&self, request: &SubjectRequest, profile: &Profile) -> Result<(), Skip> {
+        let timeline = profile.timeline();
+        for (child, set) in self.breakable_children(request) {
             let own = timeline.iter().filter(|fault| set.is_hit_by(fault, child.as_deref()));
             for release in upgrade_path(&set.first_release(), own).map_err(Skip::Refused)? {
                 let obtaining = set.members()[0].obtain(&release, self.progress());
                 if let Some(Err(error)) = self.stop.run_until_cancelled(obtaining).await {
-                    lacking = Some(format!("{release} cannot be had for its upgrade: {error}"));
-                    break 'sets;
+                    let reason = format!("{release} cannot be had for its upgrade: {error}");
+                    return Err(Skip::Absent { servers: Vec::new(), reason });
                 }
             }
         }
-        let Some(reason) = lacking else { return Ok(()) };
-        self.without_upgrade.push(request.name.clone());
-        Err(Skip::Absent { servers: Vec::new(), reason })
+        Ok(())
     }
 
-    /// The started servers that the profile upgrades, each with the release that it reports and those that follow.
-    fn upgraded(&self, request: &SubjectRequest, profile: &Profile) -> Vec<(Target, Release, Vec<Release>)> {
+    /// The subject's started servers that the profile upgrades.
+    fn upgraded(&self, request: &SubjectRequest, profile: &Profile) -> Vec<Upgraded> {
         let mut upgraded = Vec::new();
         for (part, target) in request.parts().iter().zip(faults::targets(request)) {
             let Some(set) = self.breakable_of(part) else { continue };
@@ -77,16 +87,16 @@ impl Servers {
             let first = set.first_release();
             let path = upgrade_path(&first, own).unwrap_or_default();
             if !path.is_empty() {
-                upgraded.push((target, first, path));
+                upgraded.push(Upgraded { target, first, path });
             }
         }
         upgraded
     }
 
-    /// What the makers advise against, a weaker class, and the files that the upgrades leave untried.
+    /// Warns of what the makers advise against, a weaker class, and the files that the upgrades leave untried.
     pub(crate) fn upgrade_warnings(&self, Benchmark { request, profile, .. }: &Benchmark) -> Vec<Warning> {
         let mut texts = Vec::new();
-        for (target, first, path) in self.upgraded(request, profile) {
+        for Upgraded { target, first, path } in self.upgraded(request, profile) {
             texts.extend(target.cautions(&first, &path));
             if let Some(files) = first.not_forced() {
                 texts.push(format!(
@@ -107,8 +117,9 @@ impl Servers {
         found: queuebench_model::Durability,
     ) -> queuebench_model::Durability {
         let upgraded = self.upgraded(request, profile);
-        let own = upgraded.iter().filter(|(target, ..)| target.child.is_none());
-        match own.filter_map(|(target, _, path)| target.weakened_class(path)).min() {
+        let own = upgraded.iter().filter(|it| it.target.child.is_none());
+        let weakest = own.filter_map(|it| it.target.weakened_class(&it.path)).min();
+        match weakest {
             Some(Durability::Volatile) => queuebench_model::Durability::Volatile,
             Some(_) if found == queuebench_model::Durability::PowerLoss => {
                 queuebench_model::Durability::ProcessCrash
@@ -120,15 +131,10 @@ impl Servers {
     /// Whether an upgrade turns off the flushes of the subject's own server.
     pub(crate) fn upgrade_stops_flushing(&self, Benchmark { request, profile, .. }: &Benchmark) -> bool {
         let upgraded = self.upgraded(request, profile);
-        upgraded.iter().any(|(target, _, path)| target.child.is_none() && target.stops_flushing(path))
+        upgraded.iter().any(|it| it.target.child.is_none() && it.target.stops_flushing(&it.path))
     }
 
     pub(crate) fn lacks_upgrade(&self, request: &SubjectRequest) -> bool {
         self.without_upgrade.contains(&request.name)
-    }
-
-    fn progress(&self) -> containers::Progress {
-        let ui = self.ui.clone();
-        containers::Progress::new(move |text| ui.say(text))
     }
 }

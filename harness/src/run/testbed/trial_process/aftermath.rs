@@ -17,7 +17,7 @@ const LINE_CHARS: usize = 160;
 
 /// Names the `servers` that ended by themselves: in the record, and as the cause of a trial that failed or is not
 /// verified.
-pub(super) async fn name_ended(
+pub(super) async fn note_ended_servers(
     finished: anyhow::Result<Finished>,
     servers: Vec<&Running>,
 ) -> anyhow::Result<Finished> {
@@ -34,10 +34,15 @@ pub(super) async fn name_ended(
     Ok(finished)
 }
 
-fn recorded(Ending { name, how, last_lines }: Ending) -> EndedServer {
-    let printable = |line: &String| line.chars().filter(|c| !c.is_control()).take(LINE_CHARS).collect();
-    let last = &last_lines[last_lines.len().saturating_sub(QUOTED_LINES)..];
-    EndedServer { name, how, last_lines: last.iter().map(printable).collect() }
+/// How a server ended as the record has it, with the last few lines of its log.
+fn recorded(ending: Ending) -> EndedServer {
+    let Ending { name, how, last_lines } = ending;
+    let quoted = &last_lines[last_lines.len().saturating_sub(QUOTED_LINES)..];
+    EndedServer { name, how, last_lines: quoted.iter().map(|line| printable(line)).collect() }
+}
+
+fn printable(line: &str) -> String {
+    line.chars().filter(|c| !c.is_control()).take(LINE_CHARS).collect()
 }
 
 /// Writes the evidence of a trial below `run`. A full disk must not cost the trial its result.
@@ -47,9 +52,8 @@ pub(super) fn keep_evidence(finished: &mut Finished, spec: &ShardSpec, shards: u
         evidence::add_of_shards(result, || Plan::new(&spec.profile, spec.seed, Shard::WHOLE).ok());
     }
     let since_start = Duration::from_nanos(clock::now().saturating_sub(result.started_ns));
-    if let Err(error) =
-        evidence::write(result, run, name, jiff::Timestamp::now().checked_sub(since_start).ok())
-    {
+    let started_at = jiff::Timestamp::now().checked_sub(since_start).ok();
+    if let Err(error) = evidence::write(result, run, name, started_at) {
         finished.warnings.push(format!("{error:#}"));
     }
 }

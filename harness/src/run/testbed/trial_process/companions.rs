@@ -25,8 +25,9 @@ pub(super) struct Companions {
 }
 
 impl Companions {
-    /// Also returns the settings with which a shard reaches the subject. `name` is that of what the trial creates, and a
-    /// program logs into `folder` below `logs`.
+    /// Starts those that the subject needs, if any. Also returns the settings with which a shard then reaches the subject.
+    ///
+    /// `name` is that of the trial's queues. A worker program logs into `folder` below `logs`.
     pub(super) async fn start(
         testbed: &Testbed,
         request: &SubjectRequest,
@@ -71,7 +72,14 @@ impl Companions {
     }
 
     pub(super) fn pids(&self) -> Vec<i32> {
-        self.services.iter().flat_map(Services::pids).chain(self.nodes.iter().flat_map(Nodes::pids)).collect()
+        let mut pids = Vec::new();
+        if let Some(services) = &self.services {
+            pids.extend(services.pids());
+        }
+        if let Some(nodes) = &self.nodes {
+            pids.extend(nodes.pids());
+        }
+        pids
     }
 
     pub(super) fn watch_tasks(&self) -> Option<TaskWatch> {
@@ -89,7 +97,8 @@ impl Companions {
             finished = finished.context(problem.clone());
         }
         if let Some(nodes) = self.nodes {
-            finished = aftermath::name_ended(finished, nodes.cluster().members().iter().collect()).await;
+            finished =
+                aftermath::note_ended_servers(finished, nodes.cluster().members().iter().collect()).await;
             problems.extend(nodes.stop().await);
         }
         let mut finished = finished?;
