@@ -45,7 +45,7 @@ pub(crate) fn write(
     let file = format!("{FOLDER}/{name}.jsonl");
     let written =
         std::fs::create_dir_all(run.join(FOLDER)).and_then(|()| std::fs::write(run.join(&file), text));
-    evidence.file = written.is_ok().then(|| file.clone());
+    evidence.file = if written.is_ok() { Some(file.clone()) } else { None };
     trial.add_evidence(evidence);
     written.with_context(|| format!("cannot write {file}"))
 }

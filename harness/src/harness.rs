@@ -125,10 +125,13 @@ impl Harness {
     }
 
     fn register(self) -> Result<(), Exit> {
-        self.backends.into_iter().try_for_each(CustomBackend::register).map_err(|error| {
-            crate::ui::say(&format!("error: {error}"));
-            Exit::Usage
-        })
+        for backend in self.backends {
+            if let Err(error) = backend.register() {
+                crate::ui::say(&format!("error: {error}"));
+                return Err(Exit::Usage);
+            }
+        }
+        Ok(())
     }
 
     /// Reads the process's arguments and does what they say.

@@ -20,7 +20,8 @@ impl Overlap {
         for phase in &trial.phases {
             let at = phase.start_s;
             let (earliest, latest) = self.earliest_and_latest.entry(phase.name.clone()).or_insert((at, at));
-            (*earliest, *latest) = (earliest.min(at), latest.max(at));
+            *earliest = earliest.min(at);
+            *latest = latest.max(at);
         }
     }
 
@@ -52,6 +53,7 @@ impl Overlap {
     }
 }
 
+/// Moves a trial's phases by so many seconds, and its windows by the nearest whole number of windows.
 fn shift(trial: &mut Trial, by_s: f64) {
     for phase in &mut trial.phases {
         phase.start_s += by_s;

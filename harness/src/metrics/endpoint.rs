@@ -83,17 +83,21 @@ impl Endpoint {
     /// Waits until every scraper has the last values or is overdue, or until `stop`.
     pub(crate) fn close(self, stop: &CancellationToken) {
         let ended = Instant::now();
-        let left = || {
-            let until = self.served.scrapers.lock().awaited_until(ended);
-            until.checked_duration_since(Instant::now()).filter(|_| !stop.is_cancelled())
-        };
-        if let Some(left) = left() {
+        if let Some(left) = self.time_left(ended, stop) {
             let seconds = left.as_secs() + 1;
             say(&format!("waiting up to {seconds} s for a last scrape of the metrics; Ctrl-C ends that"));
         }
-        while left().is_some() {
+        while self.time_left(ended, stop).is_some() {
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// How long a scraper is still awaited that has not come since the run `ended`; `None` if none is.
+    fn time_left(&self, ended: Instant, stop: &CancellationToken) -> Option<Duration> {
+        if stop.is_cancelled() {
+            return None;
+        }
+        self.served.scrapers.lock().awaited_until(ended).checked_duration_since(Instant::now())
     }
 }
 

@@ -216,7 +216,8 @@ pub(super) struct Frames {
 impl Frames {
     /// `None` if the signals cannot be caught. The caller must catch those that end the process.
     pub(super) fn open() -> Option<Self> {
-        TERMINAL.get_or_init(|| follow_signals().then(Mutex::default)).as_ref().map(|_| Self::default())
+        let terminal = TERMINAL.get_or_init(|| if follow_signals() { Some(Mutex::default()) } else { None });
+        if terminal.is_some() { Some(Self::default()) } else { None }
     }
 }
 

@@ -63,8 +63,11 @@ impl Length {
 
     /// Tells a reader of the record that its `calibration` is a short one.
     pub(crate) fn warning(self) -> Option<Warning> {
+        if self == Self::Full {
+            return None;
+        }
         let text = "The calibration is from one short measurement, since this run compares no speed. Its p99 is rough.";
-        (self == Self::Short).then(|| Warning::new(WarningCode::ShortCalibration, None, text.to_owned()))
+        Some(Warning::new(WarningCode::ShortCalibration, None, text.to_owned()))
     }
 }
 
@@ -98,7 +101,8 @@ pub(crate) fn least_disturbed(one: Option<Calibration>, other: Option<Calibratio
     one.into_iter().chain(other).min_by(|a, b| a.schedule_lag_p99_us.total_cmp(&b.schedule_lag_p99_us))
 }
 
-/// Measures the harness; `None` if the run is stopped meanwhile.
+/// Measures the harness, and again if a stall of the machine has spoilt that. Returns the least disturbed result; `None` if
+/// the run is stopped before there is one.
 pub(crate) async fn calibrate(
     Request { load, length, folder }: Request<'_>,
     seed: u64,
@@ -128,7 +132,8 @@ pub(crate) async fn calibrate(
         }
         step.doubt(&format!("{figures}: {}", cause(machine)));
         // A stall passes. Other processes would disturb the next attempt too.
-        let may_pass = stalled_share(machine) >= STALLED_SHARE && machine.foreign_share < Some(BUSY_SHARE);
+        let is_busy = machine.foreign_share.is_some_and(|share| share >= BUSY_SHARE);
+        let may_pass = stalled_share(machine) >= STALLED_SHARE && !is_busy;
         if !may_pass || length == Length::Short {
             break;
         }
@@ -136,6 +141,7 @@ pub(crate) async fn calibrate(
     Ok(best)
 }
 
+/// The share of the time in which the machine stood still, by our own timer or by the hypervisor's count.
 fn stalled_share(machine: Disturbance) -> f64 {
     machine.hiccup_share.into_iter().chain(machine.stolen_share).fold(0.0, f64::max)
 }
@@ -194,14 +200,18 @@ async fn measure(
         extension: None,
         stop,
     };
-    let meter =
-        machines.is_none().then(|| Meter::start(Some(Vec::new()), spec.profile.window_ns())).transpose()?;
+    // This machine's disturbance says nothing about a shard on another.
+    let meter = match machines {
+        Some(_) => None,
+        None => Some(Meter::start(Some(Vec::new()), spec.profile.window_ns())?),
+    };
     let finished = run_shards(&spec, 1, &scratch, &trial_context).await?;
     let mut trial = finished.result.trial;
     if let Some(meter) = meter {
         meter.finish(&mut trial, finished.result.started_ns);
     }
-    let [_, open, closed] = &trial.phases[..] else {
+    // A trial that was stopped lacks a phase.
+    let [_warm_up, open, closed] = &trial.phases[..] else {
         return Ok(None);
     };
     let paced_cpu_us = open.harness_cpu.unwrap_or_default().as_secs_f64() * 1e6;

@@ -21,6 +21,7 @@ pub(crate) struct LoadExtension {
     pub(super) last_phase: Duration,
     /// The number of phases, with any that was added.
     phases: usize,
+    /// How long the load goes on after the last member is back.
     pub(crate) calm: Duration,
     /// How long the trial may still take once its faults are over.
     pub(super) time_limit: Duration,
@@ -52,6 +53,7 @@ impl LoadExtension {
         }
     }
 
+    /// By how much the last phase was longer than planned; `None` if the trial did not get to it.
     fn length_s(self, trial: &Trial) -> Option<f64> {
         let last = trial.phases.get(self.phases.checked_sub(1)?)?;
         Some(last.end_s - last.start_s - self.last_phase.as_secs_f64())

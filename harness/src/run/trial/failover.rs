@@ -7,7 +7,6 @@ use queuebench_testcontainers::FaultError;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::nodes::{Nodes, pause_after_poll};
-use crate::cluster::view::View;
 
 /// How long all nodes may take to agree again once the killed one is back.
 const RETURN_LIMIT: Duration = Duration::from_secs(30);
@@ -23,44 +22,52 @@ pub(super) async fn kill_and_restart(
     at_s: f64,
 ) -> Result<Failover, FaultError> {
     let others = nodes.others(victim);
-    let before = nodes.views(&others).await.into_iter().flatten().next().unwrap_or_default();
-    let hooks_before = nodes.hooks(&others).await;
+    let view_before = nodes.views(&others).await.into_iter().flatten().next().unwrap_or_default();
+    let (delivered_before, missed_before) = nodes.hooks(&others).await;
     let died = Instant::now();
     let server = &nodes.cluster().members()[victim];
     server.kill().await?;
-    let (mut detected, mut agreed) = (None, None);
-    while agreed.is_none() && died.elapsed() < lasts {
+
+    // The times count from the kill: until any node has dropped the victim, and until all have.
+    let mut detected_s = None;
+    let mut agreed_s = None;
+    let mut partitions_moved = 0;
+    while died.elapsed() < lasts {
         let polled = Instant::now();
         let views = nodes.views(&others).await;
-        let gone = |view: &View| !view.members.contains(nodes.id(victim));
-        if detected.is_none() && views.iter().flatten().any(gone) {
-            detected = Some(died.elapsed());
+        let is_detected = views.iter().flatten().any(|view| !view.members.contains(nodes.id(victim)));
+        if is_detected && detected_s.is_none() {
+            detected_s = Some(died.elapsed().as_secs_f64());
         }
         if nodes.agree(&views, &others) {
-            let moved = views[0].as_ref().map_or(0, |view| view.moved_from(&before));
-            agreed = Some((died.elapsed(), moved));
-        } else {
-            sleep(pause_after_poll(polled.elapsed())).await;
+            partitions_moved = views[0].as_ref().map_or(0, |view| view.moved_from(&view_before));
+            agreed_s = Some(died.elapsed().as_secs_f64());
+            break;
         }
+        sleep(pause_after_poll(polled.elapsed())).await;
     }
+
     sleep_until(died + lasts).await;
-    let hooks = nodes.hooks(&others).await;
+    let (delivered, missed) = nodes.hooks(&others).await;
     let restarted = Instant::now();
     server.restart().await?;
-    let returned = nodes.wait_for_agreement(RETURN_LIMIT).await.then(|| restarted.elapsed());
-    let seconds = |span: Duration| span.as_secs_f64();
-    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    let has_returned = nodes.wait_for_agreement(RETURN_LIMIT).await;
+    let returned_s = if has_returned { Some(restarted.elapsed().as_secs_f64()) } else { None };
     Ok(Failover {
         node: name,
         was_leader,
-        nodes: count(nodes.count()),
+        nodes: saturating_u32(nodes.count()),
         at_s,
-        detected_s: detected.map(seconds),
-        agreed_s: agreed.map(|(after, _)| seconds(after)),
-        returned_s: returned.map(seconds),
-        partitions: count(before.partitions.len()),
-        partitions_moved: agreed.map_or(0, |(_, moved)| count(moved)),
-        hooks_delivered: hooks.0.saturating_sub(hooks_before.0),
-        hooks_missed: hooks.1.saturating_sub(hooks_before.1),
+        detected_s,
+        agreed_s,
+        returned_s,
+        partitions: saturating_u32(view_before.partitions.len()),
+        partitions_moved: saturating_u32(partitions_moved),
+        hooks_delivered: delivered.saturating_sub(delivered_before),
+        hooks_missed: missed.saturating_sub(missed_before),
     })
+}
+
+fn saturating_u32(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
 }

@@ -23,6 +23,7 @@ pub(crate) fn judge(phases: &mut [Phase], spec: &ShardSpec) {
     }
 }
 
+/// Blames the harness for an open phase in which the machine was full, if it took a large share of that machine.
 fn judge_phase(phase: &mut Phase) {
     if phase.model == Model::Open
         && phase.bottleneck.is_none()

@@ -67,17 +67,19 @@ struct Watched<'a> {
 }
 
 impl<'a> LimitWatch<'a> {
+    /// Notes how long the servers' logs are, so that only what they log from now on counts.
     pub(crate) fn start(servers: impl Iterator<Item = &'a Running>, data: Option<PathBuf>) -> Self {
-        let watched = |server: &'a Running| {
+        let mut watched = Vec::new();
+        for server in servers {
             let log = server.log_path();
-            Watched { server, log, from: log.map_or(0, length_of), counters: Vec::new() }
-        };
-        Self { servers: servers.map(watched).collect(), data }
+            watched.push(Watched { server, log, from: log.map_or(0, length_of), counters: Vec::new() });
+        }
+        Self { servers: watched, data }
     }
 
     /// Also watches what the servers count and do not log.
     pub(crate) async fn with_counters(mut self) -> Self {
-        // The counters of a server that runs already also count what others do.
+        // A server without a log is not ours, and its counters also count what others do.
         for watched in self.servers.iter_mut().filter(|watched| watched.log.is_some()) {
             watched.counters = watched.server.limit_counters().await;
         }
@@ -86,47 +88,57 @@ impl<'a> LimitWatch<'a> {
 
     /// Names a limit that was reached: in the record, and as the cause of a trial that failed or is not verified.
     pub(crate) async fn explain(self, finished: anyhow::Result<Finished>) -> anyhow::Result<Finished> {
-        let mut finished = match finished {
-            Ok(finished) => finished,
-            Err(failure) if failure.is::<Limit>() => return Err(failure),
-            Err(failure) => {
-                let text = format!("{failure:#}");
-                let is_ours = text.contains("Too many open files (os error");
-                if let Some(limit) = self.of_machine().or(is_ours.then_some(Limit::OpenFiles)) {
-                    return Err(failure.context(limit));
-                }
-                // A failed trial does not tell whether a fault came before.
-                let evidence = LimitEvidence { said: text, had_fault: true, ..LimitEvidence::default() };
-                return Err(match self.of_servers(&evidence).await.first() {
-                    Some(limit) => {
-                        failure.context(format!("the server reached {} ({})", limit.what, limit.setting))
-                    }
-                    None => failure,
-                });
+        match finished {
+            Ok(mut finished) => {
+                self.record_limits(&mut finished).await;
+                Ok(finished)
             }
-        };
+            Err(failure) => Err(self.explain_failure(failure).await),
+        }
+    }
+
+    async fn record_limits(&self, finished: &mut Finished) {
         let trial = &mut finished.result.trial;
         let evidence = LimitEvidence {
             said: errors_of(trial),
             reported: finished.result.server_settings.clone(),
             had_fault: !trial.faults.is_empty(),
         };
-        for limit in self.of_servers(&evidence).await {
+        for limit in self.limits_of_servers(&evidence).await {
             if limit.drops_messages {
                 trial.add_fact(Fact::DroppedAtLimit);
             }
-            let what = limit.what.to_owned();
             trial.add_server_limit(ServerLimit {
-                what,
+                what: limit.what.to_owned(),
                 setting: Some(limit.setting),
                 log_lines: limit.lines,
             });
         }
-        if let Some(limit) = self.of_machine() {
+        if let Some(limit) = self.limit_of_machine() {
             finished.warnings.push(format!("{limit}, so the figures are not those of the system"));
             trial.add_fact(Fact::MachineLimit(limit.to_string()));
         }
-        Ok(finished)
+    }
+
+    /// Puts the first limit that was reached in front of a trial's failure. One of the machine goes before one of a server.
+    async fn explain_failure(&self, failure: anyhow::Error) -> anyhow::Error {
+        if failure.is::<Limit>() {
+            return failure;
+        }
+        if let Some(limit) = self.limit_of_machine() {
+            return failure.context(limit);
+        }
+        // A shard is another process, of whose failure only the standard error arrives here.
+        let output = format!("{failure:#}");
+        if output.contains("Too many open files (os error") {
+            return failure.context(Limit::OpenFiles);
+        }
+        // A failed trial does not tell whether a fault came before.
+        let evidence = LimitEvidence { said: output, had_fault: true, ..LimitEvidence::default() };
+        match self.limits_of_servers(&evidence).await.first() {
+            Some(limit) => failure.context(format!("the server reached {} ({})", limit.what, limit.setting)),
+            None => failure,
+        }
     }
 
     /// Returns when a server logs that its disk is full. A user's quota does not show in the free bytes, and NATS and
@@ -145,23 +157,22 @@ impl<'a> LimitWatch<'a> {
         }
     }
 
-    fn of_machine(&self) -> Option<Limit> {
-        let is_full = |folder: &PathBuf| {
-            // A file system without a size has no blocks at all.
-            rustix::fs::statvfs(folder)
-                .is_ok_and(|it| it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < FREE_BYTES_MIN)
-        };
-        let full = self
-            .data
-            .clone()
-            .filter(|folder| self.servers.iter().any(Watched::logs_full_disk) || is_full(folder));
-        let lacks_files =
-            || self.servers.iter().any(|watched| shows(&watched.logged(), &SIGNS_OF_FILE_LIMIT));
-        full.map(Limit::FullDisk).or_else(|| lacks_files().then_some(Limit::OpenFiles))
+    /// A full disk or a lack of open files, if the servers have met one.
+    fn limit_of_machine(&self) -> Option<Limit> {
+        if let Some(folder) = &self.data
+            && (self.servers.iter().any(Watched::logs_full_disk) || is_disk_full(folder))
+        {
+            return Some(Limit::FullDisk(folder.clone()));
+        }
+        if self.servers.iter().any(|watched| shows(&watched.logged(), &SIGNS_OF_FILE_LIMIT)) {
+            return Some(Limit::OpenFiles);
+        }
+        None
     }
 
-    /// Each limit once, however many replicas reached it. `of_clients` has what the servers answered to clients.
-    async fn of_servers(&self, of_clients: &LimitEvidence) -> Vec<ReachedLimit> {
+    /// The limits of their own settings that the servers have reached, each once, however many replicas did. `of_clients`
+    /// has what the servers answered to clients.
+    async fn limits_of_servers(&self, of_clients: &LimitEvidence) -> Vec<ReachedLimit> {
         let mut reached: Vec<ReachedLimit> = Vec::new();
         for watched in &self.servers {
             let mut said = watched.earlier_alarms();
@@ -180,15 +191,20 @@ impl<'a> LimitWatch<'a> {
 }
 
 impl Watched<'_> {
+    /// What the server has logged since the trial began.
     fn logged(&self) -> String {
         self.log.and_then(|log| read_from(log, self.from, LOG_BYTES).ok()).unwrap_or_default()
     }
 
     /// The lines that raised the alarms which stood when the trial began.
     fn earlier_alarms(&self) -> Vec<String> {
+        self.server.standing_alarms(&|| self.logged_earlier())
+    }
+
+    /// The end of what the server had logged before the trial.
+    fn logged_earlier(&self) -> String {
         let length = self.from.min(LOG_BYTES);
-        let read_log = || self.log.and_then(|log| read_from(log, self.from - length, length).ok());
-        self.server.standing_alarms(&|| read_log().unwrap_or_default())
+        self.log.and_then(|log| read_from(log, self.from - length, length).ok()).unwrap_or_default()
     }
 
     fn logs_full_disk(&self) -> bool {
@@ -197,7 +213,7 @@ impl Watched<'_> {
             || self.server.limits_in(&evidence).iter().any(|limit| limit.is_full_disk)
     }
 
-    /// A line for each, like `evicted_keys grew by 2`.
+    /// A line for each counter that grew in the trial, like `evicted_keys grew by 2`.
     async fn grown_counters(&self) -> String {
         if self.counters.is_empty() {
             return String::new();
@@ -221,6 +237,13 @@ fn errors_of(trial: &Trial) -> String {
     lines.join("\n")
 }
 
+fn is_disk_full(folder: &Path) -> bool {
+    let Ok(disk) = rustix::fs::statvfs(folder) else { return false };
+    // A file system without a size has no blocks at all.
+    disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN
+}
+
+/// Whether the text has one of these `signs`, in any case of letters.
 fn shows(logged: &str, signs: &[&str]) -> bool {
     let logged = logged.to_ascii_lowercase();
     signs.iter().any(|sign| logged.contains(sign))
@@ -230,11 +253,14 @@ fn length_of(log: &Path) -> u64 {
     log.metadata().map_or(0, |file| file.len())
 }
 
+/// At most `most` bytes of a log, from the offset `from` on.
 fn read_from(log: &Path, from: u64, most: u64) -> std::io::Result<String> {
-    let (mut file, mut bytes) = (File::open(log)?, Vec::new());
-    // A long log loses its middle. What is new is then at its end.
+    let mut file = File::open(log)?;
     let length = file.metadata()?.len();
-    file.seek(SeekFrom::Start(if from > length { length.saturating_sub(LOG_BYTES) } else { from }))?;
+    // A long log loses its middle. What is new is then at its end.
+    let start = if from > length { length.saturating_sub(LOG_BYTES) } else { from };
+    file.seek(SeekFrom::Start(start))?;
+    let mut bytes = Vec::new();
     file.take(most).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

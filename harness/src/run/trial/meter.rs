@@ -64,11 +64,14 @@ struct Readings {
 impl Meter {
     /// `servers` are the processes of the run's servers. If they are not known, no process can be called foreign.
     pub(crate) fn start(servers: Option<Vec<i32>>, window_ns: Nanos) -> std::io::Result<Self> {
-        let (stop, cores) = (CancellationToken::new(), Cores::allowed()?);
-        let stopped = stop.clone();
+        let cores = Cores::allowed()?;
         let knows_servers = servers.is_some();
-        let measure = move || Readings::take(cores, servers, INTERVAL_MIN_NS.max(window_ns / 2), &stopped);
-        let thread = std::thread::Builder::new().name("meter".to_owned()).spawn(measure)?;
+        let interval_ns = INTERVAL_MIN_NS.max(window_ns / 2);
+        let stop = CancellationToken::new();
+        let stopped = stop.clone();
+        let thread = std::thread::Builder::new()
+            .name("meter".to_owned())
+            .spawn(move || Readings::take(cores, servers, interval_ns, &stopped))?;
         Ok(Self { thread, stop: stop.drop_guard(), knows_servers })
     }
 
@@ -83,6 +86,7 @@ impl Meter {
     }
 }
 
+/// Records which signals of disturbance a phase lacks, and why.
 fn list_missing(trial: &mut Trial, knows_servers: bool) {
     for phase in &trial.phases {
         let found = phase.disturbance.as_ref().map(|metered| metered.whole).unwrap_or_default();
@@ -100,17 +104,23 @@ fn list_missing(trial: &mut Trial, knows_servers: bool) {
 }
 
 impl Readings {
+    /// Takes a sample every `interval_ns`, and a last one after `stop`. In between it sleeps in short steps, and those that
+    /// end late are the hiccups.
     fn take(
         mut cores: Cores,
         servers: Option<Vec<i32>>,
         interval_ns: Nanos,
         stop: &CancellationToken,
     ) -> Self {
-        let (mut foreign, mut hiccups) = (servers.map(ForeignCpu::new), Hiccups::of_this_thread());
-        let (mut samples, mut pauses) = (Vec::new(), PauseClocks::new());
+        let mut foreign = servers.map(ForeignCpu::new);
+        let mut hiccups = Hiccups::of_this_thread();
+        let mut pauses = PauseClocks::new();
         let mut idle = IdleTimes::default();
+        let mut samples = Vec::new();
         loop {
-            let (is_last, before, at) = (stop.is_cancelled(), thread_cpu(), clock::now());
+            let is_last = stop.is_cancelled();
+            let cpu_before = thread_cpu();
+            let at = clock::now();
             samples.push(Sample {
                 at,
                 stolen_s: cores.times().and_then(|times| times.stolen_s),
@@ -123,8 +133,8 @@ impl Readings {
                 idle.sample(&mut cores, 0);
                 return Self { samples, idle, cores: cores.count() };
             }
-            let next =
-                at + interval_ns.max(clock::nanos(thread_cpu().saturating_sub(before) * PAUSE_PER_COST));
+            let cost = thread_cpu().saturating_sub(cpu_before);
+            let next = at + interval_ns.max(clock::nanos(cost * PAUSE_PER_COST));
             while clock::now() < next && !stop.is_cancelled() {
                 idle.sample(&mut cores, interval_ns / IDLE_SAMPLES_PER_INTERVAL);
                 hiccups.sleep();
@@ -132,21 +142,24 @@ impl Readings {
         }
     }
 
+    /// Records the disturbance of each phase and of its windows, and judges whether the phase was disturbed.
     fn fill(&self, trial: &mut Trial, started: Nanos) {
-        let at = |seconds| started + clock::nanos(Duration::try_from_secs_f64(seconds).unwrap_or_default());
-        let (series, mut next) = (&trial.series, 0);
+        let series = &trial.series;
+        let mut first_window = 0;
         for phase in &mut trial.phases {
             // A window belongs to the phase that has its middle.
             let end = series.windows.partition_point(|it| it.start_s + series.window_s / 2.0 < phase.end_s);
-            let starts = series.windows.iter().take(end).skip(next).map(|window| window.start_s);
-            let window = |start_s: f64| MeteredWindow {
-                start_s,
-                disturbance: self.between(at(start_s), at(start_s + series.window_s)),
-            };
-            let windows = starts.map(window).collect();
-            next = end;
-            let whole = self.between(at(phase.start_s), at(phase.end_s));
-            let [from, to] = [phase.start_s, phase.end_s].map(at);
+            let mut windows = Vec::new();
+            for window in series.windows.iter().take(end).skip(first_window) {
+                let from = time_after(started, window.start_s);
+                let to = time_after(started, window.start_s + series.window_s);
+                windows.push(MeteredWindow { start_s: window.start_s, disturbance: self.between(from, to) });
+            }
+            first_window = end;
+
+            let from = time_after(started, phase.start_s);
+            let to = time_after(started, phase.end_s);
+            let whole = self.between(from, to);
             let throttled_share = self.share(from, to, |sample| sample.throttled_s);
             let suspended_share = self.share(from, to, |sample| Some(sample.suspended_s)).unwrap_or_default();
             // What a fault did must be reported, whatever else happened.
@@ -163,6 +176,7 @@ impl Readings {
         }
     }
 
+    /// The shares of all cores that were busy in a phase, and that the harness took.
     fn core_use(&self, phase: &Phase, from: Nanos, to: Nanos) -> Option<CoreUse> {
         let idle_share = self.idle.share(from, to)?;
         let available_s = clock::seconds(to.saturating_sub(from).max(1)) * self.cores as f64;
@@ -170,17 +184,19 @@ impl Readings {
         Some(CoreUse { busy_share: rounded(1.0 - idle_share), harness_share: rounded(harness_share) })
     }
 
+    /// Whether a phase of this model counts as disturbed. A signal that was not measured exceeds nothing.
     fn exceeds_limits(&self, found: Disturbance, model: Model) -> bool {
-        let [stolen, hiccup, foreign] = match model {
+        let [stolen_max, hiccup_max, foreign_max] = match model {
             Model::Open => [STOLEN_MAX, HICCUP_MAX, FOREIGN_MAX],
             Model::Closed => [CLOSED_MAX; 3],
         };
-        let foreign = if self.cores > FEW_CORES { FOREIGN_MAX_OF_MANY_CORES } else { foreign };
-        found.stolen_share > Some(stolen)
-            || found.hiccup_share > Some(hiccup)
-            || found.foreign_share > Some(foreign)
+        let foreign_max = if self.cores > FEW_CORES { FOREIGN_MAX_OF_MANY_CORES } else { foreign_max };
+        found.stolen_share.is_some_and(|share| share > stolen_max)
+            || found.hiccup_share.is_some_and(|share| share > hiccup_max)
+            || found.foreign_share.is_some_and(|share| share > foreign_max)
     }
 
+    /// The disturbance between two times.
     fn between(&self, from: Nanos, to: Nanos) -> Disturbance {
         let paused = self
             .share(from, to, |it| Some(it.throttled_s.unwrap_or(0.0) + it.suspended_s))
@@ -194,24 +210,32 @@ impl Readings {
         }
     }
 
-    fn share(&self, from: Nanos, to: Nanos, of: fn(&Sample) -> Option<f64>) -> Option<f64> {
-        let share =
-            (self.total(to, of)? - self.total(from, of)?) / clock::seconds(to.saturating_sub(from).max(1));
-        Some(rounded(share))
+    /// The share of the time between `from` and `to` by which a running total of seconds grew.
+    fn share(&self, from: Nanos, to: Nanos, total: fn(&Sample) -> Option<f64>) -> Option<f64> {
+        let grown_s = self.total_at(to, total)? - self.total_at(from, total)?;
+        Some(rounded(grown_s / clock::seconds(to.saturating_sub(from).max(1))))
     }
 
     /// A running total at the time `at`, interpolated between the samples around it.
-    fn total(&self, at: Nanos, of: fn(&Sample) -> Option<f64>) -> Option<f64> {
-        let (before, after) = self.samples.split_at(self.samples.partition_point(|sample| sample.at < at));
-        match (before.last(), after.first()) {
-            (Some(a), Some(b)) => {
-                Some(of(a)? + (of(b)? - of(a)?) * clock::seconds(at - a.at) / clock::seconds(b.at - a.at))
+    fn total_at(&self, at: Nanos, total: fn(&Sample) -> Option<f64>) -> Option<f64> {
+        let (earlier, later) = self.samples.split_at(self.samples.partition_point(|sample| sample.at < at));
+        match (earlier.last(), later.first()) {
+            (Some(before), Some(after)) => {
+                let grown = total(after)? - total(before)?;
+                let so_far = grown * clock::seconds(at - before.at) / clock::seconds(after.at - before.at);
+                Some(total(before)? + so_far)
             }
-            (a, b) => of(a.or(b)?),
+            (Some(nearest), None) | (None, Some(nearest)) => total(nearest),
+            (None, None) => None,
         }
     }
 }
 
+fn time_after(start: Nanos, seconds: f64) -> Nanos {
+    start + clock::nanos(Duration::try_from_secs_f64(seconds).unwrap_or_default())
+}
+
+/// A share from 0 to 1, with three decimals.
 fn rounded(share: f64) -> f64 {
     (share.clamp(0.0, 1.0) * 1e3).round() / 1e3
 }

@@ -56,29 +56,25 @@ impl<'a> ServerSet<'a> {
         }
     }
 
-    /// Which of them `fault` hits now.
+    /// The indices of the members that `fault` hits now. The leader is that of `queue`.
     pub(crate) async fn choose(
         self,
         fault: &ScheduledFault,
         queue: &str,
         seed: u64,
     ) -> Result<Vec<usize>, Cause> {
-        let (count, wanted) = (self.members().len(), self.victims(fault));
+        let count = self.members().len();
+        let wanted = self.victims(fault);
+        // The members are put in the order in which the fault wants them.
         let mut members: Vec<usize> = (0..count).collect();
         match (self, fault.target) {
             (_, Some(FaultTarget::Random)) => members.sort_by_key(|member| mix(seed, *member as u64)),
             (Self::Cluster(cluster), Some(target)) if wanted < count => {
-                let leader = async {
-                    loop {
-                        match cluster.leader_of(queue).await {
-                            Some(leader) => return leader,
-                            None => sleep(LEADER_INTERVAL).await,
-                        }
-                    }
-                };
-                let leader = timeout(LEADER_LIMIT, leader).await.map_err(|_| Cause::NoLeader)?;
+                let leader =
+                    timeout(LEADER_LIMIT, until_leader(cluster, queue)).await.map_err(|_| Cause::NoLeader)?;
                 members.sort_by_key(|member| *member != leader);
-                if matches!(target, FaultTarget::Follower | FaultTarget::Majority) {
+                let spares_leader = matches!(target, FaultTarget::Follower | FaultTarget::Majority);
+                if spares_leader {
                     members.reverse();
                 }
             }
@@ -88,7 +84,8 @@ impl<'a> ServerSet<'a> {
         Ok(members)
     }
 
-    /// Breaks `victims`, waits for `wait`, and returns when they serve again.
+    /// Breaks the members `victims`, waits for `wait`, and returns when they serve again. Fails if the load never met the
+    /// fault.
     pub(crate) async fn apply_fault(
         self,
         kind: FaultKind,
@@ -96,60 +93,88 @@ impl<'a> ServerSet<'a> {
         wait: impl Future,
         seed: u64,
     ) -> Result<(), Cause> {
-        let servers = || victims.iter().map(|victim| &self.members()[*victim]);
-        let disks = || servers().filter_map(Running::disk);
-        let mut had_effect = true;
+        let servers: Vec<&Running> = victims.iter().map(|victim| &self.members()[*victim]).collect();
+        let no_effect = Cause::NoEffect(kind.name());
         match kind {
             FaultKind::Kill | FaultKind::PowerCut | FaultKind::TornPowerCut => {
-                all(servers().map(Running::kill)).await?;
-                for (number, disk) in (0..).zip(disks().filter(|_| kind.cuts_power())) {
-                    disk.cut_power((kind == FaultKind::TornPowerCut).then(|| mix(seed, number)))?;
+                all_at_once(servers.iter().map(|server| server.kill())).await?;
+                if kind.cuts_power() {
+                    for (number, disk) in (0..).zip(servers.iter().filter_map(|server| server.disk())) {
+                        let tearing_seed =
+                            if kind == FaultKind::TornPowerCut { Some(mix(seed, number)) } else { None };
+                        disk.cut_power(tearing_seed)?;
+                    }
                 }
                 wait.await;
-                all(servers().map(Running::restart)).await?;
+                all_at_once(servers.iter().map(|server| server.restart())).await?;
             }
-            FaultKind::KillConsumer | FaultKind::KillProducer => had_effect = false,
+            FaultKind::KillConsumer | FaultKind::KillProducer => return Err(no_effect),
             FaultKind::Pause => {
-                all(servers().map(Running::pause)).await?;
+                all_at_once(servers.iter().map(|server| server.pause())).await?;
                 wait.await;
-                all(servers().map(Running::resume)).await?;
+                all_at_once(servers.iter().map(|server| server.resume())).await?;
             }
-            FaultKind::Restart => all(servers().map(Running::restart)).await?,
+            FaultKind::Restart => all_at_once(servers.iter().map(|server| server.restart())).await?,
             FaultKind::RollingRestart => {
-                for server in servers() {
+                for server in servers {
                     self.until_in_sync().await?;
                     server.restart().await?;
                 }
             }
             FaultKind::Cut | FaultKind::CutOneWay | FaultKind::SlowLink(_) => {
-                let (Self::Cluster(cluster), Some(fault)) = (self, kind.of_links()) else {
-                    return Err(Cause::NoEffect(kind.name()));
-                };
+                let Self::Cluster(cluster) = self else { return Err(no_effect) };
+                let Some(fault) = kind.of_links() else { return Err(no_effect) };
                 cluster.break_links(victims, fault).await?;
                 wait.await;
-                had_effect = cluster.heal_links(victims).await?;
+                let had_effect = cluster.heal_links(victims).await?;
+                if !had_effect {
+                    return Err(no_effect);
+                }
             }
             FaultKind::SlowDisk(_)
             | FaultKind::StalledDisk
             | FaultKind::FullDisk
-            | FaultKind::FailingDisk => {
-                let fault = kind.of_disk().ok_or(Cause::NoEffect(kind.name()))?;
-                disks().for_each(|disk| disk.inject(fault));
-                wait.await;
-                had_effect = disks().map(|disk| disk.heal()).sum::<u64>() > 0;
-                // After a write error some servers end, and others switch their storage off for good.
-                let saw_errors = matches!(kind, FaultKind::FullDisk | FaultKind::FailingDisk);
-                all(servers().filter(|server| saw_errors || server.pids().is_empty()).map(Running::restart))
-                    .await?;
-            }
+            | FaultKind::FailingDisk => break_disks(&servers, kind, wait).await?,
         }
-        if had_effect { Ok(()) } else { Err(Cause::NoEffect(kind.name())) }
+        Ok(())
     }
+}
+
+/// Waits until the cluster names the leader of `queue`, and returns that member's index.
+async fn until_leader(cluster: &Cluster, queue: &str) -> usize {
+    loop {
+        match cluster.leader_of(queue).await {
+            Some(leader) => return leader,
+            None => sleep(LEADER_INTERVAL).await,
+        }
+    }
+}
+
+/// Gives the servers' disks a fault until `wait` is over, and restarts the servers that it has harmed.
+async fn break_disks(servers: &[&Running], kind: FaultKind, wait: impl Future) -> Result<(), Cause> {
+    let fault = kind.of_disk().ok_or(Cause::NoEffect(kind.name()))?;
+    let disks: Vec<_> = servers.iter().filter_map(|server| server.disk()).collect();
+    for disk in &disks {
+        disk.inject(fault);
+    }
+    wait.await;
+    let mut operations_hit = 0;
+    for disk in &disks {
+        operations_hit += disk.heal();
+    }
+    // After a write error some servers end, and others switch their storage off for good.
+    let saw_errors = matches!(kind, FaultKind::FullDisk | FaultKind::FailingDisk);
+    let harmed = servers.iter().filter(|server| saw_errors || server.pids().is_empty());
+    all_at_once(harmed.map(|server| server.restart())).await?;
+    if operations_hit == 0 {
+        return Err(Cause::NoEffect(kind.name()));
+    }
+    Ok(())
 }
 
 /// Runs the steps concurrently, since a member may not become ready before the others do. Each step runs to its end,
 /// even if another fails.
-async fn all(
+async fn all_at_once(
     steps: impl Iterator<Item = impl Future<Output = Result<(), FaultError>>>,
 ) -> Result<(), FaultError> {
     join_all(steps).await.into_iter().collect()

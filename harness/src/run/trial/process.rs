@@ -65,19 +65,20 @@ impl ShardProcess {
             .arg("--out")
             .arg(&out)
             .arg("--with-parent");
-        if shard.of > 1 {
-            command
-                .arg("--conducted")
-                .args((clock == Clock::Own).then_some("--own-clock"))
-                .stdin(Stdio::piped());
-        } else if spec.profile.has_rolling_fault() {
-            command.stdin(Stdio::piped());
-        } else {
-            command.stdin(Stdio::null());
+        let is_coordinated = shard.of > 1;
+        if is_coordinated {
+            command.arg("--conducted");
+            if clock == Clock::Own {
+                command.arg("--own-clock");
+            }
         }
+        // During a rolling fault, even an only shard is told when to end its load.
+        let takes_orders = is_coordinated || spec.profile.has_rolling_fault();
+        command.stdin(if takes_orders { Stdio::piped() } else { Stdio::null() });
         Self::spawn(&mut command, usize::from(shard.index), out, events)
     }
 
+    /// Starts the process, and the tasks that read its two outputs.
     fn spawn(
         command: &mut Command,
         index: usize,
@@ -94,7 +95,8 @@ impl ShardProcess {
         let stdout = child.stdout.take().context("the shard has no output")?;
         let stderr = child.stderr.take().context("the shard has no output")?;
         let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
-        let (pid, stop) = (pid.context("the shard has no process id")?, CancellationToken::new());
+        let pid = pid.context("the shard has no process id")?;
+        let stop = CancellationToken::new();
         Ok(Self {
             orders: child.stdin.take(),
             child,
@@ -112,7 +114,8 @@ impl ShardProcess {
 
     /// Sends a line; does nothing if the shard has ended.
     pub(crate) async fn send(&mut self, input: &Input) {
-        let (Some(pipe), Ok(mut line)) = (&mut self.orders, serde_json::to_string(input)) else { return };
+        let Some(pipe) = &mut self.orders else { return };
+        let Ok(mut line) = serde_json::to_string(input) else { return };
         line.push('\n');
         if let Err(error) = pipe.write_all(line.as_bytes()).await {
             tracing::debug!(%error, "a shard accepts no more commands");
@@ -139,18 +142,17 @@ impl ShardProcess {
         // The listener ends when the pipe closes.
         let _ = (&mut self.listener).await;
         let was_signalled = status.code() == Some(Exit::Interrupted.code().into());
-        if status.success() || was_signalled && self.stop.is_cancelled() {
+        if status.success() || (was_signalled && self.stop.is_cancelled()) {
             return Ok(());
         }
-        if was_signalled {
-            return Err(ShardFailure::Failed(
-                "its process got a signal to stop, and not from this run".to_owned(),
-            )
-            .into());
-        }
-        let stderr_tail = stderr_tail.trim_start_matches(STOPPING).trim_start().to_owned();
-        let why =
-            if stderr_tail.is_empty() { format!("its process ended with {status}") } else { stderr_tail };
+        let last_words = stderr_tail.trim_start_matches(STOPPING).trim_start();
+        let why = if was_signalled {
+            "its process got a signal to stop, and not from this run".to_owned()
+        } else if last_words.is_empty() {
+            format!("its process ended with {status}")
+        } else {
+            last_words.to_owned()
+        };
         Err(ShardFailure::Failed(why).into())
     }
 }
@@ -167,12 +169,12 @@ async fn listen(
     stop: CancellationToken,
 ) {
     let mut lines = BufReader::new(stdout).lines();
-    let mut awaits_stop = matches!(lines.next_line().await, Ok(Some(_)));
+    let mut may_signal = matches!(lines.next_line().await, Ok(Some(_)));
     loop {
         let line = tokio::select! {
             line = lines.next_line() => line,
-            () = stop.cancelled(), if awaits_stop => {
-                awaits_stop = false;
+            () = stop.cancelled(), if may_signal => {
+                may_signal = false;
                 // The process may have ended already, which is fine.
                 let _ = kill_process(pid, Signal::TERM);
                 continue;
@@ -191,6 +193,7 @@ async fn listen(
     let _ = events.send((index, None)).await;
 }
 
+/// Reads a process's standard error to its end, and returns the last few kilobytes.
 pub(crate) async fn stderr_tail(mut stderr: ChildStderr) -> String {
     let mut text = Vec::new();
     let mut chunk = [0; 1024];

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use futures_util::future::{join_all, try_join_all};
-use queuebench_model::{Phase, Trial};
+use queuebench_model::Trial;
 use queuebench_reports::record::Environment;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -44,13 +44,17 @@ pub(crate) use trial::{RemoteShard, RemoteTrial};
 
 /// The pause before another attempt to reach a pod that replaces a lost one.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// How many agents are started at once. By default, sshd drops connections when ten have not logged in yet.
+const LOGINS_MAX: usize = 8;
 
-/// Judges a trial of a whole command as that of a shard is, if a CPU limit has throttled it. Returns the warnings.
+/// Marks the phases of a whole command's trial in which a CPU limit held `machine` up, as is done for a shard. Returns the
+/// warnings.
 pub(crate) fn judge_throttling(trial: &mut Trial, machine: &str) -> Vec<String> {
-    let throttled_s = |phase: &Phase| {
-        phase.disturbance.as_ref().and_then(|it| it.throttled_share).unwrap_or_default() * phase.length_s()
-    };
-    let throttled_s = Vec::from_iter(trial.phases.iter().map(throttled_s));
+    let mut throttled_s = Vec::new();
+    for phase in &trial.phases {
+        let share = phase.disturbance.as_ref().and_then(|metered| metered.throttled_share);
+        throttled_s.push(share.unwrap_or_default() * phase.length_s());
+    }
     figures::add_throttling(trial, &throttled_s, machine)
 }
 
@@ -72,8 +76,16 @@ pub(crate) struct Machines {
 
 impl Machines {
     pub(crate) fn new(placement: Placement, ui: &Ui, stop: &CancellationToken) -> Self {
-        let (job, links, given_up, keeps_run, is_guest) = Default::default();
-        Self { placement, job, links, given_up, keeps_run, is_guest, ui: ui.clone(), stop: stop.clone() }
+        Self {
+            placement,
+            job: OnceCell::new(),
+            links: RefCell::default(),
+            given_up: OnceCell::new(),
+            keeps_run: Cell::new(false),
+            is_guest: Cell::new(false),
+            ui: ui.clone(),
+            stop: stop.clone(),
+        }
     }
 
     /// Starts an agent for each shard.
@@ -105,7 +117,10 @@ impl Machines {
     /// Ends the agents. Deletes the Job, unless that has a run to fetch.
     pub(crate) async fn stop(&self) {
         join_all(self.links.take().values().map(|link| link.close())).await;
-        let Some(job) = self.job.get().filter(|_| !self.keeps_run.get()) else { return };
+        if self.keeps_run.get() {
+            return;
+        }
+        let Some(job) = self.job.get() else { return };
         match job.delete().await {
             Ok(()) => self.ui.say(&format!("deleted {job}")),
             Err(error) => self.ui.say(&format!("warning: {job} is left until its TTL passes: {error:#}")),
@@ -173,10 +188,12 @@ impl Machines {
     ) -> anyhow::Result<()> {
         let link = self.links.borrow().values().find(|link| link.is_usable()).cloned();
         let Some(link) = link else { bail!("no machine is left to remove it") };
-        let (target, profile) = (self.target(request, queue), Box::new(spec.profile.clone()));
+        let target = self.target(request, queue);
+        let profile = Box::new(spec.profile.clone());
         link.ask(Request::Discard { target, profile, trial_id: spec.trial_id }).await.map(drop)
     }
 
+    /// What an agent needs to reach a subject: its request, the addresses of its servers, and the name of the queue.
     fn target(&self, request: &SubjectRequest, queue: &str) -> Target {
         let needed =
             self.placement.addresses.iter().filter(|(it, _)| request.backend.server_kinds().contains(it));
@@ -195,23 +212,32 @@ impl Machines {
         } else {
             self.placement.return_limit()
         };
-        let (deadline, mut has_warned) = (Instant::now() + patience, false);
-        let attempts = async {
-            loop {
-                match self.connect(deadline).await {
-                    Err(error) if Instant::now() < deadline => {
-                        if !std::mem::replace(&mut has_warned, true) {
-                            self.ui.say(&format!("warning: {error:#}; trying again for {}", Span(patience)));
-                        }
-                        sleep(RETRY_PAUSE).await;
-                    }
-                    result => return result.inspect_err(|error| _ = self.given_up.set(format!("{error:#}"))),
-                }
-            }
-        };
-        self.unless_stopped(attempts).await
+        self.unless_stopped(self.connect_within(patience)).await
     }
 
+    /// Tries to connect again and again. If `patience` runs out, the machines are given up for the rest of the run.
+    async fn connect_within(&self, patience: Duration) -> anyhow::Result<Vec<Arc<Link>>> {
+        let deadline = Instant::now() + patience;
+        let mut has_warned = false;
+        loop {
+            let error = match self.connect(deadline).await {
+                Ok(links) => return Ok(links),
+                Err(error) => error,
+            };
+            if Instant::now() >= deadline {
+                let _ = self.given_up.set(format!("{error:#}"));
+                return Err(error);
+            }
+            if !has_warned {
+                has_warned = true;
+                self.ui.say(&format!("warning: {error:#}; trying again for {}", Span(patience)));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Starts an agent for each shard that has no working link, and returns the links of all. Pods may take until `deadline`
+    /// to start.
     async fn connect(&self, deadline: Instant) -> anyhow::Result<Vec<Arc<Link>>> {
         let Placement { platform, shards, program, .. } = &self.placement;
         self.links.borrow_mut().retain(|_, link| link.is_usable());
@@ -225,8 +251,7 @@ impl Machines {
         };
         let mut waiting = missing.into_iter().zip(commands);
         while waiting.len() > 0 {
-            // By default, sshd drops connections when ten have not logged in yet.
-            let batch = waiting.by_ref().take(8).map(async |(shard, (name, command))| {
+            let batch = waiting.by_ref().take(LOGINS_MAX).map(async |(shard, (name, command))| {
                 let link = Link::open(name, command).await?;
                 self.links.borrow_mut().insert(shard, link);
                 anyhow::Ok(())

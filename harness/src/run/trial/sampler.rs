@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use queuebench_model::{Cost, Phase, Trial, Usage};
+use queuebench_model::{Cost, Phase, Trial, Usage, Window};
 use queuebench_os::network::Traffic;
 use queuebench_os::process;
 use rustix::process::{Resource, getrlimit};
@@ -31,15 +31,15 @@ const FILES_LEFT_MIN: u64 = 8;
 pub(crate) struct Sampler {
     /// The subject's processes.
     pids: Vec<i32>,
-    /// CPU of each process when it was last seen.
-    last: HashMap<i32, f64>,
+    /// The CPU time of each of the subject's processes when it was last seen, also of those that have ended.
+    subject_cpu_s: HashMap<i32, f64>,
     writes: ChargedWrites,
     /// The disk under the subject's data.
     device: Option<Device>,
     /// Whether one of the harness's processes has reached the limit of open files.
     is_out_of_files: bool,
-    /// CPU of each of the harness's processes when it was last seen; `None` if it never was.
-    harness: HashMap<i32, Option<f64>>,
+    /// The CPU time of each of the harness's processes when it was last seen; `None` if it never was.
+    harness_cpu_s: HashMap<i32, Option<f64>>,
     /// Whether one of the subject's processes was seen to be the child of another.
     has_forks: bool,
     traffic: Traffic,
@@ -48,6 +48,7 @@ pub(crate) struct Sampler {
     tasks: Option<Arc<AtomicU64>>,
 }
 
+/// The subject's usage at one time. The CPU times and the bytes of disk and network are running totals.
 #[derive(Clone, Copy, Default)]
 struct Sample {
     at: Nanos,
@@ -106,56 +107,71 @@ impl Sampler {
 
     /// Watches this process of the harness, too.
     pub(crate) fn watch_harness(&mut self, pid: Option<i32>) {
-        self.harness.extend(pid.map(|pid| (pid, None)));
+        if let Some(pid) = pid {
+            self.harness_cpu_s.insert(pid, None);
+        }
     }
 
+    /// Reads the present usage of all watched processes.
     pub(crate) fn sample(&mut self) {
-        for (pid, last) in &mut self.harness {
-            let Some(found) = process::of(*pid) else { continue };
-            *last = Some(found.cpu.as_secs_f64());
-            let is_reached =
-                |limit| process::open_files(&[*pid]).is_some_and(|open| open + FILES_LEFT_MIN > limit);
-            self.is_out_of_files |= getrlimit(Resource::Nofile).current.is_some_and(is_reached);
+        self.sample_harness();
+        let at = clock::now();
+        let processes = process::of_each(&self.pids);
+        for found in &processes {
+            self.subject_cpu_s.insert(found.pid, found.cpu.as_secs_f64());
         }
-        let mut sample = Sample { at: clock::now(), ..Sample::default() };
-        let found = process::of_each(&self.pids);
-        self.last.extend(found.iter().map(|it| (it.pid, it.cpu.as_secs_f64())));
-        let readings = Vec::from_iter(found.iter().filter_map(charged::Reading::of));
-        let memory = Vec::from_iter(found.iter().map(|it| memory::Reading::of(it, &self.pids)));
+        let writes: Vec<_> = processes.iter().filter_map(charged::Reading::of_process).collect();
+        let memory: Vec<_> = processes.iter().map(|it| memory::Reading::of_process(it, &self.pids)).collect();
         self.has_forks |= memory.iter().any(memory::Reading::is_of_a_fork);
-        sample.open_files = process::open_files(&self.pids);
-        sample.rss_bytes = memory::total_bytes(&memory);
-        sample.tasks = self.tasks.as_ref().map_or(0, |tasks| tasks.load(Ordering::Relaxed));
-        sample.cpu_s = self.last.values().sum();
-        sample.harness_cpu_s = self.harness.values().flatten().sum();
-        let charged = self.writes.total(&readings, process::exists);
-        sample.lacks_io = charged.is_none();
-        sample.disk = self.device.as_ref().and_then(|device| device.read(charged));
-        sample.network_bytes = self.traffic.sample(&self.pids);
-        self.samples.push(sample);
+        let open_files = process::open_files(&self.pids);
+        let charged = self.writes.total(&writes, process::exists);
+        self.samples.push(Sample {
+            at,
+            cpu_s: self.subject_cpu_s.values().sum(),
+            harness_cpu_s: self.harness_cpu_s.values().flatten().sum(),
+            rss_bytes: memory::total_bytes(&memory),
+            lacks_io: charged.is_none(),
+            disk: self.device.as_ref().and_then(|device| device.read(charged)),
+            network_bytes: self.traffic.sample(&self.pids),
+            open_files,
+            tasks: self.tasks.as_ref().map_or(0, |tasks| tasks.load(Ordering::Relaxed)),
+        });
+    }
+
+    /// Notes the CPU time of the harness's processes, and whether one has run out of files.
+    fn sample_harness(&mut self) {
+        for (pid, cpu_s) in &mut self.harness_cpu_s {
+            let Some(found) = process::of(*pid) else { continue };
+            *cpu_s = Some(found.cpu.as_secs_f64());
+            if let Some(limit) = getrlimit(Resource::Nofile).current
+                && let Some(open) = process::open_files(&[*pid])
+                && open + FILES_LEFT_MIN > limit
+            {
+                self.is_out_of_files = true;
+            }
+        }
     }
 
     /// Names the limit of open files as the cause of a failure, if the harness has reached it.
     pub(crate) fn explain(&self, failure: anyhow::Error) -> anyhow::Error {
-        match self.is_out_of_files {
-            true => failure.context(super::limits::Limit::OpenFiles),
-            false => failure,
-        }
+        if self.is_out_of_files { failure.context(super::limits::Limit::OpenFiles) } else { failure }
     }
 
     pub(crate) fn finish(mut self) -> TrialUsage {
         cut_spikes(&mut self.samples);
         TrialUsage {
             samples: self.samples,
-            subject_observed: !self.last.is_empty(),
-            is_subject_hidden: self.last.is_empty() && !self.pids.is_empty(),
-            is_harness_hidden: !self.harness.is_empty() && self.harness.values().all(Option::is_none),
+            subject_observed: !self.subject_cpu_s.is_empty(),
+            is_subject_hidden: self.subject_cpu_s.is_empty() && !self.pids.is_empty(),
+            is_harness_hidden: !self.harness_cpu_s.is_empty()
+                && self.harness_cpu_s.values().all(Option::is_none),
             device: self.device,
         }
     }
 }
 
-/// A large page counts whole while a small write to it is being flushed. By the next sample, the device has the true bytes.
+/// Lowers each count of written bytes that is higher than the next one. A large page counts whole while a small write to it
+/// is being flushed, and by the next sample the device has the true bytes.
 fn cut_spikes(samples: &mut [Sample]) {
     for index in 1..samples.len() {
         if let Some(next) = samples[index].disk
@@ -169,63 +185,70 @@ fn cut_spikes(samples: &mut [Sample]) {
 impl TrialUsage {
     /// The cores that the harness used in each whole window from `started` on; none if it was not seen.
     pub(crate) fn harness_cores(&self, started: Nanos, window_ns: Nanos) -> Vec<f64> {
-        let used_by = |window: u64| {
-            self.at(started + window * window_ns, |sample| sample.harness_cpu_s)
-                .filter(|_| !self.is_harness_hidden)
-        };
-        (0..)
-            .map_while(|window| Some((used_by(window + 1)? - used_by(window)?) / clock::seconds(window_ns)))
-            .collect()
+        if self.is_harness_hidden {
+            return Vec::new();
+        }
+        let cpu_s = self.growth_by_window(started, window_ns, |sample| sample.harness_cpu_s);
+        cpu_s.map(|cpu_s| cpu_s / clock::seconds(window_ns)).collect()
     }
 
     /// Writes the sampled usage into the record of a trial whose load began at `started`.
     pub(crate) fn fill(&self, trial: &mut Trial, started: Nanos) {
         let load_s = trial.phases.last().map_or(0.0, |phase| phase.end_s);
-        let written = self
-            .written_in_all(started + clock::nanos(Duration::try_from_secs_f64(load_s).unwrap_or_default()));
+        let load_end = started + clock::nanos(Duration::try_from_secs_f64(load_s).unwrap_or_default());
+        let written = self.written_in_all(load_end);
         if self.subject_observed {
             self.fill_subject(trial, written);
             for phase in &mut trial.phases {
                 phase.cost = self.cost(phase, started).unwrap_or_default();
             }
         }
+
+        let window_s = trial.series.window_s;
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
             reason = "a window is shorter than a century"
         )]
-        let length_ns = (trial.series.window_s * 1e9) as Nanos;
+        let window_ns = (window_s * 1e9) as Nanos;
         if written.is_some() {
-            trial.disk_writes =
-                self.written_by_window(started, length_ns).take(trial.series.windows.len()).collect();
+            trial.disk_writes = self.written_by_window(started, window_ns, trial.series.windows.len());
         }
-        for (window, index) in trial.series.windows.iter_mut().zip(0_u64..) {
-            let from = started + index * length_ns;
-            let cores = |of: fn(&Sample) -> f64| {
-                let used = self.at(from + length_ns, of)? - self.at(from, of)?;
-                Some(used.max(0.0) / trial.series.window_s)
-            };
-            if !self.is_harness_hidden {
-                window.harness_cpu_cores = cores(|sample| sample.harness_cpu_s).or(window.harness_cpu_cores);
-            }
-            if !self.subject_observed {
-                continue;
-            }
-            window.subject_cpu_cores = cores(|sample| sample.cpu_s);
-            let place = |at: Nanos| self.samples.partition_point(|s| s.at < at);
-            let within = &self.samples[place(from)..place(from + length_ns)];
-            window.subject_rss_bytes = within.iter().filter_map(|s| s.rss_bytes).max();
-            window.subject_open_files = within.iter().filter_map(|s| s.open_files).max();
-            window.subject_tasks = within.iter().map(|s| s.tasks).max().filter(|tasks| *tasks > 0);
+        let mut from = started;
+        for window in &mut trial.series.windows {
+            self.fill_window(window, from, from + window_ns, window_s);
+            from += window_ns;
         }
     }
 
+    /// Writes the usage between two times into a window that is `length_s` long.
+    fn fill_window(&self, window: &mut Window, from: Nanos, to: Nanos, length_s: f64) {
+        if !self.is_harness_hidden
+            && let Some(cpu_s) = self.growth(from, to, |sample| sample.harness_cpu_s)
+        {
+            window.harness_cpu_cores = Some(cpu_s.max(0.0) / length_s);
+        }
+        if !self.subject_observed {
+            return;
+        }
+        let cpu_s = self.growth(from, to, |sample| sample.cpu_s);
+        window.subject_cpu_cores = cpu_s.map(|cpu_s| cpu_s.max(0.0) / length_s);
+        let within = &self.samples[self.samples_before(from)..self.samples_before(to)];
+        window.subject_rss_bytes = within.iter().filter_map(|sample| sample.rss_bytes).max();
+        window.subject_open_files = within.iter().filter_map(|sample| sample.open_files).max();
+        window.subject_tasks = within.iter().map(|sample| sample.tasks).max().filter(|tasks| *tasks > 0);
+    }
+
+    /// The bytes that the subject wrote to the disk between two samples, if they can be told from those of others.
     fn written(&self, first: &Sample, last: &Sample) -> Option<f64> {
-        self.device.as_ref().filter(|_| self.subject_observed)?.written(&first.disk?, &last.disk?)
+        if !self.subject_observed {
+            return None;
+        }
+        self.device.as_ref()?.written(&first.disk?, &last.disk?)
     }
 
-    /// The trial ends with the removal of its queue, which drops the pages that were still waiting. So the highest count from
-    /// the end of the load on is the last one.
+    /// The bytes that the subject wrote in the whole trial. The trial ends with the removal of its queue, which drops the
+    /// pages that were still waiting. So the highest count from the end of the load on is taken as the last one.
     fn written_in_all(&self, load_end: Nanos) -> Option<f64> {
         let last_in_load = self.samples.iter().rposition(|sample| sample.at <= load_end)?;
         let before_removal =
@@ -233,72 +256,101 @@ impl TrialUsage {
         self.written(self.samples.first()?, before_removal)
     }
 
-    fn written_by_window(&self, started: Nanos, length_ns: Nanos) -> impl Iterator<Item = f64> {
-        let is_whole = self.samples.iter().all(|sample| sample.disk.is_some());
-        let idle = self.device.as_ref().filter(|_| is_whole).map(|device| device.idle_bytes(length_ns));
-        let by = move |window: u64| {
-            self.at(started + window * length_ns, |sample| sample.disk.map_or(0.0, |disk| disk.taken as f64))
-        };
-        (0..).map_while(move |window| Some((by(window + 1)? - by(window)? - idle?).max(0.0).round()))
+    /// The bytes that the disk took beyond its idle rate, in each of so many windows. Empty if any sample lacks the disk.
+    fn written_by_window(&self, started: Nanos, window_ns: Nanos, windows: usize) -> Vec<f64> {
+        let Some(device) = &self.device else { return Vec::new() };
+        if self.samples.iter().any(|sample| sample.disk.is_none()) {
+            return Vec::new();
+        }
+        let idle_bytes = device.idle_bytes(window_ns);
+        let taken = self
+            .growth_by_window(started, window_ns, |sample| sample.disk.map_or(0.0, |disk| disk.taken as f64));
+        taken.take(windows).map(|bytes| (bytes - idle_bytes).max(0.0).round()).collect()
     }
 
+    /// Records the subject's usage over the whole trial, in which it has `written` so many bytes.
     #[expect(clippy::cast_possible_truncation, reason = "counts of bytes")]
     fn fill_subject(&self, trial: &mut Trial, written: Option<f64>) {
         let (Some(first), Some(last)) = (self.samples.first(), self.samples.last()) else { return };
-        let cpu_s = (last.cpu_s - first.cpu_s).max(0.0);
         let usage = Usage {
-            cpu_s: Some(cpu_s),
+            cpu_s: Some((last.cpu_s - first.cpu_s).max(0.0)),
             cpu_us_per_message: None,
-            // The peak may lie in a sample that has no figure.
-            rss_peak_bytes: self
-                .samples
-                .iter()
-                .try_fold(0, |peak, s| Some(s.rss_bytes?.max(peak)))
-                .filter(|peak| *peak > 0),
+            rss_peak_bytes: self.rss_peak_bytes(),
             disk_written_bytes: written.map(|bytes| bytes as u64),
-            network_bytes: last
-                .network_bytes
-                .zip(first.network_bytes)
-                .map(|(now, then)| now.saturating_sub(then)),
+            network_bytes: network_bytes_between(first, last),
         };
         trial.resources.subject = usage.spread_over(trial.delivery.acknowledged);
+    }
+
+    /// `None` if any sample has no figure, since the peak may lie there.
+    fn rss_peak_bytes(&self) -> Option<u64> {
+        let mut peak = 0;
+        for sample in &self.samples {
+            peak = peak.max(sample.rss_bytes?);
+        }
+        if peak == 0 { None } else { Some(peak) }
     }
 
     /// The subject's usage per message in a phase. Only samples within the phase count: interpolating to its ends would
     /// charge it for a neighbour with many times its rate.
     #[expect(clippy::cast_precision_loss, reason = "counts of bytes below 2^53")]
     fn cost(&self, phase: &Phase, started: Nanos) -> Option<Cost> {
-        let is_within = |sample: &&Sample| {
-            sample
-                .at
-                .checked_sub(started)
-                .is_some_and(|at| (phase.start_s..=phase.end_s).contains(&clock::seconds(at)))
-        };
-        let mut within = self.samples.iter().filter(is_within);
-        let (first, last) = (within.next()?, within.next_back()?);
+        let mut within = self.samples.iter().filter(|sample| {
+            sample.at >= started
+                && (phase.start_s..=phase.end_s).contains(&clock::seconds(sample.at - started))
+        });
+        let first = within.next()?;
+        let last = within.next_back()?;
         let messages = phase.achieved_per_s * clock::seconds(last.at - first.at);
-        let bytes = |(now, then): (u64, u64)| now.saturating_sub(then) as f64 / messages;
-        (messages >= 1.0).then(|| Cost {
+        if messages.is_nan() || messages < 1.0 {
+            return None;
+        }
+        Some(Cost {
             cpu_us: Some((last.cpu_s - first.cpu_s).max(0.0) * 1e6 / messages),
             disk_bytes: self.written(first, last).map(|bytes| bytes / messages),
-            network_bytes: last.network_bytes.zip(first.network_bytes).map(bytes),
+            network_bytes: network_bytes_between(first, last).map(|bytes| bytes as f64 / messages),
         })
     }
 
-    /// The value of a cumulative figure at time `at`, interpolated between the samples around it.
-    #[expect(clippy::cast_precision_loss, reason = "differences of nanoseconds below 2^53")]
-    fn at(&self, at: Nanos, of: fn(&Sample) -> f64) -> Option<f64> {
-        let after = self.samples.partition_point(|s| s.at < at);
-        let b = self.samples.get(after)?;
-        let Some(a) = after.checked_sub(1).and_then(|i| self.samples.get(i)) else { return Some(of(b)) };
-        let share = (at - a.at) as f64 / (b.at - a.at).max(1) as f64;
-        Some(of(a) + (of(b) - of(a)) * share)
+    /// By how much a running total grew in each window from `started` on, for as long as there are samples.
+    fn growth_by_window(
+        &self,
+        started: Nanos,
+        window_ns: Nanos,
+        total: fn(&Sample) -> f64,
+    ) -> impl Iterator<Item = f64> {
+        let starts = (0..).map(move |window: u64| started + window * window_ns);
+        starts.map_while(move |from| self.growth(from, from + window_ns, total))
     }
+
+    /// By how much a running total grew between two times.
+    fn growth(&self, from: Nanos, to: Nanos, total: fn(&Sample) -> f64) -> Option<f64> {
+        Some(self.total_at(to, total)? - self.total_at(from, total)?)
+    }
+
+    /// A running total at the time `at`, interpolated between the samples around it. `None` after the last sample.
+    #[expect(clippy::cast_precision_loss, reason = "differences of nanoseconds below 2^53")]
+    fn total_at(&self, at: Nanos, total: fn(&Sample) -> f64) -> Option<f64> {
+        let (earlier, later) = self.samples.split_at(self.samples_before(at));
+        let after = later.first()?;
+        let Some(before) = earlier.last() else { return Some(total(after)) };
+        let share = (at - before.at) as f64 / (after.at - before.at).max(1) as f64;
+        Some(total(before) + (total(after) - total(before)) * share)
+    }
+
+    /// How many samples were taken before this time.
+    fn samples_before(&self, at: Nanos) -> usize {
+        self.samples.partition_point(|sample| sample.at < at)
+    }
+}
+
+fn network_bytes_between(first: &Sample, last: &Sample) -> Option<u64> {
+    Some(last.network_bytes?.saturating_sub(first.network_bytes?))
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use queuebench_model::{Series, Window};
+    use queuebench_model::Series;
     use queuebench_queue::{DeliveryPromise, Durability, Promise};
 
     use super::*;

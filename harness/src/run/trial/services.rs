@@ -70,18 +70,16 @@ impl Services {
             }
             let label = format!("{name}-processor-{number}");
             // One after another, so that the first creates what the others find.
-            processors.push(start("processor", label, env, logs).await?);
+            processors.push(start_service("processor", label, env, logs).await?);
         }
         let urls: Vec<_> = processors.iter().map(|processor| processor.url().to_owned()).collect();
-        let listen =
-            |port: &str| [("BIND_HOST".to_owned(), "127.0.0.1".to_owned()), (port.to_owned(), "0".into())];
-        let mut env = BTreeMap::from(listen("INGEST_PORT"));
+        let mut env = listen_on_free_port("INGEST_PORT");
         env.insert("PROCESSOR_URL".to_owned(), urls.join(","));
-        let ingest = start("ingest", format!("{name}-ingest"), env, logs).await?;
-        let mut env = BTreeMap::from(listen("API_PORT"));
+        let ingest = start_service("ingest", format!("{name}-ingest"), env, logs).await?;
+        let mut env = listen_on_free_port("API_PORT");
         env.insert("PROCESSOR_URL".to_owned(), urls.join(","));
         env.insert("INGEST_URL".to_owned(), ingest.url().to_owned());
-        let gateway = start("api-gateway", format!("{name}-gateway"), env, logs).await?;
+        let gateway = start_service("api-gateway", format!("{name}-gateway"), env, logs).await?;
         config.gateway = authority(gateway.url());
         config.feeds = urls.iter().map(|url| authority(url)).collect();
         Ok(Self { gateway, ingest, processors })
@@ -144,6 +142,7 @@ impl Drop for TaskWatch {
     }
 }
 
+/// The sum of the live tasks of the services at these addresses; `None` if one does not tell.
 async fn alive_tasks(addresses: &[String]) -> Option<u64> {
     let mut sum = 0;
     for address in addresses {
@@ -155,7 +154,16 @@ async fn alive_tasks(addresses: &[String]) -> Option<u64> {
     Some(sum)
 }
 
-async fn start(
+/// The variables that make a service listen on any free port of this machine's loopback address.
+fn listen_on_free_port(port_variable: &str) -> BTreeMap<String, String> {
+    BTreeMap::from([
+        ("BIND_HOST".to_owned(), "127.0.0.1".to_owned()),
+        (port_variable.to_owned(), "0".to_owned()),
+    ])
+}
+
+/// Starts `queuebench serve SERVICE` with the variables `env`, and without those of the user's own deployment.
+async fn start_service(
     service: &str,
     name: String,
     env: BTreeMap<String, String>,
@@ -174,6 +182,7 @@ async fn start(
     Ok(Service::start(spec).await?)
 }
 
+/// The variables of a processor whose queue is called `name`, on the servers `endpoints`.
 fn processor_env(
     config: &PipelineConfig,
     endpoints: &Endpoints<'_>,

@@ -11,7 +11,7 @@ use queuebench_harness::plan_clock::PlanClock;
 use queuebench_harness::user_code::OwnFault;
 use queuebench_model::{self as model, Durability, Fact, Failover, Fault, Trial, Upgrade};
 use queuebench_reports::conclusion::measure_faults;
-use queuebench_testcontainers::{Disk, FaultError, Running, StartError};
+use queuebench_testcontainers::{FaultError, Running, StartError};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -38,9 +38,11 @@ pub(crate) struct Timeline<'a> {
     seed: u64,
     /// How long the load runs undisturbed after an upgrade, before another begins.
     calm: Duration,
+    /// The faults that have begun, as the record has them.
     done: Mutex<Vec<Fault>>,
     deaths: Mutex<Vec<Failover>>,
     upgrades: Mutex<Vec<Upgrade>>,
+    /// Cancelled when the load has ended.
     over: CancellationToken,
     /// The run's stop signal. It undoes the faults in progress at once, and no other one begins.
     stop: CancellationToken,
@@ -60,9 +62,15 @@ struct Target<'a> {
 /// A fault that could not be done or undone.
 #[derive(Debug, thiserror::Error)]
 #[error("fault at {at_s} s: {cause}")]
-pub struct TimelineError {
+pub(crate) struct TimelineError {
     at_s: f64,
     cause: Cause,
+}
+
+impl TimelineError {
+    fn new(fault: &ScheduledFault, cause: Cause) -> Self {
+        Self { at_s: fault.at.0.as_secs_f64(), cause }
+    }
 }
 
 /// Why a fault failed.
@@ -95,7 +103,9 @@ impl<'a> Timeline<'a> {
         queue: &'a str,
         seed: u64,
     ) -> Self {
-        sets.extend(nodes.map(|nodes| (None, ServerSet::Cluster(nodes.cluster()))));
+        if let Some(nodes) = nodes {
+            sets.push((None, ServerSet::Cluster(nodes.cluster())));
+        }
         let mut targets = Vec::new();
         for (child, set) in sets {
             let mut faults = faults.to_vec();
@@ -166,23 +176,32 @@ impl<'a> Timeline<'a> {
         };
         // As in production, the server and its queue are on the disk long before the power fails.
         let servers = self.targets.iter().flat_map(|target| target.set.members());
-        servers.filter_map(Running::disk).for_each(Disk::sync);
-        let failed = |at: Duration| move |cause| TimelineError { at_s: at.as_secs_f64(), cause };
+        for disk in servers.filter_map(Running::disk) {
+            disk.sync();
+        }
         let servers = self.server_faults().map(async |(fault, target)| {
-            self.inject(fault, target, plan_clock, origin, bar).await.map_err(failed(fault.at.0))
+            self.inject(fault, target, plan_clock, origin, bar)
+                .await
+                .map_err(|cause| TimelineError::new(fault, cause))
         });
         let clients = self.client_kills.iter().map(async |(fault, victim)| {
-            self.kill_client(fault, victim, plan_clock, origin, bar).await.map_err(failed(fault.at.0))
+            self.kill_client(fault, victim, plan_clock, origin, bar)
+                .await
+                .map_err(|cause| TimelineError::new(fault, cause))
         });
         let own = self.own_faults.iter().map(async |(fault, function)| {
-            self.inject_own(fault, function, plan_clock, origin, bar).await.map_err(failed(fault.at.0))
+            self.inject_own(fault, function, plan_clock, origin, bar)
+                .await
+                .map_err(|cause| TimelineError::new(fault, cause))
         });
         // Wait for all faults before reporting the first failure, so that none is left half done.
         let (servers, clients, own) = tokio::join!(join_all(servers), join_all(clients), join_all(own));
         if self.stop.is_cancelled() {
             return Ok(());
         }
-        servers.into_iter().chain(clients).chain(own).collect::<Result<(), _>>()?;
+        for result in servers.into_iter().chain(clients).chain(own) {
+            result?;
+        }
         self.over.run_until_cancelled(tokio::time::sleep(self.calm)).await;
         Ok(())
     }
@@ -218,9 +237,10 @@ impl<'a> Timeline<'a> {
         }
         trial.deaths = std::mem::take(&mut *self.deaths.lock());
         trial.deaths.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
-        let failed_upgrade = trial.upgrades.iter().find_map(Upgrade::failure);
-        if let Some(fact) = failed_upgrade.map(Fact::Unproven).or(too_late.map(Fact::Incomplete)) {
-            trial.add_fact(fact);
+        if let Some(failure) = trial.upgrades.iter().find_map(Upgrade::failure) {
+            trial.add_fact(Fact::Unproven(failure));
+        } else if let Some(too_late) = too_late {
+            trial.add_fact(Fact::Incomplete(too_late));
         }
     }
 
@@ -238,6 +258,7 @@ impl<'a> Timeline<'a> {
         ))
     }
 
+    /// Waits until a fault is due and its servers have recovered from the one before. Then injects and undoes it.
     async fn inject(
         &self,
         fault: &ScheduledFault,
@@ -262,6 +283,7 @@ impl<'a> Timeline<'a> {
         }
     }
 
+    /// Brings the servers to the release of this upgrade, and records how that went.
     async fn upgrade(
         &self,
         fault: &ScheduledFault,
@@ -278,38 +300,41 @@ impl<'a> Timeline<'a> {
             model::FaultKind::Upgrade
         };
         let servers = model::Victim::Servers { names: target.name.clone(), role: None };
-        let place = self.begin(kind, servers, origin, bar);
+        let index = self.record_start(kind, servers, origin, bar);
         let changing = upgrading.change_to(release, progress);
         let Some(upgrade) = self.stop.run_until_cancelled(changing).await else { return Ok(()) };
         self.upgrades.lock().push(upgrade?);
         progress.calm_until = clock::now() + clock::nanos(self.calm);
-        self.end(place, origin, bar);
+        self.record_end(index, origin, bar);
         Ok(())
     }
 
+    /// Applies a fault to the members `victims` of a target, undoes it after its duration, and records both times.
     async fn break_servers(
         &self,
         fault: &ScheduledFault,
         kind: FaultKind,
-        Target { name: server, set, .. }: &Target<'_>,
+        target: &Target<'_>,
         victims: &[usize],
         origin: Nanos,
         bar: &TrialBar,
     ) -> Result<(), Cause> {
         let names =
             victims.iter().map(|victim| format!("node-{}", victim + 1)).collect::<Vec<_>>().join(", ");
-        let role = fault.member().filter(|_| victims.len() < set.members().len());
+        let spares_some = victims.len() < target.set.members().len();
+        let role = if spares_some { fault.member() } else { None };
         let servers = model::Victim::Servers {
             names: match role {
-                None => server.clone(),
+                None => target.name.clone(),
                 Some(_) if self.nodes.is_some() => names.clone(),
-                Some(_) => format!("{server} {names}"),
+                Some(_) => format!("{} {names}", target.name),
             },
             role: role.map(|role| role.name().to_owned()),
         };
-        let place = self.begin(kind.recorded(), servers, origin, bar);
+        let index = self.record_start(kind.recorded(), servers, origin, bar);
         let wait = fault.duration.map(|span| span.0).unwrap_or_default();
         match (self.nodes, kind, fault.target) {
+            // In a coordination cluster, the trial also measures how the other nodes react.
             (Some(nodes), FaultKind::Kill, Some(role @ (FaultTarget::Leader | FaultTarget::Follower))) => {
                 let is_leader = role == FaultTarget::Leader;
                 let died =
@@ -320,16 +345,17 @@ impl<'a> Timeline<'a> {
                 // In a block, so that the time counts from when the servers are broken.
                 let wait = async { timeout(wait, self.stop.cancelled()).await };
                 let seed = mix(self.seed, clock::nanos(fault.at.0));
-                match set.apply_fault(kind, victims, wait, seed).await {
+                match target.set.apply_fault(kind, victims, wait, seed).await {
                     Err(Cause::NoEffect(_)) if self.stop.is_cancelled() => {}
                     applied => applied?,
                 }
             }
         }
-        self.end(place, origin, bar);
+        self.record_end(index, origin, bar);
         Ok(())
     }
 
+    /// When the fault is due, starts an extra client in a process of its own, and kills it once it is at work.
     async fn kill_client(
         &self,
         fault: &ScheduledFault,
@@ -345,12 +371,14 @@ impl<'a> Timeline<'a> {
         };
         let too_late = Cause::Victim(anyhow::anyhow!("the load ended first"));
         let process = self.over.run_until_cancelled(at_work).await.ok_or(too_late)??;
-        let place = self.begin(kind.recorded(), model::Victim::Client, origin, bar);
+        let index = self.record_start(kind.recorded(), model::Victim::Client, origin, bar);
+        // Dropping the process kills it.
         drop(process);
-        self.done.lock()[place].end_s = Some(since_s(origin));
+        self.done.lock()[index].end_s = Some(since_s(origin));
         Ok(())
     }
 
+    /// Calls a load test's own function when its fault is due, and records how long it took.
     async fn inject_own(
         &self,
         fault: &ScheduledFault,
@@ -372,7 +400,13 @@ impl<'a> Timeline<'a> {
     }
 
     /// Records that a fault begins now; returns its index in the list of recorded faults.
-    fn begin(&self, kind: model::FaultKind, victim: model::Victim, origin: Nanos, bar: &TrialBar) -> usize {
+    fn record_start(
+        &self,
+        kind: model::FaultKind,
+        victim: model::Victim,
+        origin: Nanos,
+        bar: &TrialBar,
+    ) -> usize {
         let start_s = since_s(origin);
         bar.announce(&format!("{} {victim} at {start_s:.1} s", kind.name()));
         let mut done = self.done.lock();
@@ -380,9 +414,10 @@ impl<'a> Timeline<'a> {
         done.len() - 1
     }
 
-    fn end(&self, place: usize, origin: Nanos, bar: &TrialBar) {
+    /// Records that the fault with this index is over now.
+    fn record_end(&self, index: usize, origin: Nanos, bar: &TrialBar) {
         let end_s = since_s(origin);
-        let fault = &mut self.done.lock()[place];
+        let fault = &mut self.done.lock()[index];
         fault.end_s = Some(end_s);
         let what = if fault.only_slows() { "is no longer slowed" } else { "answers again" };
         bar.announce(&format!("{} {what} at {end_s:.1} s", fault.victim));
@@ -393,6 +428,7 @@ async fn sleep_until(at: Nanos) {
     tokio::time::sleep(Duration::from_nanos(at.saturating_sub(clock::now()))).await;
 }
 
+/// The seconds since `origin`, the start of the load.
 pub(super) fn since_s(origin: Nanos) -> f64 {
     clock::seconds(clock::now().saturating_sub(origin))
 }

@@ -33,6 +33,7 @@ pub(super) struct Goal {
     is_final: bool,
 }
 
+/// What an upgrade of one set of servers needs to know of its trial.
 pub(super) struct Upgrading<'a> {
     /// What the record calls the servers.
     pub(super) name: &'a str,
@@ -55,8 +56,9 @@ impl Upgrading<'_> {
             return Ok(None);
         }
         let path = upgrade_path(&self.set.first_release(), all.iter()).map_err(Cause::Upgrade)?;
-        let done = all.iter().filter(|other| other.release().is_some() && other.at.0 < fault.at.0).count();
-        let Some([release, later @ ..]) = path.get(done..) else { return Ok(None) };
+        let earlier_upgrades =
+            all.iter().filter(|other| other.release().is_some() && other.at.0 < fault.at.0).count();
+        let Some([release, later @ ..]) = path.get(earlier_upgrades..) else { return Ok(None) };
         Ok(Some(Goal { release: release.clone(), is_final: !release.is_undone_by(later) }))
     }
 
@@ -64,10 +66,13 @@ impl Upgrading<'_> {
         goal.release.is_older_than(&Release::reported(self.set.server(), self.version(progress)))
     }
 
+    /// The version that the servers run now.
     fn version<'p>(&'p self, progress: &'p Progress) -> &'p str {
         progress.current.as_ref().map_or(self.set.members()[0].version(), |(_, version)| version)
     }
 
+    /// Brings each member to the goal's release, with the steps that the server's makers ask for before and after. At the
+    /// first member that does not serve on it, the upgrade ends with a `refusal`.
     pub(super) async fn change_to(&self, goal: Goal, progress: &mut Progress) -> Result<Upgrade, Cause> {
         let members = self.set.members();
         let mut upgrade = Upgrade {
@@ -88,35 +93,16 @@ impl Upgrading<'_> {
         if let ServerSet::Cluster(cluster) = self.set {
             cluster.prepare_upgrade(&from, &release).await?;
         }
+        let former = progress.current.as_ref().map(|(release, _)| release);
         let mut waiting: Vec<usize> = (0..members.len()).collect();
         while let Some(index) = self.take_next(&mut waiting).await {
-            if let ServerSet::Cluster(cluster) = self.set {
-                cluster.until_spare(index).await?;
+            self.upgrade_member(index, &release, former, &mut upgrade).await?;
+            if upgrade.refusal.is_some() {
+                progress.has_failed = true;
+                return Ok(upgrade);
             }
-            let name = if members.len() > 1 { format!("node-{}", index + 1) } else { self.name.to_owned() };
-            let start_s = since_s(self.origin);
-            match self.change_member(&members[index], Some(&release)).await {
-                Ok(version) => {
-                    self.bar.announce(&format!("{name} runs {version} at {:.1} s", since_s(self.origin)));
-                    upgrade.to = version;
-                }
-                Err(failure) => {
-                    let former = progress.current.as_ref().map(|(release, _)| release);
-                    upgrade.refusal = Some(self.undo(&members[index], failure, former).await?);
-                    progress.has_failed = true;
-                    waiting.clear();
-                }
-            }
-            upgrade.steps.push(UpgradeStep {
-                member: name,
-                start_s,
-                end_s: since_s(self.origin),
-                outage_s: None,
-            });
         }
-        if progress.has_failed {
-            return Ok(upgrade);
-        }
+
         if let ServerSet::Cluster(cluster) = self.set {
             cluster.confirm_upgrade(&from, &release).await?;
         }
@@ -137,7 +123,35 @@ impl Upgrading<'_> {
         Ok(upgrade)
     }
 
-    /// The leader goes last. It is looked up before each step, since a step may move it.
+    /// Restarts one member on `release`, and adds that step to `upgrade`. If the member does not serve on it, it gets the
+    /// `former` release back, and `upgrade` gets the refusal.
+    async fn upgrade_member(
+        &self,
+        index: usize,
+        release: &Release,
+        former: Option<&Release>,
+        upgrade: &mut Upgrade,
+    ) -> Result<(), Cause> {
+        if let ServerSet::Cluster(cluster) = self.set {
+            cluster.until_spare(index).await?;
+        }
+        let members = self.set.members();
+        let name = if members.len() > 1 { format!("node-{}", index + 1) } else { self.name.to_owned() };
+        let start_s = since_s(self.origin);
+        match self.restart_on(&members[index], Some(release)).await {
+            Ok(version) => {
+                self.bar.announce(&format!("{name} runs {version} at {:.1} s", since_s(self.origin)));
+                upgrade.to = version;
+            }
+            Err(failure) => upgrade.refusal = Some(self.undo(&members[index], failure, former).await?),
+        }
+        let end_s = since_s(self.origin);
+        upgrade.steps.push(UpgradeStep { member: name, start_s, end_s, outage_s: None });
+        Ok(())
+    }
+
+    /// Removes the member whose turn it is from `waiting`. The leader goes last. It is looked up before each step, since a
+    /// step may move it.
     async fn take_next(&self, waiting: &mut Vec<usize>) -> Option<usize> {
         let last = match self.set {
             ServerSet::Cluster(cluster) if waiting.len() > 1 => cluster.last_to_upgrade(self.queue).await,
@@ -147,8 +161,9 @@ impl Upgrading<'_> {
         Some(waiting.remove(place))
     }
 
-    /// Returns the member's version, once it is in sync with the others.
-    async fn change_member(&self, member: &Running, release: Option<&Release>) -> Result<String, Cause> {
+    /// Restarts a member on a release; `None` is the one that it began with. Returns its version, once it is in sync with
+    /// the others.
+    async fn restart_on(&self, member: &Running, release: Option<&Release>) -> Result<String, Cause> {
         let version = member.upgrade(release).await?;
         self.set.until_in_sync().await?;
         Ok(version)
@@ -189,7 +204,7 @@ impl Upgrading<'_> {
         let log = member.log_path().and_then(|path| path.file_stem()).unwrap_or_default();
         let refusal = EndedServer { name: log.to_string_lossy().into_owned(), how, last_lines };
         self.bar.warn(&format!("{} gets its old release back, because {}", refusal.name, refusal.how));
-        match self.change_member(member, former).await {
+        match self.restart_on(member, former).await {
             Ok(_) => Ok(refusal),
             Err(second) => Err(Cause::Upgrade(format!(
                 "{} does not serve on the new release: {} ({}). Nor does it on the old one: {second}",

@@ -13,10 +13,12 @@ pub(super) struct IdleTimes(Vec<(Nanos, f64)>);
 impl IdleTimes {
     /// Takes a sample, unless the last one is younger than `interval_ns`.
     pub(super) fn sample(&mut self, cores: &mut Cores, interval_ns: Nanos) {
-        let last = self.0.last().map(|(at, _)| *at);
-        if last.is_none_or(|at| clock::now() >= at + interval_ns)
-            && let Some(times) = cores.times().filter(|times| Some(times.at) > last)
-        {
+        let last_at = self.0.last().map(|(at, _)| *at);
+        if last_at.is_some_and(|at| clock::now() < at + interval_ns) {
+            return;
+        }
+        let Some(times) = cores.times() else { return };
+        if last_at.is_none_or(|at| times.at > at) {
             self.0.push((times.at, times.idle_s));
         }
     }

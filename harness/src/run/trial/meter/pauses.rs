@@ -23,14 +23,18 @@ impl PauseClocks {
         self.groups.iter().map(|group| group.throttled().as_secs_f64()).reduce(|sum, more| sum + more)
     }
 
-    /// The monotonic clock stands still in a suspend, and the one since boot does not.
+    /// The time in suspends so far. The monotonic clock stands still in one, and the clock since boot does not.
     pub(super) fn suspended_s(&mut self) -> f64 {
-        // In this order, a delay between the two readings can only shorten the gap.
-        let gap = || since_boot().as_secs_f64() - clock::seconds(clock::now());
-        let gap_s = gap().max(gap());
+        // A delay between the readings of the two clocks shortens the gap, so the larger of two gaps counts.
+        let gap_s = clock_gap_s().max(clock_gap_s());
         if gap_s > self.suspended_s + SUSPEND_MIN_S {
             self.suspended_s = gap_s;
         }
         self.suspended_s
     }
+}
+
+/// How far the clock since boot is ahead of the monotonic one. In this order, a delay cannot lengthen that.
+fn clock_gap_s() -> f64 {
+    since_boot().as_secs_f64() - clock::seconds(clock::now())
 }

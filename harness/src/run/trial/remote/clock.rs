@@ -45,7 +45,7 @@ struct State {
 }
 
 impl ClockWatch {
-    /// Needs at least one link.
+    /// Has the first shard's agent open its port for the others, and begins to follow the clocks. Needs at least one link.
     pub(super) async fn start(links: &[Arc<Link>]) -> anyhow::Result<Self> {
         let first = Arc::clone(&links[0]);
         let port = match first.ask_about_clock(Question::OpenPort(rand::random())).await?.0 {
@@ -74,7 +74,8 @@ impl ClockWatch {
     pub(super) async fn finish(self) -> anyhow::Result<Uncertainty> {
         self.task.abort();
         let reading = self.update().await?;
-        let (offsets_ns, uncertainty) = (reading.offsets_ns(), self.state.lock().await.readings.uncertainty);
+        let uncertainty = self.state.lock().await.readings.uncertainty;
+        let offsets_ns = reading.offsets_ns();
         let ahead_ns = Vec::from_iter(offsets_ns.iter().map(|ns| ns.saturating_sub(offsets_ns[0])));
         tracing::debug!(?ahead_ns, uncertainty_ns = uncertainty.ns, "the shards' clocks against the first's");
         Ok(uncertainty)
@@ -96,7 +97,7 @@ impl State {
     }
 }
 
-/// Ends when a machine is lost, which fails the trial by itself.
+/// Takes a reading every few seconds, and tells the shards its offsets. It ends when a machine is lost, which fails the trial by itself.
 async fn follow_drift(state: Arc<Mutex<State>>) {
     loop {
         sleep(READING_INTERVAL).await;
@@ -115,30 +116,42 @@ pub(super) async fn read_through_runner(links: &[Arc<Link>]) -> anyhow::Result<R
     read(links, None, PINGS).await
 }
 
+/// Reads the clocks of all shards at once. With the first shard's `port`, they also ping that.
 async fn read(
     links: &[Arc<Link>],
     port: Option<&Port>,
     pings: RangeInclusive<u32>,
 ) -> anyhow::Result<Reading> {
-    let of_shard = |(index, link): (usize, &Arc<Link>)| {
-        let (link, port, pings) = (Arc::clone(link), port.cloned(), pings.clone());
+    let mut tasks = Vec::new();
+    for (index, link) in links.iter().enumerate() {
+        let reading = read_shard(Arc::clone(link), index, port.cloned(), pings.clone());
         // As tasks, the pings run on the streams' thread. A hop between threads would widen the bounds.
-        let task = AbortOnDropHandle::new(tokio::spawn(async move {
-            let to_runner = ping(&link, pings).await?;
-            let to_first = match port {
-                _ if index == 0 => Some(Offset::default()),
-                Some(port) => offset_to_peer(&link, port).await?,
-                None => None,
-            };
-            anyhow::Ok(Bounds { to_runner, to_first })
-        }));
-        async move { task.await? }
-    };
-    try_join_all(links.iter().enumerate().map(of_shard)).await.map(Reading)
+        let task = AbortOnDropHandle::new(tokio::spawn(reading));
+        tasks.push(async move { task.await? });
+    }
+    Ok(Reading(try_join_all(tasks).await?))
 }
 
+/// Compares the clock of the shard with this index with the runner's, and with the first shard's if it reaches that `port`.
+async fn read_shard(
+    link: Arc<Link>,
+    index: usize,
+    port: Option<Port>,
+    pings: RangeInclusive<u32>,
+) -> anyhow::Result<Bounds> {
+    let to_runner = ping(&link, pings).await?;
+    let to_first = match port {
+        _ if index == 0 => Some(Offset::default()),
+        Some(port) => offset_to_peer(&link, port).await?,
+        None => None,
+    };
+    Ok(Bounds { to_runner, to_first })
+}
+
+/// The agent's clock minus the runner's. It takes the least number of `pings`, and more of them while there is time.
 async fn ping(link: &Link, pings: RangeInclusive<u32>) -> anyhow::Result<Offset> {
-    let (begun, mut offsets) = (Instant::now(), Vec::new());
+    let begun = Instant::now();
+    let mut offsets = Vec::new();
     for count in 0..*pings.end() {
         if count >= *pings.start() && begun.elapsed() >= PING_TIME {
             break;

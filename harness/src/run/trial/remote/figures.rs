@@ -22,7 +22,9 @@ pub(super) fn add_cpu(trial: &mut Trial, cpu: &CpuUse, machine: &str) -> Vec<Str
     }
     if trial.not_measured.has(Gauge::HarnessCpuSeries) {
         // The sum of the other machines would pass for the whole.
-        trial.series.windows.iter_mut().for_each(|window| window.harness_cpu_cores = None);
+        for window in &mut trial.series.windows {
+            window.harness_cpu_cores = None;
+        }
     } else {
         for (window, cores) in trial.series.windows.iter_mut().zip(&cpu.cores) {
             *window.harness_cpu_cores.get_or_insert(0.0) += cores;
@@ -31,7 +33,8 @@ pub(super) fn add_cpu(trial: &mut Trial, cpu: &CpuUse, machine: &str) -> Vec<Str
     add_throttling(trial, &cpu.throttled_s, machine)
 }
 
-/// `throttled_s` says for each phase how long a CPU limit held the machine up. Returns the warnings.
+/// Blames the load generator for each measured phase in which a CPU limit held the machine up for long, and returns the
+/// warnings. `throttled_s` has that time for each phase.
 pub(super) fn add_throttling(trial: &mut Trial, throttled_s: &[f64], machine: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     for (phase, throttled_s) in trial.phases.iter_mut().zip(throttled_s) {
@@ -47,7 +50,8 @@ pub(super) fn add_throttling(trial: &mut Trial, throttled_s: &[f64], machine: &s
     warnings
 }
 
-/// Every phase gets the uncertainty of the whole trial, since its messages may arrive in any later one.
+/// Records how uncertain the clocks make the end-to-end latencies. Every phase gets the uncertainty of the whole trial,
+/// since its messages may arrive in any later one.
 pub(super) fn add_clocks(trial: &mut Trial, uncertainty: Uncertainty, tolerance: Option<Duration>) {
     for phase in trial.phases.iter_mut().filter(|phase| phase.end_to_end_us.count > 0) {
         let tolerated_s =
@@ -65,26 +69,32 @@ pub(super) fn add_clocks(trial: &mut Trial, uncertainty: Uncertainty, tolerance:
 pub(crate) fn clock_warnings(subject: &Subject) -> Vec<Warning> {
     let (above, within): (Vec<_>, Vec<_>) =
         subject.phases().filter(|phase| phase.measured).partition(|phase| phase.clocks.is_above_tolerance);
-    let warning = |phases: &[&Phase], code: WarningCode, more: &str| {
-        let uncertainty = phases.iter().filter_map(|phase| phase.clocks.uncertainty_us).max()?;
-        let names: indexmap::IndexSet<&str> = phases.iter().map(|phase| phase.name.as_str()).collect();
-        let (name, phases) = (&subject.name, Vec::from_iter(names).join(", "));
-        let text = format!(
-            "{name} in {phases}: the offsets between the shards' clocks are known within ±{uncertainty} µs. \
-             End-to-end latencies are corrected by the offsets, and are as uncertain.{more}"
-        );
-        Some(Warning::new(code, Some(name), text))
-    };
-    let advice = if above.iter().any(|phase| phase.clocks.is_through_runner) {
-        " That is above the --clock-tolerance. Let the shards reach each other over UDP, or start the run closer to them."
-    } else {
-        " That is above the --clock-tolerance. Place the shards closer to each other, or use one shard."
-    };
-    let warnings = [
-        warning(&within, WarningCode::ClockUncertainty, ""),
-        warning(&above, WarningCode::ClockToleranceExceeded, advice),
-    ];
-    warnings.into_iter().flatten().collect()
+    let name = &subject.name;
+    let mut warnings = Vec::new();
+    if let Some(text) = describe_uncertainty(name, &within) {
+        warnings.push(Warning::new(WarningCode::ClockUncertainty, Some(name), text));
+    }
+    if let Some(text) = describe_uncertainty(name, &above) {
+        let advice = if above.iter().any(|phase| phase.clocks.is_through_runner) {
+            "Let the shards reach each other over UDP, or start the run closer to them."
+        } else {
+            "Place the shards closer to each other, or use one shard."
+        };
+        let text = format!("{text} That is above the --clock-tolerance. {advice}");
+        warnings.push(Warning::new(WarningCode::ClockToleranceExceeded, Some(name), text));
+    }
+    warnings
+}
+
+/// The highest uncertainty of these phases, in words; `None` if none of them has one.
+fn describe_uncertainty(subject: &str, phases: &[&Phase]) -> Option<String> {
+    let uncertainty = phases.iter().filter_map(|phase| phase.clocks.uncertainty_us).max()?;
+    let names: indexmap::IndexSet<&str> = phases.iter().map(|phase| phase.name.as_str()).collect();
+    let names = Vec::from_iter(names).join(", ");
+    Some(format!(
+        "{subject} in {names}: the offsets between the shards' clocks are known within ±{uncertainty} µs. \
+         End-to-end latencies are corrected by the offsets, and are as uncertain."
+    ))
 }
 
 #[cfg(test)]

@@ -11,6 +11,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+const CHECKSUM_BYTES: usize = 8;
+/// The checksum, and the lengths of the message and the body.
 const HEADER_BYTES: usize = 16;
 const CONTENT_BYTES_MAX: usize = 16 << 20;
 
@@ -22,14 +24,14 @@ pub(crate) struct Encoder {
 impl Encoder {
     pub(crate) fn encode(&mut self, message: &impl Serialize, body: &[u8]) -> Result<Vec<u8>> {
         let message = serde_json::to_vec(message)?;
-        let mut frame = vec![0; 8];
+        let mut frame = vec![0; CHECKSUM_BYTES];
         for part in [&message, body] {
             frame.put_u32(part.len().try_into().map_err(Error::other)?);
         }
         frame.extend_from_slice(&message);
         frame.extend_from_slice(body);
-        let checksum = xxh3_64_with_seed(&frame[8..], self.frames);
-        frame[..8].copy_from_slice(&checksum.to_be_bytes());
+        let checksum = xxh3_64_with_seed(&frame[CHECKSUM_BYTES..], self.frames);
+        frame[..CHECKSUM_BYTES].copy_from_slice(&checksum.to_be_bytes());
         self.frames += 1;
         Ok(frame)
     }
@@ -53,25 +55,29 @@ impl Decoder {
 
     /// The next message and its body, once the whole frame is there.
     pub(crate) fn decode<T: DeserializeOwned>(&mut self) -> Result<Option<(T, Bytes)>> {
-        let damaged =
-            || Error::new(ErrorKind::InvalidData, "the stream is damaged: a frame failed its checksum");
         let Some(mut header) = self.unread.get(..HEADER_BYTES) else { return Ok(None) };
-        let (checksum, message, body) =
-            (header.get_u64(), header.get_u32() as usize, header.get_u32() as usize);
-        if message.saturating_add(body) > CONTENT_BYTES_MAX {
+        let checksum = header.get_u64();
+        let message_bytes = header.get_u32() as usize;
+        let body_bytes = header.get_u32() as usize;
+        if message_bytes.saturating_add(body_bytes) > CONTENT_BYTES_MAX {
             return Err(damaged());
         }
-        if self.unread.len() < HEADER_BYTES + message + body {
+        let frame_bytes = HEADER_BYTES + message_bytes + body_bytes;
+        if self.unread.len() < frame_bytes {
             return Ok(None);
         }
-        let mut frame = self.unread.split_to(HEADER_BYTES + message + body).freeze();
-        if xxh3_64_with_seed(&frame[8..], self.frames) != checksum {
+        let mut frame = self.unread.split_to(frame_bytes).freeze();
+        if xxh3_64_with_seed(&frame[CHECKSUM_BYTES..], self.frames) != checksum {
             return Err(damaged());
         }
         self.frames += 1;
-        let body = frame.split_off(HEADER_BYTES + message);
+        let body = frame.split_off(HEADER_BYTES + message_bytes);
         Ok(Some((serde_json::from_slice(&frame[HEADER_BYTES..])?, body)))
     }
+}
+
+fn damaged() -> Error {
+    Error::new(ErrorKind::InvalidData, "the stream is damaged: a frame failed its checksum")
 }
 
 #[cfg(test)]

@@ -77,13 +77,16 @@ impl Job {
         let mut has_warned = false;
         loop {
             let list = self.pods().await?;
-            let (mut agents, mut waiting) = (Vec::new(), Vec::new());
+            let mut agents = Vec::new();
+            // Why each of the other shards has no running pod yet.
+            let mut waiting = Vec::new();
             for &shard in shards {
                 let Some(pod) = pod_of(&list, shard) else {
                     waiting.push(format!("shard {shard} has no pod"));
                     continue;
                 };
-                let (name, node) = (text(&pod["metadata"]["name"]), text(&pod["spec"]["nodeName"]));
+                let name = text(&pod["metadata"]["name"]);
+                let node = text(&pod["spec"]["nodeName"]);
                 let exec =
                     ["exec", "--stdin", name, "--container", CONTAINER, "--", program, "agent", "--in-pod"];
                 match state(pod) {
@@ -97,7 +100,8 @@ impl Job {
             let Some(first) = waiting.first() else { return Ok(agents) };
             if Instant::now() >= deadline {
                 let warning = self.last_warning().await.map(|text| format!(" ({text})")).unwrap_or_default();
-                let (late, all) = (waiting.len(), shards.len());
+                let late = waiting.len();
+                let all = shards.len();
                 bail!(
                     "{late} of {all} pods of {self} did not start within the --start-timeout; {first}{warning}"
                 );
@@ -114,7 +118,7 @@ impl Job {
         }
     }
 
-    /// Only the Job's events tell that a quota or a policy refused its pods.
+    /// The Job's latest warning. Only its events tell that a quota or a policy refused its pods.
     async fn last_warning(&self) -> Option<String> {
         let about = format!("--field-selector=involvedObject.name={},type=Warning", self.name);
         let events = self.kubectl.json(&["get", "events", &about], None).await.ok()?;
@@ -124,19 +128,26 @@ impl Job {
 
 impl fmt::Display for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let namespace = self.kubectl.namespace.as_ref().map(|namespace| format!("{namespace}/"));
-        write!(f, "Job {}{}", namespace.unwrap_or_default(), self.name)?;
-        self.kubectl.context.iter().try_for_each(|context| write!(f, " in context {context}"))
+        match &self.kubectl.namespace {
+            Some(namespace) => write!(f, "Job {namespace}/{}", self.name)?,
+            None => write!(f, "Job {}", self.name)?,
+        }
+        if let Some(context) = &self.kubectl.context {
+            write!(f, " in context {context}")?;
+        }
+        Ok(())
     }
 }
 
 /// The newest pod of a shard that is not being deleted.
 fn pod_of(list: &Value, shard: u16) -> Option<&Value> {
-    let is_its = |pod: &&Value| {
-        let index = text(&pod["metadata"]["annotations"]["batch.kubernetes.io/job-completion-index"]);
-        index.parse() == Ok(shard) && pod["metadata"]["deletionTimestamp"].is_null()
-    };
-    items(&list["items"]).filter(is_its).max_by_key(|pod| text(&pod["metadata"]["creationTimestamp"]))
+    items(&list["items"])
+        .filter(|pod| shard_of(pod) == Some(shard) && pod["metadata"]["deletionTimestamp"].is_null())
+        .max_by_key(|pod| text(&pod["metadata"]["creationTimestamp"]))
+}
+
+fn shard_of(pod: &Value) -> Option<u16> {
+    text(&pod["metadata"]["annotations"]["batch.kubernetes.io/job-completion-index"]).parse().ok()
 }
 
 enum State {
@@ -145,20 +156,29 @@ enum State {
     Failed(String),
 }
 
+/// Whether our container in this pod runs, may still start, or never will.
 fn state(pod: &Value) -> State {
     let status = &pod["status"];
     let ours = items(&status["containerStatuses"]).find(|container| container["name"] == CONTAINER);
-    let state = |name: &str| ours?["state"].get(name);
-    if let Some(end) = state("terminated").or((status["phase"] == "Failed").then_some(status)) {
+    let of_container = ours.map_or(&Value::Null, |container| &container["state"]);
+    if let Some(end) = of_container.get("terminated") {
         return State::Failed(explanation(end));
     }
-    match state("waiting").or_else(|| items(&status["conditions"]).find(|it| it["status"] == "False")) {
-        _ if state("running").is_some() => State::Running,
+    if status["phase"] == "Failed" {
+        return State::Failed(explanation(status));
+    }
+    if of_container.get("running").is_some() {
+        return State::Running;
+    }
+    let unmet_condition = items(&status["conditions"]).find(|condition| condition["status"] == "False");
+    match of_container.get("waiting").or(unmet_condition) {
         Some(why) if HOPELESS.contains(&text(&why["reason"])) => State::Failed(explanation(why)),
-        why => State::Pending(why.map_or_else(|| "no node has started it".to_owned(), explanation)),
+        Some(why) => State::Pending(explanation(why)),
+        None => State::Pending("no node has started it".to_owned()),
     }
 }
 
+/// The reason and the message of a status or an event.
 fn explanation(status: &Value) -> String {
     let parts = [text(&status["reason"]), text(&status["message"]).trim()];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ")

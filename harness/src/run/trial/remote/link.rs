@@ -74,10 +74,17 @@ impl Link {
         let stream =
             Stream { replies: reply_sender, clock_answers: answer_sender, state: Arc::clone(&state) };
         let _task = AbortOnDropHandle::new(tokio::spawn(stream.run(child, to_send)));
-        let (replies, clock_answers) = (replies.into(), clock_answers.into());
-        let link = Self { name, requests, replies, clock_answers, uploaded: Mutex::default(), state, _task };
+        let link = Self {
+            name,
+            requests,
+            replies: Mutex::new(replies),
+            clock_answers: Mutex::new(clock_answers),
+            uploaded: Mutex::default(),
+            state,
+            _task,
+        };
         if link.ask(Request::Flush).await.is_err() {
-            bail!("cannot start queuebench on {}: {}", link.name, link.end());
+            bail!("cannot start queuebench on {}: {}", link.name, link.why_ended());
         }
         Ok(Arc::new(link))
     }
@@ -107,9 +114,11 @@ impl Link {
         }
     }
 
+    /// Sends a request, and waits for its one reply.
     pub(super) async fn ask(&self, request: Request) -> anyhow::Result<Reply> {
         self.send(request, Vec::new()).await?;
-        Ok(self.in_time(self.next()).await??.0)
+        let (reply, _body) = self.in_time(self.next()).await??;
+        Ok(reply)
     }
 
     /// The next reply; an error if the agent reports one or is lost.
@@ -120,21 +129,22 @@ impl Link {
         }
     }
 
-    /// Works beside any other request, and may be cancelled.
+    /// Asks the agent about clocks. This works beside any other request, and may be cancelled.
     pub(super) async fn ask_about_clock(&self, question: Question) -> anyhow::Result<Timed> {
         let mut answers = self.clock_answers.lock().await;
         let sent = clock::now();
         self.tell(Request::Clock(sent, question));
         loop {
-            let (answer, times) = self.in_time(answers.recv()).await?.ok_or_else(|| self.lost())?;
+            let (answer, [asked, answered]) =
+                self.in_time(answers.recv()).await?.ok_or_else(|| self.lost())?;
             // Nobody waits for the answer to an earlier question.
-            if times[0] == sent {
-                return Ok((answer, times));
+            if asked == sent {
+                return Ok((answer, [asked, answered]));
             }
         }
     }
 
-    /// Returns the profile as the agent needs it.
+    /// Sends the files that a profile names. Returns the profile with the absolute paths by which the agent knows them.
     pub(super) async fn upload_files_of(&self, profile: &Profile) -> anyhow::Result<Profile> {
         let mut profile = profile.clone().with_absolute_paths();
         for (path, limit) in files_of(&mut profile) {
@@ -145,36 +155,34 @@ impl Link {
 
     /// Sends the first `limit` bytes of a file, or the files of a folder, unless the agent has them.
     pub(super) async fn upload(&self, path: &Path, limit: u64) -> anyhow::Result<()> {
-        let unreadable = || format!("cannot read {}", path.display());
-        let path = std::path::absolute(path).with_context(unreadable)?;
+        let path = std::path::absolute(path).with_context(|| cannot_read(path))?;
         let mut uploaded = self.uploaded.lock().await;
-        if uploaded.iter().any(|known| known.0 == path && known.1 >= limit) {
+        if uploaded.iter().any(|(known, its_limit)| *known == path && *its_limit >= limit) {
             return Ok(());
         }
-        let mut files = vec![path.clone()];
-        if path.is_dir() {
-            // As for the messages of a service, hidden files and further folders are left out.
-            let entries = std::fs::read_dir(&path).with_context(unreadable)?.flatten();
-            let shown = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-            files = shown.map(|entry| entry.path()).filter(|file| file.is_file()).collect();
-        }
-        let unfinished = self.closing().drop_guard();
+        let files = if path.is_dir() {
+            files_in(&path).with_context(|| cannot_read(&path))?
+        } else {
+            vec![path.clone()]
+        };
+        // An upload that is given up half way leaves the stream in no known state.
+        let close_if_unfinished = self.closing().drop_guard();
         for file in files {
             self.upload_file(&file, limit).await?;
         }
         self.ask(Request::Flush).await?;
-        unfinished.disarm();
+        close_if_unfinished.disarm();
         uploaded.push((path, limit));
         Ok(())
     }
 
     async fn upload_file(&self, path: &Path, limit: u64) -> anyhow::Result<()> {
-        let unreadable = || format!("cannot read {}", path.display());
-        let (mut source, mut offset) = (std::fs::File::open(path).with_context(unreadable)?.take(limit), 0);
+        let mut source = std::fs::File::open(path).with_context(|| cannot_read(path))?.take(limit);
+        let mut offset = 0;
         loop {
             let mut chunk = Vec::new();
-            let length =
-                source.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk).with_context(unreadable)? as u64;
+            source.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk).with_context(|| cannot_read(path))?;
+            let length = chunk.len() as u64;
             self.send(Request::Chunk { path: path.to_owned(), offset }, chunk).await?;
             offset += length;
             if length < CHUNK_BYTES {
@@ -189,31 +197,31 @@ impl Link {
         Ok(())
     }
 
-    /// Returns whether the agent has the file. An earlier copy stays until the new one is whole.
+    /// Copies a file of the agent's into `folder`, and returns whether the agent has it. An earlier copy stays until the new
+    /// one is whole.
     pub(super) async fn download_if_there(&self, name: &str, folder: &Path) -> anyhow::Result<bool> {
-        let unwritable = || format!("cannot write {name} in {}", folder.display());
-        std::fs::create_dir_all(folder).with_context(unwritable)?;
-        let mut builder = tempfile::Builder::new();
-        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o666));
-        let mut file = builder.tempfile_in(folder).with_context(unwritable)?;
-        let unfinished = self.closing().drop_guard();
+        let cannot_write = || format!("cannot write {name} in {}", folder.display());
+        std::fs::create_dir_all(folder).with_context(cannot_write)?;
+        let mut file = crate::whole_file::temporary_in(folder).with_context(cannot_write)?;
+
+        // All chunks must be read, even after a failed write, or they would pass for the replies to later requests.
+        let close_if_unfinished = self.closing().drop_guard();
         self.tell(Request::Fetch { name: name.to_owned() });
         let mut written = Ok(());
-        let last = loop {
+        let last_reply = loop {
             match self.in_time(self.next()).await? {
                 Ok((Reply::Chunk, chunk)) => written = written.and_then(|()| file.write_all(&chunk)),
-                last => break last,
+                other => break other,
             }
         };
-        unfinished.disarm();
-        if matches!(last?.0, Reply::Absent) {
+        close_if_unfinished.disarm();
+        if let (Reply::Absent, _) = last_reply? {
             return Ok(false);
         }
+        written.with_context(cannot_write)?;
         let target = folder.join(name);
-        written
-            .and_then(|()| std::fs::create_dir_all(target.parent().unwrap_or(folder)))
-            .with_context(unwritable)?;
-        file.persist(target).with_context(unwritable)?;
+        std::fs::create_dir_all(target.parent().unwrap_or(folder)).with_context(cannot_write)?;
+        file.persist(target).with_context(cannot_write)?;
         Ok(true)
     }
 
@@ -221,6 +229,7 @@ impl Link {
         self.in_time(self.requests.send((request, body))).await?.map_err(|_| self.lost())
     }
 
+    /// Closes the stream if `work` takes longer than a living agent would need.
     async fn in_time<T>(&self, work: impl Future<Output = T>) -> anyhow::Result<T> {
         timeout(ANSWER_LIMIT, work).await.map_err(|_| {
             self.state.closing.cancel();
@@ -229,12 +238,23 @@ impl Link {
     }
 
     fn lost(&self) -> anyhow::Error {
-        anyhow!("{} was lost: {}", self.name, self.end())
+        anyhow!("{} was lost: {}", self.name, self.why_ended())
     }
 
-    fn end(&self) -> &str {
+    fn why_ended(&self) -> &str {
         self.state.end.get().map_or("it did not answer", String::as_str)
     }
+}
+
+fn cannot_read(path: &Path) -> String {
+    format!("cannot read {}", path.display())
+}
+
+/// As for the messages of a service, hidden files and further folders are left out.
+fn files_in(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let entries = std::fs::read_dir(folder)?.flatten();
+    let shown = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+    Ok(shown.map(|entry| entry.path()).filter(|file| file.is_file()).collect())
 }
 
 /// The task that owns the process.
@@ -245,6 +265,7 @@ struct Stream {
 }
 
 impl Stream {
+    /// Writes requests and reads replies until the stream breaks or is closed. Then ends the process, and notes why.
     async fn run(self, mut child: Child, mut requests: mpsc::Receiver<(Request, Vec<u8>)>) {
         let (Some(input), Some(output), Some(errors)) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take())
@@ -271,6 +292,7 @@ impl Stream {
         let _ = self.state.end.set(reason);
     }
 
+    /// Passes each of the agent's frames to whoever waits for its kind. It returns only with the error that ends the stream.
     async fn read(&self, output: &mut BufReader<ChildStdout>) -> anyhow::Result<()> {
         let greeted = timeout(GREETING_LIMIT, greeting(output)).await;
         greeted.with_context(|| format!("no answer within {GREETING_LIMIT:?}"))??;
@@ -278,7 +300,8 @@ impl Stream {
         loop {
             let bytes = timeout(SILENCE_LIMIT, output.fill_buf()).await;
             let bytes = bytes.with_context(|| format!("it sent nothing for {SILENCE_LIMIT:?}"))??;
-            let (arrived, length) = (clock::now(), bytes.len());
+            let arrived = clock::now();
+            let length = bytes.len();
             ensure!(length > 0, "its stream ended");
             decoder.feed(bytes);
             output.consume(length);
@@ -317,13 +340,15 @@ fn leave_last_word(stream: &ChildStdin) -> std::io::Result<Child> {
     shell.process_group(0).kill_on_drop(true).spawn()
 }
 
+/// Writes each request as a frame, with heartbeats between them, until the link is dropped.
 async fn write(
     mut input: ChildStdin,
     requests: &mut mpsc::Receiver<(Request, Vec<u8>)>,
 ) -> std::io::Result<()> {
     // Without it, a whole command only waits longer for a runner that was killed.
     let _last_word = leave_last_word(&input).ok();
-    let (mut encoder, mut heartbeat) = (Encoder::default(), interval(HEARTBEAT));
+    let mut encoder = Encoder::default();
+    let mut heartbeat = interval(HEARTBEAT);
     loop {
         let next = tokio::select! {
             next = requests.recv() => next,

@@ -159,7 +159,8 @@ impl Probed {
         subject.settings = self.settings;
         subject.load_platform = self.load_platform;
         if let Some(version) = self.version {
-            (subject.version, subject.provisioner) = (version, Provisioner::External);
+            subject.version = version;
+            subject.provisioner = Provisioner::External;
         }
     }
 }

@@ -43,25 +43,23 @@ pub(crate) struct RemoteTrial {
 }
 
 impl Machines {
-    /// Readies the first `of` machines for a trial over `subject`, with the name of its queue.
+    /// Readies one machine for each shard of a trial: sends it the profile's files, and reads its clock. `subject` has the
+    /// name of the trial's queue too; a calibration has neither.
     pub(crate) async fn prepare(
         &self,
         spec: &ShardSpec,
-        of: u16,
+        shards: u16,
         subject: Option<(&SubjectRequest, &str)>,
     ) -> anyhow::Result<RemoteTrial> {
         let mut links = self.links().await?;
-        links.truncate(of.into());
-        let with_files = async |link: &Arc<Link>| {
-            let profile = link.upload_files_of(&spec.profile).await?;
-            let mut spec = serde_json::to_value(spec)?;
-            spec["profile"] = serde_json::to_value(profile)?;
-            Ok(spec)
-        };
-        let specs = async { join_all(links.iter().map(with_files)).await.into_iter().collect() };
+        links.truncate(shards.into());
+        let uploads =
+            async { join_all(links.iter().map(|link| upload_spec(link, spec))).await.into_iter().collect() };
+        let specs = self.unless_stopped(uploads).await?;
+        let offsets_ns = read_through_runner(&links).await?.offsets_ns();
         Ok(RemoteTrial {
-            specs: self.unless_stopped(specs).await?,
-            offsets_ns: read_through_runner(&links).await?.offsets_ns().into(),
+            specs,
+            offsets_ns: RefCell::new(offsets_ns),
             crosses_clocks: links.len() > 1 && !spec.profile.shards_follow_own_messages(),
             links,
             target: subject.map(|(request, queue)| self.target(request, queue)),
@@ -73,7 +71,16 @@ impl Machines {
     }
 }
 
+/// Sends an agent the files of a trial's profile, and returns the specification with the paths by which it knows them.
+async fn upload_spec(link: &Link, spec: &ShardSpec) -> anyhow::Result<serde_json::Value> {
+    let profile = link.upload_files_of(&spec.profile).await?;
+    let mut spec = serde_json::to_value(spec)?;
+    spec["profile"] = serde_json::to_value(profile)?;
+    Ok(spec)
+}
+
 impl RemoteTrial {
+    /// Tells a shard's agent to start it, and passes its updates on to `events`. Its results will go below `out`.
     pub(crate) fn start(
         &self,
         shard: Shard,
@@ -81,15 +88,16 @@ impl RemoteTrial {
         events: mpsc::Sender<ShardEvent>,
     ) -> RemoteShard<'_> {
         let index = usize::from(shard.index);
-        let (link, offsets_ns) = (Arc::clone(&self.links[index]), self.offsets_ns.borrow().clone());
+        let link = Arc::clone(&self.links[index]);
+        let offsets_ns = self.offsets_ns.borrow().clone();
         let offset_ns = offsets_ns[index];
         let start = Start { spec: self.specs[index].clone(), shard, target: self.target.clone(), offsets_ns };
         link.tell(Request::Start(Box::new(start)));
         // A shard that nobody listens to must not go on.
-        let unheard = link.closing().drop_guard();
+        let close_if_unheard = link.closing().drop_guard();
         let listener = AbortOnDropHandle::new(tokio::spawn(async move {
             let ended = listen(&link, index, offset_ns, &events).await;
-            unheard.disarm();
+            close_if_unheard.disarm();
             let _ = events.send((index, None)).await;
             ended
         }));
@@ -98,7 +106,10 @@ impl RemoteTrial {
 
     /// Measures the clocks before an order goes out, and moves a segment's start to when all shards will have heard of it.
     pub(crate) async fn synchronise(&self, order: Order) -> anyhow::Result<Order> {
-        let Order::Begin { phase, .. } = order else { return self.end_watch().await.map(|()| order) };
+        let Order::Begin { phase, .. } = order else {
+            self.end_watch().await?;
+            return Ok(order);
+        };
         let reading = if self.crosses_clocks {
             let watch = match self.watch.take() {
                 Some(watch) => watch,
@@ -114,6 +125,7 @@ impl RemoteTrial {
         Ok(Order::Begin { phase, at_ns: clock::now() + LEAD_NS + 2 * reading.round_trip_ns() })
     }
 
+    /// Takes the last reading of the clocks, if they are still watched, and keeps the trial's uncertainty.
     async fn end_watch(&self) -> anyhow::Result<()> {
         if let Some(watch) = self.watch.take() {
             self.uncertainty.set(Some(watch.finish().await?));
@@ -174,6 +186,7 @@ impl RemoteShard<'_> {
         self.link().name()
     }
 
+    /// Sends an order, with its time moved from the runner's clock to the shard's.
     pub(crate) fn order(&self, mut order: Order) {
         if let Order::Begin { at_ns, .. } = &mut order {
             *at_ns = at_ns.saturating_add_signed(self.trial.offsets_ns.borrow()[self.index]);

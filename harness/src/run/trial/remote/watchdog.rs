@@ -14,12 +14,15 @@ impl Watchdog {
     /// `arguments` are those of this program that stop the run.
     pub(super) fn start(arguments: &[String]) -> Option<Self> {
         let mut shell = Command::new("/bin/sh");
+        // The outer shell leaves an inner one in the background, and ends. That one runs its arguments if its input ends
+        // without a line.
         shell.args(["-c", r#"exec 3<&0; (read -r line <&3 || exec "$0" "$@") &"#]);
         shell.arg(std::env::current_exe().ok()?).args(arguments).process_group(0);
-        let mut first =
-            shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()?;
-        let input = first.stdin.take();
-        first.wait().ok().and(input).map(Self)
+        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        let mut outer = shell.spawn().ok()?;
+        let input = outer.stdin.take();
+        outer.wait().ok()?;
+        input.map(Self)
     }
 }
 

@@ -42,8 +42,17 @@ struct Followed<'a> {
     mirror: Mirror<'a>,
 }
 
+/// Why an attempt to reach the command again has failed.
+enum NotFound {
+    /// No agent answered. A later attempt may succeed.
+    Unreachable(anyhow::Error),
+    /// An agent answered that the command is not there.
+    Gone(anyhow::Error),
+}
+
 impl Machines {
-    /// `None` if the command was stopped before it had a folder.
+    /// Sends the command and its files to the other machine, and follows it to its end. `None` if it was stopped before it
+    /// had a folder.
     pub(crate) async fn run_whole(
         &self,
         whole: WholeCommand,
@@ -71,10 +80,10 @@ impl Machines {
             },
         };
         self.ui.say(&self.ways_back(out));
-        // Without it, a killed runner's load only goes on for longer.
-        let _watchdog = Watchdog::start(
-            &[self.words_of("stop"), vec!["--reason=its runner was killed".to_owned()]].concat(),
-        );
+        // If no watchdog starts, a killed runner's load only goes on for longer.
+        let mut stop_words = self.words_of("stop");
+        stop_words.push("--reason=its runner was killed".to_owned());
+        let _watchdog = Watchdog::start(&stop_words);
         // The run may start although the answer is lost.
         self.keeps_run.set(true);
         self.follow(link, Request::Launch(Box::new(command)), out).await
@@ -93,7 +102,8 @@ impl Machines {
         let link = self.links().await?.swap_remove(0);
         link.ask(self.request_to_follow()).await?;
         link.tell(Request::StopCommand { reason });
-        let (deadline, mut heard) = (Instant::now() + STOP_LIMIT, 0);
+        let deadline = Instant::now() + STOP_LIMIT;
+        let mut heard = 0;
         while Instant::now() < deadline {
             match self.unless_stopped(look(&link, heard)).await? {
                 Some(State { ending: Some(_), .. }) => {
@@ -114,17 +124,19 @@ impl Machines {
         Request::Follow { name: self.placement.name.clone(), is_guest: self.is_guest.get() }
     }
 
-    /// `first` launches the command or finds it.
+    /// Follows the command to its end, and returns its report. The request `first` launches the command or finds it.
     async fn follow(&self, link: Arc<Link>, first: Request, out: &Path) -> anyhow::Result<Option<RunReport>> {
         let is_launch = matches!(first, Request::Launch(_));
         let (link, folder) = match folder_of(link.ask(first).await) {
             Ok(folder) => (link, folder),
+            // The command may have started, although the stream broke before the answer came.
             Err(error) if is_launch && !link.is_usable() => self.reconnect(error, out).await?,
             Err(error) => return Err(error),
         };
         let mut followed = Followed { machines: self, link, folder, out, heard: 0, mirror: Mirror::new(out) };
         match followed.until_end().await {
             Ok(ending) => followed.report(ending),
+            // Ctrl-C ends only the guest, and the run goes on.
             Err(_) if self.is_guest.get() && self.stop.is_cancelled() => Ok(None),
             Err(error) if self.keeps_run.get() && !self.is_guest.get() => {
                 followed.link.tell(Request::StopCommand { reason: "its runner has failed".to_owned() });
@@ -136,7 +148,8 @@ impl Machines {
         }
     }
 
-    /// Returns a new link to the command, and the command's folder.
+    /// Tries to reach the command again, after its link was `lost` with this error. Returns the new link and the command's
+    /// folder.
     async fn reconnect(&self, lost: anyhow::Error, out: &Path) -> anyhow::Result<(Arc<Link>, PathBuf)> {
         let Self { ui, stop, placement, .. } = self;
         let limit = placement.return_limit();
@@ -149,61 +162,67 @@ impl Machines {
             metrics.forget_backlogs();
         }
         let deadline = Instant::now() + limit;
-        let mut last = None;
-        let attempts = async {
-            loop {
-                let attempt = async {
-                    let link = self.connect(deadline).await?.swap_remove(0);
-                    match folder_of(link.ask(self.request_to_follow()).await) {
-                        Err(error) if !link.is_usable() => Err(error),
-                        answer => Ok(answer.map(|folder| (link, folder))),
-                    }
-                };
-                match attempt.await {
-                    Ok(found) => return found,
-                    Err(error) => last = Some(error),
+        let mut reason = "it did not answer again".to_owned();
+        let mut pause = Duration::ZERO;
+        loop {
+            let attempt = async {
+                sleep(pause).await;
+                self.find_command(deadline).await
+            };
+            match stop.run_until_cancelled(timeout_at(deadline, attempt)).await {
+                Some(Ok(Ok((link, folder)))) => {
+                    ui.say(&format!("reached {} again", link.name()));
+                    return Ok((link, folder));
                 }
-                sleep(RETRY_PAUSE).await;
+                Some(Ok(Err(NotFound::Unreachable(error)))) => reason = format!("{error:#}"),
+                Some(Ok(Err(NotFound::Gone(error)))) => {
+                    self.keeps_run.set(false);
+                    bail!("{lost:#}; {error:#}")
+                }
+                Some(Err(_elapsed)) => bail!("{lost:#}; {reason}"),
+                None => bail!("{lost:#}; its load stops after the --runner-timeout"),
             }
-        };
-        let reason = match stop.run_until_cancelled(timeout_at(deadline, attempts)).await {
-            Some(Ok(Ok((link, folder)))) => {
-                ui.say(&format!("reached {} again", link.name()));
-                return Ok((link, folder));
-            }
-            Some(Ok(Err(gone))) => {
-                self.keeps_run.set(false);
-                format!("{gone:#}")
-            }
-            Some(Err(_)) => last.map_or("it did not answer again".to_owned(), |error| format!("{error:#}")),
-            None => "its load stops after the --runner-timeout".to_owned(),
-        };
-        bail!("{lost:#}; {reason}")
+            pause = RETRY_PAUSE;
+        }
+    }
+
+    /// Starts a new agent, and has it follow the command. Returns its link and the command's folder.
+    async fn find_command(&self, deadline: Instant) -> Result<(Arc<Link>, PathBuf), NotFound> {
+        let link = self.connect(deadline).await.map_err(NotFound::Unreachable)?.swap_remove(0);
+        match folder_of(link.ask(self.request_to_follow()).await) {
+            Ok(folder) => Ok((link, folder)),
+            Err(error) if link.is_usable() => Err(NotFound::Gone(error)),
+            Err(error) => Err(NotFound::Unreachable(error)),
+        }
     }
 
     /// The arguments of `stop` or `fetch` for this run. They depend neither on the current folder nor on kubectl's defaults.
     fn words_of(&self, verb: &str) -> Vec<String> {
         let placement = &self.placement;
-        let mut flags = match (&placement.platform, self.job.get()) {
-            (Platform::Ssh(ssh), _) => {
-                let config = ssh.config.as_deref().map(absolute);
-                vec![("on", Some(format!("ssh:{}", ssh.host(0)))), ("ssh-config", config)]
+        let mut words = vec![verb.to_owned(), placement.name.clone()];
+        match &placement.platform {
+            Platform::Ssh(ssh) => {
+                words.extend(["--on".to_owned(), format!("ssh:{}", ssh.host(0))]);
+                if let Some(config) = &ssh.config {
+                    words.extend(["--ssh-config".to_owned(), absolute(config)]);
+                }
             }
-            (Platform::Kubernetes { kubectl, .. }, job) => {
-                let kubectl = job.map_or(kubectl, |job| job.kubectl()).clone();
-                vec![
-                    ("on", Some("kubernetes".to_owned())),
-                    ("context", kubectl.context),
-                    ("namespace", kubectl.namespace),
-                ]
+            Platform::Kubernetes { kubectl, .. } => {
+                words.extend(["--on".to_owned(), "kubernetes".to_owned()]);
+                // The Job knows the context and the namespace that the user has left to the defaults.
+                let kubectl = self.job.get().map_or(kubectl, |job| job.kubectl());
+                if let Some(context) = &kubectl.context {
+                    words.extend(["--context".to_owned(), context.clone()]);
+                }
+                if let Some(namespace) = &kubectl.namespace {
+                    words.extend(["--namespace".to_owned(), namespace.clone()]);
+                }
             }
-        };
-        flags.push((
-            "remote-program",
-            Some(placement.program.clone()).filter(|program| program != "queuebench"),
-        ));
-        let flags = flags.into_iter().filter_map(|(flag, value)| Some([format!("--{flag}"), value?]));
-        [verb.to_owned(), placement.name.clone()].into_iter().chain(flags.flatten()).collect()
+        }
+        if placement.program != "queuebench" {
+            words.extend(["--remote-program".to_owned(), placement.program.clone()]);
+        }
+        words
     }
 
     fn command_line(&self, verb: &str) -> String {
@@ -211,8 +230,10 @@ impl Machines {
         format!("queuebench {}", words.join(" "))
     }
 
+    /// Tells the user how to stop and fetch the run if this process is gone.
     fn ways_back(&self, out: &Path) -> String {
-        let [stop, fetch] = ["stop", "fetch"].map(|verb| self.command_line(verb));
+        let stop = self.command_line("stop");
+        let fetch = self.command_line("fetch");
         format!(
             "from any shell, these stop the run and fetch it:\n  {stop}\n  {fetch} --out {}",
             quoted(&absolute(out))
@@ -234,7 +255,7 @@ fn folder_of(answer: anyhow::Result<Reply>) -> anyhow::Result<PathBuf> {
     Ok(folder)
 }
 
-/// The runner has seen `heard` bytes of the command's output. `None` if another runner has fetched the run.
+/// Asks how the command stands, of whose output the runner has seen `heard` bytes. `None` if another runner has fetched the run.
 async fn look(link: &Link, heard: u64) -> anyhow::Result<Option<State>> {
     match link.ask(Request::Look { heard }).await? {
         Reply::State(state) => Ok(Some(*state)),
@@ -244,6 +265,7 @@ async fn look(link: &Link, heard: u64) -> anyhow::Result<Option<State>> {
 }
 
 impl Followed<'_> {
+    /// Looks at the command a few times a second until it ends. It passes Ctrl-C on, and replaces a link that breaks.
     async fn until_end(&mut self) -> anyhow::Result<Ending> {
         let mut stop_deadline = None;
         loop {
@@ -288,11 +310,13 @@ impl Followed<'_> {
             Some(run) => self.mirror.update(&self.link, run).await?,
             None => true,
         };
-        Ok(ending.filter(|_| is_complete))
+        Ok(if is_complete { ending } else { None })
     }
 
+    /// Turns the command's ending into what a local run returns, with the copy of its folder.
     fn report(self, ending: Ending) -> anyhow::Result<Option<RunReport>> {
-        let (machine, is_stopped_here) = (self.link.name(), self.machines.stop.is_cancelled());
+        let machine = self.link.name();
+        let is_stopped_here = self.machines.stop.is_cancelled();
         let (mut failures, missing, stopped_by) = match ending {
             Ending::Ran { failures, missing, stopped_by } => (failures, missing, stopped_by),
             Ending::NotBegun { .. } if is_stopped_here => return Ok(None),
@@ -306,9 +330,10 @@ impl Followed<'_> {
         };
         let folder: RunFolder = self.mirror.finish().context("the run left no folder")??;
         let interrupted = is_stopped_here && stopped_by.is_some();
-        let cause = stopped_by.filter(|_| !interrupted);
-        failures.extend(cause.map(|cause| format!("{machine} ended the run early: {cause}")));
-        let (run, folder) = (folder.record()?, folder.path().to_owned());
-        Ok(Some(RunReport { run, folder, interrupted, failures, missing }))
+        if !is_stopped_here && let Some(cause) = stopped_by {
+            failures.push(format!("{machine} ended the run early: {cause}"));
+        }
+        let run = folder.record()?;
+        Ok(Some(RunReport { run, folder: folder.path().to_owned(), interrupted, failures, missing }))
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    fn each(self, other: Self, combine: fn(u64, u64) -> u64) -> Self {
+    fn field_by_field(self, other: Self, combine: fn(u64, u64) -> u64) -> Self {
         Self {
             charged: combine(self.charged, other.charged),
             cancelled: combine(self.cancelled, other.cancelled),
@@ -28,11 +28,11 @@ impl Counters {
     }
 
     fn plus(self, other: Self) -> Self {
-        self.each(other, u64::saturating_add)
+        self.field_by_field(other, u64::saturating_add)
     }
 
     pub(super) fn since(self, earlier: Self) -> Self {
-        self.each(earlier, u64::saturating_sub)
+        self.field_by_field(earlier, u64::saturating_sub)
     }
 
     /// The least that the disk has to take.
@@ -52,23 +52,28 @@ pub(super) struct Reading {
 
 impl Reading {
     /// `None` for a process that is ending: the kernel then refuses its counters to all but root.
-    pub(super) fn of(&Process { pid, parent, .. }: &Process) -> Option<Self> {
-        let counters = process::writes(pid).map(|writes| Counters {
+    pub(super) fn of_process(found: &Process) -> Option<Self> {
+        let counters = process::writes(found.pid).map(|writes| Counters {
             charged: writes.dirtied,
             cancelled: writes.cancelled,
             passed: writes.passed,
         });
-        let is_running = counters.is_some() || process::of(pid).is_some_and(|now| now.resident_bytes > 0);
-        is_running.then_some(Self { pid, parent, counters })
+        if counters.is_none() && process::of(found.pid).is_none_or(|now| now.resident_bytes == 0) {
+            return None;
+        }
+        Some(Self { pid: found.pid, parent: found.parent, counters })
     }
 }
 
+/// One of the subject's processes.
 #[derive(Default)]
 struct Writer {
     parent: i32,
+    /// Its counters at the last reading, which include those of the children that it has reaped.
     last: Counters,
     /// The part of `last` that has been counted for its children.
     of_children: Counters,
+    /// The rest of `last`.
     own: Counters,
 }
 
@@ -87,20 +92,21 @@ impl ChargedWrites {
             writer.parent = reading.parent;
             writer.last = last;
         }
-        for (_, mut ended) in self.living.extract_if(|pid, _| !exists(*pid)).collect::<Vec<_>>() {
-            self.of_ended = self.of_ended.plus(ended.count());
+        let all_ended: Vec<_> = self.living.extract_if(|pid, _| !exists(*pid)).collect();
+        for (_pid, mut ended) in all_ended {
+            self.of_ended = self.of_ended.plus(ended.update_own());
             if let Some(parent) = self.living.get_mut(&ended.parent) {
                 parent.of_children = parent.of_children.plus(ended.last);
             }
         }
-        Some(self.living.values_mut().map(Writer::count).fold(self.of_ended, Counters::plus))
+        Some(self.living.values_mut().map(Writer::update_own).fold(self.of_ended, Counters::plus))
     }
 }
 
 impl Writer {
-    /// Its own part. That never falls, though a child may have ended just after `last` was read.
-    fn count(&mut self) -> Counters {
-        self.own = self.own.each(self.last.since(self.of_children), u64::max);
+    /// Returns what the process wrote itself. That never falls, though a child may have ended just after `last` was read.
+    fn update_own(&mut self) -> Counters {
+        self.own = self.own.field_by_field(self.last.since(self.of_children), u64::max);
         self.own
     }
 }

@@ -57,7 +57,7 @@ impl Device {
         Some(Self { is_loop: disk.is_loop(), disk, idle_bytes_per_s: 0.0, idle_measured: None })
     }
 
-    /// Takes one to four seconds, unless the idle rate is fresh. No load may run meanwhile.
+    /// Measures how much the disk writes without a load. That takes one to four seconds, unless the idle rate is fresh. No load may run meanwhile.
     pub(crate) async fn measure_idle_rate(&mut self) {
         if self.idle_measured.is_some_and(|at| at.elapsed() < IDLE_AGE_MAX) {
             return;
@@ -73,6 +73,7 @@ impl Device {
         self.idle_measured = Some(Instant::now());
     }
 
+    /// The bytes a second that the disk takes during the next [`IDLE_STEP`].
     async fn rate_of_one_step(&self) -> Option<f64> {
         let before = self.read(None)?;
         tokio::time::sleep(IDLE_STEP).await;
@@ -109,7 +110,10 @@ impl Device {
         let taken = last.taken.checked_sub(first.taken)? as f64;
         // Waiting pages of others vanish when their file is deleted, or written to another device.
         let missing = own.map_or(0.0, |own| own.least_bytes() as f64 - taken);
-        (of_others.max(missing) <= OTHERS_SHARE_MAX * taken).then_some(taken - of_others)
+        if of_others.max(missing) > OTHERS_SHARE_MAX * taken {
+            return None;
+        }
+        Some(taken - of_others)
     }
 
     pub(super) fn idle_bytes(&self, length_ns: Nanos) -> f64 {

@@ -24,13 +24,16 @@ pub(super) struct Reading {
 
 impl Reading {
     /// `pids` are all processes of the subject.
-    pub(super) fn of(&Process { pid, parent, resident_bytes: bytes, .. }: &Process, pids: &[i32]) -> Self {
-        let family = if pids.contains(&parent) {
-            Some(Family::ForksOf(parent))
+    pub(super) fn of_process(found: &Process, pids: &[i32]) -> Self {
+        let family = if pids.contains(&found.parent) {
+            Some(Family::ForksOf(found.parent))
+        } else if process::runs_this_program(found.pid) {
+            Some(Family::ThisProgram)
         } else {
-            process::runs_this_program(pid).then_some(Family::ThisProgram)
+            None
         };
-        let shared_bytes = if family.is_some() { process::shared_bytes(pid) } else { Some(0) };
+        let bytes = found.resident_bytes;
+        let shared_bytes = if family.is_some() { process::shared_bytes(found.pid) } else { Some(0) };
         Self { bytes, shared_bytes: shared_bytes.map(|shared| shared.min(bytes)), family }
     }
 
@@ -49,7 +52,8 @@ pub(super) fn total_bytes(readings: &[Reading]) -> Option<u64> {
     let mut total: u64 = readings.iter().map(|reading| reading.bytes).sum();
     for members in families.into_values().filter(|members| members.len() > 1) {
         let shared = members.into_iter().collect::<Option<Vec<_>>>()?;
-        total -= shared.iter().sum::<u64>() - shared.iter().max()?;
+        let counted_again = shared.iter().sum::<u64>() - shared.iter().max()?;
+        total -= counted_again;
     }
     Some(total)
 }
@@ -77,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_copy_of_this_program_is_recognised() {
-        let reading = |pid| Reading::of(&process::of(pid).unwrap(), &[]);
+        let reading = |pid| Reading::of_process(&process::of(pid).unwrap(), &[]);
         let own = reading(process::own_pid());
         assert!(own.family == Some(Family::ThisProgram) && own.shared_bytes != Some(0), "{own:?}");
         assert_eq!(reading(std::os::unix::process::parent_id().cast_signed()).family, None);

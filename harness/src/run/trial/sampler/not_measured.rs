@@ -1,6 +1,6 @@
 //! Tells why the samples of a trial lack a figure.
 
-use queuebench_model::{Gauge, Obstacle, Phase, Trial};
+use queuebench_model::{Gauge, Obstacle, Trial};
 
 use super::TrialUsage;
 
@@ -25,10 +25,12 @@ impl TrialUsage {
         }
         let whole = trial.resources.subject;
         // A phase without any cost was too short for two samples.
-        let costs =
-            || trial.phases.iter().map(|phase: &Phase| phase.cost).filter(|cost| cost.cpu_us.is_some());
-        let lacks_disk = whole.disk_written_bytes.is_none() || costs().any(|cost| cost.disk_bytes.is_none());
-        let lacks_network = whole.network_bytes.is_none() || costs().any(|cost| cost.network_bytes.is_none());
+        let costs: Vec<_> =
+            trial.phases.iter().map(|phase| phase.cost).filter(|cost| cost.cpu_us.is_some()).collect();
+        let lacks_disk =
+            whole.disk_written_bytes.is_none() || costs.iter().any(|cost| cost.disk_bytes.is_none());
+        let lacks_network =
+            whole.network_bytes.is_none() || costs.iter().any(|cost| cost.network_bytes.is_none());
         if whole.rss_peak_bytes.is_none() {
             trial.not_measured.add(Gauge::Memory, Obstacle::System);
         }
@@ -40,7 +42,7 @@ impl TrialUsage {
         }
     }
 
-    /// A system that hides the writes of our own process hides those of any.
+    /// Why the subject's disk writes are not known. A system that hides the writes of our own process hides those of any.
     fn obstacle_of_disk(&self, trial: &Trial) -> Obstacle {
         if self.samples.iter().any(|sample| sample.disk.is_some()) {
             Obstacle::SharedDisk
@@ -51,6 +53,7 @@ impl TrialUsage {
         }
     }
 
+    /// Why the subject's network traffic is not known.
     fn obstacle_of_network(&self, trial: &Trial) -> Obstacle {
         if trial.resources.harness.network_bytes.is_none() {
             Obstacle::System

@@ -50,7 +50,7 @@ impl Reading {
         self.0.iter().map(|shard| of_first.saturating_add(shard.minus(*first).estimate_ns())).collect()
     }
 
-    /// To the shard that is farthest from the runner.
+    /// The round trip to the shard that is farthest from the runner.
     pub(crate) fn round_trip_ns(&self) -> Nanos {
         self.0.iter().map(|shard| shard.to_runner.round_trip_ns()).max().unwrap_or(0)
     }
@@ -61,15 +61,19 @@ impl Reading {
 
     /// The largest error of a latency between two shards that use these offsets.
     fn error_ns(&self, offsets_ns: &[i64]) -> Nanos {
-        let Some(first) = self.0.first() else { return 0 };
-        let between = |a: &Bounds, b: &Bounds| a.minus(*first).minus(b.minus(*first)).narrowed(a.minus(*b));
-        let shards = || self.0.iter().zip(offsets_ns);
-        let errors = shards().enumerate().flat_map(|(index, (a, of_a))| {
-            shards().take(index).map(move |(b, of_b)| between(a, b).error_ns(of_a.saturating_sub(*of_b)))
-        });
-        errors.max().unwrap_or(0)
+        let Some(&first) = self.0.first() else { return 0 };
+        let mut largest = 0;
+        for (index, (&a, offset_of_a)) in self.0.iter().zip(offsets_ns).enumerate() {
+            for (&b, offset_of_b) in self.0.iter().zip(offsets_ns).take(index) {
+                let through_first = a.minus(first).minus(b.minus(first));
+                let true_difference = through_first.narrowed(a.minus(b));
+                largest = largest.max(true_difference.error_ns(offset_of_a.saturating_sub(*offset_of_b)));
+            }
+        }
+        largest
     }
 
+    /// The largest error of a latency between two shards that use this reading's own offsets.
     fn own_error_ns(&self) -> Nanos {
         self.error_ns(&self.offsets_ns())
     }
@@ -93,20 +97,23 @@ pub(super) struct Readings {
 }
 
 impl Readings {
+    /// Adds a reading that the shards will use. The uncertainty rises to the largest error that the offsets of any recent
+    /// reading can have had from then until now.
     pub(super) fn push(&mut self, reading: Reading) {
         self.uncertainty.is_through_runner |= reading.is_through_runner();
-        let mut since = reading.clone();
+        let mut bounds_since = reading.clone();
         self.latest.push_front(reading);
         self.latest.truncate(READINGS_PER_USE);
         self.skipped = 0;
-        for used in &self.latest {
-            for (bounds, then) in since.0.iter_mut().zip(&used.0) {
+        for earlier in &self.latest {
+            for (bounds, then) in bounds_since.0.iter_mut().zip(&earlier.0) {
                 *bounds = bounds.spanning(*then);
             }
-            self.uncertainty.ns = self.uncertainty.ns.max(since.error_ns(&used.offsets_ns()));
+            self.uncertainty.ns = self.uncertainty.ns.max(bounds_since.error_ns(&earlier.offsets_ns()));
         }
     }
 
+    /// Whether a reading's error is more than twice that of the last one, and large enough to matter.
     pub(super) fn is_vague(&self, reading: &Reading) -> bool {
         self.latest.front().is_some_and(|last| reading.own_error_ns() / 2 > last.own_error_ns().max(SHARP_NS))
     }

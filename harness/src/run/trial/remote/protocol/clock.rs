@@ -50,9 +50,12 @@ pub(crate) struct Offset {
 }
 
 impl Offset {
+    /// The bounds from one ping, which we `sent` and saw `answered` by our clock. `theirs` is the other clock in between.
     pub(crate) fn of_ping(sent: Nanos, theirs: Nanos, answered: Nanos) -> Self {
-        let since = |ours| theirs.wrapping_sub(ours).cast_signed();
-        Self { low_ns: since(answered), high_ns: since(sent) }
+        Self {
+            low_ns: theirs.wrapping_sub(answered).cast_signed(),
+            high_ns: theirs.wrapping_sub(sent).cast_signed(),
+        }
     }
 
     /// The bounds that both give together. If they contradict each other, a clock has moved and the later holds.
@@ -66,6 +69,7 @@ impl Offset {
         Self { low_ns: self.low_ns.min(other.low_ns), high_ns: self.high_ns.max(other.high_ns) }
     }
 
+    /// The bounds on the difference of two offsets.
     pub(crate) fn minus(self, other: Self) -> Self {
         Self {
             low_ns: self.low_ns.saturating_sub(other.high_ns),

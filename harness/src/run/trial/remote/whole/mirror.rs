@@ -45,12 +45,9 @@ impl<'a> Mirror<'a> {
             }
         }
         // A point of a sweep gets its final name when it ends. The files of the old name stay until the new ones are here.
-        for (name, _) in self.copied.extract_if(.., |name, _| is_complete && !files.contains_key(name)) {
-            let path = folder.path().join(name);
-            std::fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))?;
-            for parent in path.ancestors().skip(1).take_while(|parent| *parent != folder.path()) {
-                // It fails for a folder that has other files.
-                let _ = std::fs::remove_dir(parent);
+        if is_complete {
+            for (name, _) in self.copied.extract_if(.., |name, _| !files.contains_key(name)) {
+                remove_with_empty_folders(folder.path(), &name)?;
             }
         }
         Ok(is_complete)
@@ -63,17 +60,28 @@ impl<'a> Mirror<'a> {
 
     /// Adds to the error that ended a run where its trials so far are.
     pub(super) fn explain(&self, error: anyhow::Error) -> anyhow::Error {
-        match self.folder.as_ref().filter(|_| self.copied.contains_key(RECORD_FILE)) {
-            Some(folder) => {
+        match &self.folder {
+            Some(folder) if self.copied.contains_key(RECORD_FILE) => {
                 let folder = crate::run::experiment::quoted(&folder.path().display().to_string());
                 anyhow::anyhow!("{error:#}\n`queuebench report {folder}` draws what it had measured")
             }
-            None => error,
+            _ => error,
         }
     }
 }
 
-/// Replaces the copy that an earlier runner has left unfinished. The other machine still has all of that.
+/// Removes the file `name` below `root`, and the folders between them that are then empty.
+fn remove_with_empty_folders(root: &Path, name: &str) -> anyhow::Result<()> {
+    let path = root.join(name);
+    std::fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))?;
+    for parent in path.ancestors().skip(1).take_while(|parent| *parent != root) {
+        // It fails for a folder that has other files.
+        let _ = std::fs::remove_dir(parent);
+    }
+    Ok(())
+}
+
+/// Creates the copy's folder, in place of one that an earlier runner has left unfinished. The other machine still has all of that.
 fn create(out: &Path, id: &str) -> anyhow::Result<RunFolder> {
     match RunFolder::create(out, id) {
         Err(FolderError::Exists { path }) if path != out.join(id) => {
