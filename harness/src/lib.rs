@@ -139,7 +139,7 @@ pub mod queue {
 /// For queuebench's own tests and benches. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::metrics::scrape_without_load;
+    pub use crate::metrics::example_scrape;
 
     pub mod cli {
         pub use crate::cli::{BenchFlags, Cli};

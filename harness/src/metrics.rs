@@ -32,9 +32,14 @@ pub(crate) struct Metrics(Arc<Mutex<Values>>);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Values(BTreeMap<String, OfSubject>);
 
-/// The name, type and meaning of every metric, in Prometheus's format. The manual's table is made from it.
-pub fn scrape_without_load() -> String {
-    Values::default().to_string()
+/// A scrape that has one series of every metric. The manual's table is made from it.
+pub fn example_scrape() -> String {
+    let subject = OfSubject {
+        has_consumers: true,
+        phases: BTreeMap::from([("steady".to_owned(), Counts::default())]),
+        backlog: Some(("steady".to_owned(), 0)),
+    };
+    Values(BTreeMap::from([("nats".to_owned(), subject)])).to_string()
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -56,7 +61,9 @@ impl Metrics {
     }
 
     pub(crate) fn forget_backlogs(&self) {
-        self.0.lock().0.values_mut().for_each(|subject| subject.backlog = None);
+        for subject in self.0.lock().0.values_mut() {
+            subject.backlog = None;
+        }
     }
 
     /// All of the trial's series start here, since Prometheus takes no rate from the first value of a series.

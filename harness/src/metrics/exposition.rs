@@ -1,113 +1,161 @@
-//! Prometheus's text format.
+//! The series that `--metrics` serves.
 
 use std::fmt::{self, Display, Formatter};
 
-use queuebench_harness::counts::{BOUNDS_NS, Buckets, Counts};
+use prometheus::TextEncoder;
+use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
+use queuebench_harness::counts::{BOUNDS_NS, Buckets};
 
 use super::Values;
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The counts of a subject in a phase.
-struct Series<'a> {
-    labels: String,
-    counts: &'a Counts,
-}
-
+/// Prometheus's text format.
 impl Display for Values {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        let all = self.series(false);
-        let consumed = self.series(true);
-
-        let help = "Messages or requests that became due. In a closed phase, those that were sent.";
-        // The threads report at different moments, and a message that has ended was surely offered.
-        counter(out, "offered", help, &all, |it| it.offered.max(it.acknowledged + it.rejected + it.unknown))?;
-        let help = "Messages or requests that the system acknowledged.";
-        counter(out, "acknowledged", help, &all, |counts| counts.acknowledged)?;
-        let help = "Messages that a consumer received or finished, once for each group.";
-        counter(out, "delivered", help, &consumed, |counts| counts.delivered)?;
-
-        let name = "queuebench_failed_messages_total";
-        head(out, name, "counter", "Messages or requests that were rejected, or whose outcome is unknown.")?;
-        for Series { labels, counts } in &all {
-            writeln!(out, "{name}{{{labels},outcome=\"rejected\"}} {}", counts.rejected)?;
-            writeln!(out, "{name}{{{labels},outcome=\"unknown\"}} {}", counts.unknown)?;
-        }
-
-        let name = "queuebench_backlog_messages";
-        head(
-            out,
-            name,
-            "gauge",
-            "Messages that were sent and are not yet delivered, or requests in flight.",
-        )?;
-        for (subject, of_subject) in &self.0 {
-            if let Some((phase, backlog)) = &of_subject.backlog {
-                writeln!(out, "{name}{{{}}} {backlog}", labels(subject, phase))?;
-            }
-        }
-
-        let help = "Time from when a message or request was due until it was acknowledged or timed out.";
-        histogram(out, "response", help, &all, |counts| &counts.response)?;
-        let help = "Time from when a message was due until it was delivered.";
-        histogram(out, "end_to_end", help, &consumed, |counts| &counts.end_to_end)
+        let text = TextEncoder::new().encode_to_string(&self.families()).map_err(|_| fmt::Error)?;
+        out.write_str(&text)
     }
 }
 
 impl Values {
-    fn series(&self, needs_consumers: bool) -> Vec<Series<'_>> {
-        let mut series = Vec::new();
-        for (name, subject) in self.0.iter().filter(|(_, subject)| subject.has_consumers || !needs_consumers)
-        {
+    /// Each metric that has a series by now.
+    fn families(&self) -> Vec<MetricFamily> {
+        let mut offered = family(
+            "queuebench_offered_messages_total",
+            MetricType::COUNTER,
+            "Messages or requests that became due. In a closed phase, those that were sent.",
+        );
+        let mut acknowledged = family(
+            "queuebench_acknowledged_messages_total",
+            MetricType::COUNTER,
+            "Messages or requests that the system acknowledged.",
+        );
+        let mut delivered = family(
+            "queuebench_delivered_messages_total",
+            MetricType::COUNTER,
+            "Messages that a consumer received or finished, once for each group.",
+        );
+        let mut failed = family(
+            "queuebench_failed_messages_total",
+            MetricType::COUNTER,
+            "Messages or requests that were rejected, or whose outcome is unknown.",
+        );
+        let mut backlog = family(
+            "queuebench_backlog_messages",
+            MetricType::GAUGE,
+            "Messages that were sent and are not yet delivered, or requests in flight.",
+        );
+        let mut response = family(
+            "queuebench_response_seconds",
+            MetricType::HISTOGRAM,
+            "Time from when a message or request was due until it was acknowledged or timed out.",
+        );
+        let mut end_to_end = family(
+            "queuebench_end_to_end_seconds",
+            MetricType::HISTOGRAM,
+            "Time from when a message was due until it was delivered.",
+        );
+
+        for (name, subject) in &self.0 {
             for (phase, counts) in &subject.phases {
-                series.push(Series { labels: labels(name, phase), counts });
+                let labels = [("subject", name.as_str()), ("phase", phase.as_str())];
+                // The threads report at different moments, and a message that has ended was surely offered.
+                let ended = counts.acknowledged + counts.rejected + counts.unknown;
+                offered.mut_metric().push(counter(&labels, counts.offered.max(ended)));
+                acknowledged.mut_metric().push(counter(&labels, counts.acknowledged));
+                for (outcome, count) in [("rejected", counts.rejected), ("unknown", counts.unknown)] {
+                    let labels = [&labels[..], &[("outcome", outcome)]].concat();
+                    failed.mut_metric().push(counter(&labels, count));
+                }
+                response.mut_metric().push(histogram(&labels, &counts.response));
+                if subject.has_consumers {
+                    delivered.mut_metric().push(counter(&labels, counts.delivered));
+                    end_to_end.mut_metric().push(histogram(&labels, &counts.end_to_end));
+                }
+            }
+            if let Some((phase, messages)) = &subject.backlog {
+                backlog.mut_metric().push(gauge(&[("subject", name), ("phase", phase)], *messages));
             }
         }
-        series
+
+        let mut families = vec![offered, acknowledged, delivered, failed, backlog, response, end_to_end];
+        // The encoder refuses a metric without a series.
+        families.retain(|family| !family.get_metric().is_empty());
+        families
     }
 }
 
-fn labels(subject: &str, phase: &str) -> String {
-    let escaped = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-    format!("subject=\"{}\",phase=\"{}\"", escaped(subject), escaped(phase))
+fn family(name: &str, kind: MetricType, help: &str) -> MetricFamily {
+    let mut family = MetricFamily::default();
+    family.set_name(name.to_owned());
+    family.set_field_type(kind);
+    family.set_help(help.to_owned());
+    family
 }
 
-fn head(out: &mut Formatter<'_>, name: &str, kind: &str, help: &str) -> fmt::Result {
-    writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}")
+/// A series with these labels, and no value yet.
+fn series(labels: &[(&str, &str)]) -> Metric {
+    let mut pairs = Vec::new();
+    for &(name, value) in labels {
+        let mut pair = LabelPair::default();
+        pair.set_name(name.to_owned());
+        pair.set_value(value.to_owned());
+        pairs.push(pair);
+    }
+    Metric::from_label(pairs)
 }
 
-fn counter(
-    out: &mut Formatter<'_>,
-    what: &str,
-    help: &str,
-    series: &[Series<'_>],
-    value: fn(&Counts) -> u64,
-) -> fmt::Result {
-    let name = format!("queuebench_{what}_messages_total");
-    head(out, &name, "counter", help)?;
+fn counter(labels: &[(&str, &str)], count: u64) -> Metric {
+    let mut counter = Counter::default();
+    counter.set_value(count as f64);
+    let mut series = series(labels);
+    series.set_counter(counter);
     series
-        .iter()
-        .try_for_each(|Series { labels, counts }| writeln!(out, "{name}{{{labels}}} {}", value(counts)))
 }
 
-fn histogram(
-    out: &mut Formatter<'_>,
-    what: &str,
-    help: &str,
-    series: &[Series<'_>],
-    latencies: fn(&Counts) -> &Buckets,
-) -> fmt::Result {
-    let name = format!("queuebench_{what}_seconds");
-    head(out, &name, "histogram", help)?;
-    let mut bounds = Vec::from_iter(BOUNDS_NS.map(|bound| (bound as f64 / 1e9).to_string()));
-    bounds.push("+Inf".to_owned());
-    for Series { labels, counts } in series {
-        let buckets = latencies(counts);
-        for (bucket, bound) in bounds.iter().enumerate() {
-            writeln!(out, "{name}_bucket{{{labels},le=\"{bound}\"}} {}", buckets.up_to(bucket))?;
-        }
-        writeln!(out, "{name}_sum{{{labels}}} {}", buckets.sum_us() as f64 / 1e6)?;
-        writeln!(out, "{name}_count{{{labels}}} {}", buckets.count())?;
+fn gauge(labels: &[(&str, &str)], value: u64) -> Metric {
+    let mut gauge = Gauge::default();
+    gauge.set_value(value as f64);
+    let mut series = series(labels);
+    series.set_gauge(gauge);
+    series
+}
+
+/// The encoder adds the bucket `+Inf`.
+fn histogram(labels: &[(&str, &str)], latencies: &Buckets) -> Metric {
+    let mut buckets = Vec::new();
+    for (index, bound_ns) in BOUNDS_NS.into_iter().enumerate() {
+        let mut bucket = Bucket::default();
+        bucket.set_upper_bound(bound_ns as f64 / 1e9);
+        bucket.set_cumulative_count(latencies.up_to(index));
+        buckets.push(bucket);
     }
-    Ok(())
+    let mut histogram = Histogram::default();
+    histogram.set_bucket(buckets);
+    histogram.set_sample_sum(latencies.sum_us() as f64 / 1e6);
+    histogram.set_sample_count(latencies.count());
+    let mut series = series(labels);
+    series.set_histogram(histogram);
+    series
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::metrics::example_scrape;
+
+    #[test]
+    fn a_histogram_has_its_buckets_in_seconds_and_then_its_sum_and_count() {
+        let scrape = example_scrape();
+        let lines: Vec<_> =
+            scrape.lines().filter_map(|line| line.strip_prefix("queuebench_response_seconds")).collect();
+        let wanted = [
+            r#"_bucket{subject="nats",phase="steady",le="100"} 0"#,
+            r#"_bucket{subject="nats",phase="steady",le="+Inf"} 0"#,
+            r#"_sum{subject="nats",phase="steady"} 0"#,
+            r#"_count{subject="nats",phase="steady"} 0"#,
+        ];
+        assert_eq!(lines[0], r#"_bucket{subject="nats",phase="steady",le="0.00001"} 0"#);
+        assert_eq!(lines[42..], wanted);
+    }
 }

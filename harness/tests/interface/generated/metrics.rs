@@ -31,7 +31,7 @@ fn counts() -> String {
 }
 
 fn for_prometheus() -> String {
-    let scrape = queuebench::internal::scrape_without_load();
+    let scrape = queuebench::internal::example_scrape();
     let after = |prefix| scrape.lines().filter_map(move |line| line.strip_prefix(prefix)?.split_once(' '));
     let described = after("# HELP ").zip(after("# TYPE "));
     described.map(|((name, help), (_, kind))| row(&[&format!("`{name}`"), kind, help])).collect()
