@@ -16,8 +16,8 @@ use queuebench_testcontainers::{Progress, Running};
 use crate::metrics::Metrics;
 use heartbeat::Heartbeat;
 use screen::Screen;
-use table::Table;
-pub use trial_bar::TrialBar;
+use table::LiveTable;
+pub(crate) use trial_bar::TrialBar;
 
 mod heartbeat;
 pub(crate) mod red;
@@ -28,7 +28,7 @@ mod trial_bar;
 
 /// The progress output of a run. Clones share the same terminal and log.
 #[derive(Clone, Debug)]
-pub struct Ui {
+pub(crate) struct Ui {
     bars: Option<MultiProgress>,
     log: Arc<Mutex<Option<File>>>,
     /// Present while a run measures on a terminal. Outside a run, a trial has a bar of its own.
@@ -39,7 +39,7 @@ pub struct Ui {
 
 /// The progress of a slow step before the load begins.
 #[derive(Debug)]
-pub struct Step {
+pub(crate) struct Step {
     ui: Ui,
     name: String,
     bar: Option<ProgressBar>,
@@ -62,7 +62,7 @@ pub(crate) static IS_COMMAND: AtomicBool = AtomicBool::new(false);
 
 impl Ui {
     /// Bars if standard error is a terminal, else plain lines.
-    pub fn detect() -> Self {
+    pub(crate) fn detect() -> Self {
         let target = ProgressDrawTarget::stderr_with_hz(FRAMES_PER_S);
         // A terminal that cannot move its cursor is hidden too.
         let target = if target.is_hidden() {
@@ -92,17 +92,17 @@ impl Ui {
     }
 
     /// From now on, lines also go to `file`.
-    pub fn log_to(&self, file: File) {
+    pub(crate) fn log_to(&self, file: File) {
         *self.log.lock() = Some(file);
     }
 
     /// Closes the log file.
-    pub fn stop_logging(&self) {
+    pub(crate) fn stop_logging(&self) {
         *self.log.lock() = None;
     }
 
     /// A line for the user.
-    pub fn say(&self, line: &str) {
+    pub(crate) fn say(&self, line: &str) {
         let line = &printable(line);
         self.note(line);
         match &self.bars {
@@ -130,7 +130,7 @@ impl Ui {
         self.screen.lock().is_some()
     }
 
-    fn change_table(&self, change: impl FnOnce(&mut Table)) {
+    fn change_table(&self, change: impl FnOnce(&mut LiveTable)) {
         if let Some(screen) = self.screen.lock().as_mut() {
             screen.change(change);
         }
@@ -170,11 +170,11 @@ impl Ui {
 
     /// Without a terminal, shows that some work goes on until the result is dropped.
     pub(crate) fn heartbeat(&self, label: &str) -> Option<Heartbeat> {
-        self.bars.is_none().then(|| Heartbeat::start(label))
+        if self.bars.is_none() { Some(Heartbeat::start(label)) } else { None }
     }
 
     /// Begins a slow step.
-    pub fn step(&self, name: &str) -> Step {
+    pub(crate) fn step(&self, name: &str) -> Step {
         self.note(name);
         let bar = self.bars.as_ref().map(|bars| {
             let bar = bars.add(ProgressBar::new_spinner());
@@ -198,8 +198,10 @@ impl Ui {
 
 impl Step {
     /// Lets the worker report its progress.
-    pub fn progress(&self) -> Progress {
-        let (ui, bar, name) = (self.ui.clone(), self.bar.clone(), self.name.clone());
+    pub(crate) fn progress(&self) -> Progress {
+        let ui = self.ui.clone();
+        let bar = self.bar.clone();
+        let name = self.name.clone();
         Progress::new(move |text| {
             ui.note(text);
             match &bar {
@@ -210,7 +212,7 @@ impl Step {
     }
 
     /// Ends the step with a success.
-    pub fn done(&self, result: &str) {
+    pub(crate) fn done(&self, result: &str) {
         self.end(&format!("✓ {result} in {:.1} s", self.since.elapsed().as_secs_f64()));
     }
 
@@ -220,7 +222,7 @@ impl Step {
     }
 
     /// Ends the step with a failure.
-    pub fn fail(&self, reason: &str) {
+    pub(crate) fn fail(&self, reason: &str) {
         self.end(&format!("✗ {}: {reason}", self.name));
     }
 
@@ -237,7 +239,9 @@ impl Step {
 
 /// A server's name, version and provisioner.
 pub(crate) fn server_line(server: &Running) -> String {
-    let (backend, version, how) = (server.backend(), server.version(), server.provisioner().name());
+    let backend = server.backend();
+    let version = server.version();
+    let how = server.provisioner().name();
     let is_fork = backend.forks().any(|fork| version.starts_with(fork));
     if is_fork { format!("{version} ({how})") } else { format!("{backend} {version} ({how})") }
 }

@@ -418,5 +418,5 @@ fn close_bar(bar: &TrialBar, result: &TrialResult, verdict: Option<&str>, record
     if !disturbed.is_empty() {
         bar.remark(&format!("the machine disturbed {}", disturbed.join(", ")));
     }
-    bar.finish_trial(&trial);
+    bar.finish(&trial);
 }

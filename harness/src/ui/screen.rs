@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar};
 
-use super::table::{self, Table};
+use super::table::{self, LiveTable};
 use super::{style, terminal};
 
 /// Dropping it takes the table off the terminal.
 #[derive(Debug)]
 pub(super) struct Screen {
     bar: ProgressBar,
-    table: Table,
+    table: LiveTable,
     /// Present once the table has a subject.
     begun: Option<Instant>,
 }
@@ -19,11 +19,11 @@ pub(super) struct Screen {
 impl Screen {
     pub(super) fn open(bars: &MultiProgress, forecast: [Duration; 2]) -> Self {
         let bar = bars.add(ProgressBar::new_spinner().with_style(style("{msg}")));
-        Self { bar, table: Table { forecast, ..Table::default() }, begun: None }
+        Self { bar, table: LiveTable { forecast, ..LiveTable::default() }, begun: None }
     }
 
     /// Changes the table, and draws it again.
-    pub(super) fn change(&mut self, change: impl FnOnce(&mut Table)) {
+    pub(super) fn change(&mut self, change: impl FnOnce(&mut LiveTable)) {
         change(&mut self.table);
         if self.table.subjects.is_empty() {
             return;

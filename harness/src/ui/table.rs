@@ -1,8 +1,11 @@
 //! The table that a terminal shows while a run is under way, as text.
+//!
+//! All widths are in the terminal's columns, of which a character like `注` takes two.
 
 use std::time::Duration;
 
 use queuebench_reports::so_far::Column;
+use unicode_width::UnicodeWidthStr as _;
 
 use super::count;
 use crate::event::Snapshot;
@@ -32,7 +35,7 @@ pub(super) struct Activity {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Table {
+pub(super) struct LiveTable {
     pub(super) subjects: Vec<String>,
     pub(super) results: Vec<Column>,
     pub(super) activity: Option<Activity>,
@@ -42,7 +45,7 @@ pub(super) struct Table {
     pub(super) forecast: [Duration; 2],
 }
 
-impl Table {
+impl LiveTable {
     /// Its lines after the run has lasted `elapsed`, each cut to `width`.
     pub(super) fn lines(&self, elapsed: Duration, width: usize) -> Vec<String> {
         let mut lines = vec![self.title(elapsed), String::new()];
@@ -64,18 +67,29 @@ impl Table {
     fn cells(&self) -> Vec<Vec<String>> {
         let mut headings = Vec::from(["system", "now", "p95", "backlog"].map(str::to_owned));
         headings.extend(self.results.iter().map(|column| cut(&column.heading, HEADING_WIDTH_MAX)));
-        let activity_of = |name: &str| self.activity.as_ref().filter(|activity| activity.subject == name);
-        let row = |name: &String| {
-            let now = activity_of(name).map_or_else(|| ["waits", "", ""].map(str::to_owned), Activity::cells);
-            let results = self.results.iter().map(|column| {
-                let cell = column.cells.iter().find(|(subject, _)| subject == name);
-                cell.map_or_else(String::new, |(_, figure)| figure.clone())
-            });
-            [cut(name, NAME_WIDTH_MAX)].into_iter().chain(now).chain(results).collect()
-        };
-        let active = self.subjects.iter().position(|name| activity_of(name).is_some()).unwrap_or(0);
+        let active = self.subjects.iter().position(|name| self.activity_of(name).is_some()).unwrap_or(0);
         let shown = self.subjects.iter().skip((active + 1).saturating_sub(ROWS_MAX)).take(ROWS_MAX);
-        [headings].into_iter().chain(shown.map(row)).collect()
+        let mut rows = vec![headings];
+        rows.extend(shown.map(|name| self.row(name)));
+        rows
+    }
+
+    /// A subject's name, what it does now, and its results so far.
+    fn row(&self, subject: &str) -> Vec<String> {
+        let mut cells = vec![cut(subject, NAME_WIDTH_MAX)];
+        match self.activity_of(subject) {
+            Some(activity) => cells.extend(activity.cells()),
+            None => cells.extend(["waits", "", ""].map(str::to_owned)),
+        }
+        for column in &self.results {
+            let cell = column.cells.iter().find(|(name, _)| name == subject);
+            cells.push(cell.map_or_else(String::new, |(_, figure)| figure.clone()));
+        }
+        cells
+    }
+
+    fn activity_of(&self, subject: &str) -> Option<&Activity> {
+        self.activity.as_ref().filter(|activity| activity.subject == subject)
     }
 }
 
@@ -112,7 +126,7 @@ impl Activity {
             }
             phase => format!(": {phase}, {left_s:.0} s left"),
         };
-        let room = width.saturating_sub(BAR_WIDTH + 3 + state.chars().count());
+        let room = width.saturating_sub(BAR_WIDTH + 3 + state.width());
         format!("  {bar} {}{state}", cut(&self.label, room))
     }
 }
@@ -125,39 +139,46 @@ fn latency(us: f64) -> String {
 /// The names stand left, and the figures right. The columns of the present have room for any figure, so that none moves.
 fn aligned(rows: &[Vec<String>]) -> Vec<String> {
     const WIDTHS_MIN: [usize; 4] = [0, 8, 9, 7];
-    let width = |column: usize| {
-        let longest = rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        longest.max(WIDTHS_MIN.get(column).copied().unwrap_or(0))
-    };
-    let line = |row: &Vec<String>| {
-        let cell = |(column, text): (usize, &String)| match column {
-            0 => format!("  {text:<0$}", width(column)),
-            _ => format!("  {text:>0$}", width(column)),
-        };
-        row.iter().enumerate().map(cell).collect::<String>().trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
+    let mut lines = vec![String::new(); rows.len()];
+    for column in 0..rows.first().map_or(0, Vec::len) {
+        let widest = rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
+        let width = widest.max(WIDTHS_MIN.get(column).copied().unwrap_or(0));
+        for (line, row) in lines.iter_mut().zip(rows) {
+            let text = &row[column];
+            let padding = " ".repeat(width - text.width());
+            if column == 0 {
+                line.extend(["  ", text, &padding]);
+            } else {
+                line.extend(["  ", &padding, text]);
+            }
+        }
+    }
+    lines.iter().map(|line| line.trim_end().to_owned()).collect()
 }
 
-/// Also keeps a user's text on one line, and from sending commands to the terminal.
+/// The text, or its beginning and `…` if it is wider than `width`. It also keeps a user's text on one line, and from
+/// sending commands to the terminal.
 pub(super) fn cut(text: &str, width: usize) -> String {
     let text = text.replace(char::is_control, "\u{fffd}");
-    if text.chars().count() <= width {
+    if text.width() <= width {
         return text;
     }
-    text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
+    // The width of a character can depend on its neighbours, so each beginning is measured whole.
+    let beginnings = text.char_indices().map(|(end, _)| &text[..end]);
+    let longest = beginnings.take_while(|beginning| beginning.width() < width).last();
+    format!("{}…", longest.unwrap_or_default())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn table(subjects: &[&str]) -> Table {
+    fn table(subjects: &[&str]) -> LiveTable {
         let column = |heading: &str, figure: &str| Column {
             heading: heading.to_owned(),
             cells: vec![(subjects[1].to_owned(), figure.to_owned())],
         };
-        Table {
+        LiveTable {
             subjects: subjects.iter().map(ToString::to_string).collect(),
             results: vec![column("p95 at 5,000/s", "4.40 ms"), column("kept up to", "200,000/s")],
             activity: Some(Activity {
@@ -194,13 +215,25 @@ about 3 to 5 min left · Ctrl-C keeps what was measured
     }
 
     #[test]
+    fn a_japanese_name_takes_two_columns_for_each_character() {
+        let lines = table(&["注文キュー", "とても長い名前の注文キュー"]).lines(Duration::ZERO, WIDTH);
+        let wanted = [
+            "  system                now        p95  backlog  p95 at 5,000/s  kept up to",
+            "  注文キュー        30.0k/s     2.10 s    64.0k",
+            "  とても長い名前…     waits                             4.40 ms   200,000/s",
+        ];
+        assert_eq!(lines[2..5], wanted);
+        assert_eq!([4, 5, 6].map(|width| cut("注文品", width)), ["注…", "注文…", "注文品"]);
+    }
+
+    #[test]
     fn any_names_fit_the_screen_and_the_active_subject_has_a_row() {
         let long = format!("\u{1b}[2J\n{}", "x".repeat(200));
         let mut table = table(&[&long, "kafka"]);
         table.subjects.splice(0..0, (0..40).map(|number| number.to_string()));
         for width in [20, WIDTH] {
             let lines = table.lines(Duration::from_secs(999), width);
-            assert!(lines.len() < 24 && lines.iter().all(|line| line.chars().count() <= width), "{lines:#?}");
+            assert!(lines.len() < 24 && lines.iter().all(|line| line.width() <= width), "{lines:#?}");
             assert!(
                 !lines.concat().contains(char::is_control) && lines.concat().contains("xx"),
                 "{lines:#?}"

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
-use queuebench_model::{Outcome, Trial, compat};
+use queuebench_model::{Outcome, Trial};
 
 use super::heartbeat::Heartbeat;
 use super::table::Activity;
@@ -21,7 +21,7 @@ const RECENT_RATES: usize = 25;
 
 /// One trial's progress.
 #[derive(Debug)]
-pub struct TrialBar {
+pub(crate) struct TrialBar {
     ui: Ui,
     label: String,
     bar: Option<ProgressBar>,
@@ -52,7 +52,7 @@ struct TrialState {
 
 impl Ui {
     /// Begins trial `number` of `total`; `total` is zero if the number of trials is unknown.
-    pub fn trial(
+    pub(crate) fn trial(
         &self,
         subject: &str,
         round: u32,
@@ -79,7 +79,7 @@ impl Ui {
     }
 
     /// Begins a trial under a label of its own.
-    pub fn work(&self, label: String, planned: Duration) -> TrialBar {
+    pub(crate) fn work(&self, label: String, planned: Duration) -> TrialBar {
         let bar = self.bars.as_ref().map(|bars| {
             let bar = bars.add(ProgressBar::new(u64::try_from(planned.as_millis()).unwrap_or(u64::MAX)));
             bar.set_style(style("{prefix:28} {bar:24} {msg}"));
@@ -93,7 +93,7 @@ impl Ui {
     }
 
     /// A trial whose progress is not shown.
-    pub fn hidden(&self) -> TrialBar {
+    pub(crate) fn hidden(&self) -> TrialBar {
         let state = TrialState {
             phase: String::new(),
             last_logged: Instant::now(),
@@ -146,7 +146,7 @@ impl TrialBar {
     }
 
     /// Shows an event of the trial's process.
-    pub fn event(&self, event: &Event) {
+    pub(crate) fn event(&self, event: &Event) {
         let mut state = self.state.lock();
         match event {
             Event::Phase { name, .. } => {
@@ -215,25 +215,20 @@ impl TrialBar {
         format!("{phase} {}/s{p95}, backlog {backlog}, {left:.0} s left{in_all}", count(snapshot.rate_per_s))
     }
 
-    /// Shows the trial's result.
-    pub fn finish(&self, trial: &compat::Trial) {
-        self.finish_trial(&trial.decode());
-    }
-
-    pub(crate) fn finish_trial(&self, trial: &Trial) {
+    /// Ends the bar with the trial's latencies and its verdict on delivery.
+    pub(crate) fn finish(&self, trial: &Trial) {
         let measured = trial.phases.iter().filter(|p| p.measured);
         let phases: Vec<_> = measured
             .map(|p| {
                 // As in the answer, what consumers get goes first.
-                let (metric, of) = if p.end_to_end_us.count > 0 && p.received_per_s > 0.0 {
-                    ("end-to-end", &p.end_to_end_us)
-                } else {
-                    ("response", &p.response_us)
-                };
+                let is_consumed = p.end_to_end_us.count > 0 && p.received_per_s > 0.0;
+                let (metric, of) =
+                    if is_consumed { ("end-to-end", &p.end_to_end_us) } else { ("response", &p.response_us) };
                 if of.count == 0 {
                     return format!("{} has no latency", p.name);
                 }
-                let bound = match p.watched.filter(|_| metric == "end-to-end") {
+                let watched = if is_consumed { p.watched } else { None };
+                let bound = match watched {
                     Some(_)
                         if trial.service.as_ref().is_some_and(|service| !service.open_ends().is_empty()) =>
                     {
@@ -277,7 +272,7 @@ impl TrialBar {
     }
 
     /// Shows why the trial failed.
-    pub fn fail(&self, reason: &str) {
+    pub(crate) fn fail(&self, reason: &str) {
         self.end(&format!("✗ {reason}"));
     }
 
@@ -287,7 +282,7 @@ impl TrialBar {
     }
 
     /// Shows a remark on the trial. Without a terminal, it joins the trial's line.
-    pub fn remark(&self, text: &str) {
+    pub(crate) fn remark(&self, text: &str) {
         match self.bar {
             Some(_) => self.announce(text),
             None => self.state.lock().remarks.push(text.to_owned()),
@@ -300,7 +295,7 @@ impl TrialBar {
     }
 
     /// Shows a warning of the trial's process.
-    pub fn warn(&self, text: &str) {
+    pub(crate) fn warn(&self, text: &str) {
         if self.hidden {
             self.ui.note(text);
         } else {
@@ -309,7 +304,7 @@ impl TrialBar {
     }
 
     /// Removes the bar and prints a final line.
-    pub fn end(&self, line: &str) {
+    pub(crate) fn end(&self, line: &str) {
         self.end_with(line, Ui::say);
     }
 
