@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use queuebench_model::histograms::Histograms;
 use queuebench_model::{Provisioner, Subject};
 use queuebench_queue::service::Gap;
+use queuebench_reports::conclusion::merge::{MergeError, window_bound};
 use queuebench_reports::run::{Run, Warning, WarningCode};
 
 use crate::evidence;
@@ -19,8 +20,6 @@ use crate::profile::Profile;
 use crate::shard::{self, Origin, ShardOutput};
 
 mod overlap;
-
-use queuebench_reports::conclusion::merge::{MergeError, window_bound};
 
 use overlap::Overlap;
 
@@ -34,6 +33,28 @@ pub struct Merged {
     pub(crate) warnings: Vec<Warning>,
 }
 
+/// The ledgers and the starts of the shards so far, on the timeline of the shard that was read first.
+struct CommonTimeline {
+    /// When that shard began, if it chose that itself.
+    first_start: Option<jiff::Timestamp>,
+    ledger: Ledger,
+    overlap: Overlap,
+}
+
+impl CommonTimeline {
+    /// Moves a shard's times to this timeline, and takes its ledger away.
+    fn add(&mut self, shard: &mut Merged) -> anyhow::Result<()> {
+        let late_s = match (shard.own_start(), self.first_start) {
+            (Some(own), Some(first)) => own.duration_since(first).as_secs_f64(),
+            _ => 0.0,
+        };
+        self.overlap.place(&mut shard.result.trial, late_s);
+        let mut ledger = std::mem::take(&mut shard.result.ledger);
+        ledger.shift(late_s);
+        self.ledger.absorb(ledger).map_err(anyhow::Error::msg)
+    }
+}
+
 impl Merged {
     /// Reads the folders of all shards of a trial and joins them.
     ///
@@ -41,37 +62,41 @@ impl Merged {
     /// Names the folder that cannot be read, the shard that is missing or duplicated, or what differs.
     pub fn from_folders(folders: &[PathBuf]) -> anyhow::Result<Self> {
         let (first, others) = folders.split_first().context("no shard was given")?;
-        let mut whole = Self::read(first)?;
-        let (mut ledger, mut overlap) = (Ledger::default(), Overlap::default());
-        let (started_at, Shard { index, of }) = (whole.own_start(), whole.result.shard);
-        let mut indices = BTreeSet::from([index]);
-        let mut take = |shard: &mut Self| {
-            let late = shard.own_start().zip(started_at).map(|(own, first)| own.duration_since(first));
-            let late_s = late.unwrap_or_default().as_secs_f64();
-            overlap.place(&mut shard.result.trial, late_s);
-            shard.result.ledger.shift(late_s);
-            ledger.absorb(std::mem::take(&mut shard.result.ledger)).map_err(anyhow::Error::msg)
+        let mut whole = Self::read(first).with_context(|| in_folder(first))?;
+        let Shard { index: first_index, of: count } = whole.result.shard;
+        let mut indices = BTreeSet::from([first_index]);
+        let mut timeline = CommonTimeline {
+            first_start: whole.own_start(),
+            ledger: Ledger::default(),
+            overlap: Overlap::default(),
         };
-        take(&mut whole)?;
+        timeline.add(&mut whole)?;
+
         for folder in others {
-            let mut shard = Self::read(folder)?;
-            let other = shard.result.shard.index;
+            let mut shard = Self::read(folder).with_context(|| in_folder(folder))?;
+            let index = shard.result.shard.index;
             if let Some(what) = whole.difference(&shard) {
-                bail!("shard {other} belongs to a different trial than shard {index}: {what} differs");
+                bail!("shard {index} belongs to a different trial than shard {first_index}: {what} differs");
             }
-            ensure!(indices.insert(other), "shard {other} of {of} was given twice");
-            take(&mut shard)
-                .and_then(|()| whole.add(shard))
-                .with_context(|| format!("in {}", folder.display()))?;
+            ensure!(indices.insert(index), "shard {index} of {count} was given twice");
+            timeline.add(&mut shard).with_context(|| in_folder(folder))?;
+            whole.add(shard).with_context(|| in_folder(folder))?;
         }
-        if let Some(missing) = (0..of).find(|index| !indices.contains(index)) {
-            bail!("shard {missing} is missing: {} shards of {of} were given", indices.len());
+        if let Some(missing) = (0..count).find(|index| !indices.contains(index)) {
+            bail!("shard {missing} is missing: {} shards of {count} were given", indices.len());
         }
+        whole.finish(timeline);
+        Ok(whole)
+    }
+
+    /// Lets the joined trial begin with its earliest shard, and judges its delivery by the ledger of all shards.
+    fn finish(&mut self, timeline: CommonTimeline) {
+        let CommonTimeline { mut ledger, overlap, .. } = timeline;
         ledger.shift(-overlap.start_s());
-        for text in overlap.finish(&mut whole.result.trial) {
-            whole.warn(WarningCode::ShardsApart, text);
+        for text in overlap.finish(&mut self.result.trial) {
+            self.warn(WarningCode::ShardsApart, text);
         }
-        let ShardOutput { trial, promise, groups, .. } = &mut whole.result;
+        let ShardOutput { trial, promise, groups, .. } = &mut self.result;
         for figures in trial.phases.iter_mut().filter_map(|phase| phase.consumers.as_mut()) {
             figures.waiting_counts.clear();
         }
@@ -84,33 +109,26 @@ impl Merged {
             // A shard's consumers also receive other shards' messages, so the shards' backlogs cannot be summed.
             trial.series.count_backlog(u64::from(*groups));
         }
-        whole.result.shard = Shard::WHOLE;
-        whole.result.ledger = ledger;
-        Ok(whole)
+        self.result.shard = Shard::WHOLE;
+        self.result.ledger = ledger;
     }
 
     /// Writes the evidence below `folder`. It has keys if this machine has the files that the profile names.
     pub(crate) fn write_evidence(&mut self, shards: usize, folder: &Path) -> anyhow::Result<()> {
         let origin = self.origin.as_ref();
         if shards > 1 {
-            evidence::add_of_shards(&mut self.result, || {
-                let profile: Profile = serde_json::from_value(origin?.profile.clone()).ok()?;
-                profile.check().ok()?;
-                Plan::new(&profile, origin?.seed, Shard::WHOLE).ok()
-            });
+            evidence::add_of_shards(&mut self.result, || plan_of_whole_trial(origin?));
         }
         evidence::write(&mut self.result, folder, "merged", origin.map(|it| it.started_at))
     }
 
+    /// Reads the results of one shard.
     fn read(folder: &Path) -> anyhow::Result<Self> {
-        let read = || {
-            let (result, origin, histograms) = shard::read_with_origin(folder)?;
-            let Shard { index, of } = result.shard;
-            ensure!(index < of, "a trial of {of} shards has no shard {index}");
-            shard::check_ran_once(&result)?;
-            Ok(Self { result, histograms, origin, warnings: Vec::new() })
-        };
-        read().with_context(|| format!("in {}", folder.display()))
+        let (result, origin, histograms) = shard::read_with_origin(folder)?;
+        let Shard { index, of } = result.shard;
+        ensure!(index < of, "a trial of {of} shards has no shard {index}");
+        shard::check_ran_once(&result)?;
+        Ok(Self { result, histograms, origin, warnings: Vec::new() })
     }
 
     /// When the load began, if the shard chose that itself.
@@ -120,7 +138,8 @@ impl Merged {
 
     /// What shows that `other` followed another plan.
     fn difference(&self, other: &Self) -> Option<&'static str> {
-        let (a, b) = (&self.result, &other.result);
+        let a = &self.result;
+        let b = &other.result;
         let origins = self.origin.as_ref().zip(other.origin.as_ref());
         let checks = [
             ("the trial's id", a.trial_id == b.trial_id),
@@ -148,7 +167,9 @@ impl Merged {
         let whole = &mut self.result;
         let evidence = shard.result.trial.evidence.take();
         whole.trial.absorb(shard.result.trial);
-        evidence.into_iter().for_each(|evidence| whole.trial.add_evidence(evidence));
+        if let Some(evidence) = evidence {
+            whole.trial.add_evidence(evidence);
+        }
         whole.trial.take_latencies(&whole.subject, &self.histograms);
         whole.trial.take_ranks(&whole.subject, &self.histograms, whole.groups.into());
         whole.started_ns = whole.started_ns.min(shard.result.started_ns);
@@ -156,11 +177,17 @@ impl Merged {
         if !whole.trial.series.windows.is_empty() {
             self.warn(WarningCode::WindowPercentilesAreUpperBounds, window_bound().text);
         }
-        let (Some(ours), Some(theirs)) = (&mut self.origin, shard.origin) else {
+        self.add_origin(shard.origin);
+        Ok(())
+    }
+
+    /// Takes a further shard's start if that is earlier, and warns if its settings differ or cannot be compared.
+    fn add_origin(&mut self, origin: Option<Origin>) {
+        let (Some(ours), Some(theirs)) = (&mut self.origin, origin) else {
             let text = "Shards of an earlier version record neither their plan nor their start. The rates are right \
                         only if all shards ran at the same time.";
             self.warn(WarningCode::ShardsUnchecked, text.to_owned());
-            return Ok(());
+            return;
         };
         ours.started_at = ours.started_at.min(theirs.started_at);
         // Not refused: the same server may have another address on each machine.
@@ -170,7 +197,6 @@ impl Merged {
                 format!("The shards differ in the setting `{key}`. The report shows that of the first.");
             self.warn(WarningCode::ShardSettingsDiffer, text);
         }
-        Ok(())
     }
 
     fn warn(&mut self, code: WarningCode, text: String) {
@@ -187,8 +213,8 @@ impl Merged {
         let mut trial = result.trial.clone();
         queuebench_reports::conclusion::find_outages(&mut trial);
         subject.trials.push(trial);
-        let quoted = &result.server_settings;
-        let version = quoted.iter().find(|(key, _)| *key == "version" || key.ends_with("_version"));
+        let reported = &result.server_settings;
+        let version = reported.iter().find(|(key, _)| *key == "version" || key.ends_with("_version"));
         subject.version = version.map(|(_, version)| version.clone()).unwrap_or_default();
         let mut run = Run {
             id: format!("{:016x}", result.trial_id),
@@ -213,10 +239,21 @@ impl Merged {
                 env!("CARGO_PKG_VERSION").clone_into(&mut subject.version);
             }
         }
-        for (key, value) in quoted {
+        for (key, value) in reported {
             subject.quote_server(key, value);
         }
         run.subjects.push(subject);
         run
     }
+}
+
+fn in_folder(folder: &Path) -> String {
+    format!("in {}", folder.display())
+}
+
+/// The plan that the shards have followed; `None` if this machine cannot make it again, as when it lacks the profile's files.
+fn plan_of_whole_trial(origin: &Origin) -> Option<Plan> {
+    let profile: Profile = serde_json::from_value(origin.profile.clone()).ok()?;
+    profile.check().ok()?;
+    Plan::new(&profile, origin.seed, Shard::WHOLE).ok()
 }

@@ -6,7 +6,7 @@
 //! specification for them.
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +20,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::clock;
 use crate::envelope::Envelope;
 use crate::event::{Event, Order, Update};
 use crate::ledger::Ledger;
@@ -28,6 +27,7 @@ use crate::plan::{Plan, Shard};
 use crate::profile::{EndOrder, LoadEnd, MessageIds, Profile};
 use crate::subject::{ClientSettings, QueueTrial, SubjectRequest};
 use crate::trial::{ShardClocks, TrialConfig};
+use crate::{clock, whole_file};
 
 mod operated;
 mod origin;
@@ -42,7 +42,7 @@ pub use queuebench_harness::shard_output::ShardOutput;
 pub struct ShardSpec {
     /// The subject's name.
     pub subject: String,
-    /// Its queue's settings, as [`SubjectConfig`](crate::subject::SubjectConfig) reads them.
+    /// Its queue's settings, as [`ClientSettings`] reads them.
     pub config: serde_json::Value,
     /// The load.
     pub profile: Profile,
@@ -115,7 +115,7 @@ pub(crate) struct Coordination {
     pub(crate) user_code: UserCode,
 }
 
-/// Runs a shard in this process: events go to `send`, results to `out`. With `orders`, a shard coordinator
+/// Runs a shard in this process: events go to `send`, results to `out`. With orders in its `coordination`, a coordinator
 /// decides when phases begin and when the trial ends. Without, the shard decides by its own counts.
 ///
 /// # Errors
@@ -124,29 +124,25 @@ pub(crate) fn run(
     spec: ShardSpec,
     shard: Shard,
     out: &Path,
-    Coordination { orders, clocks, has_runner, load_end, user_code }: Coordination,
+    coordination: Coordination,
     stop: &CancellationToken,
     send: &dyn Fn(&Update),
 ) -> anyhow::Result<()> {
+    let Coordination { orders, clocks, has_runner, load_end, user_code } = coordination;
+    let is_coordinated = orders.is_some();
     let plan = Arc::new(Plan::new(&spec.profile, spec.seed, shard)?);
-    let origin = (!has_runner).then(|| Origin::of(&spec, orders.is_some())).transpose()?;
+    let origin = if has_runner { None } else { Some(Origin::of(&spec, is_coordinated)?) };
     let mut profile = spec.profile.with_final_reader();
     // Measuring the default must not delay the first phase.
     profile.fix_pacing_slack();
-    let profile = Arc::new(profile);
-    // A scheduler may start an index twice. With one id, each copy would take the other's messages for its own.
-    let own_id =
-        (!has_runner && orders.is_none()).then(|| Envelope::id_of_process(spec.trial_id, rand::random()));
     // Shards can share topics only under a coordinator. Without one, each has its own topics and uses its own counts.
-    let share = if orders.is_some() { 0 } else { shard.index };
-    let topics = profile.workload.topics;
-    let first_topic = share.saturating_mul(topics);
+    let first_topic = if is_coordinated { 0 } else { shard.index.saturating_mul(profile.workload.topics) };
     let counters = Arc::new(Counters::new(profile.phases.len()));
     let trial = TrialConfig {
         subject: spec.subject.clone(),
         index: spec.index,
         position: spec.position,
-        profile,
+        profile: Arc::new(profile),
         seed: spec.seed,
         shard,
         first_topic,
@@ -161,44 +157,43 @@ pub(crate) fn run(
         send(&Update { event: event.clone(), counts: trial.counters.take() });
     };
     let client = ClientSettings::from_json(&spec.config).context("`config` does not describe a system")?;
-    let operated = match &client {
-        ClientSettings::Function => Some(operated::own_code(&plan, &trial, out, stop, emit)?),
-        ClientSettings::Store { config, access } => {
-            let target = crate::store::Target::new(config.clone(), access.clone());
-            Some(operated::store(&target, &plan, &trial, out, stop, emit)?)
-        }
-        ClientSettings::Cluster(config) => Some(operated::cluster(config, &plan, &trial, stop, emit)?),
-        ClientSettings::Program(_) if !has_runner => {
-            anyhow::bail!("a program runs only in a run with --allow-programs")
-        }
-        _ => None,
-    };
-    if let Some((output, histograms)) = operated {
+    if matches!(client, ClientSettings::Program(_)) && !has_runner {
+        anyhow::bail!("a program runs only in a run with --allow-programs");
+    }
+    if let Some((output, histograms)) = operated::run(&client, &plan, &trial, out, stop, emit)? {
         return write(out, output, &histograms);
     }
 
     let runtime = QueueTrial::runtime()?;
-    let own = TrialConfig { trial_id: own_id.unwrap_or(trial.trial_id), ..trial.clone() };
-    let task = QueueTrial { plan, runtime: &runtime, orders, clocks, stop, spec: own, emit };
+    let mut of_this_process = trial.clone();
+    // A scheduler may start an index twice. With one id, each copy would take the other's messages for its own.
+    if !has_runner && !is_coordinated {
+        of_this_process.trial_id = Envelope::id_of_process(spec.trial_id, rand::random());
+    }
+    let task = QueueTrial { plan, runtime: &runtime, orders, clocks, stop, spec: of_this_process, emit };
     let (measurement, promise, server_settings) = task.over_client(client)??;
     let workload = &trial.profile.workload;
     let promise = Ledger::promise_to(workload.has_keys(), promise);
-    let (output, histograms) = ShardOutput::new(&trial, measurement, recorded_durability(promise.durability));
-    let mut result =
-        ShardOutput { promise: Some(promise), groups: workload.groups, server_settings, ..output };
-    let ran_once = check_ran_once(&result);
+    let (mut output, histograms) =
+        ShardOutput::new(&trial, measurement, recorded_durability(promise.durability));
+    output.promise = Some(promise);
+    output.groups = workload.groups;
+    output.server_settings = server_settings;
+
+    // A shard that ran twice still writes its files, and fails only then.
+    let ran_once = check_ran_once(&output);
     if let Err(cause) = &ran_once {
-        result.trial.add_fact(Fact::RanTwice(cause.to_string()));
+        output.trial.add_fact(Fact::RanTwice(cause.to_string()));
     }
-    let started_at =
-        jiff::Timestamp::now() - Duration::from_nanos(clock::now().saturating_sub(result.started_ns));
-    let origin = serde_json::to_value(origin.map(|origin| Origin { started_at, ..origin }))?;
-    write_files(out, &result.into_json(origin)?, &histograms)?;
+    let since_start = Duration::from_nanos(clock::now().saturating_sub(output.started_ns));
+    let origin = origin.map(|origin| Origin { started_at: jiff::Timestamp::now() - since_start, ..origin });
+    write_files(out, &output.into_json(serde_json::to_value(origin)?)?, &histograms)?;
     runtime.shutdown_timeout(Duration::from_secs(1));
     ran_once
 }
 
-/// Two copies of a shard share its topics, so neither one's ledger says anything about the server.
+/// Fails if the shard received messages of a second copy of itself. Two copies share its topics, so neither one's ledger
+/// says anything about the server.
 pub(crate) fn check_ran_once(result: &ShardOutput) -> anyhow::Result<()> {
     let index = result.shard.index;
     let strays = result.ledger.strays_of_same_plan();
@@ -210,6 +205,7 @@ pub(crate) fn check_ran_once(result: &ShardOutput) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The record's name for a queue's class of durability.
 pub(crate) fn recorded_durability(class: queue::Durability) -> Durability {
     match class {
         queue::Durability::Volatile => Durability::Volatile,
@@ -237,16 +233,9 @@ pub fn write(out: &Path, output: ShardOutput, histograms: &Histograms) -> anyhow
 
 fn write_files(out: &Path, record: &[u8], histograms: &Histograms) -> anyhow::Result<()> {
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
-    replace(&out.join(HISTOGRAMS_FILE), histograms.to_hlog(jiff::Timestamp::now())?.as_bytes())?;
+    whole_file::write(&out.join(HISTOGRAMS_FILE), histograms.to_hlog(jiff::Timestamp::now())?.as_bytes())?;
     // Written last: if this file exists, the others do.
-    replace(&out.join(RECORD_FILE), record)
-}
-
-fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
-    let temporary: PathBuf = path.with_extension("partial");
-    std::fs::write(&temporary, content)
-        .and_then(|()| std::fs::rename(&temporary, path))
-        .with_context(|| format!("cannot write {}", path.display()))
+    whole_file::write(&out.join(RECORD_FILE), record)
 }
 
 /// Reads a shard's result files.

@@ -13,10 +13,31 @@ use crate::cluster::{self, ClusterConfig};
 use crate::event::Event;
 use crate::plan::Plan;
 use crate::store::{self, Target};
+use crate::subject::ClientSettings;
 use crate::trial::TrialConfig;
 
+/// Runs the trial, if `client` is that of a subject that answers requests. `None` for a queue.
+pub(super) fn run(
+    client: &ClientSettings,
+    plan: &Arc<Plan>,
+    spec: &TrialConfig,
+    out: &Path,
+    stop: &CancellationToken,
+    emit: &dyn Fn(&Event),
+) -> anyhow::Result<Option<(ShardOutput, Histograms)>> {
+    let measured = match client {
+        ClientSettings::Function => run_on_own_code(plan, spec, out, stop, emit)?,
+        ClientSettings::Store { config, access } => {
+            run_on_store(&Target::new(config.clone(), access.clone()), plan, spec, out, stop, emit)?
+        }
+        ClientSettings::Cluster(config) => run_on_cluster(config, plan, spec, stop, emit)?,
+        _ => return Ok(None),
+    };
+    Ok(Some(measured))
+}
+
 /// The history goes to `out`. A store that the run did not start keeps none of the load's keys.
-pub(super) fn store(
+fn run_on_store(
     target: &Target,
     plan: &Arc<Plan>,
     spec: &TrialConfig,
@@ -40,7 +61,7 @@ pub(super) fn store(
     Ok((ShardOutput { store: Some(of_history), ..output }, histograms))
 }
 
-pub(super) fn cluster(
+fn run_on_cluster(
     config: &ClusterConfig,
     plan: &Arc<Plan>,
     spec: &TrialConfig,
@@ -52,7 +73,7 @@ pub(super) fn cluster(
 }
 
 /// An operation or a store of a load test. The record needs a class, but the report shows none for them.
-pub(super) fn own_code(
+fn run_on_own_code(
     plan: &Arc<Plan>,
     spec: &TrialConfig,
     out: &Path,
