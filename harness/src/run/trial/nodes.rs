@@ -79,27 +79,27 @@ impl Nodes {
     }
 
     /// A node's id in the cluster.
-    pub(crate) fn id(&self, at: usize) -> &str {
-        self.cluster.name(at).unwrap_or_default()
+    pub(crate) fn id(&self, index: usize) -> &str {
+        self.cluster.name(index).unwrap_or_default()
     }
 
     /// Every node but one.
-    pub(crate) fn others(&self, at: usize) -> Vec<usize> {
-        (0..self.count()).filter(|other| *other != at).collect()
+    pub(crate) fn others(&self, index: usize) -> Vec<usize> {
+        (0..self.count()).filter(|other| *other != index).collect()
     }
 
-    fn endpoints(&self, of: &[usize]) -> Vec<&str> {
-        of.iter().map(|at| self.cluster.members()[*at].direct_address()).collect()
+    fn endpoints(&self, nodes: &[usize]) -> Vec<&str> {
+        nodes.iter().map(|index| self.cluster.members()[*index].direct_address()).collect()
     }
 
     /// Fetches the views of these nodes concurrently.
-    pub(crate) async fn views(&self, of: &[usize]) -> Vec<Option<View>> {
-        join_all(self.endpoints(of).into_iter().map(View::fetch)).await
+    pub(crate) async fn views(&self, nodes: &[usize]) -> Vec<Option<View>> {
+        join_all(self.endpoints(nodes).into_iter().map(View::fetch)).await
     }
 
     /// Whether these views agree that exactly these nodes are members.
     pub(crate) fn agree(&self, views: &[Option<View>], members: &[usize]) -> bool {
-        let ids: BTreeSet<_> = members.iter().map(|at| self.id(*at).to_owned()).collect();
+        let ids: BTreeSet<_> = members.iter().map(|index| self.id(*index).to_owned()).collect();
         view::agree(views, &ids, self.replication_factor)
     }
 
@@ -118,9 +118,15 @@ impl Nodes {
     }
 
     /// The delivered hooks and the missed events, each summed over these nodes.
-    pub(crate) async fn hooks(&self, of: &[usize]) -> (u64, u64) {
-        let counts = join_all(self.endpoints(of).into_iter().map(view::hooks)).await;
-        counts.into_iter().flatten().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
+    pub(crate) async fn hooks(&self, nodes: &[usize]) -> (u64, u64) {
+        let counts = join_all(self.endpoints(nodes).into_iter().map(view::hooks)).await;
+        let mut all_delivered = 0;
+        let mut all_missed = 0;
+        for (delivered, missed) in counts.into_iter().flatten() {
+            all_delivered += delivered;
+            all_missed += missed;
+        }
+        (all_delivered, all_missed)
     }
 
     /// Stops all nodes; returns the error if one did not stop cleanly.

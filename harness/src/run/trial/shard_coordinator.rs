@@ -24,7 +24,7 @@ pub(super) struct ShardCoordinator {
     /// The first phase of each segment that is still to begin.
     to_begin: VecDeque<usize>,
     groups: u64,
-    /// By phase. Without consumers, no wait brings the backlog down.
+    /// Whether the consumers run, by phase. Without them, no wait brings the backlog down.
     consumes: Vec<bool>,
     /// Whether the trial has faults, so that messages may arrive twice.
     has_faults: bool,
@@ -36,6 +36,7 @@ pub(super) struct ShardCoordinator {
     shards: Vec<Shard>,
     /// Since when all shards have been waiting for the next order.
     all_wait_since: Option<Instant>,
+    /// The messages that all shards have received, and when that number last rose.
     received: u64,
     received_at: Instant,
     ended: bool,
@@ -95,34 +96,52 @@ impl ShardCoordinator {
 
     /// The next order, if one is due; `clock_ns` is the machine's monotonic clock.
     pub(super) fn decide(&mut self, now: Instant, clock_ns: u64) -> Option<Order> {
-        let next = self.to_begin.front().copied().unwrap_or(self.phases);
-        if self.ended || self.shards.iter().any(|shard| shard.waits_for != Some(next)) {
+        let next_phase = self.to_begin.front().copied().unwrap_or(self.phases);
+        let all_wait = self.shards.iter().all(|shard| shard.waits_for == Some(next_phase));
+        if self.ended || !all_wait {
             self.all_wait_since = None;
             return None;
         }
-        let waited = now.duration_since(*self.all_wait_since.get_or_insert(now));
-        let outstanding = self.outstanding();
-        if next < self.phases {
-            let catches_up = next > 0 && self.consumes[next - 1] && outstanding > 0;
-            if catches_up && waited < CATCH_UP_MAX || next == 0 && waited < self.settling {
+        let waiting_since = *self.all_wait_since.get_or_insert(now);
+        let waited = now.duration_since(waiting_since);
+
+        if next_phase < self.phases {
+            if !self.may_begin(next_phase, waited) {
                 return None;
             }
             self.to_begin.pop_front();
             self.all_wait_since = None;
-            return Some(Order::Begin { phase: next, at_ns: clock_ns + LEAD_NS });
+            return Some(Order::Begin { phase: next_phase, at_ns: clock_ns + LEAD_NS });
         }
-        let totals = self.totals();
-        let arrival = Arrival {
-            outstanding,
-            counts_uncertain: self.has_faults || totals.unknown > 0,
-            quiet: now.duration_since(self.received_at.max(now - waited)),
-        };
-        let nothing_comes = arrival.is_silent() && totals.emptied;
-        if !self.drain_alone && !arrival.is_complete() && !nothing_comes && waited < self.drain_deadline {
+
+        let is_overdue = waited >= self.drain_deadline;
+        let quiet = now.duration_since(self.received_at.max(waiting_since));
+        if !(self.drain_alone || is_overdue || self.has_drained(quiet)) {
             return None;
         }
         self.ended = true;
-        Some(Order::End { deadline_passed: waited >= self.drain_deadline && outstanding > 0 })
+        Some(Order::End { deadline_passed: is_overdue && self.outstanding() > 0 })
+    }
+
+    /// Whether a segment may begin with this phase, for which all shards have `waited`. Before a later one, the consumers
+    /// get some time to catch up.
+    fn may_begin(&self, phase: usize, waited: Duration) -> bool {
+        if phase == 0 {
+            return waited >= self.settling;
+        }
+        let is_catching_up = self.consumes[phase - 1] && self.outstanding() > 0;
+        !is_catching_up || waited >= CATCH_UP_MAX
+    }
+
+    /// Whether no further message is to be expected, after a `quiet` time without one.
+    fn has_drained(&self, quiet: Duration) -> bool {
+        let totals = self.totals();
+        let arrival = Arrival {
+            outstanding: self.outstanding(),
+            counts_uncertain: self.has_faults || totals.unknown > 0,
+            quiet,
+        };
+        arrival.is_complete() || (arrival.is_silent() && totals.emptied)
     }
 
     /// Whether the shards were told that nothing more is expected.
@@ -205,9 +224,13 @@ drain_first = true
         let profile = Profile::parse(&PROFILE.replace("drain_first = true", ""), "test").unwrap();
         let now = Instant::now();
         let mut coordinator = ShardCoordinator::new(&profile, 2, now);
-        (0..2).for_each(|shard| coordinator.observe(shard, &waiting(0, 0, 0), now));
+        for shard in 0..2 {
+            coordinator.observe(shard, &waiting(0, 0, 0), now);
+        }
         coordinator.decide(now, 0).unwrap();
-        (0..2).for_each(|shard| coordinator.observe(shard, &waiting(2, 0, 0), now));
+        for shard in 0..2 {
+            coordinator.observe(shard, &waiting(2, 0, 0), now);
+        }
         coordinator.decide(now, 0);
         coordinator.decide(now + Duration::from_secs(1), 0);
         assert!(coordinator.has_ended());
@@ -221,7 +244,9 @@ drain_first = true
             let config = crate::subject::configure(&request, &profile, Default::default(), "qb").unwrap();
             let (coordinator, now) = coordinator();
             let mut coordinator = coordinator.after_rebalance(&profile, &config);
-            (0..2).for_each(|shard| coordinator.observe(shard, &waiting(0, 0, 0), now));
+            for shard in 0..2 {
+                coordinator.observe(shard, &waiting(0, 0, 0), now);
+            }
             let begins = [now, now + REBALANCE].map(|at| coordinator.decide(at, 0).is_some());
             assert_eq!(begins, [!waits, waits]);
         }
@@ -253,10 +278,14 @@ drain_first = true
         let drained = |receipts_until: u64, emptied: bool| {
             let (mut coordinator, now) = coordinator();
             for phase in 0..2 {
-                (0..2).for_each(|shard| coordinator.observe(shard, &waiting(phase, 0, 0), now));
+                for shard in 0..2 {
+                    coordinator.observe(shard, &waiting(phase, 0, 0), now);
+                }
                 coordinator.decide(now, 0).unwrap();
             }
-            (0..2).for_each(|shard| coordinator.observe(shard, &waiting(2, 1_000, 0), now));
+            for shard in 0..2 {
+                coordinator.observe(shard, &waiting(2, 1_000, 0), now);
+            }
             assert_eq!(coordinator.decide(now, 0), None);
             for second in 1..=30 {
                 let at = Duration::from_secs(second);

@@ -69,7 +69,7 @@ pub(crate) struct TrialContext<'a> {
 
 /// Why a trial's processes produced no result.
 #[derive(Debug, thiserror::Error)]
-pub enum ShardFailure {
+pub(crate) enum ShardFailure {
     /// A process failed, with this message.
     #[error("{0}")]
     Failed(String),
@@ -81,14 +81,14 @@ pub enum ShardFailure {
 /// How long the shards may take to end after a stop signal.
 pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(45);
 
-/// Runs the trial in `of` shards, whose folders are below `out`.
+/// Runs the trial in so many shards, whose folders are below `out`, and joins their results.
 pub(crate) async fn run_shards(
     spec: &ShardSpec,
-    of: u16,
+    shard_count: u16,
     out: &Path,
     trial_context: &TrialContext<'_>,
 ) -> anyhow::Result<Finished> {
-    let mut crew = Crew::start(spec, of, out, trial_context)?;
+    let mut crew = Crew::start(spec, shard_count, out, trial_context)?;
     crew.supervise().await?;
     let Crew { shards, sampler, mut warnings, started_ns, .. } = crew;
     let mut folders = Vec::new();

@@ -23,6 +23,7 @@ pub(super) struct ShardThread {
 }
 
 impl ShardThread {
+    /// Starts the trial's thread, and a task that passes its updates on to `events`.
     pub(super) fn start(
         spec: &ShardSpec,
         user_code: &UserCode,
@@ -31,31 +32,30 @@ impl ShardThread {
     ) -> anyhow::Result<Self> {
         std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let (end, ended) = oneshot::channel();
-        let load_end = LoadEnd::default();
         let this =
-            Self { out: out.to_owned(), ended, stop: CancellationToken::new(), load_end: load_end.clone() };
+            Self { out: out.to_owned(), ended, stop: CancellationToken::new(), load_end: LoadEnd::default() };
         // A trial must not wait for its runner. It has a few events a second, and a time limit.
-        let (sender, mut emitted) = mpsc::unbounded_channel();
-        let (spec, out, stop) = (spec.clone(), this.out.clone(), this.stop.clone());
+        let (update_sender, mut updates) = mpsc::unbounded_channel();
+        let coordination = Coordination {
+            has_runner: true,
+            user_code: user_code.clone(),
+            load_end: this.load_end.clone(),
+            ..Coordination::default()
+        };
         let user_code = user_code.clone();
+        let spec = spec.clone();
+        let out = this.out.clone();
+        let stop = this.stop.clone();
         spawn_main_thread("trial", move || {
-            let UserCode { handler, messages, .. } = user_code.clone();
-            let coordination =
-                Coordination { has_runner: true, user_code, load_end, ..Coordination::default() };
-            let emit = |update: &Update| drop(sender.send(update.clone()));
-            let run = || shard::run(spec, Shard::WHOLE, &out, coordination, &stop, &emit);
-            let result = catch_panic(run);
-            let handled = handler.map_or(Ok(()), |it| it.check().map_err(anyhow::Error::msg));
-            let made = match messages.as_ref().and_then(|messages| messages.failure()) {
-                Some(failure) => Err(anyhow!("{failure}")),
-                None => Ok(()),
-            };
-            let _ = end.send(made.and(handled).and(result));
+            let send = |update: &Update| drop(update_sender.send(update.clone()));
+            let result = catch_panic(|| shard::run(spec, Shard::WHOLE, &out, coordination, &stop, &send));
+            // A failure of the user's code explains any failure of the trial.
+            let _ = end.send(check_user_code(&user_code).and(result));
         })?;
         // It ends with the thread, which holds the sender.
         tokio::spawn(async move {
-            while let Some(event) = emitted.recv().await {
-                let _ = events.send((0, Some(event))).await;
+            while let Some(update) = updates.recv().await {
+                let _ = events.send((0, Some(update))).await;
             }
             let _ = events.send((0, None)).await;
         });
@@ -82,4 +82,17 @@ impl Drop for ShardThread {
     fn drop(&mut self) {
         self.terminate();
     }
+}
+
+/// Fails if the test's `messages` or its handler has failed.
+fn check_user_code(user_code: &UserCode) -> anyhow::Result<()> {
+    if let Some(messages) = &user_code.messages
+        && let Some(failure) = messages.failure()
+    {
+        anyhow::bail!("{failure}");
+    }
+    if let Some(handler) = &user_code.handler {
+        handler.check().map_err(anyhow::Error::msg)?;
+    }
+    Ok(())
 }

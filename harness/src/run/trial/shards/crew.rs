@@ -17,6 +17,7 @@ use crate::plan::Shard;
 use crate::profile::EndOrder;
 use crate::run::experiment::{Isolation, time_limit};
 use crate::run::trial::process::{Clock, ShardEvent, ShardProcess};
+use crate::run::trial::remote::RemoteTrial;
 use crate::run::trial::sampler::Sampler;
 use crate::run::trial::shard_coordinator::ShardCoordinator;
 use crate::run::trial::shard_handle::ShardHandle;
@@ -32,8 +33,7 @@ const EVENTS_MAX: usize = 256;
 /// Dropping it ends the shards.
 pub(super) struct Crew<'a> {
     spec: &'a ShardSpec,
-    /// How many shards the trial has.
-    of: u16,
+    shard_count: u16,
     out: &'a Path,
     context: &'a TrialContext<'a>,
     pub(super) shards: Vec<ShardHandle<'a>>,
@@ -57,18 +57,20 @@ impl<'a> Crew<'a> {
     /// Starts the first shard. It creates what the trial needs on the servers, and the others find that there.
     pub(super) fn start(
         spec: &'a ShardSpec,
-        of: u16,
+        shard_count: u16,
         out: &'a Path,
         context: &'a TrialContext<'a>,
     ) -> anyhow::Result<Self> {
         let (event_sender, events) = mpsc::channel(EVENTS_MAX);
-        let coordinator = (of > 1).then(|| {
-            ShardCoordinator::new(&spec.profile, of, Instant::now())
-                .after_rebalance(&spec.profile, &spec.config)
-        });
+        let coordinator = if shard_count > 1 {
+            let coordinator = ShardCoordinator::new(&spec.profile, shard_count, Instant::now());
+            Some(coordinator.after_rebalance(&spec.profile, &spec.config))
+        } else {
+            None
+        };
         let mut crew = Self {
             spec,
-            of,
+            shard_count,
             out,
             context,
             shards: Vec::new(),
@@ -88,9 +90,10 @@ impl<'a> Crew<'a> {
         Ok(crew)
     }
 
+    /// Starts a shard on its load machine, on a thread or as a process, and keeps it off the servers' cores.
     fn start_shard(&mut self, index: u16) -> anyhow::Result<()> {
         let Self { spec, out, context, .. } = *self;
-        let shard = Shard { index, of: self.of };
+        let shard = Shard { index, of: self.shard_count };
         let events = self.event_sender.clone();
         let started = Cores::start_on(context.cores.as_ref(), || match context.remote {
             Some(remote) => Ok(ShardHandle::Remote(remote.start(shard, out, events))),
@@ -105,23 +108,20 @@ impl<'a> Crew<'a> {
         Ok(())
     }
 
-    /// Returns when all shards have ended, and the faults are undone.
+    /// Takes the shards' events, gives them the coordinator's orders, samples the servers and injects the faults, all in
+    /// one task. Returns when all shards have ended, and the faults are undone.
     pub(super) async fn supervise(&mut self) -> anyhow::Result<()> {
         let TrialContext { bar, timeline, extension, stop, remote, .. } = *self.context;
         // Events must flow while the clocks are measured, so an order waits here meanwhile.
         let mut due_orders = FuturesUnordered::new();
-        let synchronise = async |order| match remote {
-            Some(remote) => remote.synchronise(order).await,
-            None => Ok(order),
-        };
         let plan_clock = PlanClock::new(&self.spec.profile);
-        let mut play = std::pin::pin!(timeline.play(&plan_clock, bar));
-        let mut has_played = timeline.is_empty();
-        let of_program = match ClientSettings::from_json(&self.spec.config) {
+        let mut faults = std::pin::pin!(timeline.play(&plan_clock, bar));
+        let mut are_faults_over = timeline.is_empty();
+        let wait_for_workers = match ClientSettings::from_json(&self.spec.config) {
             Ok(ClientSettings::Program(program)) => program.longest_wait(),
             _ => Duration::ZERO,
         };
-        let mut time_limit = time_limit(&self.spec.profile) + of_program;
+        let mut time_limit = time_limit(&self.spec.profile) + wait_for_workers;
         let mut deadline = std::pin::pin!(tokio::time::sleep(time_limit));
         let mut sample_tick = tokio::time::interval(Sampler::INTERVAL);
         let mut order_tick = tokio::time::interval(ORDER_INTERVAL);
@@ -138,16 +138,18 @@ impl<'a> Crew<'a> {
             }
             tokio::select! {
                 Some((index, update)) = self.events.recv() => match update {
-                    Some(update) => self.take_update(index, update, &plan_clock)?,
-                    None => self.take_end(index).await,
+                    Some(update) => self.on_update(index, update, &plan_clock)?,
+                    None => self.on_shard_ended(index).await,
                 },
                 _ = order_tick.tick(), if self.coordinator.is_some() && !self.is_stopping => {
-                    let coordinator = self.coordinator.as_mut();
-                    let order = coordinator.and_then(|coordinator| coordinator.decide(Instant::now(), clock::now()));
-                    due_orders.extend(order.map(&synchronise));
+                    if let Some(coordinator) = &mut self.coordinator
+                        && let Some(order) = coordinator.decide(Instant::now(), clock::now())
+                    {
+                        due_orders.push(synchronise(remote, order));
+                    }
                 }
                 Some(order) = due_orders.next() => match order {
-                    Ok(order) => self.give(order, &plan_clock).await,
+                    Ok(order) => self.give_order(order, &plan_clock).await,
                     Err(error) => self.fail(error),
                 },
                 due = sample_tick.tick() => {
@@ -157,18 +159,19 @@ impl<'a> Crew<'a> {
                         sample_tick.reset();
                     }
                 }
-                result = &mut play, if !has_played => {
-                    has_played = true;
+                result = &mut faults, if !are_faults_over => {
+                    are_faults_over = true;
                     result?;
                     if let Some(extension) = extension && !self.is_stopping {
                         let order = EndOrder { last_phase: extension.last_phase, upgrades: timeline.upgrades() };
                         for shard in &mut self.shards {
                             shard.end_load(&order).await;
                         }
-                        time_limit = extension.time_limit + of_program;
+                        time_limit = extension.time_limit + wait_for_workers;
                         deadline.set(tokio::time::sleep(time_limit));
                     }
                 }
+                // The next turn of the loop stops the shards.
                 () = stop.cancelled(), if !self.is_stopping => {}
                 () = &mut deadline => {
                     self.shards.clear();
@@ -181,7 +184,7 @@ impl<'a> Crew<'a> {
         while due_orders.next().await.is_some() {}
         timeline.close();
         // Undo the faults before the next trial. After a stop there is none, and the servers are about to be stopped.
-        let undone = if has_played || stop.is_cancelled() { Ok(()) } else { play.await };
+        let undone = if are_faults_over || stop.is_cancelled() { Ok(()) } else { faults.await };
         // Report a shard's failure first: it explains why a fault never became due.
         match self.failure.take() {
             Some(failure) => Err(self.sampler.explain(failure)),
@@ -189,14 +192,18 @@ impl<'a> Crew<'a> {
         }
     }
 
+    /// Keeps the error, if it is the first.
     fn fail(&mut self, error: anyhow::Error) {
         self.failure.get_or_insert(error);
     }
 
+    /// Tells all shards to end early.
     fn stop(&mut self) {
         self.is_stopping = true;
-        self.shards.iter().for_each(ShardHandle::terminate);
-        if self.of > 1 {
+        for shard in &self.shards {
+            shard.terminate();
+        }
+        if self.shard_count > 1 {
             self.last_order.get_or_insert(Order::End { deadline_passed: true });
         }
     }
@@ -210,33 +217,40 @@ impl<'a> Crew<'a> {
         self.sampler.sample();
     }
 
-    async fn take_end(&mut self, index: usize) {
+    /// Fails the trial if the shard has failed, or has ended before the coordinator told it to.
+    async fn on_shard_ended(&mut self, index: usize) {
         self.running -= 1;
-        let is_awaited = self.coordinator.as_ref().is_some_and(|coordinator| !coordinator.has_ended());
+        let is_early = self.coordinator.as_ref().is_some_and(|coordinator| !coordinator.has_ended());
         if let Err(error) = self.shards[index].wait().await {
             self.fail(error);
-        } else if is_awaited && !self.is_stopping {
+        } else if is_early && !self.is_stopping {
             let text = format!("shard {index} on {} was stopped early", self.shards[index].machine());
             self.fail(ShardFailure::Failed(text).into());
         }
     }
 
-    fn take_update(&mut self, index: usize, update: Update, plan_clock: &PlanClock) -> anyhow::Result<()> {
+    /// Passes a shard's update to the metrics, the progress bar and the coordinator.
+    fn on_update(&mut self, index: usize, update: Update, plan_clock: &PlanClock) -> anyhow::Result<()> {
         if let Some(metrics) = self.context.metrics {
             metrics.observe(index, &update);
         }
 
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.observe(index, &update.event, Instant::now());
+            // Once the first shard waits, it has created the queues, and the others can start.
             if self.shards.len() == 1 && !self.is_stopping && matches!(update.event, Event::Waiting { .. }) {
-                (1..self.of).try_for_each(|index| self.start_shard(index))?;
+                for other in 1..self.shard_count {
+                    self.start_shard(other)?;
+                }
             }
         }
-        self.take_event(index, update.event, plan_clock);
+        self.on_event(index, update.event, plan_clock);
         Ok(())
     }
 
-    fn take_event(&mut self, index: usize, event: Event, plan_clock: &PlanClock) {
+    /// Keeps the faults' clock, the sampler and the progress bar in step with the load. Where all shards report the same,
+    /// the first one speaks for them.
+    fn on_event(&mut self, index: usize, event: Event, plan_clock: &PlanClock) {
         let bar = self.context.bar;
         match event {
             Event::Warning { text } => {
@@ -276,19 +290,28 @@ impl<'a> Crew<'a> {
         }
     }
 
-    async fn give(&mut self, order: Order, plan_clock: &PlanClock) {
-        let mut shards = &mut self.shards[..];
+    /// Sends an order to the shards. The first gets the order to end only after the others, if they use its queues.
+    async fn give_order(&mut self, order: Order, plan_clock: &PlanClock) {
+        let mut receivers = &mut self.shards[..];
         match order {
             Order::End { .. } if !self.spec.profile.shards_follow_own_messages() => {
-                shards = &mut shards[1..];
+                receivers = &mut receivers[1..];
                 self.last_order = Some(order);
             }
             // The start of the load is noted when the first shard confirms it.
             Order::Begin { phase, at_ns } if phase > 0 => plan_clock.begin(phase, at_ns),
             Order::Begin { .. } | Order::End { .. } => {}
         }
-        for shard in shards {
+        for shard in receivers {
             shard.order(order).await;
         }
+    }
+}
+
+/// Returns the order once the clocks of any load machines have been compared for it.
+async fn synchronise(remote: Option<&RemoteTrial>, order: Order) -> anyhow::Result<Order> {
+    match remote {
+        Some(remote) => remote.synchronise(order).await,
+        None => Ok(order),
     }
 }
