@@ -7,8 +7,15 @@ use queuebench_harness::profile::{TraceFormat, TraceSource};
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let path = saved_as("trace", input);
     for format in [TraceFormat::Jsonl, TraceFormat::Csv] {
-        let (timestamp, time_format) = ("timestamp".to_owned(), "auto".to_owned());
-        let key = input.len().is_multiple_of(2).then(|| "key".to_owned());
-        drop(TraceSource { path: path.clone(), format, timestamp, time_format, key, payload: None }.load());
+        let source = TraceSource {
+            path: path.clone(),
+            format,
+            separator: None,
+            timestamp: "timestamp".to_owned(),
+            time_format: "auto".to_owned(),
+            key: if input.len().is_multiple_of(2) { Some("key".to_owned()) } else { None },
+            payload: None,
+        };
+        drop(source.load());
     }
 });
