@@ -14,12 +14,28 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Why a text is not a valid quantity; the message shows valid examples.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not a {what}: {reason} (for instance {example})")]
+#[error("`{text}` is not a {}: {reason} (for instance {})", .kind.name, .kind.examples)]
 pub struct UnitError {
     text: String,
-    what: &'static str,
+    kind: Kind,
     reason: &'static str,
-    example: &'static str,
+}
+
+/// What an error calls a kind of quantity, and valid examples of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Kind {
+    name: &'static str,
+    examples: &'static str,
+}
+
+const DURATION: Kind = Kind { name: "duration", examples: "\"500ms\", \"5s\", \"1m30s\"" };
+const SIZE: Kind = Kind { name: "size", examples: "\"256B\", \"4KiB\", \"1MiB\"" };
+const RATE: Kind = Kind { name: "rate", examples: "\"500/s\", \"10k/s\", \"2M/s\"" };
+
+impl Kind {
+    fn refuse(self, text: &str, reason: &'static str) -> UnitError {
+        UnitError { text: text.to_owned(), kind: self, reason }
+    }
 }
 
 /// A length of time, exact to the nanosecond.
@@ -71,12 +87,7 @@ impl FromStr for Span {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        duration::parse(text).map(Self).map_err(|error| UnitError {
-            text: text.to_owned(),
-            what: "duration",
-            reason: error.reason(),
-            example: "\"500ms\", \"5s\", \"1m30s\"",
-        })
+        duration::parse(text).map(Self).map_err(|error| DURATION.refuse(text, error.reason()))
     }
 }
 
@@ -99,22 +110,16 @@ impl FromStr for Size {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        let error = |reason| UnitError {
-            text: text.to_owned(),
-            what: "size",
-            reason,
-            example: "\"256B\", \"4KiB\", \"1MiB\"",
-        };
-        let (number, unit) = split(text).map_err(error)?;
-        let scale =
-            spelling::bytes(unit).ok_or_else(|| error("its unit is none of B, kB, MB, GB, KiB, MiB, GiB"))?;
+        let (number, unit) = split(text).map_err(|reason| SIZE.refuse(text, reason))?;
+        let scale = spelling::bytes(unit)
+            .ok_or_else(|| SIZE.refuse(text, "its unit is none of B, kB, MB, GB, KiB, MiB, GiB"))?;
         // Allow for the floating-point error of the product: `2.01kB` is exactly 2010.
         let bytes = (number * scale).round();
         if (number * scale - bytes).abs() > bytes * f64::EPSILON {
-            return Err(error("it is not a whole number of bytes"));
+            return Err(SIZE.refuse(text, "it is not a whole number of bytes"));
         }
         if bytes > 1e15 {
-            return Err(error("it is larger than any disk"));
+            return Err(SIZE.refuse(text, "it is larger than any disk"));
         }
         #[expect(
             clippy::cast_possible_truncation,
@@ -140,23 +145,18 @@ impl FromStr for Rate {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        let error = |reason| UnitError {
-            text: text.to_owned(),
-            what: "rate",
-            reason,
-            example: "\"500/s\", \"10k/s\", \"2M/s\"",
-        };
-        let (number, unit) = split(text).map_err(error)?;
-        let (scale, seconds) = spelling::rate(unit)
-            .ok_or_else(|| error("its unit is not k, M or nothing, followed by /s, /m, /h or /d"))?;
+        let (number, unit) = split(text).map_err(|reason| RATE.refuse(text, reason))?;
+        let (scale, seconds) = spelling::rate(unit).ok_or_else(|| {
+            RATE.refuse(text, "its unit is not k, M or nothing, followed by /s, /m, /h or /d")
+        })?;
         // Round away the floating-point error of the product: `128.55k` is exactly 128550.
         let count = if scale == 1.0 { number } else { (number * scale * 1e6).round() / 1e6 };
         let rate = count / seconds;
         if rate <= 0.0 {
-            return Err(error("it must be more than zero"));
+            return Err(RATE.refuse(text, "it must be more than zero"));
         }
         if rate > 1e9 {
-            return Err(error("it is more than a message per nanosecond"));
+            return Err(RATE.refuse(text, "it is more than a message per nanosecond"));
         }
         Ok(Self(rate))
     }
@@ -164,16 +164,20 @@ impl FromStr for Rate {
 
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let whole = |x: f64| (x - x.round()).abs() < 1e-9;
         match self.0 {
-            r if r >= 1e6 && whole(r / 1e4) => write!(f, "{}M/s", r / 1e6),
-            r if r >= 1e3 && whole(r / 10.0) => write!(f, "{}k/s", r / 1e3),
-            r if r > 0.5 && whole(r) => write!(f, "{r}/s"),
-            r if r * 60.0 > 0.5 && whole(r * 60.0) => write!(f, "{}/m", (r * 60.0).round()),
-            r if r * 3_600.0 > 0.5 && whole(r * 3_600.0) => write!(f, "{}/h", (r * 3_600.0).round()),
+            r if r >= 1e6 && is_whole(r / 1e4) => write!(f, "{}M/s", r / 1e6),
+            r if r >= 1e3 && is_whole(r / 10.0) => write!(f, "{}k/s", r / 1e3),
+            r if r > 0.5 && is_whole(r) => write!(f, "{r}/s"),
+            r if r * 60.0 > 0.5 && is_whole(r * 60.0) => write!(f, "{}/m", (r * 60.0).round()),
+            r if r * 3_600.0 > 0.5 && is_whole(r * 3_600.0) => write!(f, "{}/h", (r * 3_600.0).round()),
             r => write!(f, "{r}/s"),
         }
     }
+}
+
+/// Allows for the error of floating-point arithmetic.
+fn is_whole(number: f64) -> bool {
+    (number - number.round()).abs() < 1e-9
 }
 
 /// The methods of a serde visitor that pass a bare number on to its `visit_str`.

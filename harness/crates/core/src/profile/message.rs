@@ -27,7 +27,7 @@ mod template;
 mod uuids;
 
 pub use credentials::is_credential;
-use files::Drafts;
+use files::{Drafts, FileError};
 pub(crate) use json::json_in;
 pub use outline::MessageOutline;
 use template::Template;
@@ -37,7 +37,6 @@ pub(crate) use uuids::{id_of_uuid, uuid_of};
 /// Where the messages come from, and what each gets beside its body.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
-#[doc(hidden)]
 pub struct MessageSource {
     /// A template, a file of JSON lines, a dump of `kcat -J`, or a folder of files.
     pub path: PathBuf,
@@ -114,7 +113,9 @@ impl Draft {
 
     /// A placeholder of `common` for a field that its body lacks.
     fn unfilled_field(&self, common: &Self) -> Option<String> {
-        common.key_and_headers().find(|one| one.has_field())?;
+        if !common.key_and_headers().any(Template::has_field) {
+            return None;
+        }
         let mut values = Values::new(first_id(0));
         let body = self.body.fill(&mut values);
         values.read_body(&body);
@@ -131,18 +132,20 @@ impl Draft {
 
     /// A copy that does not keep the buffer of a whole file alive.
     fn detached(&self) -> Self {
-        let header = |(name, value): &(Bytes, Template)| (Bytes::copy_from_slice(name), value.detached());
         Self {
             body: self.body.detached(),
             key: self.key.as_ref().map(Template::detached),
-            headers: self.headers.iter().map(header).collect(),
+            headers: self
+                .headers
+                .iter()
+                .map(|(name, value)| (Bytes::copy_from_slice(name), value.detached()))
+                .collect(),
         }
     }
 }
 
 /// The messages of a load, which repeat in their order. It holds their whole file, so only a trial should keep one.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct MessageSet {
     drafts: Drafts,
     outline: Arc<MessageOutline>,
@@ -184,12 +187,14 @@ impl MessageSource {
     /// # Errors
     /// Names the file that cannot be read, and the line where that is known.
     pub fn read(&self) -> Result<MessageSet, ProfileError> {
-        let unreadable = |reason: String| ProfileError::unreadable(&self.path.display().to_string(), &reason);
-        let drafts =
-            Drafts::read(&self.path, self.fill_binary).map_err(|error| unreadable(error.to_string()))?;
-        let common = self.common().map_err(|error| unreadable(error.to_string()))?;
-        let outline =
-            MessageOutline::of(&drafts, common, &self.path).map_err(|error| unreadable(error.to_string()))?;
+        self.read_set()
+            .map_err(|error| ProfileError::unreadable(&self.path.display().to_string(), &error.to_string()))
+    }
+
+    fn read_set(&self) -> Result<MessageSet, FileError> {
+        let drafts = Drafts::read(&self.path, self.fill_binary)?;
+        let common = self.common().map_err(FileError::KeyOrHeader)?;
+        let outline = MessageOutline::from_drafts(&drafts, common, &self.path)?;
         Ok(MessageSet { drafts, outline: Arc::new(outline) })
     }
 }
@@ -227,7 +232,6 @@ pub(crate) fn first_id(trial_id: u64) -> u64 {
 
 impl Profile {
     /// The key `workload.message`. Only a profile for services has it.
-    #[doc(hidden)]
     pub fn message(&self) -> Option<&MessageSource> {
         self.workload.message.as_ref()
     }
@@ -243,17 +247,15 @@ impl Profile {
     ///
     /// # Errors
     /// As [`MessageSource::read`].
-    #[doc(hidden)]
     pub fn message_outline(&self) -> Result<Option<Arc<MessageOutline>>, ProfileError> {
         let Some(source) = &self.workload.message else { return Ok(None) };
         match self.source.messages.get() {
-            Some((of, outline)) if of == source => Ok(Some(Arc::clone(outline))),
+            Some((read_from, outline)) if read_from == source => Ok(Some(Arc::clone(outline))),
             _ => Ok(Some(self.read_messages(source)?.outline)),
         }
     }
 
     /// Shares the outline of a profile that it was made from, if both have the same messages.
-    #[doc(hidden)]
     pub fn share_outline_of(&mut self, earlier: &Self) {
         if self.workload.message == earlier.workload.message {
             self.source.messages = Arc::clone(&earlier.source.messages);
@@ -262,7 +264,6 @@ impl Profile {
 
     /// Why the destination would drop messages of this load, if it takes the header `id_header` for their id. Each trial
     /// begins with the first message again, and `has_more_trials` says that a curve, a search or a hold follows.
-    #[doc(hidden)]
     pub fn repeated_id(&self, id_header: &str, has_more_trials: bool) -> Option<String> {
         let (name, distinct) = self.message_outline().ok()??.repeating_header(id_header)?;
         let is_one_trial = self.trials == 1 && !has_more_trials && self.warm_up_limit().is_zero();
@@ -277,13 +278,11 @@ impl Profile {
     }
 
     /// Puts `mask` in place of the credentials among the headers of `workload.message`.
-    #[doc(hidden)]
     pub fn mask_credentials(&mut self, mask: &str) {
         self.workload.message = self.workload.message.as_ref().map(|message| message.masked(mask));
     }
 
     /// Makes it a profile for services.
-    #[doc(hidden)]
     pub fn set_message(&mut self, message: MessageSource) {
         self.workload.message = Some(message);
         self.workload.payload = None;

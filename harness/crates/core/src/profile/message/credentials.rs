@@ -27,7 +27,6 @@ const PARTS: [&str; 18] = [
 const WORDS: [&str; 6] = ["auth", "oauth", "pass", "pwd", "session", "sig"];
 
 /// Whether a header of this name holds a credential, as `Authorization` and `x-api-key` do.
-#[doc(hidden)]
 pub fn is_credential(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let words: Vec<&str> = name.split(|c: char| !c.is_ascii_alphanumeric()).collect();

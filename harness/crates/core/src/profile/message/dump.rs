@@ -53,13 +53,15 @@ impl Dump {
         let mut end = 0;
         let mut cursor = Cursor::default();
         while let Some(line) = cursor.next_line(&content) {
-            let bad = |reason: String| BadLine { number: line.number, reason };
             let Dumped { key, payload, headers } =
-                serde_json::from_slice(&content[line.place]).map_err(|error| {
-                    bad(format!("{}; want a dump of `kcat -C -J`, without `-s`", json_error(&error)))
+                serde_json::from_slice(&content[line.place]).map_err(|error| BadLine {
+                    number: line.number,
+                    reason: format!("{}; want a dump of `kcat -C -J`, without `-s`", json_error(&error)),
                 })?;
-            let body =
-                payload.ok_or_else(|| bad("a tombstone cannot be sent; take the line out".to_owned()))?;
+            let Some(body) = payload else {
+                let reason = "a tombstone cannot be sent; take the line out".to_owned();
+                return Err(BadLine { number: line.number, reason });
+            };
             let headers = headers.chunks_exact(2).flatten().map(|field| field.as_deref().unwrap_or_default());
             firsts.push(narrow(bounds.len() - 1));
             for field in [&body[..]].into_iter().chain(key.as_deref()).chain(headers) {
@@ -80,15 +82,17 @@ impl Dump {
     pub(super) fn get(&self, index: usize) -> Draft {
         let first = self.firsts[index] as usize;
         let end = self.firsts.get(index + 1).map_or(self.bounds.len() - 1, |next| *next as usize);
-        let field =
-            |number: usize| self.fields.slice(self.bounds[number] as usize..self.bounds[number + 1] as usize);
         // Headers come in pairs, so only a key makes the number of fields even.
         let has_key = (end - first).is_multiple_of(2);
         let names = (first + 1 + usize::from(has_key)..end).step_by(2);
         Draft {
-            body: Template::fixed(field(first)),
-            key: has_key.then(|| Template::fixed(field(first + 1))),
-            headers: names.map(|name| (field(name), Template::fixed(field(name + 1)))).collect(),
+            body: Template::fixed(self.field(first)),
+            key: if has_key { Some(Template::fixed(self.field(first + 1))) } else { None },
+            headers: names.map(|name| (self.field(name), Template::fixed(self.field(name + 1)))).collect(),
         }
+    }
+
+    fn field(&self, number: usize) -> Bytes {
+        self.fields.slice(self.bounds[number] as usize..self.bounds[number + 1] as usize)
     }
 }

@@ -36,6 +36,8 @@ pub(super) enum FileError {
     #[error("{0}. The files of a folder go out as they are")]
     Template(#[from] UnknownPlaceholder),
     #[error(transparent)]
+    KeyOrHeader(UnknownPlaceholder),
+    #[error(transparent)]
     Line(#[from] BadLine),
     #[error(transparent)]
     Length(#[from] OtherLength),
@@ -60,9 +62,9 @@ impl Drafts {
     pub(super) fn read(path: &Path, fills_binary: bool) -> Result<Self, FileError> {
         let path = &crate::profile::RunnerFiles::locate(path);
         let drafts = if fs::metadata(path)?.is_dir() {
-            Self::Folder(of_folder(path, fills_binary)?)
+            Self::Folder(read_folder(path, fills_binary)?)
         } else {
-            of_file(path, fills_binary)?
+            read_file(path, fills_binary)?
         };
         if drafts.len() == 0 { Err(FileError::Empty) } else { Ok(drafts) }
     }
@@ -103,18 +105,18 @@ impl Drafts {
     /// What the user may not expect of the file at `path`, as a sentence without its subject.
     pub(super) fn surprise(&self, path: &Path) -> Option<String> {
         match self {
-            Self::Template(draft) => surprises::of_text(&draft.body, path),
-            Self::JsonLines(lines) if lines.len() == 1 => surprises::of_text(&lines.get(0), path),
-            Self::JsonLines(lines) => surprises::of_first_line(&lines.get(0)),
+            Self::Template(draft) => surprises::in_text(&draft.body, path),
+            Self::JsonLines(lines) if lines.len() == 1 => surprises::in_text(&lines.get(0), path),
+            Self::JsonLines(lines) => surprises::in_first_line(&lines.get(0)),
             Self::Binary(draft) if draft.body.has_placeholders() => None,
-            Self::Binary(draft) => surprises::of_binary(draft.body.text()),
+            Self::Binary(draft) => surprises::in_binary(draft.body.text()),
             Self::Folder(_) | Self::Dump(_) => None,
         }
     }
 }
 
 /// Hidden files and further folders are left out.
-fn of_folder(folder: &Path, fills: bool) -> Result<Vec<Draft>, FileError> {
+fn read_folder(folder: &Path, fills: bool) -> Result<Vec<Draft>, FileError> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -128,12 +130,12 @@ fn of_folder(folder: &Path, fills: bool) -> Result<Vec<Draft>, FileError> {
     for path in paths {
         let bytes = read_within(&path, room)?;
         room -= bytes.len() as u64;
-        drafts.push(of_bytes(bytes, fills)?);
+        drafts.push(binary_draft(bytes, fills)?);
     }
     Ok(drafts)
 }
 
-fn of_bytes(bytes: Vec<u8>, fills: bool) -> Result<Draft, OtherLength> {
+fn binary_draft(bytes: Vec<u8>, fills: bool) -> Result<Draft, OtherLength> {
     Ok(Draft::with_body(if fills { Template::parse_binary(bytes)? } else { Template::fixed(bytes) }))
 }
 
@@ -153,15 +155,15 @@ fn read_within(path: &Path, most: u64) -> Result<Vec<u8>, FileError> {
     if bytes.len() as u64 > most { Err(FileError::TooLarge) } else { Ok(bytes) }
 }
 
-fn of_file(path: &Path, fills_binary: bool) -> Result<Drafts, FileError> {
+fn read_file(path: &Path, fills_binary: bool) -> Result<Drafts, FileError> {
     let text = match encoding::decode(read_within(path, BYTES_MAX)?) {
         Content::Text(bytes) | Content::Binary(bytes) if dump::is_dump(&bytes) => {
             return Ok(Drafts::Dump(Dump::parse(bytes)?));
         }
-        Content::Binary(bytes) => return Ok(Drafts::Binary(of_bytes(bytes, fills_binary)?)),
+        Content::Binary(bytes) => return Ok(Drafts::Binary(binary_draft(bytes, fills_binary)?)),
         // A binary message may happen to be UTF-8.
         Content::Text(bytes) if fills_binary && !is_plain_text(&bytes) => {
-            return Ok(Drafts::Binary(of_bytes(bytes, true)?));
+            return Ok(Drafts::Binary(binary_draft(bytes, true)?));
         }
         Content::Text(text) => Bytes::from(text),
     };

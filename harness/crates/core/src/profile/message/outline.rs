@@ -14,7 +14,6 @@ use crate::profile::validate::MAX_PAYLOAD_BYTES;
 use crate::units::Size;
 
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct MessageOutline {
     /// Like `3 JSON lines, in turn`.
     pub format: String,
@@ -39,7 +38,7 @@ struct Repetition {
 }
 
 impl MessageOutline {
-    pub(super) fn of(drafts: &Drafts, common: Draft, path: &Path) -> Result<Self, FileError> {
+    pub(super) fn from_drafts(drafts: &Drafts, common: Draft, path: &Path) -> Result<Self, FileError> {
         let mut longest = 0;
         let mut has_keys = common.key.is_some();
         let mut all_have_ids = true;
@@ -54,8 +53,9 @@ impl MessageOutline {
             }
             for (name, value) in draft.headers.iter().filter(|(_, value)| value.has_own_text()) {
                 // At the latest, this message repeats itself when the file begins again.
-                let unseen = || Repetition { at: drafts.len() + number, hashes: HashSet::new() };
-                let repetition = headers.entry(name.clone()).or_insert_with(unseen);
+                let repetition = headers
+                    .entry(name.clone())
+                    .or_insert_with(|| Repetition { at: drafts.len() + number, hashes: HashSet::new() });
                 if number < repetition.at && !repetition.hashes.insert(xxh3_64(value.text())) {
                     repetition.at = number;
                 }
@@ -100,13 +100,13 @@ impl MessageOutline {
     /// The header `name` as the messages spell it, and how many of them go out before one repeats its value. `None` if
     /// they lack the header, or each has a value of its own.
     pub(super) fn repeating_header(&self, name: &str) -> Option<(String, usize)> {
-        let of_file = self.headers.iter().filter(|(name, _)| !self.common.has_header(name));
+        let in_file = self.headers.iter().filter(|(name, _)| !self.common.has_header(name));
         let fixed = self
             .common
             .headers
             .iter()
             .filter(|(_, value)| !value.has_id() && !value.has_field() && !value.text().is_empty());
-        let repeating = of_file.map(|(name, at)| (name, *at)).chain(fixed.map(|(name, _)| (name, 1)));
+        let repeating = in_file.map(|(name, at)| (name, *at)).chain(fixed.map(|(name, _)| (name, 1)));
         let named = repeating.filter(|(spelt, _)| spelt.eq_ignore_ascii_case(name.as_bytes()));
         let (spelt, at) = named.min_by_key(|(_, at)| *at)?;
         Some((String::from_utf8_lossy(spelt).into_owned(), at))

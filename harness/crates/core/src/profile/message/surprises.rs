@@ -14,21 +14,21 @@ use super::template::{Template, Values, has_placeholder};
 /// A file is known by its first lines.
 const LINES_SEEN_MAX: usize = 50;
 
-pub(super) fn of_binary(bytes: &[u8]) -> Option<String> {
+pub(super) fn in_binary(bytes: &[u8]) -> Option<String> {
     let sentence = "is binary, so it goes out byte for byte, and its placeholders are not filled. If it is text, save \
                     it as UTF-8. Otherwise `--fill-binary` fills them";
-    (has_placeholder(bytes) || is_wide_text(bytes)).then(|| sentence.to_owned())
+    if has_placeholder(bytes) || is_wide_text(bytes) { Some(sentence.to_owned()) } else { None }
 }
 
-pub(super) fn of_text(template: &Template, path: &Path) -> Option<String> {
+pub(super) fn in_text(template: &Template, path: &Path) -> Option<String> {
     if is_wide_text(template.text()) {
-        return of_binary(template.text());
+        return in_binary(template.text());
     }
     let text = template.fill(&mut Values::new(1));
     if let Ok(elements) = serde_json::from_slice::<Vec<IgnoredAny>>(&text) {
         let sentence = "is a JSON array, and goes out whole as ONE message. For one message for each element, give a \
                         file of JSON lines, as `jq -c '.[]'` writes it";
-        return (!elements.is_empty()).then(|| sentence.to_owned());
+        return if elements.is_empty() { None } else { Some(sentence.to_owned()) };
     }
     let mut values = serde_json::Deserializer::from_slice(&text).into_iter::<IgnoredAny>();
     let sentence = match values.try_fold(0_usize, |count, value| value.map(|_| count + 1)) {
@@ -56,13 +56,13 @@ pub(super) fn of_text(template: &Template, path: &Path) -> Option<String> {
 }
 
 /// A tool may have rewritten the numbers of a dump, as `0.0` or `"0"`.
-pub(super) fn of_first_line(line: &Template) -> Option<String> {
+pub(super) fn in_first_line(line: &Template) -> Option<String> {
     let fields: HashMap<String, IgnoredAny> = serde_json::from_slice(line.text()).ok()?;
     let is_like_dump =
         ["topic", "partition", "offset", "payload"].iter().all(|name| fields.contains_key(*name));
     let sentence = "is no kcat dump, since its first `partition` or `offset` is not a whole number. So each line goes \
                     out whole, and not only its `payload`";
-    is_like_dump.then(|| sentence.to_owned())
+    if is_like_dump { Some(sentence.to_owned()) } else { None }
 }
 
 /// Whether it is UTF-16 or UTF-32 with placeholders. Zeros lie between the letters of those.

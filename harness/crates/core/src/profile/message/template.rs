@@ -89,6 +89,12 @@ impl Values {
         self.body = json_in(body).unwrap_or_default().1;
     }
 
+    /// Whether it is a field that is no text, number or boolean in the body.
+    fn lacks(&self, placeholder: &Placeholder) -> bool {
+        let Placeholder::Field(pointer) = placeholder else { return false };
+        !matches!(self.body.pointer(pointer), Some(Value::String(_) | Value::Number(_) | Value::Bool(_)))
+    }
+
     fn now(&mut self) -> Timestamp {
         *self.now.get_or_insert_with(Timestamp::now)
     }
@@ -159,11 +165,7 @@ impl Template {
 
     /// The first placeholder, as it was written, whose field is no text, number or boolean in the body.
     pub(super) fn unfilled_field(&self, values: &Values) -> Option<String> {
-        let is_unfilled = |placeholder: &Placeholder| {
-            matches!(placeholder, Placeholder::Field(pointer)
-                if !matches!(values.body.pointer(pointer), Some(Value::String(_) | Value::Number(_) | Value::Bool(_))))
-        };
-        let (place, _) = self.places.iter().find(|(_, placeholder)| is_unfilled(placeholder))?;
+        let (place, _) = self.places.iter().find(|(_, placeholder)| values.lacks(placeholder))?;
         Some(String::from_utf8_lossy(&self.text[place.clone()]).into_owned())
     }
 
@@ -188,10 +190,11 @@ impl Template {
 
     /// The length once it is filled.
     pub(super) fn len(&self) -> usize {
-        let replace = |length: usize, (place, placeholder): &(Range<usize>, Placeholder)| {
-            length - place.len() + placeholder.len()
-        };
-        self.places.iter().fold(self.text.len(), replace)
+        let mut length = self.text.len();
+        for (place, placeholder) in &self.places {
+            length = length - place.len() + placeholder.len();
+        }
+        length
     }
 
     /// It allocates once, and not at all without placeholders.

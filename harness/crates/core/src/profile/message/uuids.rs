@@ -17,7 +17,7 @@ pub(crate) fn uuid_of(id: u64) -> Uuid {
 pub(crate) fn id_of_uuid(uuid: Uuid) -> Option<u64> {
     let (front, back) = uuid.as_u64_pair();
     let id = (back ^ xxh3_64(&front.to_le_bytes())) & ID_MASK;
-    (uuid_of(id) == uuid).then_some(id)
+    if uuid_of(id) == uuid { Some(id) } else { None }
 }
 
 #[cfg(test)]
