@@ -82,13 +82,19 @@ fn read_text(path: &Path) -> std::io::Result<String> {
 
 /// The files that a `*` in the last part of the path stands for, by name. Else the path itself.
 fn matching(pattern: PathBuf) -> Vec<PathBuf> {
-    let around = pattern.file_name().and_then(|name| name.to_str()?.split_once('*'));
-    let (Some((start, end)), Ok(entries)) = (around, fs::read_dir(pattern.with_file_name("."))) else {
+    let name = pattern.file_name().unwrap_or_default().to_string_lossy();
+    if !name.contains('*') {
+        return vec![pattern];
+    }
+    let (Ok(wanted), Ok(entries)) = (glob::Pattern::new(&name), fs::read_dir(pattern.with_file_name(".")))
+    else {
         return vec![pattern];
     };
+    // As in a shell, a `*` stands for no hidden file.
+    let options = glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
     let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
-    let names = names.filter(|name| !name.starts_with('.') && name.starts_with(start) && name.ends_with(end));
-    let mut paths: Vec<_> = names.map(|name| pattern.with_file_name(name)).collect();
+    let matches = names.filter(|name| wanted.matches_with(name, options));
+    let mut paths: Vec<_> = matches.map(|name| pattern.with_file_name(name)).collect();
     paths.sort();
     paths
 }

@@ -63,11 +63,12 @@ impl Dialect for Etcd {
     }
 
     fn arguments(&self, settings: &[Setting]) -> Option<Vec<String>> {
-        let flag = |Setting { key, value, .. }: &Setting| {
-            let lacks_unit =
-                is_listed(SPANS, key) && !is_listed(IN_MILLISECONDS, key) && value.parse::<u64>().is_ok();
-            format!("--{key}={value}{}", if lacks_unit { "ns" } else { "" })
-        };
         Some(settings.iter().map(flag).collect())
     }
+}
+
+fn flag(Setting { key, value, .. }: &Setting) -> String {
+    let lacks_unit =
+        is_listed(SPANS, key) && !is_listed(IN_MILLISECONDS, key) && value.parse::<u64>().is_ok();
+    format!("--{key}={value}{}", if lacks_unit { "ns" } else { "" })
 }

@@ -88,8 +88,8 @@ pub(super) fn stem(path: &str) -> String {
 
 /// Turns `1 topic / 16 partitions` into `1-topic-16-partitions`, because names appear in folder names and gates.
 pub(super) fn slug(name: &str, most: usize) -> String {
-    let is_kept = |c: char| c != '-' && validate::is_name_char(c);
-    let words: Vec<&str> = name.split(|c| !is_kept(c)).filter(|word| !word.is_empty()).collect();
+    let words: Vec<&str> =
+        name.split(|c| c == '-' || !validate::is_name_char(c)).filter(|word| !word.is_empty()).collect();
     let name: String = words.join("-").trim_start_matches('.').chars().take(most).collect();
     if name.is_empty() { "imported".to_owned() } else { name }
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use self::scenario::Scenario;
-use super::document::{Document, JSON, Table};
+use super::document::{Document, Mapping};
 use super::import::{self, Import};
 use super::validate::{self, Problem, Step};
 use super::{Keys, Payload, Profile, ProfileError, Workload};
@@ -62,12 +62,12 @@ const MESSAGE: Size = Size(256);
 
 /// Reads the options in the file `path`.
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
-    let document = Document::parse(text, path, JSON)?;
+    let document = Document::from_json(text, path)?;
     let read = profile(&document.root(), path);
     document.finish(read)
 }
 
-fn profile(options: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
+fn profile(options: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
     if options.has("root_group") || options.has("results") {
         let key = if options.has("results") { "results" } else { "root_group" };
         return Err(options.about(key, "belongs to a k6 result; give the options that the test was run with"));
@@ -83,15 +83,15 @@ fn profile(options: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
     profile.phases = scenarios.iter().flat_map(|scenario| scenario.phases.clone()).collect();
     profile.gates = thresholds::gates(options, &scenarios)?;
     match validate::first_problem(&profile) {
-        Some(problem) => Err(of_problem(&problem, &scenarios, options)),
+        Some(problem) => Err(explain_problem(&problem, &scenarios, options)),
         None => Ok(profile),
     }
 }
 
 /// Reads the scenarios as k6 does: the shortcut keys define one scenario and cannot be combined with `scenarios`.
-fn scenarios<'a>(options: &Table<'a>) -> Result<Vec<Scenario<'a>>, ProfileError> {
+fn scenarios<'a>(options: &Mapping<'a>) -> Result<Vec<Scenario<'a>>, ProfileError> {
     let Some(scenarios) = options.table("scenarios")? else {
-        return Ok(vec![Scenario::of_shortcuts(options)?]);
+        return Ok(vec![Scenario::from_shortcuts(options)?]);
     };
     if let Some(shortcut) = SHORTCUTS.into_iter().skip(1).find(|key| options.has(key)) {
         return Err(options.about(shortcut, "cannot be combined with `scenarios`; set it in a scenario"));
@@ -137,9 +137,10 @@ fn in_sequence(mut scenarios: Vec<Scenario<'_>>) -> Result<Vec<Scenario<'_>>, Pr
 }
 
 /// Reports a broken profile rule at the scenario that caused it.
-fn of_problem(problem: &Problem, scenarios: &[Scenario<'_>], options: &Table<'_>) -> ProfileError {
+fn explain_problem(problem: &Problem, scenarios: &[Scenario<'_>], options: &Mapping<'_>) -> ProfileError {
     let message = &problem.message;
-    let mut phases = scenarios.iter().flat_map(|of| of.phases.iter().map(move |phase| (of, phase)));
+    let mut phases =
+        scenarios.iter().flat_map(|scenario| scenario.phases.iter().map(move |phase| (scenario, phase)));
     if let [Step::Key(_), Step::Index(index), Step::Key(key)] = &problem.path[..]
         && let Some((scenario, phase)) = phases.nth(*index)
     {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::document::{Document, Table};
+use super::document::{Document, Mapping};
 use super::import::{self, Import};
 use super::validate::{self, Problem, Step};
 use super::{Keys, Profile, ProfileError, Workload};
@@ -48,12 +48,12 @@ const KEY_COUNT: u32 = 10_000;
 
 /// Reads the workload in the file `path` and locates its payload file.
 pub(super) fn import(text: &str, path: &str) -> Result<Import, ProfileError> {
-    let document = Document::parse(text, path, "YAML")?;
+    let document = Document::from_yaml(text, path)?;
     let read = profile(&document.root(), path);
     document.finish(read)
 }
 
-fn profile(table: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
+fn profile(table: &Mapping<'_>, path: &str) -> Result<Profile, ProfileError> {
     if table.has("driverClass") {
         let message = "belongs to a driver file; give the workload file, and set the server with --at or [subjects] \
              of a profile";
@@ -77,7 +77,7 @@ fn profile(table: &Table<'_>, path: &str) -> Result<Profile, ProfileError> {
 
 /// The settings that change the load's meaning, because they cannot be kept.
 struct Differences<'t> {
-    table: &'t Table<'t>,
+    table: &'t Mapping<'t>,
     all: Vec<String>,
 }
 
@@ -98,13 +98,10 @@ impl Differences<'_> {
 }
 
 fn workload(
-    table: &Table<'_>,
+    table: &Mapping<'_>,
     path: &str,
     differences: &mut Differences<'_>,
 ) -> Result<Workload, ProfileError> {
-    // Profile validation rejects out-of-range values later.
-    let count = |key| table.number(key).map(|count| count.unwrap_or(0));
-    let narrow = |count: u32| u16::try_from(count).unwrap_or(u16::MAX);
     for key in ["existingProduceTopicList", "existingConsumeTopicList"] {
         if !table.items(key)?.is_empty() {
             let message =
@@ -112,24 +109,24 @@ fn workload(
             return Err(table.about(key, message));
         }
     }
-    let mut topics = count("topics")?;
+    let mut topics = count(table, "topics")?;
     let existing = table.items("existingTopicList")?.len();
     if existing > 0 {
         topics = u32::try_from(existing).unwrap_or(u32::MAX);
         let message = format!("is taken as `topics: {existing}`, since every trial makes topics of its own");
         differences.note("existingTopicList", &message);
     }
-    // The clients that remain share the whole rate.
     for key in ["subscriptionsPerTopic", "consumerPerSubscription"].into_iter().filter(|key| !table.has(key))
     {
         table.remark(key, "is missing, so the load only publishes");
     }
-    let consumers = count("consumerPerSubscription")?;
-    let groups = if consumers == 0 { 0 } else { count("subscriptionsPerTopic")? };
+    let consumers = count(table, "consumerPerSubscription")?;
+    let groups = if consumers == 0 { 0 } else { count(table, "subscriptionsPerTopic")? };
+    // The clients that remain share the whole rate.
     let groups = differences.at_most("subscriptionsPerTopic", groups, validate::MAX_GROUPS);
     let topics = differences.at_most("topics", topics, validate::MAX_CLIENTS / groups.max(1));
     let for_topic = validate::MAX_CLIENTS / topics.max(1);
-    let producers = differences.at_most("producersPerTopic", count("producersPerTopic")?, for_topic);
+    let producers = differences.at_most("producersPerTopic", count(table, "producersPerTopic")?, for_topic);
     let consumers =
         differences.at_most("consumerPerSubscription", consumers.max(1), for_topic / groups.max(1));
     let most_keys = validate::MAX_PRODUCER_KEYS / u64::from(topics * producers).max(1);
@@ -141,7 +138,7 @@ fn workload(
         consumers: narrow(consumers),
         groups: narrow(groups),
         // Zero, as used for servers without partitions, becomes one.
-        partitions: narrow(count("partitionsPerTopic")?.max(1)),
+        partitions: narrow(count(table, "partitionsPerTopic")?.max(1)),
         keys: match table.text("keyDistributor")?.unwrap_or("NO_KEY").to_ascii_uppercase().as_str() {
             "NO_KEY" => Keys::None,
             "KEY_ROUND_ROBIN" | "RANDOM_NANO" => {
@@ -158,6 +155,16 @@ fn workload(
         },
         ..Workload::with_payload(payload)
     })
+}
+
+/// As in OMB, a missing count is zero.
+fn count(table: &Mapping<'_>, key: &str) -> Result<u32, ProfileError> {
+    Ok(table.number(key)?.unwrap_or(0))
+}
+
+/// The profile's validation refuses a count that was too large for it.
+fn narrow(count: u32) -> u16 {
+    u16::try_from(count).unwrap_or(u16::MAX)
 }
 
 /// The OMB key that corresponds to a broken profile rule.

@@ -1,76 +1,58 @@
 //! Reads the top level of etcd's file, which is YAML or JSON. Only addresses, logs and TLS have nested values.
 
-use std::collections::BTreeMap;
-
-use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
+use saphyr::{MarkedYaml, ScalarStyle, YamlData, YamlLoader};
+use saphyr_parser::{ParseOptions, Parser};
 
 use crate::recipe::setup::dialect::{Item, Setting};
 
 /// Stands for a list or a mapping. It is text, so its key is left out.
 const NESTED: &str = "(nested)";
+/// An alias copies what it names, which may be most of the file.
+const ALIASED_VALUES_MAX: usize = 256;
+/// Of indented levels. The parser has its own bound of 255 on brackets.
+const DEPTH_MAX: usize = 32;
 
 /// Fails with the number of a line.
 pub(super) fn parse(text: &str) -> Result<Vec<Item>, usize> {
-    let mut reader = Reader { parser: Parser::new_from_str(text), line: 1, anchors: BTreeMap::new() };
-    loop {
-        match reader.next()? {
-            Event::StreamStart | Event::DocumentStart(_) => {}
-            Event::MappingStart(..) => break,
-            Event::StreamEnd => return Ok(Vec::new()),
-            Event::Scalar(text, style, ..) if scalar(&text, style).is_empty() => return Ok(Vec::new()),
-            _ => return Err(reader.line),
-        }
-    }
+    let Some(root) = first_document(text)? else { return Ok(Vec::new()) };
+    let YamlData::Mapping(mapping) = &root.data else {
+        return if flag_value(&root).is_empty() { Ok(Vec::new()) } else { Err(root.span.start.line()) };
+    };
     let mut items = Vec::new();
-    loop {
-        let key = match reader.next()? {
-            // etcd reads only the first document.
-            Event::MappingEnd => return Ok(items),
-            Event::Scalar(key, ..) => key.into_owned(),
-            _ => return Err(reader.line),
-        };
-        let value = reader.value()?;
+    for (key, value) in mapping {
+        let YamlData::Representation(name, ..) = &key.data else { return Err(key.span.start.line()) };
+        let value = flag_value(value);
         // A key without a value keeps its default.
         if !value.is_empty() {
             let is_bare = value.parse::<u64>().is_ok() || value == "true" || value == "false";
             let literal = if is_bare { value.clone() } else { serde_json::Value::from(&*value).to_string() };
-            items.push(Item::Setting(Setting { key, value, literal }));
+            items.push(Item::Setting(Setting { key: name.to_string(), value, literal }));
         }
     }
+    Ok(items)
 }
 
-struct Reader<'a> {
-    parser: Parser<'a, StrInput<'a>>,
-    /// Of the last event.
-    line: usize,
-    /// The scalars that an alias can name.
-    anchors: BTreeMap<usize, String>,
-}
-
-impl<'a> Reader<'a> {
-    fn next(&mut self) -> Result<Event<'a>, usize> {
-        let (event, span) = self.parser.next().ok_or(self.line)?.map_err(|error| error.marker().line())?;
-        self.line = span.start.line();
-        if let Event::Scalar(text, style, anchor @ 1.., _) = &event {
-            self.anchors.insert(*anchor, scalar(text, *style));
-        }
-        Ok(event)
+/// etcd reads no further document, and takes the last value of a key that is given twice.
+fn first_document(text: &str) -> Result<Option<MarkedYaml<'_>>, usize> {
+    let mut loader = YamlLoader::<MarkedYaml<'_>>::default();
+    // saphyr would read the scalars by YAML 1.2.
+    loader.early_parse(false);
+    loader.allow_duplicate_keys(true);
+    loader.alias_limit(ALIASED_VALUES_MAX);
+    let options = ParseOptions::default().max_block_depth(DEPTH_MAX);
+    Parser::new_from_str_with_options(text, options)
+        .load(&mut loader, false)
+        .map_err(|error| error.marker().line())?;
+    if let Some(error) = loader.error() {
+        return Err(error.marker().line());
     }
+    Ok(loader.into_documents().pop())
+}
 
-    fn value(&mut self) -> Result<String, usize> {
-        let mut depth = 0_usize;
-        loop {
-            match self.next()? {
-                Event::Scalar(text, style, ..) if depth == 0 => return Ok(scalar(&text, style)),
-                Event::Alias(anchor) if depth == 0 => {
-                    return Ok(self.anchors.get(&anchor).map_or(NESTED, String::as_str).to_owned());
-                }
-                Event::SequenceStart(..) | Event::MappingStart(..) => depth += 1,
-                Event::SequenceEnd | Event::MappingEnd if depth <= 1 => return Ok(NESTED.to_owned()),
-                Event::SequenceEnd | Event::MappingEnd => depth -= 1,
-                _ => {}
-            }
-        }
+fn flag_value(yaml: &MarkedYaml<'_>) -> String {
+    match &yaml.data {
+        YamlData::Representation(text, style, _) => scalar(text, *style),
+        _ => NESTED.to_owned(),
     }
 }
 
@@ -102,5 +84,27 @@ fn number(text: &str) -> Option<String> {
     match digits.parse::<u64>() {
         Ok(whole) => Some(whole.to_string()),
         Err(_) => digits.parse::<f64>().ok().map(|number| number.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_value_of_a_key_counts_and_a_leading_zero_is_octal() {
+        let items = parse("max-wals: 5\nmax-wals: 010").unwrap();
+        assert!(matches!(&items[..], [Item::Setting(setting)] if setting.value == "8"));
+    }
+
+    #[test]
+    fn a_text_that_would_exhaust_the_memory_or_the_stack_is_refused_at_its_line() {
+        let mut levels = vec!["a0: &a0 x".to_owned()];
+        for level in 1..10 {
+            levels.push(format!("a{level}: &a{level} [{}]", format!("*a{}, ", level - 1).repeat(10)));
+        }
+        assert_eq!(parse(&levels.join("\n")).err(), Some(4));
+        assert_eq!(parse(&format!("a:\n{}", "- ".repeat(1_000))).err(), Some(2));
+        assert_eq!(parse(&format!("a: {}", "[".repeat(1_000))).err(), Some(1));
     }
 }

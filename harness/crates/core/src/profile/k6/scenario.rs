@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::profile::document::{Item, Table};
+use crate::profile::document::{Item, Mapping};
 use crate::profile::import::{closed_phase, open_phase, slug};
 use crate::profile::{Model, Phase, ProfileError, RateShape};
 use crate::units::{Rate, Span};
@@ -19,6 +19,7 @@ const SHORTEST_PHASE: Duration = Duration::from_millis(10);
 const NAME_LEN: usize = 32;
 
 const EXECUTORS: &str = "constant-arrival-rate, ramping-arrival-rate, constant-vus or ramping-vus";
+const STAGES_FORM: &str = "must be a list like [{ \"duration\": \"30s\", \"target\": 10 }]";
 const FIXED_WORK: &str =
     "is a fixed amount of work, and a phase lasts a fixed time: give a `duration` instead";
 
@@ -26,7 +27,7 @@ const FIXED_WORK: &str =
 pub(super) struct Scenario<'a> {
     pub(super) name: String,
     /// The table that describes it.
-    pub(super) table: Table<'a>,
+    pub(super) table: Mapping<'a>,
     /// The key that defines its phases, for errors.
     pub(super) load_key: &'static str,
     pub(super) start: Duration,
@@ -42,20 +43,19 @@ struct Stage {
 
 impl<'a> Scenario<'a> {
     /// The scenario that the top-level shortcut keys define.
-    pub(super) fn of_shortcuts(options: &Table<'a>) -> Result<Self, ProfileError> {
+    pub(super) fn from_shortcuts(options: &Mapping<'a>) -> Result<Self, ProfileError> {
         let mut scenario = Self::new("default", options.clone());
-        let has = |key| options.has(key);
-        if has("iterations") {
+        if options.has("iterations") {
             return Err(options.about("iterations", FIXED_WORK));
         }
-        if has("duration") && has("stages") {
+        if options.has("duration") && options.has("stages") {
             return Err(
                 options.about("duration", "cannot be combined with `stages`, which have their own durations")
             );
         }
-        if has("duration") {
+        if options.has("duration") {
             scenario.constant_users()?;
-        } else if has("stages") {
+        } else if options.has("stages") {
             scenario.ramping_users("vus")?;
         } else {
             let message =
@@ -66,15 +66,14 @@ impl<'a> Scenario<'a> {
     }
 
     /// Reads the scenario `name` from the `scenarios` table.
-    pub(super) fn read(scenarios: &Table<'a>, name: &str) -> Result<Self, ProfileError> {
+    pub(super) fn read(scenarios: &Mapping<'a>, name: &str) -> Result<Self, ProfileError> {
         let Some(table) = scenarios.table(name)? else {
             return Err(scenarios.about(name, "is missing"));
         };
         let mut scenario = Self::new(name, table);
         let table = &scenario.table;
-        let refuse = |message: &str| Err(table.about("executor", message));
         let Some(executor) = table.text("executor")? else {
-            return refuse(&format!("is missing; it is {EXECUTORS}"));
+            return Err(table.about("executor", &format!("is missing; it is {EXECUTORS}")));
         };
         let keys: &[&str] = match executor {
             "constant-arrival-rate" => &["rate", "timeUnit", "duration", "preAllocatedVUs", "maxVUs"],
@@ -82,14 +81,15 @@ impl<'a> Scenario<'a> {
             "constant-vus" => &["vus", "duration"],
             "ramping-vus" => &["startVUs", "stages"],
             "per-vu-iterations" | "shared-iterations" => {
-                return refuse(&format!("{executor} {FIXED_WORK}, with the executor constant-vus"));
+                let message = format!("{executor} {FIXED_WORK}, with the executor constant-vus");
+                return Err(table.about("executor", &message));
             }
             "externally-controlled" => {
-                return refuse(&format!(
-                    "is controlled from outside, which cannot be repeated; say {EXECUTORS}"
-                ));
+                let message =
+                    format!("is controlled from outside, which cannot be repeated; say {EXECUTORS}");
+                return Err(table.about("executor", &message));
             }
-            _ => return refuse(&format!("must be {EXECUTORS}")),
+            _ => return Err(table.about("executor", &format!("must be {EXECUTORS}"))),
         };
         table.remark_unknown(&[&["executor", "startTime"], keys, &WITHOUT_EFFECT].concat());
         table.remark_no_effect(&WITHOUT_EFFECT);
@@ -103,9 +103,15 @@ impl<'a> Scenario<'a> {
         scenario.complete()
     }
 
-    fn new(name: &str, table: Table<'a>) -> Self {
-        let (start, length) = (Duration::ZERO, Duration::ZERO);
-        Self { name: name.to_owned(), table, load_key: "duration", start, length, phases: Vec::new() }
+    fn new(name: &str, table: Mapping<'a>) -> Self {
+        Self {
+            name: name.to_owned(),
+            table,
+            load_key: "duration",
+            start: Duration::ZERO,
+            length: Duration::ZERO,
+            phases: Vec::new(),
+        }
     }
 
     fn complete(self) -> Result<Self, ProfileError> {
@@ -128,15 +134,14 @@ impl<'a> Scenario<'a> {
     fn ramping_rate(&mut self) -> Result<(), ProfileError> {
         self.load_key = "stages";
         let unit_s = self.unit_s()?;
-        let per_s = |count: u32| Rate::per_second((f64::from(count) / unit_s).max(MIN_RATE_PER_S));
         let mut from = self.table.number("startRate")?.unwrap_or(0);
         let stages = self.stages()?;
         let last_with_load = stages.iter().rposition(|stage| stage.target > 0).unwrap_or(0);
         for (index, Stage { duration, target }) in stages.into_iter().enumerate() {
             let rate = if from == target {
-                RateShape::Constant(per_s(target))
+                RateShape::Constant(stage_rate(target, unit_s))
             } else {
-                RateShape::Ramp { from: per_s(from), to: per_s(target) }
+                RateShape::Ramp { from: stage_rate(from, unit_s), to: stage_rate(target, unit_s) }
             };
             let is_pause = from == 0 && target == 0;
             if is_pause && (self.phases.is_empty() || index > last_with_load) {
@@ -243,20 +248,21 @@ impl<'a> Scenario<'a> {
     }
 
     fn stages(&self) -> Result<Vec<Stage>, ProfileError> {
-        let refuse =
-            || self.table.about("stages", "must be a list like [{ \"duration\": \"30s\", \"target\": 10 }]");
-        let stage = |item| {
-            let Item::Table(stage) = item else { return Err(refuse()) };
+        let mut stages = Vec::new();
+        for item in self.table.items("stages")? {
+            let Item::Table(stage) = item else { return Err(self.table.about("stages", STAGES_FORM)) };
             stage.remark_unknown(&["duration", "target"]);
-            let duration = span(&stage, "duration")?;
-            Ok(Stage {
-                duration: duration.ok_or_else(|| stage.about("duration", "is missing"))?,
-                target: stage.number("target")?.ok_or_else(|| stage.about("target", "is missing"))?,
-            })
-        };
-        let stages = self.table.items("stages")?.into_iter().map(stage).collect::<Result<Vec<_>, _>>()?;
-        if stages.is_empty() { Err(refuse()) } else { Ok(stages) }
+            let duration = span(&stage, "duration")?.ok_or_else(|| stage.about("duration", "is missing"))?;
+            let target = stage.number("target")?.ok_or_else(|| stage.about("target", "is missing"))?;
+            stages.push(Stage { duration, target });
+        }
+        if stages.is_empty() { Err(self.table.about("stages", STAGES_FORM)) } else { Ok(stages) }
     }
+}
+
+/// The rate of `count` iterations in `unit_s` seconds.
+fn stage_rate(count: u32, unit_s: f64) -> Rate {
+    Rate::per_second((f64::from(count) / unit_s).max(MIN_RATE_PER_S))
 }
 
 /// A pause between two open phases, in which the subject works off its backlog. A phase cannot have a rate of zero.
@@ -270,16 +276,17 @@ fn idle_phase(name: &str, duration: Span) -> Phase {
 fn steps(from: u32, to: u32, duration: Duration) -> Vec<u32> {
     let seconds = u32::try_from(duration.as_secs()).unwrap_or(u32::MAX);
     let count = u64::from(from.abs_diff(to).min(RAMP_STEPS).min(seconds).max(1));
-    let middle = |step: u64| {
-        let passed = 2 * step + 1;
-        let sum = u64::from(from) * (2 * count - passed) + u64::from(to) * passed;
-        u32::try_from((sum + count) / (2 * count)).unwrap_or(u32::MAX).max(1)
-    };
-    (0..count).map(middle).collect()
+    let mut users = Vec::new();
+    for step in 0..count {
+        let half_steps_passed = 2 * step + 1;
+        let sum = u64::from(from) * (2 * count - half_steps_passed) + u64::from(to) * half_steps_passed;
+        users.push(u32::try_from((sum + count) / (2 * count)).unwrap_or(u32::MAX).max(1));
+    }
+    users
 }
 
 /// Reads a duration as k6 does: a number without a unit is in milliseconds.
-fn span(table: &Table<'_>, key: &str) -> Result<Option<Span>, ProfileError> {
+fn span(table: &Mapping<'_>, key: &str) -> Result<Option<Span>, ProfileError> {
     let Some(text) = table.text(key)? else { return Ok(None) };
     let is_number = text.parse::<f64>().is_ok();
     let text = if is_number { format!("{text}ms") } else { text.to_owned() };

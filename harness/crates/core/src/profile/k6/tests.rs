@@ -113,13 +113,19 @@ fn open_stages_and_their_pauses_stay_on_one_clock() {
 fn options_are_read_as_people_write_them() {
     let text = "\u{feff}".to_owned()
         + "// the smoke test\n{\n\t\"vus\": 10.0, /* few\n users */\n\t'duration': '5s', // https://k6.io\n\t\"tags\": { \"url\": \
-           \"http://x//y\", \"sign\": \"\\ud83d\\ude80 \\\\ud83d \\ud83d\" },\n\t\"hosts\": {},\n\t\"rampp\": 1,\n}\n";
+           \"http://x//y\", \"sign\": \"\\ud83d\\ude80 \\\\ud83d\" },\n\t\"hosts\": {},\n\t\"rampp\": 1,\n}\n";
     let Import { profile, remarks } = imported(text.trim_start_matches('\u{feff}'));
     assert_eq!(closed(&profile.phases), [("default", 10, 5.0)]);
     assert!(
         remarks.iter().any(|remark| remark.contains("line 8: `rampp`")),
         "comments keep lines: {remarks:#?}"
     );
+}
+
+#[test]
+fn options_may_be_pasted_from_a_script() {
+    let profile = imported("{\n  vus:10,\n  duration: '1m30s',\n};\n").profile;
+    assert_eq!(closed(&profile.phases), [("default", 10, 90.0)]);
 }
 
 #[test]
@@ -192,7 +198,10 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
         (r#"{ "vus": 3, "iterations": 10 }"#, "`iterations` is a fixed amount of work"),
         (r#"{ "duration": "1s", "stages": [] }"#, "`duration` cannot be combined with `stages`"),
         (r#"{ "stages": [{ "duration": "5s", "target": 0 }], "vus": 0 }"#, "`stages` offers no load"),
-        (&format!("a:\n{}", "- ".repeat(1_000)), "is nested too deeply"),
+        (&format!("{{ a:\n{}", "[".repeat(100_000)), "is nested too deeply"),
+        ("{ vus: 1,\n vus: 2 }", "line 2: `vus` is given twice"),
+        ("{ vus: 1,\n tags: { half: '\\ud83d' } }", "line 2: is no JSON: invalid escape sequence"),
+        ("[]", "wants an object like"),
     ] {
         let error = refused(text);
         assert!(error.contains(wants), "wanted {wants:?}: {error}");

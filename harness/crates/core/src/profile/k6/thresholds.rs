@@ -6,7 +6,7 @@
 
 use super::scenario::Scenario;
 use crate::profile::ProfileError;
-use crate::profile::document::{Item, Table};
+use crate::profile::document::{Item, Mapping};
 
 /// k6's operators, longest first as k6 matches them, each with the gate's operator.
 const OPERATORS: [(&str, &str); 7] =
@@ -20,7 +20,7 @@ struct Expression<'a> {
 }
 
 /// Converts the thresholds to gates. A threshold without a counterpart causes a remark, and a malformed one an error.
-pub(super) fn gates(options: &Table<'_>, scenarios: &[Scenario<'_>]) -> Result<Vec<String>, ProfileError> {
+pub(super) fn gates(options: &Mapping<'_>, scenarios: &[Scenario<'_>]) -> Result<Vec<String>, ProfileError> {
     let Some(thresholds) = options.table("thresholds")? else { return Ok(Vec::new()) };
     let mut gates = Vec::new();
     for key in thresholds.keys() {
@@ -65,29 +65,27 @@ fn phases<'s>(tags: &str, scenarios: &'s [Scenario<'_>]) -> Option<Vec<&'s str>>
     }
     let measured = chosen.iter().flat_map(|scenario| &scenario.phases).filter(|phase| phase.measured);
     let phases: Vec<_> = measured.map(|phase| phase.name.as_str()).collect();
-    (!phases.is_empty()).then_some(phases)
+    if phases.is_empty() { None } else { Some(phases) }
 }
 
 impl<'a> Expression<'a> {
     fn parse(text: &'a str) -> Option<Self> {
         let at = text.find(['<', '>', '=', '!'])?;
         let (sign, operator) = OPERATORS.into_iter().find(|(sign, _)| text[at..].starts_with(sign))?;
-        let (method, limit) = (text[..at].trim(), text[at + sign.len()..].trim());
+        let method = text[..at].trim();
+        let limit = text[at + sign.len()..].trim();
         let is_number = limit.starts_with(|c: char| c.is_ascii_digit())
             && limit.chars().all(|c| c.is_ascii_digit() || c == '.')
             && limit.parse::<f64>().is_ok();
         let is_method = ["count", "rate", "value", "avg", "min", "max", "med"].contains(&method)
             || percentile(method).is_some_and(|percentile| (0.0..=100.0).contains(&percentile));
-        (is_number && is_method).then_some(Self { method, operator, limit })
+        if is_number && is_method { Some(Self { method, operator, limit }) } else { None }
     }
 
     /// An equivalent gate for each phase. `None` if the run record has no such metric.
     fn gates(&self, metric: &str, phases: &[&str]) -> Option<Vec<String>> {
         let Self { method, operator, limit } = self;
-        let of_phases = |condition: String| {
-            phases.iter().map(|phase| format!("*.{phase}.{condition}")).collect::<Vec<_>>()
-        };
-        match (metric, *method) {
+        let condition = match (metric, *method) {
             ("http_req_duration" | "iteration_duration", method) => {
                 let figure = match percentile(method)? {
                     50.0 => "response_p50_us",
@@ -96,14 +94,15 @@ impl<'a> Expression<'a> {
                     99.9 => "response_p999_us",
                     _ => return None,
                 };
-                Some(of_phases(format!("{figure} {operator} {limit}ms")))
+                format!("{figure} {operator} {limit}ms")
             }
             ("http_reqs" | "iterations", "rate") if phases.len() == 1 => {
-                Some(of_phases(format!("throughput_per_s {operator} {limit}")))
+                format!("throughput_per_s {operator} {limit}")
             }
-            ("http_req_failed", "rate") => Some(of_phases(format!("error_share {operator} {limit}"))),
-            _ => None,
-        }
+            ("http_req_failed", "rate") => format!("error_share {operator} {limit}"),
+            _ => return None,
+        };
+        Some(phases.iter().map(|phase| format!("*.{phase}.{condition}")).collect())
     }
 }
 

@@ -4,7 +4,7 @@ use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
 use super::Differences;
-use crate::profile::document::Table;
+use crate::profile::document::Mapping;
 use crate::profile::{Payload, ProfileError};
 use crate::units::Size;
 
@@ -12,7 +12,7 @@ use crate::units::Size;
 const POOL_BYTES_MIN: u64 = 64 << 10;
 
 pub(super) fn read(
-    table: &Table<'_>,
+    table: &Mapping<'_>,
     workload: &str,
     differences: &mut Differences<'_>,
 ) -> Result<Payload, ProfileError> {
@@ -32,23 +32,30 @@ pub(super) fn read(
         let random_ratio = table.share("randomBytesRatio")?.unwrap_or(0.0);
         return Ok(Payload::Random { size: Size(size), random_ratio });
     }
-    let refuse = |message: &str| Err(table.about("payloadFile", message));
     let Some(file) = table.text("payloadFile")? else {
-        return refuse("is missing; name a file, or say `useRandomizedPayloads: true`");
+        return refuse(table, "is missing; name a file, or say `useRandomizedPayloads: true`");
     };
     let Some((path, found)) = find(file, workload) else {
         return refuse(
+            table,
             "was not found here or near the workload file; provide it, or set `useRandomizedPayloads: true`",
         );
     };
     if found.is_dir() {
-        return refuse("is a folder; name one file of it, since a profile has one payload");
+        return refuse(table, "is a folder; name one file of it, since a profile has one payload");
     }
     if found.len() != size {
-        return refuse(&format!("has {} bytes and `messageSize` is {size}: they must be equal", found.len()));
+        return refuse(
+            table,
+            &format!("has {} bytes and `messageSize` is {size}: they must be equal", found.len()),
+        );
     }
     // The stamp takes the place of the file's last bytes.
     Ok(Payload::File { path, size: Some(Size(size)) })
+}
+
+fn refuse(table: &Mapping<'_>, message: &str) -> Result<Payload, ProfileError> {
+    Err(table.about("payloadFile", message))
 }
 
 /// Looks in the current folder, beside the workload, and in the folder above it, which is where OMB is started.

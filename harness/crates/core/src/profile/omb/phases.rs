@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Differences, FORK_KEYS};
-use crate::profile::document::Table;
+use crate::profile::document::Mapping;
 use crate::profile::import::{closed_phase, open_phase};
 use crate::profile::{Consumers, Phase, Profile, ProfileError, RateShape};
 use crate::units::{Rate, Span};
@@ -22,13 +22,31 @@ const SEARCH_START: (u32, Duration) = (1_000, Duration::from_secs(5));
 /// OMB waits for a backlog to drain for as long as it takes.
 const BACKLOG_DRAIN_DEADLINE: Duration = Duration::from_secs(600);
 
+/// What all phases of a workload offer.
+#[derive(Clone, Copy)]
+enum Load {
+    Steady { rate: u32 },
+    TopSpeed { in_flight: u32 },
+}
+
+impl Load {
+    fn phase(self, name: &str, length: Span) -> Phase {
+        match self {
+            Self::Steady { rate } => {
+                open_phase(name, RateShape::Constant(Rate::per_second(rate.into())), length)
+            }
+            Self::TopSpeed { in_flight } => closed_phase(name, in_flight, length),
+        }
+    }
+}
+
 pub(super) fn add(
-    table: &Table<'_>,
+    table: &Mapping<'_>,
     profile: &mut Profile,
     differences: &mut Differences<'_>,
 ) -> Result<(), ProfileError> {
-    let of_fork = FORK_KEYS.iter().any(|key| table.has(key));
-    let warmup_default = if of_fork { FORK_WARMUP_MINUTES } else { WARMUP_MINUTES };
+    let is_from_fork = FORK_KEYS.iter().any(|key| table.has(key));
+    let warmup_default = if is_from_fork { FORK_WARMUP_MINUTES } else { WARMUP_MINUTES };
     let warmup = table.number("warmupDurationMinutes")?.unwrap_or(warmup_default);
     let measured = table.number("testDurationMinutes")?.unwrap_or(0);
     if measured == 0 {
@@ -42,7 +60,7 @@ pub(super) fn add(
 
     if rate == 0 {
         let (rate, length) = SEARCH_START;
-        profile.phases.push(steady("start", rate, Span(length)));
+        profile.phases.push(Load::Steady { rate }.phase("start", Span(length)));
         profile.warm_up = Some(minutes(warmup));
         profile.hold_highest_rate = Some(minutes(measured));
         return Ok(());
@@ -52,21 +70,19 @@ pub(super) fn add(
     let in_flight = fitting
         .clamp(*TOP_SPEED_IN_FLIGHT.start(), *TOP_SPEED_IN_FLIGHT.end())
         .max(profile.workload.all_producers().into());
-    let phase = |name, length| {
-        if is_top_speed { closed_phase(name, in_flight, length) } else { steady(name, rate, length) }
-    };
+    let load = if is_top_speed { Load::TopSpeed { in_flight } } else { Load::Steady { rate } };
 
     let phases = &mut profile.phases;
     if warmup > 0 {
-        phases.push(Phase { measured: false, ..phase("warmup", minutes(warmup)) });
+        phases.push(Phase { measured: false, ..load.phase("warmup", minutes(warmup)) });
     }
     if backlog_gib > 0 {
         let build = build(table, rate, backlog_gib, profile.workload.groups, differences)?;
-        phases.push(Phase { consumers: Consumers::Paused, ..phase("build", build) });
-        phases.push(phase("drain", minutes(measured)));
+        phases.push(Phase { consumers: Consumers::Paused, ..load.phase("build", build) });
+        phases.push(load.phase("drain", minutes(measured)));
         profile.drain_deadline = Span(BACKLOG_DRAIN_DEADLINE);
     } else {
-        phases.push(phase(if is_top_speed { "top-speed" } else { "steady" }, minutes(measured)));
+        phases.push(load.phase(if is_top_speed { "top-speed" } else { "steady" }, minutes(measured)));
     }
     if is_top_speed {
         // Consumers may be slower than producers for all of that time.
@@ -79,13 +95,9 @@ fn minutes(count: u32) -> Span {
     Span(Duration::from_secs(60 * u64::from(count)))
 }
 
-fn steady(name: &str, rate: u32, duration: Span) -> Phase {
-    open_phase(name, RateShape::Constant(Rate::per_second(rate.into())), duration)
-}
-
 /// How long consumers must pause for the backlog to reach its size.
 fn build(
-    table: &Table<'_>,
+    table: &Mapping<'_>,
     rate: u32,
     gib: u32,
     groups: u16,

@@ -72,7 +72,9 @@ fn unsupported_settings_that_change_the_load_are_refused_with_their_line() {
         ("topics: 2\n", "topics: two\n", ", line 7: `topics` must be a whole number"),
         ("topics: 2\n", "topics: -2\n", ", line 7: `topics` must be a whole number"),
         ("topics: 2\n", "topics: [2]\n", ", line 7: `topics` must be a single value"),
-        ("topics: 2\n", "topics: 2\ntopics: 3\n", ", line 8: `topics` is given twice"),
+        ("topics: 2\n", "topics: 2\ntopics: 3\n", ", line 8: is no YAML at `topics: 3`: duplicated key"),
+        ("topics: 2\n", "topics: 2\n'topics': 3\n", ", line 8: `topics` is given twice"),
+        ("topics: 2\n", "<<: { topics: 2 }\n", ", line 7: `<<` does not merge here"),
         ("topics: 2\n", "topics: 2: 3\n", ", line 7: is no YAML"),
         ("producersPerTopic: 3", "producersPerTopic: 0", ", line 17: `producersPerTopic` must be 1 to 10000"),
         ("messageSize: 512", "messageSize: 10", ", line 11: `messageSize` must be at least 48B"),
@@ -121,6 +123,31 @@ fn values_are_read_as_yaml_has_them_and_names_in_any_script() {
     assert!(
         import(&ORDERS.replace("2_000", "0.5"), "o.yaml").unwrap_err().to_string().contains("whole number")
     );
+}
+
+#[test]
+fn an_alias_stands_for_its_value() {
+    let with_alias =
+        ORDERS.replace("topics: 2\n", "topics: &two 2\n").replace("sPerTopic: 2", "sPerTopic: *two");
+    assert!(with_alias.contains("*two"));
+    assert_eq!(imported(&with_alias).profile, imported(ORDERS).profile);
+}
+
+#[test]
+fn a_text_that_would_exhaust_the_memory_or_the_stack_is_refused() {
+    let mut levels = vec!["a0: &a0 x".to_owned()];
+    for level in 1..10 {
+        levels.push(format!("a{level}: &a{level} [{}]", format!("*a{}, ", level - 1).repeat(10)));
+    }
+    for (text, wants) in [
+        (levels.join("\n"), "line 4: is no YAML at `a3: &a3 [*a2,"),
+        (format!("a:\n{}", "- ".repeat(1_000)), "line 2: is nested too deeply"),
+        (format!("a: {}{}", "[".repeat(40), "]".repeat(40)), "line 1: is nested too deeply"),
+        (format!("a: {}", "x".repeat(1 << 20)), "has more than 1 MiB"),
+    ] {
+        let error = import(&text, "w.yaml").unwrap_err().to_string();
+        assert!(error.contains(wants), "wanted {wants:?}: {error}");
+    }
 }
 
 #[test]
