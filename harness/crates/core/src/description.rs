@@ -344,7 +344,7 @@ impl SubjectRequest {
 /// Why a subject's settings cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
-    /// A key is unknown or a value is invalid.
+    /// A key or its value breaks a rule.
     #[error("{place}: {reason}")]
     Override {
         /// The key, with its file and line.
@@ -352,6 +352,9 @@ pub enum SettingsError {
         /// What is wrong.
         reason: String,
     },
+    /// A key is unknown, or its value is of another type. No rule was checked yet.
+    #[error(transparent)]
+    Unreadable(Box<Self>),
     /// The queue rejects the settings.
     #[error("system `{subject}`: {source}")]
     Queue {

@@ -46,6 +46,11 @@ impl Source<'_> {
         SettingsError::Override { place, reason: with_suggestion(reason) }
     }
 
+    /// An error about a key that the subject's settings lack, or whose type the value does not fit.
+    pub(super) fn cannot_read(self, key: &str, error: &serde_json::Error) -> SettingsError {
+        SettingsError::Unreadable(Box::new(self.refuse_key(&[key], error)))
+    }
+
     /// Applies the profile's overrides to the JSON object `settings` and deserializes the result.
     pub(super) fn read_over<T: DeserializeOwned>(self, settings: Value) -> Result<T, SettingsError> {
         self.read_over_with_json(settings).map(|(_, read)| read)
@@ -58,7 +63,7 @@ impl Source<'_> {
     ) -> Result<(Value, T), SettingsError> {
         for (key, setting) in self.settings() {
             settings[key] = serde_json::to_value(setting).map_err(|e| self.refuse_key(&[key], e))?;
-            T::deserialize(&settings).map_err(|e| self.refuse_key(&[key], e))?;
+            T::deserialize(&settings).map_err(|e| self.cannot_read(key, &e))?;
         }
         let read = T::deserialize(&settings).map_err(|e| self.refuse(e))?;
         Ok((settings, read))
@@ -73,7 +78,7 @@ impl Source<'_> {
             };
             let setting = serde_json::to_value(setting).map_err(|e| self.refuse_key(&[key], e))?;
             settings.insert(key.clone(), setting);
-            SubjectConfig::deserialize(&*value).map_err(|e| self.refuse_key(&[key], e))?;
+            SubjectConfig::deserialize(&*value).map_err(|e| self.cannot_read(key, &e))?;
         }
         Ok(())
     }

@@ -384,7 +384,7 @@ pub(super) fn configure(
         request.overrides.iter().filter(|(key, _)| keys().contains(&key.as_str()) && *key != "server")
     {
         table[key] = json!(value);
-        ServiceConfig::deserialize(&table).map_err(|error| source.refuse_key(&[key], error))?;
+        ServiceConfig::deserialize(&table).map_err(|error| source.cannot_read(key, &error))?;
     }
     let config = ServiceConfig::deserialize(&table).map_err(|error| source.refuse(error))?;
     if let Some((key, reason)) = config.problem(profile) {

@@ -80,6 +80,13 @@ impl PartialEq for Source {
     }
 }
 
+impl super::Profile {
+    /// Lets errors name the lines of the file that `earlier` came from, for a profile that was made from that one.
+    pub fn keep_source_of(&mut self, earlier: &Self) {
+        self.source = earlier.source.clone();
+    }
+}
+
 impl Source {
     pub(super) fn new(origin: &str, text: &str) -> Self {
         Self { origin: origin.to_owned(), text: text.into(), ..Self::default() }
